@@ -20,11 +20,11 @@ type clusterBench struct {
 	idle       time.Duration
 
 	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
-	filled   bool       // populatePartitionsOnce has already run.
+	filled   bool       // ensurePartitionsPopulated has already run.
 }
 
-// clusterBenchSection is a group of measurements with its own section in the report.
-type clusterBenchSection struct {
+// clusterMeasurementGroup is a group of measurements with its own section in the report.
+type clusterMeasurementGroup struct {
 	name, title string
 	withApache  bool
 	measure     func(*clusterBench, context.Context) ([]kafkaComparisonRow, error)
@@ -33,8 +33,8 @@ type clusterBenchSection struct {
 // clusterParts lists the sections of the benchmark in the order in which they run. "idle" must run
 // before "restart". Some minutes after a restart, partition leadership moves back to the restarted
 // node, and that would disturb the idle measurement.
-var clusterParts = []clusterBenchSection{
-	{"speed", "Speed", true, (*clusterBench).measurePerformance},
+var clusterParts = []clusterMeasurementGroup{
+	{"speed", "Speed", true, (*clusterBench).measureThroughputLatencyAndCPU},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
@@ -64,7 +64,7 @@ func newClusterBenchCommand() *cobra.Command {
 // run runs the selected sections of the benchmark. A missed performance target appears in the report,
 // but does not cause an error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
-	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterBenchSection) bool { return !slices.Contains(b.parts, p.name) })
+	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterMeasurementGroup) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
 		return fmt.Errorf("--parts %v: use speed, failover, idle or restart, each at most once", b.parts)
 	}
@@ -72,14 +72,14 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() {
-		b.killExtraClusters(0)
+		b.killClustersExceptFirstN(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startCluster(ctx, "Moldau", moldauCommandBuilder(b.moldau)); err != nil {
+	if err := b.startCluster(ctx, "Moldau", newMoldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" && parts[0].withApache {
-		if err := b.startCluster(ctx, nameApache, kafkaCommandBuilder(b.apache)); err != nil {
+		if err := b.startCluster(ctx, nameApache, newKafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}
@@ -98,8 +98,8 @@ func (b *clusterBench) startCluster(ctx context.Context, name string, command no
 	return c.start(ctx, b.dir, command)
 }
 
-// killExtraClusters kills all but the first n clusters.
-func (b *clusterBench) killExtraClusters(n int) {
+// killClustersExceptFirstN kills all but the first n clusters.
+func (b *clusterBench) killClustersExceptFirstN(n int) {
 	for _, c := range b.clusters[n:] {
 		c.kill()
 	}
@@ -107,7 +107,7 @@ func (b *clusterBench) killExtraClusters(n int) {
 }
 
 // runSection runs one section of the benchmark, prints the results and writes them to the report.
-func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection, out io.Writer) error {
+func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGroup, out io.Writer) error {
 	limit := partLimit
 	if part.name == "idle" {
 		limit += b.idle
@@ -115,7 +115,7 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection,
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if !part.withApache {
-		b.killExtraClusters(1)
+		b.killClustersExceptFirstN(1)
 	}
 	m := readMachineInfo()
 	figures, err := part.measure(b, ctx)

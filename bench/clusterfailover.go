@@ -13,8 +13,8 @@ import (
 // sessionMs is the default of broker.session.timeout.ms.
 const sessionMs = 9000
 
-// leaderStopMethod is a way to stop or kill the leader of a partition.
-type leaderStopMethod struct {
+// failoverScenario is a way to stop or kill the leader of a partition.
+type failoverScenario struct {
 	name       string
 	end        func(*brokerProcess) error
 	controller bool // The leader is also the active controller.
@@ -26,7 +26,7 @@ type leaderStopMethod struct {
 func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRow, error) {
 	stopped := []performanceGoal{{text: "≤ 300 ms", limit: 300}}
 	killed := []performanceGoal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
-	outages := []leaderStopMethod{
+	outages := []failoverScenario{
 		{"clean stop of the leader", (*brokerProcess).stop, false, stopped},
 		{"clean stop of a leader that is the active controller", (*brokerProcess).stop, true, stopped},
 		{"kill -9 of the leader", (*brokerProcess).kill, false, killed},
@@ -50,7 +50,7 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRo
 
 // measureFailoverDowntime stops or kills a node while a producer is running, and returns the producer's
 // longest pause. It restarts the node afterwards.
-func (c *cluster) measureFailoverDowntime(ctx context.Context, o leaderStopMethod) (time.Duration, error) {
+func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenario) (time.Duration, error) {
 	t := c.asTargetBroker(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {

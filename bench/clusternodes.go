@@ -42,15 +42,15 @@ type cluster struct {
 // nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
 type nodeCommandBuilder func(ctx context.Context, settings string) ([]string, error)
 
-func moldauCommandBuilder(program string) nodeCommandBuilder {
+func newMoldauCommandBuilder(program string) nodeCommandBuilder {
 	return func(_ context.Context, settings string) ([]string, error) {
 		return []string{program, "serve", "--config", settings}, nil
 	}
 }
 
-// kafkaCommandBuilder returns a builder of the command line for an Apache Kafka node. The command
+// newKafkaCommandBuilder returns a builder of the command line for an Apache Kafka node. The command
 // uses the same heap size and garbage collector as Kafka's start script.
-func kafkaCommandBuilder(home string) nodeCommandBuilder {
+func newKafkaCommandBuilder(home string) nodeCommandBuilder {
 	return func(ctx context.Context, settings string) ([]string, error) {
 		format := exec.CommandContext(ctx, filepath.Join(home, "bin", "kafka-storage.sh"),
 			"format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", settings)

@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// populatePartitionsOnce creates many partitions on the Moldau cluster, writes one record to each, and
+// ensurePartitionsPopulated creates many partitions on the Moldau cluster, writes one record to each, and
 // returns the cluster. Later calls reuse the partitions.
-func (b *clusterBench) populatePartitionsOnce(ctx context.Context) (*cluster, error) {
+func (b *clusterBench) ensurePartitionsPopulated(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
-		topics, err := createBenchmarkTopics(ctx, c.asTargetBroker(0), b.partitions)
+		topics, err := createTopicsFixture(ctx, c.asTargetBroker(0), b.partitions)
 		if err != nil {
 			return nil, err
 		}
@@ -30,7 +30,7 @@ func (b *clusterBench) populatePartitionsOnce(ctx context.Context) (*cluster, er
 
 // measureNodeRestart measures a controlled restart of one node.
 func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaComparisonRow, error) {
-	c, err := b.populatePartitionsOnce(ctx)
+	c, err := b.ensurePartitionsPopulated(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaCompariso
 
 // measureIdleResourceUsage measures the cluster while no client uses it.
 func (b *clusterBench) measureIdleResourceUsage(ctx context.Context) ([]kafkaComparisonRow, error) {
-	c, err := b.populatePartitionsOnce(ctx)
+	c, err := b.ensurePartitionsPopulated(ctx)
 	if err != nil {
 		return nil, err
 	}

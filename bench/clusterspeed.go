@@ -29,10 +29,10 @@ func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(co
 	return out, nil
 }
 
-// measurePerformance measures throughput, latency and CPU time. The throughput test runs first,
+// measureThroughputLatencyAndCPU measures throughput, latency and CPU time. The throughput test runs first,
 // because it sends the most requests and so warms up Kafka's JVM for the other tests.
-func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaComparisonRow, error) {
-	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleConnThroughput)
+func (b *clusterBench) measureThroughputLatencyAndCPU(ctx context.Context) ([]kafkaComparisonRow, error) {
+	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleProducerThroughput)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaCompariso
 		return nil, err
 	}
 	defer func() { _ = probe.stop() }()
-	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureMinimumCPUPerGiB(ctx, probe) })
+	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureCPUPerGiBLowerBound(ctx, probe) })
 	if err != nil {
 		return nil, err
 	}
@@ -63,9 +63,9 @@ func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaCompariso
 	}, nil
 }
 
-// measureSingleConnThroughput returns the throughput of one producer in MiB per second. The producer
+// measureSingleProducerThroughput returns the throughput of one producer in MiB per second. The producer
 // uses batches of 16 KiB, the default of the Java client.
-func (b *clusterBench) measureSingleConnThroughput(ctx context.Context, c *cluster) (float64, error) {
+func (b *clusterBench) measureSingleProducerThroughput(ctx context.Context, c *cluster) (float64, error) {
 	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
@@ -99,11 +99,11 @@ func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) 
 	return r.CPUPerGiB(), err
 }
 
-// measureMinimumCPUPerGiB returns a lower bound for the CPU seconds that a cluster needs per GiB of
+// measureCPUPerGiBLowerBound returns a lower bound for the CPU seconds that a cluster needs per GiB of
 // records. It counts only the unavoidable work: each replica receives, checks and writes the records,
 // and the leader sends them to each follower. It measures these costs on probe, a process that runs
 // MinimalServer.
-func (b *clusterBench) measureMinimumCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
+func (b *clusterBench) measureCPUPerGiBLowerBound(ctx context.Context, probe *brokerProcess) (float64, error) {
 	t := probe.asTargetBroker()
 	t.Partitions = clusterSize
 	topic, remove, err := t.ensureTopic(ctx)

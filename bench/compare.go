@@ -137,11 +137,11 @@ func (c brokerComparison) run(ctx context.Context, out io.Writer) error {
 		return f.printPartialReport(out, err)
 	}
 	f.machine.loadAfter = loadAverage()
-	return errors.Join(f.writeReport(out), f.measurementError())
+	return errors.Join(f.writeReport(out), f.errorIfAnyFailed())
 }
 
-// measurementError returns an error if a measurement has failed.
-func (f comparisonResults) measurementError() error {
+// errorIfAnyFailed returns an error if a measurement has failed.
+func (f comparisonResults) errorIfAnyFailed() error {
 	n := 0
 	count := func(errs ...error) {
 		for _, err := range errs {
@@ -312,9 +312,9 @@ func (c brokerComparison) ensureBrokerRunning(ctx context.Context, p *brokerProc
 	return nil
 }
 
-// preferContextCause returns context.Cause(ctx) if err is not nil and ctx is done. Otherwise it returns
+// contextCauseOr returns context.Cause(ctx) if err is not nil and ctx is done. Otherwise it returns
 // err.
-func preferContextCause(ctx context.Context, err error) error {
+func contextCauseOr(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
 	}
@@ -370,7 +370,7 @@ func (c brokerComparison) warmUpBrokers(ctx context.Context, peers []*brokerProc
 		}
 		c.logf("warming %s with %s", p.name, formatBytes(c.warmUpBytes(p.name)))
 		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
-		if err := preferContextCause(limited, c.warmUpBroker(limited, p)); err != nil {
+		if err := contextCauseOr(limited, c.warmUpBroker(limited, p)); err != nil {
 			c.logf("warming %s failed: %v", p.name, err)
 		}
 		cancel()
@@ -413,7 +413,7 @@ const cellLimit = 5 * time.Minute
 // combines the results.
 func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*brokerProcess) (workloadReportRow, error) {
 	all := map[string][]workloadResult{}
-	for n := 0; c.anyBrokerNeedsRun(w, peers, all, n); n++ {
+	for n := 0; c.anyBrokerNeedsAnotherRun(w, peers, all, n); n++ {
 		// Start each round with a different broker, so that the order of the brokers does not bias
 		// the results.
 		first := n % len(peers)
@@ -457,7 +457,7 @@ func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *br
 	limited, cancel := p.contextCanceledOnExit(ctx, c.limit)
 	defer cancel()
 	r, err := w.play(limited, p.asTargetBroker(), workloadScale(c.scale))
-	err = preferContextCause(limited, err)
+	err = contextCauseOr(limited, err)
 	if err != nil && limited.Err() != nil && p.isRunning() {
 		err = errors.Join(err, p.stop())
 	}
@@ -478,9 +478,9 @@ func (c brokerComparison) measureIdlePartitionCost(ctx context.Context, peers []
 		}
 		began := time.Now()
 		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
-		made, err := createBenchmarkTopics(limited, p.asTargetBroker(), c.partitions)
-		defer c.removeTestData(ctx, p, made.cleanupFunc(p.asTargetBroker()))
-		s.created, s.err = time.Since(began), preferContextCause(limited, err)
+		made, err := createTopicsFixture(limited, p.asTargetBroker(), c.partitions)
+		defer c.removeTestData(ctx, p, made.deleteTopicsFunc(p.asTargetBroker()))
+		s.created, s.err = time.Since(began), contextCauseOr(limited, err)
 		cancel()
 		if s.err != nil {
 			c.logf("%s could not make %d partitions: %v", p.name, c.partitions, s.err)

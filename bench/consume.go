@@ -44,7 +44,7 @@ func MeasureConsume(ctx context.Context, t TargetBroker, load ConsumeConfig) (Re
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	passes := loadStopCondition{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
+	passes := runStopCondition{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
 	if load.CPU > 0 {
 		passes.count = 0
 	}

@@ -101,9 +101,9 @@ func runWorkers(ctx context.Context, pid, n int, work func(ctx context.Context, 
 	return r, err
 }
 
-// loadStopCondition says when a benchmark run ends. If several fields are set, count takes precedence
+// runStopCondition says when a benchmark run ends. If several fields are set, count takes precedence
 // over cpu, and cpu takes precedence over duration.
-type loadStopCondition struct {
+type runStopCondition struct {
 	count    int64         // After this many records, summed over all workers.
 	duration time.Duration // After this time.
 	cpu      time.Duration // When the broker has spent this CPU time.
@@ -121,7 +121,7 @@ const cpuEvery = 5 * time.Millisecond
 
 // newRecordBudget returns a recordBudget, which tells a benchmark when to stop sending records.
 // Time limits count from this call. The caller must cancel ctx to release the budget's resources.
-func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*recordBudget, error) {
+func newRecordBudget(ctx context.Context, pid int, a runStopCondition) (*recordBudget, error) {
 	b := &recordBudget{counted: a.count > 0}
 	b.left.Store(a.count)
 	switch {

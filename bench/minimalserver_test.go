@@ -151,7 +151,7 @@ func TestFloorRefusesDamage(t *testing.T) {
 func TestBudget(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	b, err := newRecordBudget(ctx, 0, loadStopCondition{count: 20})
+	b, err := newRecordBudget(ctx, 0, runStopCondition{count: 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		b, err := newRecordBudget(ctx, 0, loadStopCondition{duration: time.Hour})
+		b, err := newRecordBudget(ctx, 0, runStopCondition{duration: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,7 +188,7 @@ func TestBudgetOfCPU(t *testing.T) {
 		t.Skip("only Linux tells the CPU time of a process: ", err)
 	}
 	const spend = 20 * time.Millisecond
-	b, err := newRecordBudget(t.Context(), os.Getpid(), loadStopCondition{cpu: spend})
+	b, err := newRecordBudget(t.Context(), os.Getpid(), runStopCondition{cpu: spend})
 	if err != nil {
 		t.Fatal(err)
 	}

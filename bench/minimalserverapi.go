@@ -98,7 +98,7 @@ func (c *minimalServerConn) sendResponse(q requestHeader, resp kmsg.Response) er
 	resp.SetVersion(q.version)
 	c.beginResponse(q)
 	c.out = resp.AppendTo(c.out)
-	c.writeResponseLength(0)
+	c.fillResponseLengthPrefix(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }

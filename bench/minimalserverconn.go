@@ -15,10 +15,10 @@ type minimalServerConn struct {
 	server *MinimalServer
 	conn   *net.TCPConn
 	in     *bufio.Reader
-	name   [256]byte            // The topic being read.
-	batch  []byte               // The batch being received; the buffer is reused.
-	out    []byte               // The response being built.
-	splits []fileRangeInsertion // Where to insert fetched records into out.
+	name   [256]byte                // The topic being read.
+	batch  []byte                   // The batch being received; the buffer is reused.
+	out    []byte                   // The response being built.
+	splits []fetchResponseFileRange // Where to insert fetched records into out.
 }
 
 const (
@@ -152,9 +152,9 @@ func (c *minimalServerConn) beginResponse(q requestHeader) {
 	}
 }
 
-// writeResponseLength fills in the length prefix of the response in c.out. spanBytes is the number of
+// fillResponseLengthPrefix fills in the length prefix of the response in c.out. spanBytes is the number of
 // record bytes that will be sent from log files, in addition to c.out.
-func (c *minimalServerConn) writeResponseLength(spanBytes int64) {
+func (c *minimalServerConn) fillResponseLengthPrefix(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }
 
@@ -194,7 +194,7 @@ func (c *minimalServerConn) handleProduce(q requestHeader, r *requestReader) err
 	if acks == 0 {
 		return nil
 	}
-	c.writeResponseLength(0)
+	c.fillResponseLengthPrefix(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }

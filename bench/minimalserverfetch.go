@@ -38,9 +38,9 @@ func (c *minimalServerConn) handleFetch(ctx context.Context, q requestHeader, re
 	}
 }
 
-// fileRangeInsertion says which range of a log file belongs in a Fetch response, and at which
+// fetchResponseFileRange says which range of a log file belongs in a Fetch response, and at which
 // position of the response buffer, minimalServerConn.out.
-type fileRangeInsertion struct {
+type fetchResponseFileRange struct {
 	at   int
 	span logFileRange
 }
@@ -67,7 +67,7 @@ func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchR
 			case topic == nil || p.Partition < 0 || int(p.Partition) >= len(topic.partitions):
 				code, unknown = codeUnknownTopic, true
 			case left > 0:
-				span, end = topic.partitions[p.Partition].locateBatches(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
+				span, end = topic.partitions[p.Partition].fileRangeForFetch(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
 			default:
 				end = topic.partitions[p.Partition].endOffset()
 			}
@@ -78,7 +78,7 @@ func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchR
 		c.out = append(c.out, 0)
 	}
 	c.out = append(c.out, 0)
-	c.writeResponseLength(total)
+	c.fillResponseLengthPrefix(total)
 	return total, unknown
 }
 
@@ -92,7 +92,7 @@ func (c *minimalServerConn) encodeFetchPartition(n int32, code int16, end int64,
 	c.out = append(c.out, 0xff, 0xff, 0xff, 0xff)             // No preferred replica.
 	c.out = binary.AppendUvarint(c.out, uint64(span.size+1))
 	if span.size > 0 {
-		c.splits = append(c.splits, fileRangeInsertion{len(c.out), span})
+		c.splits = append(c.splits, fetchResponseFileRange{len(c.out), span})
 	}
 	c.out = append(c.out, 0)
 }

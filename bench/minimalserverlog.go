@@ -98,10 +98,10 @@ type logFileRange struct {
 	size     int64
 }
 
-// locateBatches returns the file range of the batches to fetch. The range starts with the batch that
+// fileRangeForFetch returns the file range of the batches to fetch. The range starts with the batch that
 // contains offset. It holds at most maxBytes, unless the first batch alone is larger. The second
 // result is the log end offset.
-func (p *minimalServerPartition) locateBatches(offset, maxBytes int64) (logFileRange, int64) {
+func (p *minimalServerPartition) fileRangeForFetch(offset, maxBytes int64) (logFileRange, int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset >= p.mu.end || offset < 0 {

@@ -63,7 +63,7 @@ func produceToTopic(ctx context.Context, t TargetBroker, load ProduceConfig, top
 	values := generatePayloads(load.RecordBytes, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newRecordBudget(ctx, t.PID, loadStopCondition{load.Count, load.Duration, load.CPU})
+	todo, err := newRecordBudget(ctx, t.PID, runStopCondition{load.Count, load.Duration, load.CPU})
 	if err != nil {
 		return Result{}, err
 	}

@@ -221,7 +221,7 @@ func (f comparisonResults) writeRestartResults(b *strings.Builder) {
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
-				formatDuration(found.first), r.done, formatDuration(found.done), r.formatItemsPerSecond(found), found.usage.CPU.Seconds(), formatMemoryCells(&found.usage))
+				formatDuration(found.first), r.done, formatDuration(found.done), r.formatWorkRateAfterRestart(found), found.usage.CPU.Seconds(), formatMemoryCells(&found.usage))
 		}
 	}
 	b.WriteString("\n")

@@ -130,7 +130,7 @@ func TestStandardError(t *testing.T) {
 	}
 	c, peers := brokerComparison{runs: 3}, []*brokerProcess{{name: nameOurs}}
 	for n, want := range map[int]bool{2: true, 3: true, 11: true, 12: false} {
-		if got := c.anyBrokerNeedsRun(w, peers, map[string][]workloadResult{nameOurs: cells}, n); got != want {
+		if got := c.anyBrokerNeedsAnotherRun(w, peers, map[string][]workloadResult{nameOurs: cells}, n); got != want {
 			t.Errorf("run %d is wanted: %v", n, got)
 		}
 	}

@@ -113,7 +113,7 @@ func (c brokerComparison) measureRestart(ctx context.Context, r restartBenchmark
 	if given.remove != nil {
 		defer func() { c.removeTestData(ctx, p, given.remove) }()
 	}
-	err = preferContextCause(limited, err)
+	err = contextCauseOr(limited, err)
 	cancel()
 	if err != nil {
 		found.err = fmt.Errorf("before the restart: %w", err)
@@ -142,7 +142,7 @@ func (found *restartResult) measureStartup(ctx context.Context, r restartBenchma
 	found.first, err = p.awaitFirstResponse(ctx)
 	if err == nil {
 		limited, cancel := p.contextCanceledOnExit(ctx, r.limit)
-		err = preferContextCause(limited, given.await(limited, p))
+		err = contextCauseOr(limited, given.await(limited, p))
 		found.done = time.Since(p.began)
 		cancel()
 	}
@@ -156,7 +156,7 @@ func (found *restartResult) measureStartup(ctx context.Context, r restartBenchma
 	}
 	limited, cancel := p.contextCanceledOnExit(ctx, r.limit)
 	defer cancel()
-	return preferContextCause(limited, given.check(limited, p))
+	return contextCauseOr(limited, given.check(limited, p))
 }
 
 // removeTestData removes the test data if the broker is running.
@@ -199,9 +199,9 @@ func (r restartReportRow) checkPerformanceGoals() []performanceGoalResult {
 	return all
 }
 
-// formatItemsPerSecond formats the broker's work rate after a restart, such as compacted keys per
+// formatWorkRateAfterRestart formats the broker's work rate after a restart, such as compacted keys per
 // second. The time counts from the broker's first response.
-func (r restartReportRow) formatItemsPerSecond(found restartResult) string {
+func (r restartReportRow) formatWorkRateAfterRestart(found restartResult) string {
 	if r.count == 0 {
 		return "–"
 	}

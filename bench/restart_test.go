@@ -45,11 +45,11 @@ func TestRestarts(t *testing.T) {
 func TestGroupsThatAreNotTheirs(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", partitionsOfGroup))
 	p := &brokerProcess{addr: mb.Addr()}
-	g := benchmarkConsumerGroups{topic: "orders", groups: []string{"a", "b"}}
+	g := consumerGroupsFixture{topic: "orders", groups: []string{"a", "b"}}
 	if err := g.commitAllOffsets(t.Context(), p.asTargetBroker()); err != nil {
 		t.Fatal(err)
 	}
-	for name, g := range map[string]benchmarkConsumerGroups{
+	for name, g := range map[string]consumerGroupsFixture{
 		"a group without offsets": {"orders", []string{"a", "b", "c"}},
 		"the offsets of another":  {"orders", []string{"b", "a"}},
 	} {
@@ -62,7 +62,7 @@ func TestGroupsThatAreNotTheirs(t *testing.T) {
 func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	p := &brokerProcess{addr: mb.Addr()}
-	c := benchmarkTopics{topics: []string{"orders"}, sizes: []int{2}}
+	c := topicsFixture{topics: []string{"orders"}, sizes: []int{2}}
 	if _, wrong := errors.AsType[*invalidResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
 		t.Error("empty partitions are taken for those with a record")
 	}

@@ -57,8 +57,8 @@ func formatMillions(n int64) string {
 	return strconv.FormatFloat(float64(n)/1e6, 'f', -1, 64) + " M"
 }
 
-// compactionTestTopic is a topic of one partition that has every key twice.
-type compactionTestTopic struct {
+// compactionFixture is a topic of one partition that has every key twice.
+type compactionFixture struct {
 	topic string
 	keys  int64
 	end   int64 // Where compaction ends: the active segment's base offset.
@@ -73,7 +73,7 @@ func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restar
 	if err != nil {
 		return restartBenchmarkHooks{}, err
 	}
-	k := &compactionTestTopic{topic: topic, keys: n}
+	k := &compactionFixture{topic: topic, keys: n}
 	given := restartBenchmarkHooks{await: k.awaitCompaction, check: k.verifyCompacted, remove: func(ctx context.Context) {
 		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
@@ -112,7 +112,7 @@ const (
 )
 
 // recordKeyForIndex returns key number i. Its last 8 bytes hold i in binary, so that
-// compactionTestTopic.verifyCompacted can read the number back.
+// compactionFixture.verifyCompacted can read the number back.
 func recordKeyForIndex(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
@@ -127,7 +127,7 @@ func shuffledIndex(i, n int64) int64 {
 }
 
 // produceEachKeyTwice writes all keys, and then all keys again in another order.
-func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
+func (k *compactionFixture) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
 	load := ProduceConfig{RecordBytes: recordValueBytes, Acks: -1, Count: 2 * k.keys}
 	opts, err := load.clientOptions(k.topic)
 	if err != nil {
@@ -167,7 +167,7 @@ func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetB
 
 // enableCompactionAndRollSegment sets cleanup.policy=compact on the topic. It then makes the broker
 // roll the active segment, because the log cleaner never compacts the active segment.
-func (k *compactionTestTopic) enableCompactionAndRollSegment(ctx context.Context, p *brokerProcess) error {
+func (k *compactionFixture) enableCompactionAndRollSegment(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func lastSegmentBaseOffset(dir string) (int64, error) {
 }
 
 // awaitCompaction waits until the log cleaner's checkpoint shows that all keys are compacted.
-func (k *compactionTestTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
+func (k *compactionFixture) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := readCheckpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
@@ -239,7 +239,7 @@ func readCheckpointOffset(path, topic string) (int64, error) {
 }
 
 // verifyCompacted reads the compacted log. Each key must be there once, with its last value.
-func (k *compactionTestTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
+func (k *compactionFixture) verifyCompacted(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		return err

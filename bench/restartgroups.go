@@ -38,7 +38,7 @@ func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (rest
 	if err != nil {
 		return restartBenchmarkHooks{}, err
 	}
-	g := benchmarkConsumerGroups{topic: topic}
+	g := consumerGroupsFixture{topic: topic}
 	for i := range n {
 		g.groups = append(g.groups, fmt.Sprintf("%s-%05d", topic, i))
 	}
@@ -51,8 +51,8 @@ func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (rest
 	}, g.commitAllOffsets(ctx, t)
 }
 
-// benchmarkConsumerGroups holds groups that have committed offsets for one topic.
-type benchmarkConsumerGroups struct {
+// consumerGroupsFixture holds groups that have committed offsets for one topic.
+type consumerGroupsFixture struct {
 	topic  string
 	groups []string
 }
@@ -63,7 +63,7 @@ func expectedCommittedOffset(group int, partition int32) int64 {
 }
 
 // commitAllOffsets commits the offsets of all groups without joining the groups.
-func (g benchmarkConsumerGroups) commitAllOffsets(ctx context.Context, t TargetBroker) error {
+func (g consumerGroupsFixture) commitAllOffsets(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient()
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (g benchmarkConsumerGroups) commitAllOffsets(ctx context.Context, t TargetB
 	return err
 }
 
-func (g benchmarkConsumerGroups) commitGroupOffsets(ctx context.Context, cl *kgo.Client, group int) error {
+func (g consumerGroupsFixture) commitGroupOffsets(ctx context.Context, cl *kgo.Client, group int) error {
 	var offsets kadm.Offsets
 	for p := range int32(partitionsOfGroup) {
 		offsets.AddOffset(g.topic, p, expectedCommittedOffset(group, p), -1)
@@ -103,7 +103,7 @@ const groupsOfRequest = 1000
 
 // awaitCommittedOffsets repeats OffsetFetch until the broker has returned the committed offsets of
 // all groups.
-func (g benchmarkConsumerGroups) awaitCommittedOffsets(ctx context.Context, p *brokerProcess) error {
+func (g consumerGroupsFixture) awaitCommittedOffsets(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (g benchmarkConsumerGroups) awaitCommittedOffsets(ctx context.Context, p *b
 
 // fetchOffsets fetches and verifies the committed offsets of a range of groups. It bypasses
 // franz-go's coordinator lookup, whose long retry backoff would distort the measured time.
-func (g benchmarkConsumerGroups) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
+func (g consumerGroupsFixture) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range g.groups[from:upTo] {
 		group := kmsg.NewOffsetFetchRequestGroup()
@@ -147,7 +147,7 @@ func (g benchmarkConsumerGroups) fetchOffsets(ctx context.Context, cl *kgo.Clien
 }
 
 // verifyOffsets returns an error if a group lacks a committed offset.
-func (g benchmarkConsumerGroups) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
+func (g consumerGroupsFixture) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
 	seen := 0
 	for _, topic := range group.Topics {
 		for _, p := range topic.Partitions {
@@ -166,7 +166,7 @@ func (g benchmarkConsumerGroups) verifyOffsets(i int, group kmsg.OffsetFetchResp
 	return nil
 }
 
-func (g benchmarkConsumerGroups) deleteGroups(ctx context.Context, p *brokerProcess) {
+func (g consumerGroupsFixture) deleteGroups(ctx context.Context, p *brokerProcess) {
 	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return

@@ -16,16 +16,16 @@ import (
 // metadata records.
 const createdTopicCount = 10
 
-// benchmarkTopics holds the names and partition counts of the topics that the benchmark created.
-type benchmarkTopics struct {
+// topicsFixture holds the names and partition counts of the topics that the benchmark created.
+type topicsFixture struct {
 	topics []string
 	sizes  []int
 }
 
-// createBenchmarkTopics creates topics with n partitions in total. On error it also returns the
+// createTopicsFixture creates topics with n partitions in total. On error it also returns the
 // topics created so far.
-func createBenchmarkTopics(ctx context.Context, t TargetBroker, n int) (benchmarkTopics, error) {
-	var c benchmarkTopics
+func createTopicsFixture(ctx context.Context, t TargetBroker, n int) (topicsFixture, error) {
+	var c topicsFixture
 	for left, topics := n, createdTopicCount; topics > 0; topics-- {
 		t.Partitions = left / topics
 		if left -= t.Partitions; t.Partitions == 0 {
@@ -40,8 +40,8 @@ func createBenchmarkTopics(ctx context.Context, t TargetBroker, n int) (benchmar
 	return c, nil
 }
 
-// cleanupFunc returns a function that deletes the topics.
-func (c benchmarkTopics) cleanupFunc(t TargetBroker) func(context.Context) {
+// deleteTopicsFunc returns a function that deletes the topics.
+func (c topicsFixture) deleteTopicsFunc(t TargetBroker) func(context.Context) {
 	return func(ctx context.Context) {
 		cl, err := t.newClient()
 		if err != nil {
@@ -63,11 +63,11 @@ func newManyPartitionsBenchmark(n int) restartBenchmark {
 		limit: partitionsLimit,
 		fill: func(ctx context.Context, p *brokerProcess) (restartBenchmarkHooks, error) {
 			t := p.asTargetBroker()
-			c, err := createBenchmarkTopics(ctx, t, n)
+			c, err := createTopicsFixture(ctx, t, n)
 			if err == nil {
 				err = c.produceToEachPartition(ctx, t)
 			}
-			return restartBenchmarkHooks{await: c.awaitEndOffsets, remove: c.cleanupFunc(t)}, err
+			return restartBenchmarkHooks{await: c.awaitEndOffsets, remove: c.deleteTopicsFunc(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
@@ -84,7 +84,7 @@ func newManyPartitionsBenchmark(n int) restartBenchmark {
 const partitionsLimit = 15 * time.Minute
 
 // produceToEachPartition sends a record to each partition.
-func (c benchmarkTopics) produceToEachPartition(ctx context.Context, t TargetBroker) error {
+func (c topicsFixture) produceToEachPartition(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (c benchmarkTopics) produceToEachPartition(ctx context.Context, t TargetBro
 
 // awaitEndOffsets repeats ListOffsets until the broker has returned the end offset of every
 // partition.
-func (c benchmarkTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
+func (c topicsFixture) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (c benchmarkTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) 
 
 // listEndOffsets requests and checks the end offsets of topic number i. It sends ListOffsets directly
 // to the broker and bypasses franz-go's own retries, because their backoff is too long.
-func (c benchmarkTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
+func (c topicsFixture) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	topic := kmsg.NewListOffsetsRequestTopic()

@@ -25,9 +25,9 @@ func (c brokerComparison) needsAnotherRun(w workload, name string, cells []workl
 	return n < least || w.runs == 0 && n < mostRuns*least && hasHighVariance(w, name, cells)
 }
 
-// anyBrokerNeedsRun reports whether the workload must run again on any broker. n is the index of
+// anyBrokerNeedsAnotherRun reports whether the workload must run again on any broker. n is the index of
 // the next run.
-func (c brokerComparison) anyBrokerNeedsRun(w workload, peers []*brokerProcess, all map[string][]workloadResult, n int) bool {
+func (c brokerComparison) anyBrokerNeedsAnotherRun(w workload, peers []*brokerProcess, all map[string][]workloadResult, n int) bool {
 	return slices.ContainsFunc(peers, func(p *brokerProcess) bool { return c.needsAnotherRun(w, p.name, all[p.name], n) })
 }
 
@@ -92,14 +92,14 @@ func sumSuccessfulRuns(cells []workloadResult, by comparisonMetric) workloadResu
 	all.Result, all.spread = Result{Latency: latency}, standardError(cells, by)
 	for _, c := range cells {
 		if c.err == nil {
-			all.add(c.Result)
+			all.addRunTotals(c.Result)
 		}
 	}
 	return all
 }
 
-// add adds the totals of another run to r. For memory, it keeps the higher of the two peaks.
-func (r *Result) add(other Result) {
+// addRunTotals adds the totals of another run to r. For memory, it keeps the higher of the two peaks.
+func (r *Result) addRunTotals(other Result) {
 	r.Records += other.Records
 	r.Bytes += other.Bytes
 	r.Elapsed += other.Elapsed

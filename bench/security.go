@@ -53,11 +53,11 @@ func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err := writeKeystore(b.keystore); err != nil {
 		return err
 	}
-	if err := b.startNode(ctx, "Moldau", "", moldauCommandBuilder(b.moldau)); err != nil {
+	if err := b.startNode(ctx, "Moldau", "", newMoldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, kafkaCommandBuilder(b.apache)); err != nil {
+		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, newKafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}

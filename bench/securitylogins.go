@@ -52,7 +52,7 @@ func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t Target
 		return Result{}, err
 	}
 	defer cl.CloseAllowingRebalance()
-	if err := ping(ctx, cl); err != nil {
+	if err := pingBroker(ctx, cl); err != nil {
 		return Result{}, err
 	}
 	var logins Result
@@ -65,7 +65,7 @@ func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t Target
 		}
 		for err == nil && !done.Load() && sleepWithContext(ctx, time.Millisecond) == nil {
 			began := time.Now()
-			err = ping(ctx, cl)
+			err = pingBroker(ctx, cl)
 			sum.latency.Add(time.Since(began))
 		}
 		return err
@@ -138,7 +138,7 @@ func logInClientsConcurrently(ctx context.Context, t TargetBroker, count int) (R
 		defer clients[i].CloseAllowingRebalance()
 	}
 	return runWorkers(ctx, t.PID, count, func(ctx context.Context, worker int, _ *workerResult) error {
-		return ping(ctx, clients[worker])
+		return pingBroker(ctx, clients[worker])
 	})
 }
 
@@ -149,8 +149,8 @@ func (t TargetBroker) newLoginClient(saltedPassword []byte) (*kgo.Client, error)
 		kgo.DialTimeout(time.Minute), kgo.RequestTimeoutOverhead(time.Minute))
 }
 
-// ping sends a Metadata request for no topics. It always uses the same connection and does not retry.
-func ping(ctx context.Context, cl *kgo.Client) error {
+// pingBroker sends a Metadata request for no topics. It always uses the same connection and does not retry.
+func pingBroker(ctx context.Context, cl *kgo.Client) error {
 	_, err := cl.SeedBrokers()[0].Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
 	return err
 }

@@ -66,11 +66,11 @@ func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startNode(ctx, "Moldau", moldauCommandBuilder(b.moldau)); err != nil {
+	if err := b.startNode(ctx, "Moldau", newMoldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, kafkaCommandBuilder(b.apache)); err != nil {
+		if err := b.startNode(ctx, nameApache, newKafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}
@@ -99,8 +99,8 @@ func (b *shareGroupBench) startNode(ctx context.Context, name string, command no
 	return err
 }
 
-// fillTopics creates and fills one topic on each node.
-func (b *shareGroupBench) fillTopics(ctx context.Context, partitions int, load ProduceConfig) (targets []TargetBroker, err error) {
+// createAndFillTopics creates and fills one topic on each node.
+func (b *shareGroupBench) createAndFillTopics(ctx context.Context, partitions int, load ProduceConfig) (targets []TargetBroker, err error) {
 	for _, n := range b.nodes {
 		t := n.asTargetBroker()
 		t.Partitions = partitions
@@ -119,7 +119,7 @@ func (b *shareGroupBench) measureThroughputAndCPU(ctx context.Context) (rows []k
 	// The broker limits the number of locked records per partition. With 16 partitions, each of the
 	// 64 group members can lock a full fetch response at the same time.
 	records := int64(b.scale * 4e6)
-	targets, err := b.fillTopics(ctx, 16, ProduceConfig{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
+	targets, err := b.createAndFillTopics(ctx, 16, ProduceConfig{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (b *shareGroupBench) measureMemory(ctx context.Context) ([]kafkaComparisonR
 	load := shareGroupWorkload{members: min(partitions, 50), records: int64(partitions) * 2000, timeLimit: 50 * time.Second}
 	// The producer's warm-up already writes one record to each partition, so subtract these records
 	// from the count.
-	targets, err := b.fillTopics(ctx, partitions, ProduceConfig{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
+	targets, err := b.createAndFillTopics(ctx, partitions, ProduceConfig{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
 	if err != nil {
 		return nil, err
 	}

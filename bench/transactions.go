@@ -57,7 +57,7 @@ func MeasureTransactions(ctx context.Context, t TargetBroker, load TransactionCo
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newRecordBudget(ctx, t.PID, loadStopCondition{count: load.Count, cpu: load.CPU})
+	todo, err := newRecordBudget(ctx, t.PID, runStopCondition{count: load.Count, cpu: load.CPU})
 	if err != nil {
 		return Result{}, err
 	}

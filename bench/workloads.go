@@ -59,10 +59,10 @@ type workloadPerformanceGoals struct {
 // run.
 type workloadScale float64
 
-// cpuTimePerRun returns the CPU time budget of one benchmark run. In most workloads, a run ends when
+// cpuBudgetPerRun returns the CPU time budget of one benchmark run. In most workloads, a run ends when
 // the broker has used this much CPU time. Runs are not limited by an amount of data, because a fast
 // broker would then use too little CPU time for a reliable measurement: results would vary by 25 %.
-func (s workloadScale) cpuTimePerRun() time.Duration {
+func (s workloadScale) cpuBudgetPerRun() time.Duration {
 	return max(time.Duration(float64(s)*1200)*time.Millisecond, time.Millisecond)
 }
 
@@ -79,7 +79,7 @@ func (s workloadScale) scaledDuration(n float64) time.Duration {
 // parameter share is the broker's expected CPU utilization, where 1 means one busy core. The estimate
 // is the run's CPU time budget divided by share.
 func newRunDurationEstimator(share float64) func(workloadScale) time.Duration {
-	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuTimePerRun()) / share) }
+	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuBudgetPerRun()) / share) }
 }
 
 // newProduceWorkload returns a workload that produces as fast as possible.
@@ -93,21 +93,21 @@ func newProduceWorkload(name string, want workloadPerformanceGoals, load Produce
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.Partitions = partitions
 			load := load
-			load.CPU = s.cpuTimePerRun()
+			load.CPU = s.cpuBudgetPerRun()
 			return MeasureProduce(ctx, t, load)
 		},
 	}
 }
 
-// newSingleRecordWorkload returns a workload that sends Produce requests with one record each.
-func newSingleRecordWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
+// newOneRecordPerRequestWorkload returns a workload that sends Produce requests with one record each.
+func newOneRecordPerRequestWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: newRunDurationEstimator(0.6),
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.TopicConfigs = maps.Clone(t.TopicConfigs)
 			maps.Copy(t.TopicConfigs, configs)
 			return MeasureProduce(ctx, t, ProduceConfig{
-				RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Connections: connections, CPU: s.cpuTimePerRun(),
+				RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Connections: connections, CPU: s.cpuBudgetPerRun(),
 			})
 		},
 	}
@@ -120,16 +120,16 @@ func newConsumeWorkload(name string, want workloadPerformanceGoals, recordBytes,
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			return MeasureConsume(ctx, t, ConsumeConfig{
 				Consumers: consumers,
-				CPU:       s.cpuTimePerRun(),
+				CPU:       s.cpuBudgetPerRun(),
 				Fill:      ProduceConfig{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(gib/2) / int64(recordBytes)},
 			})
 		},
 	}
 }
 
-// newLargeTopicWorkload returns a workload that reads a large topic once. The workload's name includes
+// newConsumeLargeTopicWorkload returns a workload that reads a large topic once. The workload's name includes
 // the topic size, because the goal for the broker's memory use is defined for a specific size.
-func newLargeTopicWorkload(s workloadScale) workload {
+func newConsumeLargeTopicWorkload(s workloadScale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{
 		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.scaledBytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
@@ -155,7 +155,7 @@ func newTransactionWorkload(name string, producers int) workload {
 		except: []string{nameMinimalServer},
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			return MeasureTransactions(ctx, t, TransactionConfig{
-				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuTimePerRun(),
+				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuBudgetPerRun(),
 			})
 		},
 	}
@@ -180,11 +180,11 @@ func allWorkloads(s workloadScale) []workload {
 		newProduceWorkload("produce 1 KiB, 64 connections", plain, with(all(kib), func(l *ProduceConfig) { l.Connections = 64 }), 8),
 		newProduceWorkload("produce 1 KiB, lz4", packed, with(all(kib), func(l *ProduceConfig) { l.Compression = "lz4" }), 1),
 		newProduceWorkload("produce 1 KiB, zstd", packed, with(all(kib), func(l *ProduceConfig) { l.Compression = "zstd" }), 1),
-		newSingleRecordWorkload("one record a request", small, 1, nil),
-		newSingleRecordWorkload("one record a request, 8 connections", small, 8, nil),
-		newSingleRecordWorkload("one record a request, 64 connections", small, 64, nil),
-		newSingleRecordWorkload("flush.messages=1, 1 connection", workloadPerformanceGoals{}, 1, map[string]string{"flush.messages": "1"}),
-		newSingleRecordWorkload("flush.messages=1, 64 connections", workloadPerformanceGoals{}, 64, map[string]string{"flush.messages": "1"}),
+		newOneRecordPerRequestWorkload("one record a request", small, 1, nil),
+		newOneRecordPerRequestWorkload("one record a request, 8 connections", small, 8, nil),
+		newOneRecordPerRequestWorkload("one record a request, 64 connections", small, 64, nil),
+		newOneRecordPerRequestWorkload("flush.messages=1, 1 connection", workloadPerformanceGoals{}, 1, map[string]string{"flush.messages": "1"}),
+		newOneRecordPerRequestWorkload("flush.messages=1, 64 connections", workloadPerformanceGoals{}, 64, map[string]string{"flush.messages": "1"}),
 		newConsumeWorkload("consume 100 B", read, 100, 1),
 		newConsumeWorkload("consume 1 KiB", read, kib, 1),
 		newConsumeWorkload("consume 10 KiB", read, 10*kib, 1),
@@ -199,7 +199,7 @@ func allWorkloads(s workloadScale) []workload {
 			},
 		},
 	}
-	long := newLargeTopicWorkload(s)
+	long := newConsumeLargeTopicWorkload(s)
 	rows = append(rows, long)
 	for i := range rows {
 		switch rows[i].name {

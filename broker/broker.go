@@ -149,7 +149,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	if err := r.setUpSecurity(); err != nil {
 		return err
 	}
-	if err := r.checkVoterAddressUnused(ctx); err != nil {
+	if err := r.checkNoDuplicateVoterRunning(ctx); err != nil {
 		return err
 	}
 	founding, err := r.discoverCluster(ctx)
@@ -223,7 +223,7 @@ type runningNode struct {
 
 // openDataDirectory opens the data directory. It checks the ports first, so that the directory stays
 // untouched if a port is in use.
-func (r *runningNode) openDataDirectory(f quorumBootstrapConfig) error {
+func (r *runningNode) openDataDirectory(f storageFormatConfig) error {
 	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	}
 	if err == nil && r.settings.isSingleNode() {
 		err = r.control.restoreLostTopics(ctx, r.store, r.meta,
-			offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings), shareStateTopicCreateRequest(r.settings))
+			offsetsTopicSpec(r.settings), txnStateTopicSpec(r.settings), shareStateTopicSpec(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) || errors.Is(err, quorum.ErrStopped) {
 		return <-r.fatal // The error from node.Run or followMetadataLog.
@@ -382,7 +382,7 @@ func (r *runningNode) preferFatalError(err error) error {
 // metadata may omit replicas that are now assigned to this broker.
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setHealthState(admin.Starting, "the controller")
-	r.createReplicasAndCoordinators()
+	r.createReplicaManagerAndCoordinators()
 	r.setUpSharePartitionManager()
 	r.setUpTelemetry()
 	srv, err := r.newClientServer()
@@ -411,9 +411,9 @@ func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	return r.member.awaitState(ctx, lifecycle.Recovery)
 }
 
-// createReplicasAndCoordinators creates the replica manager and the group, transaction and share
+// createReplicaManagerAndCoordinators creates the replica manager and the group, transaction and share
 // coordinators. They do not lead any partition yet.
-func (r *runningNode) createReplicasAndCoordinators() {
+func (r *runningNode) createReplicaManagerAndCoordinators() {
 	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDManager(r.allocateProducerIDs)
 	r.txns = newTxnCoordinator(r.settings, r.control, r.cfg, r.ids.NextIDRange, r.writeTxnMarkers)
@@ -447,7 +447,7 @@ func (r *runningNode) loadReplicas(ctx context.Context) error {
 	im := r.control.startTrackingAppliedOffset()
 	r.loaded = true
 	r.updateFetcherEndpoints(im)
-	if err := r.replicas.LoadLogs(ctx, im, r.topicConfigResolver(im)); err != nil || !r.settings.isSingleNode() {
+	if err := r.replicas.LoadLogs(ctx, im, r.newTopicConfigLookup(im)); err != nil || !r.settings.isSingleNode() {
 		return err
 	}
 	return r.control.restoreEpochsAndProducerID(ctx, r.store.Logs(), r.meta)
@@ -555,7 +555,7 @@ func (r *runningNode) applyMetadataImages() {
 		}
 		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
 		// logged and the partition goes offline.
-		if old, ok := errors.AsType[*replica.StaleMetadataImageError](r.replicas.ApplyMetadataImage(im, r.topicConfigResolver(im))); ok {
+		if old, ok := errors.AsType[*replica.StaleMetadataImageError](r.replicas.ApplyMetadataImage(im, r.newTopicConfigLookup(im))); ok {
 			r.stopWithError(old)
 			return
 		}

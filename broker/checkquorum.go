@@ -30,9 +30,9 @@ func (r *runningNode) warnNoQuorum() {
 	}
 }
 
-// checkVoterAddressUnused returns an error if a controller already answers at this node's address
+// checkNoDuplicateVoterRunning returns an error if a controller already answers at this node's address
 // in controller.quorum.voters. In that case two nodes have the same node.id.
-func (r *runningNode) checkVoterAddressUnused(ctx context.Context) error {
+func (r *runningNode) checkNoDuplicateVoterRunning(ctx context.Context) error {
 	s := r.settings
 	for _, v := range s.quorum.Voters {
 		if v.ID != s.nodeID || s.isSingleNode() {

@@ -120,7 +120,7 @@ type quorumSettings struct {
 
 // parseQuorum reads the settings of the quorum, and checks them against the node's id and
 // roles as Kafka does.
-func parseQuorum(v config.ValueLookup, node int32, r processRoles) (quorumSettings, error) {
+func parseQuorum(v config.SettingValueGetter, node int32, r processRoles) (quorumSettings, error) {
 	voters, err := parseVoters(v("controller.quorum.voters"))
 	if err != nil {
 		return quorumSettings{}, err
@@ -174,7 +174,7 @@ func clusterIDFromVoters(voters []voter) string {
 // clusterIDFromHash turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
 func clusterIDFromHash(sum []byte) string {
 	for {
-		if id := toVersion4UUID([16]byte(sum)); !strings.HasPrefix(id, "-") {
+		if id := formatAsVersion4UUID([16]byte(sum)); !strings.HasPrefix(id, "-") {
 			return id
 		}
 		next := sha256.Sum256(sum)
@@ -182,9 +182,9 @@ func clusterIDFromHash(sum []byte) string {
 	}
 }
 
-// toVersion4UUID sets the version and variant bits of a random (version 4) UUID in id. It returns
+// formatAsVersion4UUID sets the version and variant bits of a random (version 4) UUID in id. It returns
 // the result in Kafka's base64 format.
-func toVersion4UUID(id [16]byte) string {
+func formatAsVersion4UUID(id [16]byte) string {
 	id[6] = id[6]&0x0f | 0x40
 	id[8] = id[8]&0x3f | 0x80
 	return base64.RawURLEncoding.EncodeToString(id[:])
@@ -249,7 +249,7 @@ func (s *settings) isOwnControllerAddress(server string) bool {
 func (s *settings) newClusterID() (string, error) {
 	switch {
 	case s.isSingleNode():
-		return toVersion4UUID(newRandomUUID()), nil
+		return formatAsVersion4UUID(newRandomUUID()), nil
 	case len(s.quorum.Voters) > 0:
 		return clusterIDFromVoters(s.quorum.Voters), nil
 	}

@@ -42,7 +42,7 @@ func TestParseQuorum(t *testing.T) {
 			}
 			got, err := parseQuorum(config.LayeredSettings{Static: map[string]string{
 				"controller.quorum.voters": tt.voters, "controller.quorum.bootstrap.servers": tt.servers,
-			}}.BrokerValueLookup(), tt.node, r)
+			}}.BrokerSettingGetter(), tt.node, r)
 			if tt.err != "" {
 				if err == nil || !strings.Contains(err.Error(), tt.err) {
 					t.Errorf("error %v, want one that says %q", err, tt.err)

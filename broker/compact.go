@@ -16,7 +16,7 @@ func (r *runningNode) runLogCleaner(ctx context.Context) {
 }
 
 func (r *runningNode) cleanerConfig() logstore.CleanerConfig {
-	v := staticAndDynamicSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValueLookup()
+	v := staticAndDynamicSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerSettingGetter()
 	return logstore.CleanerConfig{
 		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
 		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),

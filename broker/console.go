@@ -21,7 +21,7 @@ import (
 // access rights: the console connects, logs in and is authorized like any other Kafka client.
 type ConsoleNode struct {
 	ID       int32
-	Settings config.ValueLookup // The node's static settings, with defaults.
+	Settings config.SettingValueGetter // The node's static settings, with defaults.
 	Logger   *slog.Logger
 	// Address returns the HOST:PORT to bootstrap from, or an error if the node does not serve clients.
 	Address func() (string, error)

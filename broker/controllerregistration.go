@@ -79,7 +79,7 @@ func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrati
 	req.ControllerID, req.IncarnationID = r.meta.NodeID, newRandomUUID()
 	for _, ep := range r.settings.kraftConfig(r.meta).Endpoints {
 		l := kmsg.NewControllerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, r.settings.controllerSecurityProtocol(ep.Name).ID()
+		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, r.settings.controllerListenerProtocol(ep.Name).ID()
 		req.Listeners = append(req.Listeners, l)
 	}
 	for name, levels := range controller.SupportedFeatures() {

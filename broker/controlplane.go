@@ -168,7 +168,7 @@ func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogE
 	} else {
 		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
 	}
-	if err := writeInitialMetadataSnapshot(cfg, s, meta, quorumBootstrapConfig{}); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, storageFormatConfig{}); err != nil {
 		return err
 	}
 	if err := quorum.CopyElectionStateFile(cfg.FS, kept, lost.Dir); err != nil {
@@ -219,7 +219,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 				c.runtime.ResignLeadership(0, leads.Epoch())
 			}
 			if leads = l; l != nil {
-				c.seed.Store(replica.SnapshotState())
+				c.seed.Store(replica.SnapshotClusterState())
 				c.runtime.BecomeLeader(0, l.Epoch(), l.NewControllerLog(st.Committed))
 			}
 		}
@@ -325,7 +325,7 @@ var errMoved = errors.New("the active controller was not reached")
 
 func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.isActiveController() {
-		resp, err := c.CallLocalController(ctx, controller.Request{Body: req, Local: true})
+		resp, err := c.CallLocalController(ctx, controller.ClientRequest{Body: req, Local: true})
 		if errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading) || errors.Is(err, coordinator.ErrUnavailable) {
 			err = fmt.Errorf("%w: %w", errMoved, err)
 		}
@@ -369,7 +369,7 @@ func (c *controlPlane) forwardToController(ctx context.Context, req *kmsg.Envelo
 }
 
 // CallLocalController sends a request to the controller in this process and returns its response.
-func (c *controlPlane) CallLocalController(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+func (c *controlPlane) CallLocalController(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	out, err := c.runtime.SubmitAndWait(ctx, 0, req)
 	if err != nil {
 		return nil, err
@@ -381,7 +381,7 @@ func (c *controlPlane) CallLocalController(ctx context.Context, req controller.R
 // the quorum but its controller is still loading, it retries for up to forwardTimeout. It retries
 // here because some clients would not retry such an error: Apache Kafka never reports a loading
 // controller to clients.
-func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
 		resp, err := c.CallLocalController(ctx, req)
@@ -399,7 +399,7 @@ func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req con
 
 // CallControllerAndAwaitApply sends a request to the controller and waits until this broker has
 // applied the result. appliedWait limits that wait.
-func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	resp, err := c.callLocalControllerWithRetry(ctx, req)
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func (e *MetaPropertiesError) Error() string {
 
 // openOrFormatDataDirectory opens the data directory. It formats an empty directory, either for a single-node
 // cluster or for the cluster that the settings describe.
-func openOrFormatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
+func openOrFormatDataDirectory(cfg Config, s *settings, f storageFormatConfig, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, logstore.MetaProperties{}, err
 	}
@@ -75,7 +75,7 @@ func openOrFormatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig,
 		meta, err = formatDataDirectory(cfg, s, f, store)
 	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote no directory id, but controllers need it.
 		meta.DirectoryID = newRandomUUID()
-		err = store.Format(meta)
+		err = store.WriteMetaProperties(meta)
 	}
 	if err != nil {
 		return nil, logstore.MetaProperties{}, errors.Join(err, store.CloseWithoutFlush())
@@ -104,7 +104,7 @@ func (s *settings) checkDirectoryBelongsToNode(cfg Config, meta logstore.MetaPro
 // formatDataDirectory initializes the data directory for a new node. In a single-node cluster, the
 // node becomes the only voter. Otherwise f supplies the voters. The file meta.properties is written
 // last, so that the directory still counts as unformatted if the node crashes during formatting.
-func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store *logstore.Store) (logstore.MetaProperties, error) {
+func formatDataDirectory(cfg Config, s *settings, f storageFormatConfig, store *logstore.Store) (logstore.MetaProperties, error) {
 	meta := logstore.MetaProperties{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newRandomUUID())}
 	if meta.ClusterID == "" {
 		var err error
@@ -115,7 +115,7 @@ func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store
 	if err := writeInitialMetadataSnapshot(cfg, s, meta, f); err != nil {
 		return meta, err
 	}
-	if err := store.Format(meta); err != nil || f.directory == [16]byte{} {
+	if err := store.WriteMetaProperties(meta); err != nil || f.directory == [16]byte{} {
 		return meta, err
 	}
 	if err := cfg.FS.Remove(filepath.Join(s.dir, reservedIDFile)); !errors.Is(err, fs.ErrNotExist) {
@@ -126,7 +126,7 @@ func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store
 
 // writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. f.voters is nil if
 // the node learns the voters from its settings or from the leader.
-func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, f quorumBootstrapConfig) error {
+func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, f storageFormatConfig) error {
 	voters := f.voters
 	if s.isSingleNode() {
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}

@@ -33,7 +33,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 	layers := func(im *controller.Image) config.LayeredSettings {
 		return staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 	}
-	settings := func() config.ValueLookup { return layers(r.control.image.Load()).BrokerValueLookup() }
+	settings := func() config.SettingValueGetter { return layers(r.control.image.Load()).BrokerSettingGetter() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
 		slots = -1 // In session.Config, 0 would select the default number of slots.
@@ -169,16 +169,16 @@ func toQuorumReplica(p kraft.ReplicaProgress) api.QuorumReplica {
 	}
 }
 
-// topicConfigResolver returns a function that looks up the effective configuration of a topic in
+// newTopicConfigLookup returns a function that looks up the effective configuration of a topic in
 // the given metadata image.
-func (r *runningNode) topicConfigResolver(im *controller.Image) func(topic string) replica.TopicConfig {
+func (r *runningNode) newTopicConfigLookup(im *controller.Image) func(topic string) replica.TopicConfig {
 	layers := staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
 		l.Topic = im.ResourceConfig(controller.KindTopic, topic)
-		cfg := replica.NewTopicConfig(l.TopicValueLookup())
-		cfg.Log.ProducerIDExpiry = l.BrokerValueLookup().DurationFromMillis("producer.id.expiration.ms")
-		cfg.Rules.HeaderOnly = l.BrokerValueLookup()(config.ProduceValidation) == "header"
+		cfg := replica.NewTopicConfig(l.TopicSettingGetter())
+		cfg.Log.ProducerIDExpiry = l.BrokerSettingGetter().DurationFromMillis("producer.id.expiration.ms")
+		cfg.Rules.HeaderOnly = l.BrokerSettingGetter()(config.ProduceValidation) == "header"
 		return cfg
 	}
 }

@@ -28,10 +28,10 @@ import (
 // askTimeout is the timeout for asking one controller for the cluster id.
 const askTimeout = 500 * time.Millisecond
 
-// quorumBootstrapConfig holds the directory id, the voter set and the SCRAM users with which a node
+// storageFormatConfig holds the directory id, the voter set and the SCRAM users with which a node
 // formats its data directory. Only the initial voters of a dynamic quorum
 // (controller.quorum.bootstrap.servers) need the directory id and the voter set.
-type quorumBootstrapConfig struct {
+type storageFormatConfig struct {
 	directory [16]byte
 	voters    *metadata.VotersRecord                // nil if another controller has formatted its directory first.
 	users     []*metadata.UserScramCredentialRecord // The SCRAM users that were passed to Format.
@@ -47,31 +47,31 @@ type quorumBootstrapConfig struct {
 //     the cluster id from the voter list, so every controller gets the same id.
 //   - A controller with bootstrap servers negotiates with those servers whether to create a cluster
 //     or to join one (see package formation).
-func (r *runningNode) discoverCluster(ctx context.Context) (quorumBootstrapConfig, error) {
+func (r *runningNode) discoverCluster(ctx context.Context) (storageFormatConfig, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
 	if s.isSingleNode() || r.cfg.ClusterID != "" && !dynamic {
-		return quorumBootstrapConfig{}, nil
+		return storageFormatConfig{}, nil
 	}
 	if _, err := r.cfg.FS.Stat(filepath.Join(s.dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
-		return quorumBootstrapConfig{}, nil // Opening the directory reports any other error.
+		return storageFormatConfig{}, nil // Opening the directory reports any other error.
 	}
 	if err := checkNoUnrelatedFiles(r.cfg.FS, s.dir); err != nil {
-		return quorumBootstrapConfig{}, err
+		return storageFormatConfig{}, err
 	}
 	r.setHealthState(admin.Starting, "a controller that knows its cluster")
 	if dynamic {
 		return r.negotiateClusterBootstrap(ctx)
 	}
 	_, err := r.chooseBootstrapPlan(ctx, nil, !s.roles.Controller)
-	return quorumBootstrapConfig{}, err
+	return storageFormatConfig{}, err
 }
 
 // negotiateClusterBootstrap decides whether this node creates a new cluster or joins an existing one.
 // Until then, it serves its node id, directory id and address to the other unformatted controllers.
-func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f quorumBootstrapConfig, err error) {
+func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f storageFormatConfig, err error) {
 	s := r.settings
-	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
+	if f.directory, err = loadOrCreateDirectoryID(r.cfg.FS, s.dir); err != nil {
 		return f, fmt.Errorf("data directory %s cannot be written: %w", s.dir, err)
 	}
 	self := formation.UnformattedController{ID: s.nodeID, Directory: f.directory}
@@ -101,10 +101,10 @@ func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f quorumBo
 	return f, nil
 }
 
-// reserveDirectoryID returns the id that an empty directory will be formatted with. The id is
+// loadOrCreateDirectoryID returns the id that an empty directory will be formatted with. The id is
 // saved to survive a restart, because other nodes may already have stored it in their voter
 // set.
-func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
+func loadOrCreateDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 	path := filepath.Join(dir, reservedIDFile)
 	if stored, err := vfs.ReadFile(fsys, path); err == nil && len(stored) == 16 {
 		return [16]byte(stored), nil

@@ -23,24 +23,24 @@ type FirstVoters struct {
 	List string
 }
 
-// toQuorumBootstrapConfig returns the initial voters and the directory id with which to format a new data
+// toStorageFormatConfig returns the initial voters and the directory id with which to format a new data
 // directory.
-func (v FirstVoters) toQuorumBootstrapConfig(s *settings) (quorumBootstrapConfig, error) {
+func (v FirstVoters) toStorageFormatConfig(s *settings) (storageFormatConfig, error) {
 	switch {
 	case v == FirstVoters{}:
-		return quorumBootstrapConfig{}, nil
+		return storageFormatConfig{}, nil
 	case len(s.quorum.Voters) > 0 || v.Standalone && v.List != "":
-		return quorumBootstrapConfig{}, errors.New("name the first voters in one way only: by controller.quorum.voters, as standalone, or as a list")
+		return storageFormatConfig{}, errors.New("name the first voters in one way only: by controller.quorum.voters, as standalone, or as a list")
 	case v.Standalone && !s.roles.Controller:
-		return quorumBootstrapConfig{}, errors.New("a standalone node must be a controller; add controller to process.roles")
+		return storageFormatConfig{}, errors.New("a standalone node must be a controller; add controller to process.roles")
 	case v.Standalone:
 		self := metadata.VoterNode{
 			ID: s.nodeID, DirectoryID: newRandomUUID(), MaxKRaftVersion: 1,
 			Endpoints: s.kraftConfig(logstore.MetaProperties{NodeID: s.nodeID}).Endpoints,
 		}
-		return quorumBootstrapConfig{directory: self.DirectoryID, voters: &metadata.VotersRecord{Voters: []metadata.VoterNode{self}}}, nil
+		return storageFormatConfig{directory: self.DirectoryID, voters: &metadata.VotersRecord{Voters: []metadata.VoterNode{self}}}, nil
 	}
-	f := quorumBootstrapConfig{voters: &metadata.VotersRecord{}}
+	f := storageFormatConfig{voters: &metadata.VotersRecord{}}
 	for _, item := range config.SplitList(v.List) {
 		node, ok := parseInitialVoter(item, s.controllerListener())
 		if !ok {

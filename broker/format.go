@@ -34,7 +34,7 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 	if err != nil {
 		return nil, err
 	}
-	f, err := first.toQuorumBootstrapConfig(s)
+	f, err := first.toStorageFormatConfig(s)
 	if err != nil {
 		return nil, err
 	}

@@ -87,24 +87,24 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 	}
 	g := &groupCoordinator{nodeID: s.nodeID, lookups: make(chan struct{}, maxLookups)}
 	g.deletions.pending = make(map[int32][]*controller.Topic)
-	g.shardedCoordinator = newShardedCoordinator(offsetsTopicCreateRequest(s), control, coordinator.Options{
+	g.shardedCoordinator = newShardedCoordinator(offsetsTopicSpec(s), control, coordinator.Options{
 		Name:     "group",
 		Now:      host.Harness.coordinatorClock(),
 		Seed:     host.Harness.Seed,
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
-		Deliver:  g.handleShardMessage,
+		Deliver:  g.handleMessageFromShard,
 		Logger:   host.Logger,
 
 		CommitTimeout: s.values.DurationFromMillis("offsets.commit.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "group"),
 	})
-	g.fewerReplicas = s.canLowerReplicationFactor("offsets.topic.replication.factor")
+	g.fewerReplicas = s.canLowerInternalTopicReplication("offsets.topic.replication.factor")
 	return g
 }
 
-// offsetsTopicCreateRequest returns the request that creates __consumer_offsets.
-func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
-	return internalTopicCreateRequest(offsetsTopic,
+// offsetsTopicSpec returns the request that creates __consumer_offsets.
+func offsetsTopicSpec(s *settings) kmsg.CreateTopicsRequestTopic {
+	return newInternalTopicSpec(offsetsTopic,
 		s.values.Int("offsets.topic.num.partitions"), s.values.Int("offsets.topic.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "producer"},
@@ -112,11 +112,11 @@ func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// handleShardMessage starts the work that a group coordinator shard requests: it initializes share
+// handleMessageFromShard starts the work that a group coordinator shard requests: it initializes share
 // group state or resolves subscription patterns. It does not block.
-func (g *groupCoordinator) handleShardMessage(partition, _ int32, message any) {
+func (g *groupCoordinator) handleMessageFromShard(partition, _ int32, message any) {
 	switch message := message.(type) {
-	case sharegroup.InitializeStateRequest:
+	case sharegroup.InitializeShareStateRequest:
 		// Ignore errors, because the shard repeats this request on a later heartbeat of the group.
 		g.work.Go(func() { _, _ = g.shareState.InitializeStates(g.ctx, message) })
 	case group.ResolveRegexRequest:
@@ -145,9 +145,11 @@ func (g *groupCoordinator) resolveTopicPatterns(partition int32, request group.R
 	})
 }
 
-// OffsetsPartition returns the partition of __consumer_offsets that stores a group. It implements
+// OffsetsTopicPartition returns the partition of __consumer_offsets that stores a group. It implements
 // api.GroupCoordinator.
-func (g *groupCoordinator) OffsetsPartition(groupID string) int32 { return g.partitionForKey(groupID) }
+func (g *groupCoordinator) OffsetsTopicPartition(groupID string) int32 {
+	return g.partitionForKey(groupID)
+}
 
 // WriteTxnMarker implements api.GroupCoordinator.
 func (g *groupCoordinator) WriteTxnMarker(ctx context.Context, partition int32, m coordinator.TxnMarker) error {

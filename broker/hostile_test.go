@@ -105,7 +105,7 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	if err := r.setUpSecurity(); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.openDataDirectory(quorumBootstrapConfig{}); err != nil {
+	if err := r.openDataDirectory(storageFormatConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -25,7 +25,7 @@ func (r *runningNode) checkDynamicSettings(dynamic map[string]string) error {
 	if err := r.settings.checkCordonedDirs(dynamic[config.CordonedLogDirs]); err != nil {
 		return err
 	}
-	return r.security.CheckDynamicSettings(dynamic)
+	return r.security.ValidateDynamicSettings(dynamic)
 }
 
 // checkCordonedDirs validates a value of cordoned.log.dirs.
@@ -39,7 +39,7 @@ func (s *settings) checkCordonedDirs(value string) error {
 // isDirCordoned reports whether the data directory is cordoned, which means that it accepts no new
 // replicas (KIP-1066).
 func (s *settings) isDirCordoned(im *controller.Image) bool {
-	dirs := config.SplitList(staticAndDynamicSettings(s.static, im, s.nodeID).BrokerValueLookup()(config.CordonedLogDirs))
+	dirs := config.SplitList(staticAndDynamicSettings(s.static, im, s.nodeID).BrokerSettingGetter()(config.CordonedLogDirs))
 	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(dirs, s.matchesDataDir)
 }
 

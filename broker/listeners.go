@@ -60,7 +60,7 @@ func parseEndpoint(key, text string) (endpoint, error) {
 // parseListeners combines the settings listeners, advertised.listeners and
 // listener.security.protocol.map. It returns the client listeners and the controller listeners
 // separately. controller.listener.names selects the controller listeners.
-func parseListeners(v config.ValueLookup) (clients, controllers []listener, err error) {
+func parseListeners(v config.SettingValueGetter) (clients, controllers []listener, err error) {
 	protocols, err := parseSecurityProtocolMap(v("listener.security.protocol.map"))
 	if err != nil {
 		return nil, nil, err

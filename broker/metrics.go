@@ -38,5 +38,5 @@ func (r *runningNode) newPrometheusGatherer(ctx context.Context) prometheus.Gath
 	if r.telemetry == nil {
 		return own
 	}
-	return r.telemetry.WrapGatherer(own)
+	return r.telemetry.NewCombinedGatherer(own)
 }

@@ -81,7 +81,7 @@ func TestAdminListenerEnablesTelemetry(t *testing.T) {
 func TestClosedInterBrokerClientsOpenNoConnection(t *testing.T) {
 	clients := newInterBrokerClients(peer.Options{}, "PLAINTEXT", nil)
 	clients.close()
-	if _, err := clients.clientForBroker(brokerConnection{2, noShard}, peer.Endpoint{}); !errors.Is(err, peer.ErrClosed) {
+	if _, err := clients.clientForBroker(brokerConnectionKey{2, noShard}, peer.Endpoint{}); !errors.Is(err, peer.ErrClosed) {
 		t.Errorf("got %v, want %v", err, peer.ErrClosed)
 	}
 }

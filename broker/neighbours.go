@@ -27,36 +27,36 @@ type interBrokerClients struct {
 	mu struct {
 		sync.Mutex
 
-		clients map[brokerConnection]*peer.Client // Nil after close.
+		clients map[brokerConnectionKey]*peer.Client // Nil after close.
 	}
 }
 
-// brokerConnection identifies one of the connections to a broker.
-type brokerConnection struct{ nodeID, shard int32 }
+// brokerConnectionKey identifies one of the connections to a broker.
+type brokerConnectionKey struct{ nodeID, shard int32 }
 
-// noShard is the value of brokerConnection.shard for the default connection to a broker. That
+// noShard is the value of brokerConnectionKey.shard for the default connection to a broker. That
 // connection is not dedicated to a coordinator shard.
 const noShard = -1
 
 func newInterBrokerClients(opts peer.Options, listener string, image func() *controller.Image) *interBrokerClients {
 	n := &interBrokerClients{opts: opts, listener: listener, image: image}
-	n.mu.clients = map[brokerConnection]*peer.Client{}
+	n.mu.clients = map[brokerConnectionKey]*peer.Client{}
 	return n
 }
 
 // Do sends a request to a broker and returns its response. It does not try again.
 func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
-	return n.sendOnShardConnection(ctx, id, noShard, req)
+	return n.sendOnPerShardConnection(ctx, id, noShard, req)
 }
 
-// sendOnShardConnection is like Do, but uses a separate connection for each coordinator shard. A
+// sendOnPerShardConnection is like Do, but uses a separate connection for each coordinator shard. A
 // shard is the state machine for one partition of a coordinator's internal topic.
-func (n *interBrokerClients) sendOnShardConnection(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
-	at, ok := brokerListenerAddress(n.image(), id, n.listener)
+func (n *interBrokerClients) sendOnPerShardConnection(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
+	at, ok := findBrokerEndpoint(n.image(), id, n.listener)
 	if !ok {
 		return nil, fmt.Errorf("broker %d has no listener %s", id, n.listener)
 	}
-	c, err := n.clientForBroker(brokerConnection{id, shard}, at)
+	c, err := n.clientForBroker(brokerConnectionKey{id, shard}, at)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (n *interBrokerClients) sendOnShardConnection(ctx context.Context, id, shar
 }
 
 // clientForBroker returns the client that connects to a broker's current address.
-func (n *interBrokerClients) clientForBroker(id brokerConnection, at peer.Endpoint) (*peer.Client, error) {
+func (n *interBrokerClients) clientForBroker(id brokerConnectionKey, at peer.Endpoint) (*peer.Client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.clients == nil {
@@ -92,8 +92,8 @@ func (n *interBrokerClients) close() {
 	n.mu.clients = nil
 }
 
-// brokerListenerAddress finds the address of a broker's listener.
-func brokerListenerAddress(im *controller.Image, id int32, listener string) (peer.Endpoint, bool) {
+// findBrokerEndpoint finds the address of a broker's listener.
+func findBrokerEndpoint(im *controller.Image, id int32, listener string) (peer.Endpoint, bool) {
 	if b, ok := im.Broker(id); ok {
 		for _, e := range b.Endpoints {
 			if e.Listener == listener {
@@ -131,7 +131,7 @@ func (r *runningNode) setUpReplication() {
 func (r *runningNode) updateFetcherEndpoints(im *controller.Image) {
 	at := map[int32]peer.Endpoint{}
 	for b := range im.Brokers() {
-		if e, ok := brokerListenerAddress(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
+		if e, ok := findBrokerEndpoint(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
 			at[b.ID] = e
 		}
 	}

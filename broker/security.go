@@ -35,7 +35,7 @@ func (s *settings) applyUsersAndTLSSettings() (err error) {
 	case generate && !(s.isSingleNode() && s.roles.Broker):
 		return &SettingError{config.GenerateTLS, "true", "only a single node can generate its certificate; set ssl.keystore.location on each node"}
 	case addSASL && !s.isSingleNode():
-		if s.controllerSecurityProtocol(s.controllerListener()).UsesSASL() {
+		if s.controllerListenerProtocol(s.controllerListener()).UsesSASL() {
 			return nil
 		}
 		return fmt.Errorf("setting %s has no effect, because no listener uses SASL; choose listeners for it in listener.security.protocol.map", config.FirstUsers)
@@ -109,13 +109,13 @@ func (s *settings) listenerSecurityConfigs() []security.Listener {
 		out = append(out, security.Listener{Name: l.Name, Protocol: l.Protocol, Controller: true, Accepts: true, Dials: cluster && l.Name == s.controllerListener()})
 	}
 	if name := s.controllerListener(); cluster && !slices.ContainsFunc(s.controllers, func(l listener) bool { return l.Name == name }) {
-		out = append(out, security.Listener{Name: name, Protocol: s.controllerSecurityProtocol(name), Controller: true, Dials: true})
+		out = append(out, security.Listener{Name: name, Protocol: s.controllerListenerProtocol(name), Controller: true, Dials: true})
 	}
 	return out
 }
 
-// controllerSecurityProtocol returns the security protocol of a controller listener.
-func (s *settings) controllerSecurityProtocol(name string) security.Protocol {
+// controllerListenerProtocol returns the security protocol of a controller listener.
+func (s *settings) controllerListenerProtocol(name string) security.Protocol {
 	protocols, _ := parseSecurityProtocolMap(s.values("listener.security.protocol.map")) // parseListeners has checked it.
 	return cmp.Or(protocols[name], "PLAINTEXT")
 }
@@ -216,7 +216,7 @@ func (b *Broker) CACertificate() []byte {
 func (r *runningNode) serverListenerConfig(l listener, isController bool) server.Listener {
 	return server.Listener{
 		Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: isController,
-		Upgrade: r.security.TLSHandshake(l.Name), SASL: r.security.SASLConfig(l.Name),
+		Upgrade: r.security.TLSHandshakeFunc(l.Name), SASL: r.security.SASLConfig(l.Name),
 		InterBroker: len(r.settings.listeners) > 1 && l.Name == r.settings.interBrokerListener(),
 	}
 }

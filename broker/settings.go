@@ -26,7 +26,7 @@ type settings struct {
 	console     listener        // The listener that the web console connects to.
 	users       []security.User // From moldau.users.
 	static      map[string]string
-	values      config.ValueLookup
+	values      config.SettingValueGetter
 	warnings    []ignoredSettingWarning
 }
 
@@ -87,7 +87,7 @@ func resolveSettings(c Config) (*settings, error) {
 			s.static[name] = value
 		}
 	}
-	s.values = config.LayeredSettings{Static: s.static}.BrokerValueLookup()
+	s.values = config.LayeredSettings{Static: s.static}.BrokerSettingGetter()
 	if err := s.parseNodeSettings(c); err != nil {
 		return nil, err
 	}

@@ -31,16 +31,16 @@ type shardedCoordinator struct {
 	control *controlPlane
 	runtime *coordinator.Runtime
 	log     *slog.Logger
-	count   atomic.Pointer[initialPartitionCount] // Nil until the topic is first seen.
+	count   atomic.Pointer[cachedPartitionCount] // Nil until the topic is first seen.
 
 	ctx  context.Context // Ends when the broker stops.
 	stop context.CancelFunc
 	work sync.WaitGroup // Goroutines that send requests to shards.
 }
 
-// initialPartitionCount records how many partitions a coordinator's internal topic had when this broker
+// cachedPartitionCount records how many partitions a coordinator's internal topic had when this broker
 // first saw the topic.
-type initialPartitionCount struct {
+type cachedPartitionCount struct {
 	topic [16]byte
 	n     int32
 	seen  int64 // Offset of the metadata image from which n was read.
@@ -66,7 +66,7 @@ func (p *shardedCoordinator) countPartitions(im *controller.Image) int32 {
 		if known != nil && (known.topic == t.ID || known.seen >= im.Offset) {
 			return known.n
 		}
-		p.count.CompareAndSwap(known, &initialPartitionCount{topic: t.ID, n: int32(len(t.Partitions)), seen: im.Offset})
+		p.count.CompareAndSwap(known, &cachedPartitionCount{topic: t.ID, n: int32(len(t.Partitions)), seen: im.Offset})
 	}
 }
 
@@ -148,8 +148,8 @@ func (p *shardedCoordinator) close() {
 	p.work.Wait()
 }
 
-// internalTopicCreateRequest returns the request that creates a coordinator's topic.
-func internalTopicCreateRequest(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
+// newInternalTopicSpec returns the request that creates a coordinator's topic.
+func newInternalTopicSpec(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(partitions), int16(replicas)
 	for _, pair := range configs {
@@ -160,13 +160,13 @@ func internalTopicCreateRequest(name string, partitions, replicas int64, configs
 	return t
 }
 
-// canLowerReplicationFactor reports whether an internal topic may be created with fewer replicas than
+// canLowerInternalTopicReplication reports whether an internal topic may be created with fewer replicas than
 // the given setting requires. It returns true only in a single-node cluster where the user has not
 // configured the setting. There, the default of three replicas would make consumer groups unusable.
 //
 // In all other cases, as in Kafka, the topic is not created until there are enough brokers. If the
 // topic existed only on the first node that starts, it would be lost when that node is lost.
-func (s *settings) canLowerReplicationFactor(setting string) bool {
+func (s *settings) canLowerInternalTopicReplication(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }
 

@@ -45,10 +45,10 @@ func newShareGroupManager(s *settings, control *controlPlane) *sharegroup.Manage
 	})
 }
 
-// shareStateTopicCreateRequest returns the request that creates __share_group_state.
-func shareStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
+// shareStateTopicSpec returns the request that creates __share_group_state.
+func shareStateTopicSpec(s *settings) kmsg.CreateTopicsRequestTopic {
 	v := s.values
-	return internalTopicCreateRequest(shareStateTopic,
+	return newInternalTopicSpec(shareStateTopic,
 		v.Int("share.coordinator.state.topic.num.partitions"), v.Int("share.coordinator.state.topic.replication.factor"),
 		[2]string{"cleanup.policy", "delete"},
 		[2]string{"compression.type", "producer"},
@@ -70,7 +70,7 @@ func (r *runningNode) setUpShareCoordinator() {
 	}
 	r.shareCoordinator = &shareCoordinator{
 		peers: newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load),
-		shardedCoordinator: newShardedCoordinator(shareStateTopicCreateRequest(r.settings), r.control, coordinator.Options{
+		shardedCoordinator: newShardedCoordinator(shareStateTopicSpec(r.settings), r.control, coordinator.Options{
 			Name:     "share",
 			NewShard: func(int32) coordinator.Shard { return share.New(cfg) },
 			Deliver: func(partition, _ int32, message any) {
@@ -81,11 +81,11 @@ func (r *runningNode) setUpShareCoordinator() {
 			Metrics:       coordinator.NewMetrics(r.cfg.Metrics, "share"),
 		}),
 	}
-	r.shareCoordinator.fewerReplicas = r.settings.canLowerReplicationFactor("share.coordinator.state.topic.replication.factor")
+	r.shareCoordinator.fewerReplicas = r.settings.canLowerInternalTopicReplication("share.coordinator.state.topic.replication.factor")
 	r.shareState = sharestate.NewClient(sharestate.Options{
 		NodeID: r.meta.NodeID, Logger: r.log, Shares: r.shareCoordinator, Groups: r.groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: r.control.image.Load, Send: r.shareCoordinator.peers.Do, HighWatermark: r.readLeaderHighWatermark,
-		SendToShard: r.shareCoordinator.peers.sendOnShardConnection, ShardForKey: r.shareCoordinator.partitionForKey,
+		SendToShard: r.shareCoordinator.peers.sendOnPerShardConnection, ShardForKey: r.shareCoordinator.partitionForKey,
 	})
 	r.groups.shareState = r.shareState
 }

@@ -32,7 +32,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		if err := r.setUpSecurity(); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.openDataDirectory(quorumBootstrapConfig{}); err != nil {
+		if err := r.openDataDirectory(storageFormatConfig{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())
@@ -46,7 +46,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "lines", 1, 1
 		req.Topics = append(req.Topics, topic)
-		if _, err := r.control.CallLocalController(t.Context(), controller.Request{Body: req}); err == nil {
+		if _, err := r.control.CallLocalController(t.Context(), controller.ClientRequest{Body: req}); err == nil {
 			t.Error("a topic was made on a disk that fails")
 		}
 		if err := r.close(failure); !errors.Is(err, syscall.EIO) {
@@ -106,7 +106,7 @@ func TestStopWhileRecovering(t *testing.T) {
 			fault := vfs.NewFaultFS(disk)
 			ctx, stop := context.WithCancel(t.Context())
 			logs := map[string]bool{}
-			fault.SetBeforeCallHook(func(e vfs.Call) {
+			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 				if dir := filepath.Dir(e.Path); len(dir) == len("/data/a-0") && strings.HasSuffix(e.Path, ".log") {
 					if logs[dir] = true; len(logs) > opened {
 						stop()

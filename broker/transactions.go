@@ -54,25 +54,25 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 	}
 	metrics := coordinator.NewMetrics(host.Metrics, "transaction")
 	metrics.LoadTime = &t.loadTime
-	t.shardedCoordinator = newShardedCoordinator(txnStateTopicCreateRequest(s), control, coordinator.Options{
+	t.shardedCoordinator = newShardedCoordinator(txnStateTopicSpec(s), control, coordinator.Options{
 		Name:     "transaction",
 		Now:      host.Harness.coordinatorClock(),
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
-		Deliver:  t.handleShardMessage,
+		Deliver:  t.handleMessageFromShard,
 		Logger:   host.Logger,
 		// Kafka uses the transaction's timeout as the timeout for writing to __transaction_state.
 		// This broker uses request.timeout.ms, because clients wait no longer than that anyway.
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       metrics,
 	})
-	t.fewerReplicas = s.canLowerReplicationFactor("transaction.state.log.replication.factor")
+	t.fewerReplicas = s.canLowerInternalTopicReplication("transaction.state.log.replication.factor")
 	t.markers = newTxnMarkerSender(t, write)
 	return t
 }
 
-// txnStateTopicCreateRequest returns the request that creates __transaction_state.
-func txnStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
-	return internalTopicCreateRequest(transactionsTopic,
+// txnStateTopicSpec returns the request that creates __transaction_state.
+func txnStateTopicSpec(s *settings) kmsg.CreateTopicsRequestTopic {
+	return newInternalTopicSpec(transactionsTopic,
 		s.values.Int("transaction.state.log.num.partitions"), s.values.Int("transaction.state.log.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "uncompressed"},
@@ -90,10 +90,10 @@ func (t *txnCoordinator) onLeadershipChange(l replica.LeadershipChange) {
 	}
 }
 
-// handleShardMessage handles a request to write markers or to allocate producer ids. The request
+// handleMessageFromShard handles a request to write markers or to allocate producer ids. The request
 // comes from a shard, the state machine of one __transaction_state partition. This method must not
 // block, and must not call a shard directly.
-func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any) {
+func (t *txnCoordinator) handleMessageFromShard(partition, epoch int32, message any) {
 	switch m := message.(type) {
 	case txn.WriteMarkersRequest:
 		t.markers.enqueue(partition, epoch, m)
@@ -106,15 +106,15 @@ func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any)
 				}
 				first, n = 0, 0
 			}
-			t.sendToShard(partition, txn.ProducerIDBlock{First: first, Count: n})
+			t.sendToShardWithRetry(partition, txn.ProducerIDBlock{First: first, Count: n})
 		})
 	}
 }
 
-// sendToShard sends a message to the coordinator shard of one __transaction_state partition, and
+// sendToShardWithRetry sends a message to the coordinator shard of one __transaction_state partition, and
 // retries while that shard is unavailable. It ignores other errors, because a shard that is loaded
 // again repeats its unanswered requests.
-func (t *txnCoordinator) sendToShard(partition int32, in any) {
+func (t *txnCoordinator) sendToShardWithRetry(partition int32, in any) {
 	for {
 		_, err := t.runtime.SubmitAndWait(t.ctx, partition, in)
 		if !errors.Is(err, coordinator.ErrUnavailable) || t.ctx.Err() != nil {

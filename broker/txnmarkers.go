@@ -82,7 +82,7 @@ func (m *txnMarkerSender) handleEvent(event any) {
 		m.txns.work.Go(func() { m.send(q) })
 	}
 	for _, d := range eff.Done {
-		m.txns.work.Go(func() { m.txns.sendToShard(d.Partition, d.Written) })
+		m.txns.work.Go(func() { m.txns.sendToShardWithRetry(d.Partition, d.Written) })
 	}
 	switch {
 	case eff.Wake.IsZero() && m.mu.alarm == nil:

@@ -222,12 +222,12 @@ func indentProtocolMessage(s string) string {
 	for i := 0; i < len(s); {
 		switch c := s[i]; c {
 		case '"', '<':
-			n := leadingLiteralLength(s[i:])
+			n := indexAfterLiteral(s[i:])
 			b.WriteString(s[i : i+n])
 			i += n
 			continue
 		case '{', '[':
-			if n := leadingStructOrListLength(s[i:]); n <= short {
+			if n := indexAfterClosingBracket(s[i:]); n <= short {
 				b.WriteString(s[i : i+n])
 				i += n
 				continue
@@ -257,8 +257,8 @@ func writeNewlineAndIndent(b *strings.Builder, depth int) {
 	b.WriteString("\n" + strings.Repeat("  ", depth))
 }
 
-// leadingLiteralLength returns the length of the string or byte literal at the start of s.
-func leadingLiteralLength(s string) int {
+// indexAfterLiteral returns the length of the string or byte literal at the start of s.
+func indexAfterLiteral(s string) int {
 	end := byte('>')
 	if s[0] == '"' {
 		end = '"'
@@ -274,13 +274,13 @@ func leadingLiteralLength(s string) int {
 	return len(s)
 }
 
-// leadingStructOrListLength returns the length of the structure or list at the start of s.
-func leadingStructOrListLength(s string) int {
+// indexAfterClosingBracket returns the length of the structure or list at the start of s.
+func indexAfterClosingBracket(s string) int {
 	depth := 0
 	for i := 0; i < len(s); {
 		switch s[i] {
 		case '"', '<':
-			i += leadingLiteralLength(s[i:])
+			i += indexAfterLiteral(s[i:])
 			continue
 		case '{', '[':
 			depth++

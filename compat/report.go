@@ -98,9 +98,9 @@ func (r *Report) HasFailures() bool {
 	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
 }
 
-// formatMinKafkaReleaseNote formats the note "(since Kafka X)", where X is the first release with the
+// formatSinceKafkaVersion formats the note "(since Kafka X)", where X is the first release with the
 // behavior that a scenario expects.
-func formatMinKafkaReleaseNote(release string) string {
+func formatSinceKafkaVersion(release string) string {
 	if release == "" {
 		return ""
 	}
@@ -124,7 +124,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 		if res.Outcome == Passed && len(res.Left) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatMinKafkaReleaseNote(res.Since))
+		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSinceKafkaVersion(res.Since))
 		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatCleanupErrors()) {
 			if line != "" {
 				fmt.Fprintf(&b, "    %s\n", line)

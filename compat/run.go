@@ -93,7 +93,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 		target.SetRestartFunc(r.Restart)
 	}
 	target.SetStopFunc(r.Stop)
-	undo, err := target.TakeOverAllCoordinators(ctx)
+	undo, err := target.BecomeSoleCoordinator(ctx)
 	defer func() {
 		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))

@@ -125,8 +125,8 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	answers := make(chan replyOrError, 1)
 	a.mu.last++
 	a.mu.waiters[a.mu.last] = answers
-	a.mu.queue = append(a.mu.queue, queuedShardInput{a.mu.last, in, startTiming(a.rt.opts.Metrics.QueueTime)})
-	wake := a.tryMarkRunningLocked()
+	a.mu.queue = append(a.mu.queue, queuedShardInput{a.mu.last, in, startDurationMeasurement(a.rt.opts.Metrics.QueueTime)})
+	wake := a.tryAcquireShardLocked()
 	a.mu.Unlock()
 	if wake {
 		a.run(1)
@@ -139,7 +139,7 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 func (a *shardActor) onCommit() {
 	a.mu.Lock()
 	a.mu.commit = true
-	wake := a.mu.phase == active && a.tryMarkRunningLocked()
+	wake := a.mu.phase == active && a.tryAcquireShardLocked()
 	a.mu.Unlock()
 	if wake {
 		go a.run(-1)
@@ -150,16 +150,16 @@ func (a *shardActor) onCommit() {
 func (a *shardActor) onTimerDue() {
 	a.mu.Lock()
 	a.mu.due = true
-	wake := a.mu.phase == active && a.tryMarkRunningLocked()
+	wake := a.mu.phase == active && a.tryAcquireShardLocked()
 	a.mu.Unlock()
 	if wake {
 		a.run(-1)
 	}
 }
 
-// tryMarkRunningLocked gives the calling goroutine exclusive ownership of the shard. It returns false if
+// tryAcquireShardLocked gives the calling goroutine exclusive ownership of the shard. It returns false if
 // another goroutine is already running the shard.
-func (a *shardActor) tryMarkRunningLocked() bool {
+func (a *shardActor) tryAcquireShardLocked() bool {
 	if a.mu.running {
 		return false
 	}
@@ -179,11 +179,11 @@ func (a *shardActor) stop(err error) {
 	}
 	a.mu.phase, a.mu.err = stopped, err
 	a.mu.queue = nil
-	a.failWaitersLocked(err)
+	a.failPendingRequestsLocked(err)
 	if was == loading {
 		close(a.mu.settled)
 	}
-	wake := a.tryMarkRunningLocked()
+	wake := a.tryAcquireShardLocked()
 	a.mu.Unlock()
 	if wake {
 		a.releaseResources()
@@ -201,12 +201,12 @@ func (a *shardActor) releaseResources() {
 	close(a.done)
 }
 
-// discardShardAfterError drops the coordinator partition's in-memory state and fails all waiting
+// failAndMaybeReloadShard drops the coordinator partition's in-memory state and fails all waiting
 // requests. It then starts to reload the state from the log. There is no reload if this broker has
 // lost the leadership, or if the previous failure was less than reloadPause ago.
 //
 // The caller must have exclusive access to the state (mu.running). The call ends that access.
-func (a *shardActor) discardShardAfterError(err error) {
+func (a *shardActor) failAndMaybeReloadShard(err error) {
 	if a.alarm != nil {
 		a.alarm.Stop()
 	}
@@ -235,7 +235,7 @@ func (a *shardActor) discardShardAfterError(err error) {
 		a.mu.settled = make(chan struct{})
 	}
 	a.mu.queue = nil
-	a.failWaitersLocked(answer)
+	a.failPendingRequestsLocked(answer)
 	switch {
 	case again:
 		a.mu.phase, a.mu.err = loading, ErrLoading
@@ -254,7 +254,7 @@ func (a *shardActor) discardShardAfterError(err error) {
 	a.mu.running = false
 }
 
-func (a *shardActor) failWaitersLocked(err error) {
+func (a *shardActor) failPendingRequestsLocked(err error) {
 	for t, w := range a.mu.waiters {
 		delete(a.mu.waiters, t)
 		w <- replyOrError{err: err}

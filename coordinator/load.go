@@ -36,7 +36,7 @@ func (a *shardActor) loadShard() {
 		if a.ctx.Err() == nil {
 			a.logger.LogAttrs(a.ctx, slog.LevelError, "shard was not loaded", slog.Any("err", err))
 		}
-		a.discardShardAfterError(err)
+		a.failAndMaybeReloadShard(err)
 		return
 	}
 	a.run(-1)
@@ -61,7 +61,7 @@ func (a *shardActor) replayLog() error {
 	a.shard = shard
 	took := time.Since(began)
 	a.rt.opts.Metrics.LoadSeconds.Observe(took.Seconds())
-	finishTiming(a.rt.opts.Metrics.LoadTime, began)
+	observeElapsedTime(a.rt.opts.Metrics.LoadTime, began)
 	a.logger.LogAttrs(a.ctx, logLevelForLoadTime(took), "shard loaded",
 		slog.Int("records", records), slog.Int64("end", a.log.LogEndOffset()), slog.Int64("took_us", took.Microseconds()))
 	return nil
@@ -79,8 +79,8 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 // notifyShardLoaded tells the state machine that its log has been loaded. It then performs the
 // actions that the state machine requests, such as writing records.
 func (a *shardActor) notifyShardLoaded() error {
-	a.processCommittedOffset()
-	return a.runStateTransition(0, nil, a.shard.OnLoaded)
+	a.notifyCommitAndSendReplies()
+	return a.callShardAndApplyEffects(0, nil, a.shard.OnLoaded)
 }
 
 // LogReplayer applies the records of a coordinator's log to in-memory state. Every Shard is a

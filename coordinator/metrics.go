@@ -26,16 +26,16 @@ type DurationObserver interface {
 	Observe(now time.Time, took time.Duration)
 }
 
-// startTiming returns the current time as the start of a measurement. If o is nil, it returns the
+// startDurationMeasurement returns the current time as the start of a measurement. If o is nil, it returns the
 // zero time and does not read the clock.
-func startTiming(o DurationObserver) (began time.Time) {
+func startDurationMeasurement(o DurationObserver) (began time.Time) {
 	if o != nil {
 		began = time.Now()
 	}
 	return began
 }
 
-func finishTiming(o DurationObserver, began time.Time) {
+func observeElapsedTime(o DurationObserver, began time.Time) {
 	if o != nil {
 		now := time.Now()
 		o.Observe(now, now.Sub(began))

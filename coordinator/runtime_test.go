@@ -358,7 +358,7 @@ func TestTimers(t *testing.T) {
 		var fired []firing
 		r.prep = func(s *toy) {
 			s.fired = func(key any, now time.Time) { fired = append(fired, firing{key, now.Sub(start)}) }
-			s.loaded = []coordinator.TimerRequest{{Key: "loaded", At: start.Add(5 * time.Second)}}
+			s.loaded = []coordinator.TimerUpdate{{Key: "loaded", At: start.Add(5 * time.Second)}}
 		}
 		r.elect()
 		late := r.begin(t.Context(), sleep{"late", 9 * time.Second})
@@ -392,7 +392,7 @@ func TestDueInOrder(t *testing.T) {
 		var fired []any
 		r.prep = func(s *toy) {
 			for key := range 20 {
-				s.loaded = append(s.loaded, coordinator.TimerRequest{Key: key, At: time.Now().Add(time.Second)})
+				s.loaded = append(s.loaded, coordinator.TimerUpdate{Key: key, At: time.Now().Add(time.Second)})
 			}
 			s.fired = func(key any, _ time.Time) { fired = append(fired, key) }
 		}

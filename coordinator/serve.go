@@ -25,7 +25,7 @@ func (a *shardActor) run(rounds int) {
 			return
 		}
 		if err := a.runWithPanicRecovery(func() error { return a.runWorkItem(w) }); err != nil {
-			a.discardShardAfterError(err)
+			a.failAndMaybeReloadShard(err)
 			return
 		}
 	}
@@ -81,7 +81,7 @@ func (a *shardActor) runWorkItem(w workItem) error {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
 		}
-		a.processCommittedOffset()
+		a.notifyCommitAndSendReplies()
 	}
 	_, isTimerCheck := w.job.in.(fireTimersRequest)
 	if w.due || isTimerCheck {
@@ -98,9 +98,9 @@ func (a *shardActor) runWorkItem(w workItem) error {
 	}
 	if w.job.ticket != 0 {
 		metrics := a.rt.opts.Metrics
-		finishTiming(metrics.QueueTime, w.job.queuedAt)
-		defer finishTiming(metrics.ProcessingTime, startTiming(metrics.ProcessingTime))
-		return a.runStateTransition(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
+		observeElapsedTime(metrics.QueueTime, w.job.queuedAt)
+		defer observeElapsedTime(metrics.ProcessingTime, startDurationMeasurement(metrics.ProcessingTime))
+		return a.callShardAndApplyEffects(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
 			return a.shard.Step(m, w.job.ticket, w.job.in)
 		})
 	}
@@ -122,7 +122,7 @@ func (a *shardActor) fireDueTimers() error {
 			a.failTimedOutReplies(now)
 			continue
 		}
-		err := a.runStateTransition(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
+		err := a.callShardAndApplyEffects(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
 		if err != nil {
 			return err
 		}
@@ -131,10 +131,10 @@ func (a *shardActor) fireDueTimers() error {
 	return nil
 }
 
-// runStateTransition runs one transition of the coordinator's state machine. It calls decide and
+// callShardAndApplyEffects runs one transition of the coordinator's state machine. It calls decide and
 // executes the returned Effects: it appends the records, sets the timers, and queues the replies and
 // outgoing messages.
-func (a *shardActor) runStateTransition(t RequestID, in any, decide func(ShardCallContext) Effects) error {
+func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(ShardCallContext) Effects) error {
 	m := a.newCallContext()
 	eff := decide(m)
 	if len(eff.Records) > 0 {
@@ -198,7 +198,7 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
 	}
-	a.processCommittedOffset()
+	a.notifyCommitAndSendReplies()
 	limit := a.rt.opts.CommitTimeout
 	parked := limit > 0 && len(a.parked) > 0 && !a.timers.has(commitTimeoutTimerKey{})
 	if parked {
@@ -232,9 +232,9 @@ func (a *shardActor) failTimedOutReplies(now time.Time) {
 	}
 }
 
-// processCommittedOffset tells the coordinator's state machine how far its log is committed. It
+// notifyCommitAndSendReplies tells the coordinator's state machine how far its log is committed. It
 // then sends the replies and messages that were waiting for this commit.
-func (a *shardActor) processCommittedOffset() {
+func (a *shardActor) notifyCommitAndSendReplies() {
 	committed := a.log.CommittedOffset()
 	if committed > a.published {
 		a.published = committed

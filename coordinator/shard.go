@@ -42,7 +42,7 @@ type Effects struct {
 	// messages are lost if this broker stops leading the partition or the Shard fails. Shard.OnLoaded
 	// must therefore send all essential messages again.
 	Sends  []any
-	Timers []TimerRequest
+	Timers []TimerUpdate
 }
 
 // Reply is a shard's response to a waiting caller. The field To identifies the caller. Replying to
@@ -53,9 +53,9 @@ type Reply struct {
 	Err  error
 }
 
-// TimerRequest asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key
+// TimerUpdate asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key
 // has at most one timer: setting the key again replaces the timer, and a zero At cancels it.
-type TimerRequest struct {
+type TimerUpdate struct {
 	Key any // Must be comparable.
 	At  time.Time
 }

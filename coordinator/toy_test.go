@@ -24,7 +24,7 @@ type toy struct {
 	told    []int64                              // What OnCommitted said.
 	owed    []any                                // Sent by OnLoaded.
 	onStep  func(m coordinator.ShardCallContext) // For tests to look in.
-	loaded  []coordinator.TimerRequest           // Effects of OnLoaded.
+	loaded  []coordinator.TimerUpdate            // Effects of OnLoaded.
 	fired   func(key any, now time.Time)         // Told of timers.
 }
 
@@ -82,10 +82,10 @@ func (s *toy) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in a
 		return answer(t, s.values[in.key])
 	case sleep:
 		s.sleeper[in.key] = t
-		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: in.key, At: m.Now.Add(in.d)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in.key, At: m.Now.Add(in.d)}}}
 	case cancel:
 		eff := answer(t, "cancelled")
-		eff.Timers = []coordinator.TimerRequest{{Key: in.key}}
+		eff.Timers = []coordinator.TimerUpdate{{Key: in.key}}
 		return eff
 	case reply:
 		return answer(in.to, nil)

@@ -378,7 +378,7 @@ func (l *clusterLoad) produce(ctx context.Context) error {
 	}
 	flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), healIn)
 	defer cancel()
-	return errors.Join(client.Flush(flush), failed.get())
+	return errors.Join(client.Flush(flush), failed.firstError())
 }
 
 // perTransaction is the number of records in each transaction.
@@ -411,7 +411,7 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 				func(_ *kgo.Record, err error) { failed.add(err) })
 		}
 		if err == nil {
-			err = errors.Join(client.Flush(work), failed.get())
+			err = errors.Join(client.Flush(work), failed.firstError())
 		}
 		if err == nil {
 			err = client.EndTransaction(work, outcome)

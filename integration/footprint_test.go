@@ -162,7 +162,7 @@ func BenchmarkProduce(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")
-	if err := failed.get(); err != nil {
+	if err := failed.firstError(); err != nil {
 		b.Fatal(err)
 	}
 }

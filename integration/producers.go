@@ -82,7 +82,7 @@ func newFranzProducer(_ *testing.T, addr, topic string) func(context.Context, io
 		for in.Scan() {
 			client.Produce(ctx, &kgo.Record{Value: bytes.Clone(in.Bytes())}, func(_ *kgo.Record, err error) { failed.add(err) })
 		}
-		return errors.Join(in.Err(), client.Flush(ctx), failed.get())
+		return errors.Join(in.Err(), client.Flush(ctx), failed.firstError())
 	}
 }
 
@@ -122,7 +122,7 @@ func newSaramaProducer(_ *testing.T, addr, topic string) func(context.Context, i
 		answered.Wait() // A closed sarama producer gives up its retries, so wait for the responses first.
 		p.AsyncClose()
 		drained.Wait()
-		return errors.Join(in.Err(), failed.get())
+		return errors.Join(in.Err(), failed.firstError())
 	}
 }
 
@@ -151,7 +151,7 @@ func (f *firstErrorRecorder) add(err error) {
 	}
 }
 
-func (f *firstErrorRecorder) get() error {
+func (f *firstErrorRecorder) firstError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.err

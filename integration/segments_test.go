@@ -65,7 +65,7 @@ func fillSegments(b *testing.B, m *MoldauBroker, topic string, count int) {
 		r := &kgo.Record{Value: value, Timestamp: start.Add(time.Duration(n) * 10 * time.Millisecond)}
 		client.Produce(b.Context(), r, func(_ *kgo.Record, err error) { failed.add(err) })
 	}
-	if err := errors.Join(client.Flush(b.Context()), failed.get()); err != nil {
+	if err := errors.Join(client.Flush(b.Context()), failed.firstError()); err != nil {
 		b.Fatal(err)
 	}
 	files, err := filepath.Glob(filepath.Join(m.Dir(), topic+"-0", "*.log"))

@@ -30,7 +30,7 @@ type AppendResult struct {
 // Append appends one batch as the leader. It sets the offsets and the leader epoch in b and writes
 // it. The caller has checked the batch with batch.ValidateForAppend.
 //
-// If the batch is rejected, the error comes from producer.StateManager.CheckBatch or is a
+// If the batch is rejected, the error comes from producer.StateManager.CheckDataBatch or is a
 // *BatchTooLargeError. After a *StorageError the log is unchanged. After a *LogFailedError the log
 // rejects all writes.
 //
@@ -82,7 +82,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	case v.Duplicate:
 		// The caller must flush even for a duplicate, because the original append may not be
 		// durable yet.
-		return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.IsFlushMessageLimitReached()}, nil
+		return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.NeedsFlushByMessageCount()}, nil
 	}
 	b.SetBaseOffset(l.EndPosition().Offset)
 	b.SetLeaderEpoch(epoch)
@@ -90,7 +90,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 		return AppendResult{}, err
 	}
 	l.updateStateAfterAppend(now, b, marker)
-	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.IsFlushMessageLimitReached()}, l.Err()
+	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.NeedsFlushByMessageCount()}, l.Err()
 }
 
 func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarker, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (producer.BatchCheckResult, error) {
@@ -99,7 +99,7 @@ func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarke
 	if m != nil {
 		return producer.BatchCheckResult{}, l.mu.producers.CheckTxnMarker(b, *m, o, txnVersion)
 	}
-	return l.mu.producers.CheckBatch(b, o, g)
+	return l.mu.producers.CheckDataBatch(b, o, g)
 }
 
 // AppendAsFollower appends whole batches from the leader and keeps their offsets and epochs.
@@ -292,5 +292,5 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 		}
 	}
 	l.updateAndPublishState(func(s *logState) { s.end = end })
-	l.requestMaintenance()
+	l.requestFlushCheck()
 }

@@ -26,7 +26,7 @@ func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) er
 		return nil
 	}
 	f.doubtful = true
-	if err := checkpoint.WriteOffsets(s.fs, s.path(f.name), sortedCheckpointEntries(values)); err != nil {
+	if err := checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), sortedCheckpointEntries(values)); err != nil {
 		for key, v := range values {
 			f.most[key] = max(f.most[key], v)
 		}

@@ -91,7 +91,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	}
 	// Write the recovery point to disk before compacting, because compaction can leave an offset gap
 	// between segments. If the gap were above the stored recovery point and compaction were later
-	// turned off, crash recovery would mistake the gap for lost records (see checkGapAfterSegment).
+	// turned off, crash recovery would mistake the gap for lost records (see checkOffsetGapAfterSegment).
 	if err := c.log.store.writeOffsetCheckpoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -145,7 +145,7 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, er
 		return nil, err
 	}
 	if !keys.IsFull() {
-		keys.SkipToOffset(p.UpTo)
+		keys.AdvanceNextOffsetToScan(p.UpTo)
 	}
 	return keys, nil
 }
@@ -160,9 +160,9 @@ func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b ba
 			return false, err
 		}
 	case !txns.TrackDataBatch(b):
-		return keys.AddBatch(b)
+		return keys.AddKeysFromBatch(b)
 	}
-	keys.SkipToOffset(b.NextOffset())
+	keys.AdvanceNextOffsetToScan(b.NextOffset())
 	return true, nil
 }
 
@@ -212,16 +212,16 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.
-func (c *compactionRound) filterBatch(f *compact.RecordFilter, seg *segment.Segment, b batch.Batch, pos int64) (compact.BatchResult, error) {
+func (c *compactionRound) filterBatch(f *compact.RecordFilter, seg *segment.Segment, b batch.Batch, pos int64) (compact.CompactedBatch, error) {
 	if err := c.errIfStopped(); err != nil {
-		return compact.BatchResult{}, err
+		return compact.CompactedBatch{}, err
 	}
 	if err := b.CheckCRC(); err != nil {
-		return compact.BatchResult{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
+		return compact.CompactedBatch{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}
 	r, err := f.CompactBatch(b)
 	if err != nil {
-		return compact.BatchResult{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
+		return compact.CompactedBatch{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}
 	return r, c.pace.throttle(c.ctx, len(b)+len(r.Batch))
 }
@@ -236,7 +236,7 @@ type compactedSegmentWriter struct {
 }
 
 // writeBatch writes the part of a batch that survived compaction.
-func (w *compactedSegmentWriter) writeBatch(r compact.BatchResult) error {
+func (w *compactedSegmentWriter) writeBatch(r compact.CompactedBatch) error {
 	if len(w.made) == 0 {
 		if err := w.startSegment(); err != nil {
 			return err
@@ -353,7 +353,7 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	}
 	l.writer.touched = true
 	for _, seg := range slices.Backward(fresh) {
-		if err := seg.Rename(segment.SwapSuffix); err != nil {
+		if err := seg.RenameFilesToSuffix(segment.SwapSuffix); err != nil {
 			return l.undoSegmentSwap(fresh, err)
 		}
 		if err := l.fs.SyncDir(l.Dir()); err != nil {
@@ -370,7 +370,7 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
 		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
-		l.mu.recent.removeBelow(end)
+		l.mu.recent.evictBelowOffset(end)
 	})
 	if err := l.replaceWithCompactedFiles(sources, fresh); err != nil {
 		return l.markFailed(fmt.Errorf("compaction: %w", err))
@@ -417,7 +417,7 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	}
 	l.sync.names.recordChange()
 	for _, seg := range fresh {
-		if err := seg.Rename(""); err != nil {
+		if err := seg.RenameFilesToSuffix(""); err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func checkEmptied(t testing.TB, l *Log) {
 		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark().Offset {
 			continue
 		}
-		needed := slices.ContainsFunc(l.ProducerStates(), func(e producer.StateEntry) bool {
+		needed := slices.ContainsFunc(l.ProducerStates(), func(e producer.SnapshotEntry) bool {
 			marks := e.LastOffset < 0 && b.IsControl() && e.Epoch == b.ProducerEpoch()
 			return e.ProducerID == b.ProducerID() && (e.LastOffset == b.LastOffset() || marks)
 		})
@@ -194,7 +194,7 @@ func TestCompactModel(t *testing.T) {
 // known is what a log must know of its producers even if it has to read them from its
 // batches: the last marker of one that has written data since may go, and with it the
 // epoch of the coordinator, as in Kafka.
-func known(list []producer.StateEntry) []producer.StateEntry {
+func known(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for i := range list {
 		list[i].CoordinatorEpoch, list[i].TimestampMs = -1, 0
 	}
@@ -222,7 +222,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 			}
 			commitAll(l)
 			want, producers, end := m.latest(0), known(l.ProducerStates()), l.EndPosition().Offset
-			fault.SetBeforeCallHook(func(e vfs.Call) {
+			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 				// Of the many small writes a few will do: none is synced yet.
 				if !e.IsMutation() || (e.Op == vfs.OpWrite || e.Op == vfs.OpOpen) && rng.IntN(8) > 0 {
 					return
@@ -255,11 +255,11 @@ func TestCrashWhileCompacting(t *testing.T) {
 }
 
 // crashAgain cuts the power while a start completes a swap.
-func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.StateEntry, end int64) {
+func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
 	first := disk.SimulateCrash(rng, vfs.CrashKeepAll)
 	fault := vfs.NewFaultFS(first)
-	fault.SetBeforeCallHook(func(e vfs.Call) {
+	fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 		if !e.IsMutation() {
 			return
 		}
@@ -279,7 +279,7 @@ func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want 
 }
 
 // inspectFuture opens what a power cut left.
-func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.StateEntry, end int64) {
+func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
 	if !compacts { // The policy was changed before the power came back.
 		cfg.Compact, cfg.Delete = false, true

@@ -236,7 +236,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		rng := rand.New(rand.NewPCG(seed, 0))
-		fault.SetBeforeCallHook(func(e vfs.Call) {
+		fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 			if !e.IsMutation() {
 				return
 			}
@@ -452,7 +452,7 @@ func TestCompactionStops(t *testing.T) {
 			}
 			st := l.state.Load()
 			done := false
-			fault.SetBeforeSyncHook(func(e vfs.Call) {
+			fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 				if !done && segmentFile(e.Path, ".log.cleaned") {
 					done = true
 					if err := act(s, l); err != nil {

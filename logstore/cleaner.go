@@ -171,8 +171,8 @@ func (l *Log) advanceCompactedOffset(offset, cuts int64) {
 	}
 }
 
-// lowerCompactedOffset marks all records at or above the given offset as not yet compacted.
-func (l *Log) lowerCompactedOffset(offset int64) {
+// rewindCompactedOffset marks all records at or above the given offset as not yet compacted.
+func (l *Log) rewindCompactedOffset(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cleaned.Store(min(l.cleaned.Load(), offset))

@@ -136,17 +136,17 @@ func (l *Log) isOnlyActiveSegmentUnsynced() bool {
 }
 
 func (l *Log) writeTempEpochFile() error {
-	return l.runIfEpochFileStale(func(path string, list checkpoint.LeaderEpochList) error {
-		return vfs.WriteTempFile(l.fs, path, checkpoint.EncodeEpochs(list))
+	return l.runIfLeaderEpochFileStale(func(path string, list checkpoint.LeaderEpochList) error {
+		return vfs.WriteTempFile(l.fs, path, checkpoint.EncodeLeaderEpochs(list))
 	})
 }
 
 func (l *Log) renameTempEpochFile() error {
-	return l.runIfEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.CommitTempFile(l.fs, path) })
+	return l.runIfLeaderEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.CommitTempFile(l.fs, path) })
 }
 
-// runIfEpochFileStale runs the callback if the leader epoch file is out of date.
-func (l *Log) runIfEpochFileStale(do func(path string, list checkpoint.LeaderEpochList) error) error {
+// runIfLeaderEpochFileStale runs the callback if the leader epoch file is out of date.
+func (l *Log) runIfLeaderEpochFileStale(do func(path string, list checkpoint.LeaderEpochList) error) error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()

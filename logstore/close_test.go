@@ -77,7 +77,7 @@ func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string,
 		mustAppend(t, l, produced(7, 0, 0, 2, false, t0))
 	}
 	var count atomic.Int64
-	fault.SetBeforeSyncHook(func(vfs.Call) { count.Add(1) })
+	fault.SetBeforeSyncHook(func(vfs.FileSystemCall) { count.Add(1) })
 	closeStore(t, s)
 	files = map[string]string{}
 	syncTree(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), dataDir, files)

@@ -75,7 +75,7 @@ func newCrasher(t *testing.T, seed uint64) *crasher {
 		timelines: [][]batch.Batch{nil},
 	}
 	c.fs = vfs.NewFaultFS(c.disk)
-	c.fs.SetBeforeSyncHook(func(vfs.Call) { c.cut() })
+	c.fs.SetBeforeSyncHook(func(vfs.FileSystemCall) { c.cut() })
 	c.store, c.log = openLog(t, c.fs, c.cfg)
 	return c
 }
@@ -141,7 +141,7 @@ func (c *crasher) must(err error) {
 // append adds a batch of some kind and acknowledges it, mostly.
 func (c *crasher) append() {
 	pid := int64(c.rng.IntN(3))
-	e := producer.StateEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
+	e := producer.SnapshotEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
 	for _, known := range c.log.ProducerStates() {
 		if known.ProducerID == pid {
 			e = known
@@ -330,7 +330,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 	}
 	to := l.state.Load().activeSegment().BaseOffset() - 1
 	flushes := 0
-	fs.SetBeforeSyncHook(func(e vfs.Call) {
+	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if e.Op != vfs.OpSyncDir || flushes > 0 {
 			return
 		}
@@ -374,7 +374,7 @@ func TestCrashInRecovery(t *testing.T) {
 	}
 	disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	fs, cuts := vfs.NewFaultFS(disk), uint64(0)
-	fs.SetBeforeSyncHook(func(vfs.Call) {
+	fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {
 		for _, mode := range vfs.CrashModes() {
 			cuts++
 			_, after := openLog(t, disk.SimulateCrash(rand.New(rand.NewPCG(cuts, 0)), mode), cfg)
@@ -413,7 +413,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	}
 	add()
 	sealedAgain := false
-	fs.SetBeforeSyncHook(func(e vfs.Call) {
+	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".snapshot") && !sealedAgain { // The indexes are synced.
 			sealedAgain = true
 			for l.SegmentCount() < 2 {
@@ -469,7 +469,7 @@ func TestCrashWhileRecovering(t *testing.T) {
 func (c *crasher) recover(first vfs.CrashMode) {
 	disk := c.disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), first)
 	fs := vfs.NewFaultFS(disk)
-	fs.SetBeforeCallHook(func(e vfs.Call) {
+	fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 		if !e.IsMutation() {
 			return
 		}

@@ -38,12 +38,12 @@ func (s *Store) ListPartitionDirs() ([]PartitionDir, error) {
 // The id is zero if partition.metadata is missing or damaged. The epoch is -1 if the leader epoch
 // file is missing or damaged.
 func (s *Store) InspectPartitionDir(d PartitionDir) (topicID [16]byte, epoch int32, err error) {
-	dir := s.path(partitionDirName(d.Topic, d.Partition))
+	dir := s.pathInDataDir(partitionDirName(d.Topic, d.Partition))
 	topicID, err = checkpoint.ReadTopicID(s.fs, filepath.Join(dir, checkpoint.PartitionMetadata))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && errIfCheckpointCorrupt(err) == nil {
 		return topicID, -1, err
 	}
-	epochs, err := checkpoint.ReadEpochs(s.fs, filepath.Join(dir, checkpoint.LeaderEpochs))
+	epochs, err := checkpoint.ReadLeaderEpochs(s.fs, filepath.Join(dir, checkpoint.LeaderEpochs))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && errIfCheckpointCorrupt(err) == nil {
 		return topicID, -1, err
 	}

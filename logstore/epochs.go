@@ -54,7 +54,7 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 // saved epochs. Otherwise, if the file is damaged or contradicts the batches, it rebuilds the epochs
 // from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
-	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
+	list, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
 	if reason == nil && err != nil {
 		return err
@@ -176,7 +176,7 @@ func (l *Log) writeEpochs() error {
 	if !dirty {
 		return nil
 	}
-	err := l.sync.names.syncAndMarkDurable(func() error { return checkpoint.WriteEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
+	err := l.sync.names.syncAndMarkDurable(func() error { return checkpoint.WriteLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
 	if err != nil {
 		l.mu.Lock()
 		l.mu.epochsDirty = true

@@ -162,7 +162,7 @@ func TestSharedFlush(t *testing.T) {
 		}
 		var mu sync.Mutex
 		syncs, release := 0, make(chan struct{})
-		fs.SetBeforeSyncHook(func(vfs.Call) {
+		fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {
 			mu.Lock()
 			syncs++
 			mu.Unlock()
@@ -199,7 +199,7 @@ func TestReadersDoNotWait(t *testing.T) {
 		b := records(3, t0, "x")
 		mustAppend(t, l, b)
 		release := make(chan struct{})
-		fs.SetBeforeCallHook(func(e vfs.Call) {
+		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 			if e.Op == vfs.OpWrite {
 				<-release
 			}

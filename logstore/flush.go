@@ -268,14 +268,14 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 	}
 }
 
-// lowerFlushedOffset lowers the flushed offset after a truncation. If the recovery point on disk is
+// rewindFlushedOffset lowers the flushed offset after a truncation. If the recovery point on disk is
 // higher, it rewrites that checkpoint immediately, because crash recovery does not check data
 // below the recovery point.
-func (l *Log) lowerFlushedOffset(offset int64) error {
+func (l *Log) rewindFlushedOffset(offset int64) error {
 	l.sync.mu.Lock()
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
 	l.sync.mu.Unlock()
-	l.lowerCompactedOffset(offset)
+	l.rewindCompactedOffset(offset)
 	l.mu.Lock()
 	l.mu.unflushed, l.mu.dirtySince = 0, time.Time{}
 	l.mu.Unlock()
@@ -294,8 +294,8 @@ func (l *Log) isFlushIntervalExceeded(now time.Time) bool {
 	return !l.mu.dirtySince.IsZero() && now.Sub(l.mu.dirtySince) >= interval
 }
 
-// IsFlushMessageLimitReached reports whether at least Config.FlushMessages records are not synced.
-func (l *Log) IsFlushMessageLimitReached() bool {
+// NeedsFlushByMessageCount reports whether at least Config.FlushMessages records are not synced.
+func (l *Log) NeedsFlushByMessageCount() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.unflushed >= l.config.Load().FlushMessages

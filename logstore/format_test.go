@@ -15,7 +15,7 @@ import (
 
 // TestFormatPage holds docs/format/checkpoints.md to what reads and writes the files.
 func TestFormatPage(t *testing.T) {
-	for name, again := range map[string]func(in []byte, n *formattest.FieldAnnotations) ([]byte, error){
+	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
 		"offsets.hex":            againOffsets,
 		"leader-epoch.hex":       againEpochs,
 		"partition-metadata.hex": againTopicID,
@@ -24,8 +24,8 @@ func TestFormatPage(t *testing.T) {
 		"manifest.hex":           againManifest,
 	} {
 		golden := formattest.ReadGoldenFile(t, name)
-		in, want := golden.Bytes(), golden.Annotations()
-		var got formattest.FieldAnnotations
+		in, want := golden.Bytes(), golden.FieldNamesAndValues()
+		var got formattest.FieldNameValueList
 		written, err := again(in, &got)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -40,7 +40,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func againOffsets(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againOffsets(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	list, err := checkpoint.DecodeOffsets(in)
 	n.Add("version", 0)
 	n.Add("count", len(list))
@@ -50,24 +50,24 @@ func againOffsets(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	return checkpoint.EncodeOffsets(list), err
 }
 
-func againEpochs(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
-	list, err := checkpoint.DecodeEpochs(in)
+func againEpochs(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+	list, err := checkpoint.DecodeLeaderEpochs(in)
 	n.Add("version", 0)
 	n.Add("count", len(list))
 	for _, e := range list {
 		n.Add(fmt.Sprint(e.Epoch), e.Start)
 	}
-	return checkpoint.EncodeEpochs(list), err
+	return checkpoint.EncodeLeaderEpochs(list), err
 }
 
-func againTopicID(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againTopicID(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	id, err := checkpoint.DecodeTopicID(in)
 	n.Add("version:", 0)
 	n.Add("topic_id:", checkpoint.FormatUUID(id))
 	return checkpoint.EncodeTopicID(id), err
 }
 
-func againMeta(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againMeta(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	m, err := checkpoint.DecodeMetaProperties(in)
 	n.Add("cluster.id", m.ClusterID)
 	n.Add("directory.id", checkpoint.FormatUUID(m.Directory))
@@ -76,13 +76,13 @@ func againMeta(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	return checkpoint.EncodeMetaProperties(m), err
 }
 
-func againShutdown(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againShutdown(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	epoch, err := checkpoint.DecodeCleanShutdownFile(in)
 	n.Add("brokerEpoch", epoch)
 	return checkpoint.EncodeCleanShutdownFile(epoch), err
 }
 
-func againManifest(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againManifest(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	all, err := decodeShutdownManifest(in)
 	n.Add("version", manifestVersion)
 	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeShutdownManifest.

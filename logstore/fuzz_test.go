@@ -27,7 +27,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(good, false)
 	f.Add(good[:20], true)
 	f.Add([]byte{}, false)
-	f.Add(producer.EncodeSnapshot([]producer.StateEntry{{ProducerID: 1, Epoch: 2, LastOffset: -1, TxnFirst: 3}}), true)
+	f.Add(producer.EncodeSnapshot([]producer.SnapshotEntry{{ProducerID: 1, Epoch: 2, LastOffset: -1, TxnFirst: 3}}), true)
 	f.Fuzz(func(t *testing.T, content []byte, crash bool) {
 		fs := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		if err := vfs.WriteFileAtomic(fs, newest, content); err != nil {

@@ -184,7 +184,7 @@ func TestGapIsNoHole(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := vfs.ReadFile(disk, s.path(checkpoint.RecoveryPoints)); err == nil {
+	if _, err := vfs.ReadFile(disk, s.pathInDataDir(checkpoint.RecoveryPoints)); err == nil {
 		t.Fatal("there is a recovery point")
 	}
 	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
@@ -255,7 +255,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		_, l := openLog(t, fs, cfg)
 		near := replicated(t, l, stamped(0, 1, "near"))
 		var after *vfs.MemFS
-		fs.SetBeforeCallHook(func(e vfs.Call) {
+		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
 				after = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			}

@@ -226,10 +226,10 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 	check("aborted transactions", aborted, wantAborted)
 }
 
-func goldenProducers(want goldenLog) []producer.StateEntry {
-	list := []producer.StateEntry{}
+func goldenProducers(want goldenLog) []producer.SnapshotEntry {
+	list := []producer.SnapshotEntry{}
 	for _, p := range want.Producers {
-		e := producer.StateEntry{
+		e := producer.SnapshotEntry{
 			ProducerID: p.ID, Epoch: p.Epoch, LastSequence: -1, LastOffset: -1, OffsetDelta: p.Delta,
 			TimestampMs: p.Timestamp, CoordinatorEpoch: p.Coordinator, TxnFirst: -1,
 		}

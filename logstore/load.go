@@ -30,7 +30,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.writer.snapshots = found.snapshots
 	l.onDisk.Store(true)
 	l.writer.touched = true // Loading may write files.
-	l.requestMaintenance()
+	l.requestFlushCheck()
 
 	segs := found.openSegments(l, now)
 	if was != nil {
@@ -75,7 +75,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
 	}
-	l.mu.producers.RemoveReplicatedTxns(st.hw.Offset)
+	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.updateAndPublishState(func(s *logState) { *s = *st })
 	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
@@ -322,7 +322,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 		}
 		bytes, reason := found.TailBytes, found.Reason
 		if reason == nil {
-			if reason, err = l.checkGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
+			if reason, err = l.checkOffsetGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -348,11 +348,11 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 	return segs, prod, nil
 }
 
-// checkGapAfterSegment detects batches that were lost at the end of segs[i]. It compares the end
+// checkOffsetGapAfterSegment detects batches that were lost at the end of segs[i]. It compares the end
 // offset of that segment with the base offset of the next segment, and describes a gap in the result
 // "reason". It ignores gaps below the offset "from", because compaction or interrupted retention may
 // have caused them.
-func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
+func (l *Log) checkOffsetGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
 	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
 		return nil, nil
 	}
@@ -518,7 +518,7 @@ func (l *Log) makeDir() error {
 		return nil // An earlier attempt created it.
 	}
 	if _, err := l.fs.Stat(l.Dir()); err == nil {
-		to := l.store.path(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
+		to := l.store.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
 		l.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", l.Dir()), slog.String("to", to))
 		if err := l.fs.Rename(l.Dir(), to); err != nil {
 			return err

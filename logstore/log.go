@@ -34,7 +34,7 @@ type Log struct {
 	logger    *slog.Logger
 	topic     string
 	partition int32
-	dir       *segment.Dir
+	dir       *segment.SharedDirPath
 
 	state  atomic.Pointer[logState]
 	config atomic.Pointer[Config]
@@ -111,9 +111,9 @@ func (s *logState) segmentIndexOf(offset int64) int {
 	return max(i-1, 0)
 }
 
-// readLimitInSegment returns the byte position in the i-th segment at which a read must stop. The
+// maxReadPositionInSegment returns the byte position in the i-th segment at which a read must stop. The
 // parameter "mark" is the exclusive upper bound of the read.
-func (s *logState) readLimitInSegment(i int, mark LogPosition) int64 {
+func (s *logState) maxReadPositionInSegment(i int, mark LogPosition) int64 {
 	switch seg := s.segments[i]; {
 	case i == len(s.segments)-1 && seg.BaseOffset() < mark.Segment:
 		return s.end.Position // mark is in a segment created after this snapshot.
@@ -195,7 +195,7 @@ func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 		return at, nil
 	}
 	for i := s.segmentIndexOf(offset); i < len(s.segments); i++ {
-		p, ok, err := s.segments[i].LocateBatch(offset, s.readLimitInSegment(i, s.end))
+		p, ok, err := s.segments[i].FindBatchByOffset(offset, s.maxReadPositionInSegment(i, s.end))
 		if err != nil {
 			return LogPosition{}, l.wrapIOError("locate", err)
 		}
@@ -239,7 +239,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		moved := false
 		l.mu.Lock()
 		if l.state.Load().cuts == st.cuts {
-			l.mu.producers.RemoveReplicatedTxns(want)
+			l.mu.producers.RemoveTxnsBelowHighWatermark(want)
 			moved = true
 		}
 		l.mu.Unlock()
@@ -293,7 +293,7 @@ func (l *Log) Size() int64 {
 func (l *Log) SegmentCount() int { return len(l.state.Load().segments) }
 
 // ProducerStates returns the state of each producer, ordered by producer id.
-func (l *Log) ProducerStates() []producer.StateEntry {
+func (l *Log) ProducerStates() []producer.SnapshotEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.producers.ListProducers()

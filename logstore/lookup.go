@@ -27,7 +27,7 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 		if newest < tsMs {
 			continue
 		}
-		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.readLimitInSegment(i, st.end))
+		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.maxReadPositionInSegment(i, st.end))
 		if err != nil {
 			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
@@ -61,7 +61,7 @@ func (l *Log) offsetOfMaxTimestamp(st *logState) (TimestampAndOffset, bool, erro
 			best, bestTS, bestOffset = i, ts, offset
 		}
 	}
-	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.readLimitInSegment(best, st.end))
+	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.maxReadPositionInSegment(best, st.end))
 	if err != nil {
 		return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 	}

@@ -113,9 +113,9 @@ func (s *Store) allLogs() []*Log {
 	return logs
 }
 
-// requestMaintenance asks the next call of Store.RunMaintenance to check whether this log needs a
+// requestFlushCheck asks the next call of Store.RunMaintenance to check whether this log needs a
 // sync. RunMaintenance skips that check for all other logs, so idle logs cost almost nothing.
-func (l *Log) requestMaintenance() {
+func (l *Log) requestFlushCheck() {
 	if !l.due.Load() {
 		l.due.Store(true)
 	}
@@ -128,7 +128,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		return nil // The log's failure was already reported.
 	}
 	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.EndPosition().Offset {
-		l.requestMaintenance() // Check the flush interval again in the next call.
+		l.requestFlushCheck() // Check the flush interval again in the next call.
 	}
 	if l.isFlushIntervalExceeded(now) {
 		err = l.Flush()
@@ -136,7 +136,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 		err = l.flushSealedSegments()
 	}
 	if err != nil {
-		l.requestMaintenance()
+		l.requestFlushCheck()
 	}
 	return err
 }
@@ -213,7 +213,7 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 // restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
 // and the manifest, which holds the state of each log at shutdown.
 func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
-	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
+	if err := vfs.WriteFileAtomic(s.fs, s.pathInDataDir(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
 		return err
 	}
 	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)

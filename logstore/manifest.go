@@ -120,7 +120,7 @@ func (s *Store) writeShutdownManifest() error {
 			all[partitionKey{l.topic, l.partition}] = r
 		}
 	}
-	return vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeShutdownManifest(all))
+	return vfs.WriteFileAtomic(s.fs, s.pathInDataDir(manifestName), encodeShutdownManifest(all))
 }
 
 // readAndDeleteShutdownManifest returns the content of the manifest, the file in which a clean shutdown
@@ -128,7 +128,7 @@ func (s *Store) writeShutdownManifest() error {
 // startup. Call it before deleting the clean shutdown file, so that a crash cannot leave only the
 // manifest behind.
 func (s *Store) readAndDeleteShutdownManifest() ([]byte, error) {
-	path := s.path(manifestName)
+	path := s.pathInDataDir(manifestName)
 	bytes, err := vfs.ReadFile(s.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -147,7 +147,7 @@ func (s *Store) readShutdownManifest(bytes []byte) map[partitionKey]shutdownMani
 	}
 	all, err := decodeShutdownManifest(bytes)
 	if err != nil {
-		s.logger.Warn("manifest ignored, reading all logs instead", slog.String("path", s.path(manifestName)), slog.Any("err", err))
+		s.logger.Warn("manifest ignored, reading all logs instead", slog.String("path", s.pathInDataDir(manifestName)), slog.Any("err", err))
 	}
 	return all
 }

@@ -143,7 +143,7 @@ func TestManifestGoesWithMark(t *testing.T) {
 	for _, mode := range []vfs.CrashMode{vfs.CrashLoseAll, vfs.CrashKeepAll} {
 		after := disk.SimulateCrash(nil, mode)
 		for _, name := range []string{manifestName, checkpoint.CleanShutdown} {
-			if _, err := after.Stat(s.path(name)); !errors.Is(err, fs.ErrNotExist) {
+			if _, err := after.Stat(s.pathInDataDir(name)); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("%s after a power cut, %v: %v", name, mode, err)
 			}
 		}

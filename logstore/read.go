@@ -71,7 +71,7 @@ func (l *Log) readBatchSpan(st *logState, from int64, maxBytes int, upTo LogPosi
 	}
 	held := int64(0)
 	if n > p.SizeBytes && p.Position+n < limit {
-		end, err := l.lastBatchBoundary(seg, p, p.Position+n)
+		end, err := l.findEndOfLastWholeBatch(seg, p, p.Position+n)
 		if err != nil {
 			return BatchSpan{}, l.wrapIOError("read", err)
 		}
@@ -81,19 +81,19 @@ func (l *Log) readBatchSpan(st *logState, from int64, maxBytes int, upTo LogPosi
 	if err != nil {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
-	return BatchSpan{&pinnedSegmentRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
+	return BatchSpan{&openSegmentByteRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
 }
 
-// lastBatchBoundary returns the last byte position at or below limit where a batch ends. The search
+// findEndOfLastWholeBatch returns the last byte position at or below limit where a batch ends. The search
 // starts after the batch "first", which must end below limit.
-func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPosition, limit int64) (int64, error) {
+func (l *Log) findEndOfLastWholeBatch(seg *segment.Segment, first segment.BatchPosition, limit int64) (int64, error) {
 	l.mu.Lock()
-	end, ok := l.mu.recent.lastBatchBoundary(seg.BaseOffset(), limit)
+	end, ok := l.mu.recent.findEndOfLastWholeBatch(seg.BaseOffset(), limit)
 	l.mu.Unlock()
 	if ok {
 		return end, nil
 	}
-	return seg.FindLastBatchBoundary(first.Position+first.SizeBytes, limit)
+	return seg.FindEndOfLastWholeBatch(first.Position+first.SizeBytes, limit)
 }
 
 // locateBatchForRead finds the first batch whose last offset is at least the given offset. It also
@@ -101,24 +101,24 @@ func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPositio
 func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
 	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
-	r, ok := l.mu.recent.find(offset)
+	r, ok := l.mu.recent.findByOffset(offset)
 	l.mu.Unlock()
 	if ok {
 		for ; i < len(st.segments); i++ {
 			if st.segments[i].BaseOffset() == r.Segment {
 				p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
-				limit := st.readLimitInSegment(i, upTo)
+				limit := st.maxReadPositionInSegment(i, upTo)
 				return st.segments[i], p, limit, p.Position < limit, nil
 			}
 		}
 		i = st.segmentIndexOf(offset) // The cached batch is in a segment created after the snapshot st.
 	}
 	for ; i < len(st.segments); i++ {
-		seg, limit := st.segments[i], st.readLimitInSegment(i, upTo)
+		seg, limit := st.segments[i], st.maxReadPositionInSegment(i, upTo)
 		if limit == 0 && seg.BaseOffset() > upTo.Segment {
 			break
 		}
-		p, ok, err := seg.LocateBatch(offset, limit)
+		p, ok, err := seg.FindBatchByOffset(offset, limit)
 		if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && i+1 < len(st.segments) {
 			continue // No valid batch follows in this segment.
 		}
@@ -168,8 +168,8 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		if seg.BaseOffset() >= to {
 			break
 		}
-		limit := s.readLimitInSegment(i, s.end)
-		p, ok, err := seg.LocateBatch(from, limit)
+		limit := s.maxReadPositionInSegment(i, s.end)
+		p, ok, err := seg.FindBatchByOffset(from, limit)
 		if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && past {
 			continue // No valid batch follows in this segment.
 		}
@@ -244,10 +244,10 @@ func (l *Log) AbortedTxnsInSpan(s BatchSpan) ([]producer.AbortedTxn, error) {
 	return found, err
 }
 
-// AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch that got no records because
+// AbortedTxnsForOversizedBatch returns the aborted transactions for a fetch that got no records because
 // the first batch was larger than the fetch size limit. As in Kafka, the result is the same as if the
 // fetch had returned that batch.
-func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
+func (l *Log) AbortedTxnsForOversizedBatch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		seg, p, _, ok, err := l.locateBatchForRead(st, from, upTo)
 		if err != nil {

@@ -31,15 +31,15 @@ func (r *batchPositionCache) push(p batchPosition) {
 	r.batches = append(r.batches, p)
 }
 
-// removeAbove evicts the cached positions of batches that end above offset.
-func (r *batchPositionCache) removeAbove(offset int64) {
+// evictAboveOffset evicts the cached positions of batches that end above offset.
+func (r *batchPositionCache) evictAboveOffset(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].next > offset })
 	r.batches = r.batches[:i]
 }
 
-// removeBelow evicts the cached positions of batches below offset, because compaction has
+// evictBelowOffset evicts the cached positions of batches below offset, because compaction has
 // moved those batches.
-func (r *batchPositionCache) removeBelow(offset int64) {
+func (r *batchPositionCache) evictBelowOffset(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].Offset >= offset })
 	r.batches = append([]batchPosition(nil), r.batches[i:]...)
 }
@@ -47,9 +47,9 @@ func (r *batchPositionCache) removeBelow(offset int64) {
 // clear empties the cache and frees its memory.
 func (r *batchPositionCache) clear() { r.batches = nil }
 
-// find returns the cached position of the batch that contains offset, or of the next batch. It
+// findByOffset returns the cached position of the batch that contains offset, or of the next batch. It
 // returns false on a cache miss.
-func (r *batchPositionCache) find(offset int64) (batchPosition, bool) {
+func (r *batchPositionCache) findByOffset(offset int64) (batchPosition, bool) {
 	if len(r.batches) == 0 || offset < r.batches[0].Offset {
 		return batchPosition{}, false
 	}
@@ -62,13 +62,13 @@ func (r *batchPositionCache) find(offset int64) (batchPosition, bool) {
 
 // logPositionOf returns the position of the batch that contains offset.
 func (r *batchPositionCache) logPositionOf(offset int64) (LogPosition, bool) {
-	p, ok := r.find(offset)
+	p, ok := r.findByOffset(offset)
 	return LogPosition{offset, p.Segment, p.Position}, ok
 }
 
-// lastBatchBoundary returns the last byte position at or below limit where a batch of the segment ends.
+// findEndOfLastWholeBatch returns the last byte position at or below limit where a batch of the segment ends.
 // It returns false on a cache miss.
-func (r *batchPositionCache) lastBatchBoundary(segment, limit int64) (int64, bool) {
+func (r *batchPositionCache) findEndOfLastWholeBatch(segment, limit int64) (int64, bool) {
 	for i := len(r.batches) - 1; i >= 0; i-- {
 		if p := r.batches[i]; p.Segment == segment && p.Position <= limit {
 			if end := p.Position + p.sizeBytes; end <= limit {

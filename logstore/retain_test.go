@@ -131,7 +131,7 @@ func TestFirstRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
-	if err := s.Format(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
+	if err := s.WriteMetaProperties(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
 	l, err := s.CreateLog("t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
@@ -188,7 +188,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	if n, err := l.ApplyRetention(t0); err != nil || n != 5 {
 		t.Fatalf("%d segments went: %v", n, err)
 	}
-	cut := func(vfs.Call) {
+	cut := func(vfs.FileSystemCall) {
 		for seed := range uint64(20) {
 			for _, mode := range vfs.CrashModes() {
 				_, after := open(disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode))
@@ -202,7 +202,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	if err := s.RunMaintenance(t0); err != nil {
 		t.Fatal(err)
 	}
-	cut(vfs.Call{})
+	cut(vfs.FileSystemCall{})
 	fs.SetBeforeCallHook(nil)
 	closeStore(t, s)
 }

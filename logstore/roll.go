@@ -117,7 +117,7 @@ func (l *Log) undoRoll(before *logState) error {
 	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {
 		return err
 	}
-	if err := l.lowerFlushedOffset(l.writer.tail); err != nil {
+	if err := l.rewindFlushedOffset(l.writer.tail); err != nil {
 		return err
 	}
 	return l.syncDirectories()

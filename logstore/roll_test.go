@@ -55,7 +55,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	disks.SetBeforeCallHook(func(vfs.Call) { calls++ })
+	disks.SetBeforeCallHook(func(vfs.FileSystemCall) { calls++ })
 	disks.AddRule(rule)
 	disks.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: fmt.Sprintf("%020d.log", c.base), Err: syscall.ENOSPC, Times: -1})
 	if err := l.AppendAsFollower(t0, c.refused); err == nil {
@@ -84,7 +84,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 		t.Errorf("log failed: %v, and the stop does not say so", failed)
 	}
 	// Without the manifest the start looks at the directory, and finds what is left in it.
-	if err := disk.Remove(s.path(manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.Remove(s.pathInDataDir(manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
 	c.restart(t, disk, cfg, want, len(want))

@@ -138,7 +138,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 	return p, replayBatchesIntoProducerState(p, st, end)
 }
 
-func (l *Log) readProducerSnapshot(offset int64) ([]producer.StateEntry, error) {
+func (l *Log) readProducerSnapshot(offset int64) ([]producer.SnapshotEntry, error) {
 	bytes, err := vfs.ReadFile(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
 	if err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 		return err
 	}
 	l.mu.Lock()
-	l.mu.producers.RemoveReplicatedTxns(st.hw.Offset)
+	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.mu.Unlock()
 	l.updateAndPublishState(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail)

@@ -13,12 +13,12 @@ import (
 // memory-mapped until Release is called, even if the log is truncated or deleted.
 //
 // The zero BatchSpan is empty. Calling Release on one copy of a BatchSpan releases all copies.
-type BatchSpan struct{ r *pinnedSegmentRange }
+type BatchSpan struct{ r *openSegmentByteRange }
 
-type pinnedSegmentRange struct {
+type openSegmentByteRange struct {
 	seg      *segment.Segment
 	handle   *segment.FileHandle
-	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMappedBuffers.
+	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
 	bytes    []byte        // The span's bytes within the memory mapping.
 	at       LogPosition   // First offset asked for, and position of the first batch.
 	n        int64
@@ -54,17 +54,17 @@ func (s BatchSpan) StartPosition() LogPosition {
 }
 
 // ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are
-// relative to the start of s, and must be batch boundaries. Call it before AppendMappedBuffers.
+// relative to the start of s, and must be batch boundaries. Call it before AppendMmapBuffers.
 func (s BatchSpan) ShrinkToByteRange(from, to int) {
 	s.r.at.Position += int64(from)
 	s.r.n, s.r.held = int64(to-from), 0
 }
 
-// AppendMappedBuffers appends this range of the segment file to dst, as read-only memory-mapped
+// AppendMmapBuffers appends this range of the segment file to dst, as read-only memory-mapped
 // slices. Pass the slices only to system calls such as writev, because Go code that reads them
 // crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
 // false. Only one goroutine may call it.
-func (s BatchSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s BatchSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.r == nil {
 		return dst, true
 	}

@@ -66,7 +66,7 @@ func TestSpan(t *testing.T) {
 	if mmap.Supported {
 		head := net.Buffers{[]byte("head")}
 		for range 2 {
-			bufs, ok := span.AppendMappedBuffers(head)
+			bufs, ok := span.AppendMmapBuffers(head)
 			if !ok || len(bufs) != 2 {
 				t.Fatalf("%d buffers, %v", len(bufs), ok)
 			}
@@ -124,7 +124,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bufs, mapped := span.AppendMappedBuffers(nil)
+	bufs, mapped := span.AppendMmapBuffers(nil)
 	for range 20 {
 		mustAppend(t, l, records(2, t0, "more"))
 	}
@@ -133,7 +133,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := other.AppendMappedBuffers(nil); ok && mapped {
+		if _, ok := other.AppendMmapBuffers(nil); ok && mapped {
 			if files, maps := s.pool.CountFilesAndMappings(); maps > 1 || files > 4 {
 				t.Fatalf("%d files and %d mappings are open", files, maps)
 			}
@@ -245,7 +245,7 @@ func readSome(l *Log) error {
 	if b, _, err := batch.ParseFirstBatch(buf); err == nil && b.NextOffset() <= from {
 		return &OffsetOutOfRangeError{Want: from, Start: b.BaseOffset(), End: b.NextOffset()}
 	}
-	_, _ = span.AppendMappedBuffers(nil)
+	_, _ = span.AppendMmapBuffers(nil)
 	return nil
 }
 

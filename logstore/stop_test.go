@@ -126,7 +126,7 @@ func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 	w.work(60)
 	want, flushed := w.content(), w.flushed
 	var made atomic.Int64 // Logs are closed at the same time.
-	w.fs.SetBeforeCallHook(func(vfs.Call) { made.Add(1) })
+	w.fs.SetBeforeCallHook(func(vfs.FileSystemCall) { made.Add(1) })
 	w.fs.AddRule(rule)
 	_ = w.store.Close(7) // What it says is not to the point: a later call may have failed.
 	w.fs.SetBeforeCallHook(nil)
@@ -333,7 +333,7 @@ func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flush
 	w.t.Helper()
 	reads := 0
 	fs := vfs.NewFaultFS(disk)
-	fs.SetBeforeCallHook(func(e vfs.Call) {
+	fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 		if e.Op == vfs.OpRead && strings.HasSuffix(e.Path, ".log") && e.Len > 64<<10 {
 			reads++
 		}

@@ -129,7 +129,7 @@ type Store struct {
 		logs     map[partitionKey]*Log
 		metadata *Log
 		toDelete []pendingFileDeletion
-		failed   map[partitionKey]*failedLog
+		failed   map[partitionKey]*logLoadFailure
 		loaded   bool // Load has succeeded.
 		closed   bool
 	}
@@ -182,7 +182,7 @@ func Open(o Options) (*Store, error) {
 	binary.NativeEndian.PutUint64(s.cleanerSecret[:], o.Rand.Uint64())
 	binary.NativeEndian.PutUint64(s.cleanerSecret[8:], o.Rand.Uint64())
 	s.mu.logs = make(map[partitionKey]*Log)
-	s.mu.failed = make(map[partitionKey]*failedLog)
+	s.mu.failed = make(map[partitionKey]*logLoadFailure)
 	if err := makeDir(s.fs, s.dir); err != nil {
 		return nil, &DirNotWritableError{s.dir, err}
 	}
@@ -223,7 +223,7 @@ func makeDir(fsys vfs.FS, path string) error {
 // readDataDirMetadata reads the top-level files of the data directory, such as meta.properties and the
 // checkpoints.
 func (s *Store) readDataDirMetadata() error {
-	m, err := checkpoint.ReadMetaProperties(s.fs, s.path(checkpoint.MetaProperties))
+	m, err := checkpoint.ReadMetaProperties(s.fs, s.pathInDataDir(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
 		s.meta, s.formatted = MetaProperties{m.ClusterID, m.NodeID, m.Directory}, true
@@ -235,7 +235,7 @@ func (s *Store) readDataDirMetadata() error {
 			return err
 		}
 	}
-	s.sameBoot = s.compareAndUpdateBootID()
+	s.sameBoot = s.checkSameBootAndSaveID()
 	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
@@ -263,9 +263,9 @@ func (s *Store) readDataDirMetadata() error {
 		{&s.cleaned, checkpoint.Cleaned, func(p *checkpointOffsets) *int64 { return &p.cleaned }},
 	} {
 		*c.file = offsetCheckpointFile{name: c.name, most: make(map[partitionKey]int64)}
-		list, err := checkpoint.ReadOffsets(s.fs, s.path(c.name))
+		list, err := checkpoint.ReadOffsets(s.fs, s.pathInDataDir(c.name))
 		if reason := errIfCheckpointCorrupt(err); reason != nil {
-			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.path(c.name)), slog.Any("reason", reason))
+			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.pathInDataDir(c.name)), slog.Any("reason", reason))
 			c.file.doubtful = true
 			continue
 		}
@@ -283,16 +283,16 @@ func (s *Store) readDataDirMetadata() error {
 	return nil
 }
 
-// compareAndUpdateBootID reports whether the machine has run without a reboot since the data
+// checkSameBootAndSaveID reports whether the machine has run without a reboot since the data
 // directory was last used. If so, even unsynced writes are intact. It compares the current boot id
 // with the id in the lock file, and stores the current id there if they differ. It returns false if
 // the system has no boot id.
-func (s *Store) compareAndUpdateBootID() bool {
+func (s *Store) checkSameBootAndSaveID() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
 		return false
 	}
-	path := s.path(lockName)
+	path := s.pathInDataDir(lockName)
 	if was, err := vfs.ReadFile(s.fs, path); err == nil && string(was) == id {
 		return true
 	}
@@ -326,7 +326,7 @@ func toFormatTooNewError(err error) error {
 	return err
 }
 
-func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
+func (s *Store) pathInDataDir(name string) string { return filepath.Join(s.dir, name) }
 
 // Dir returns the data directory.
 func (s *Store) Dir() string { return s.dir }
@@ -334,9 +334,9 @@ func (s *Store) Dir() string { return s.dir }
 // MetaProperties returns the content of meta.properties, and false if the directory is not formatted.
 func (s *Store) MetaProperties() (MetaProperties, bool) { return s.meta, s.formatted }
 
-// Format writes meta.properties. It overwrites an existing file.
-func (s *Store) Format(m MetaProperties) error {
-	err := checkpoint.WriteMetaProperties(s.fs, s.path(checkpoint.MetaProperties), checkpoint.MetaPropertiesContent{
+// WriteMetaProperties writes meta.properties. It overwrites an existing file.
+func (s *Store) WriteMetaProperties(m MetaProperties) error {
+	err := checkpoint.WriteMetaProperties(s.fs, s.pathInDataDir(checkpoint.MetaProperties), checkpoint.MetaPropertiesContent{
 		Version: 1, ClusterID: m.ClusterID, NodeID: m.NodeID, Directory: m.DirectoryID,
 	})
 	if err != nil {
@@ -402,7 +402,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	l := &Log{store: s, fs: s.fs, pool: s.pool, logger: s.logger, topic: topic, partition: partition}
-	l.dir = segment.NewDir(s.path(partitionDirName(topic, partition)))
+	l.dir = segment.NewSharedDirPath(s.pathInDataDir(partitionDirName(topic, partition)))
 	cfg = cfg.withDefaults()
 	l.config.Store(&cfg)
 	l.mu.producers = producer.New(cfg.ProducerIDExpiry)
@@ -443,7 +443,7 @@ func (s *Store) closeAndRenameLog(l *Log, suffix string) error {
 	}
 	s.metrics.countRemovedBytes(l.Size())
 	l.closeIdleFiles()
-	to := s.path(uniqueDirNameWithSuffix(l.topic, l.partition, suffix))
+	to := s.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, suffix))
 	if err := s.fs.Rename(l.Dir(), to); err != nil {
 		return l.wrapIOError("delete", err)
 	}

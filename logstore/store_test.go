@@ -73,7 +73,7 @@ func TestFormat(t *testing.T) {
 		t.Error("an empty directory is formatted")
 	}
 	want := MetaProperties{ClusterID: "abc", NodeID: 3, DirectoryID: testID}
-	if err := s.Format(want); err != nil {
+	if err := s.WriteMetaProperties(want); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)

@@ -83,7 +83,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 			continue
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
-		switch path := s.path(e.Name()); {
+		switch path := s.pathInDataDir(e.Name()); {
 		case kind == deletedDir:
 			s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), path)
 		case reason != "":
@@ -106,8 +106,8 @@ func isIgnoredDir(name string) bool {
 	return name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".")
 }
 
-// failedLog is a log that Load could not open.
-type failedLog struct {
+// logLoadFailure is a log that Load could not open.
+type logLoadFailure struct {
 	id     [16]byte          // The topic id; zero if unknown.
 	points checkpointOffsets // Copied unchanged into later checkpoints.
 	err    error
@@ -116,7 +116,7 @@ type failedLog struct {
 // loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
 // partition stays offline. A later CreateLog call for the partition returns the load error.
 func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) error {
-	path := s.path(partitionDirName(key.topic, key.partition))
+	path := s.pathInDataDir(partitionDirName(key.topic, key.partition))
 	files, unsettled, err := listFiles(s.fs, path)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	defer s.mu.Unlock()
 	if isCorruptOrOldFormatError(err) {
 		l.closeIdleFiles()
-		s.mu.failed[key] = &failedLog{id, s.points[key], err}
+		s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err))
 		return nil
 	}
@@ -213,7 +213,7 @@ func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep
 	if keep == KeepDelete {
 		suffix = deleteSuffix
 	}
-	to := s.path(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
+	to := s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
 	if err := s.fs.Rename(path, to); err != nil {
 		return err
 	}

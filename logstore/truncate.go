@@ -58,7 +58,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	if at.Segment == seg.BaseOffset() {
 		end.Position = at.Position
 	}
-	l.invalidateCachesAbove(to)
+	l.invalidateCachesAboveOffset(to)
 	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
@@ -79,7 +79,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	}
 	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
 	// recovery would not check the records that are appended next.
-	if err := l.lowerFlushedOffset(to); err != nil {
+	if err := l.rewindFlushedOffset(to); err != nil {
 		return err
 	}
 	if err := l.reloadProducerState(now, to); err != nil {
@@ -88,12 +88,12 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
 }
 
-// invalidateCachesAbove drops the cached batch positions and leader epochs that become invalid when
+// invalidateCachesAboveOffset drops the cached batch positions and leader epochs that become invalid when
 // the log is truncated to the given offset.
-func (l *Log) invalidateCachesAbove(offset int64) {
+func (l *Log) invalidateCachesAboveOffset(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.recent.removeAbove(offset)
+	l.mu.recent.evictAboveOffset(offset)
 	l.mu.located = false
 	if l.mu.epochs.TruncateFromEnd(offset) {
 		l.mu.epochsDirty = true
@@ -147,7 +147,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		err = l.removeProducerSnapshots(func(int64) bool { return true })
 	}
 	if err == nil {
-		err = l.lowerFlushedOffset(start)
+		err = l.rewindFlushedOffset(start)
 	}
 	if err == nil {
 		err = l.syncDirectories()
@@ -187,7 +187,7 @@ func (l *Log) advanceStartOffset(offset int64) {
 	l.mu.producers.AdvanceLogStartOffset(offset)
 	l.mu.Unlock()
 	l.updateAndPublishState(func(s *logState) { s.start = max(s.start, offset) })
-	l.requestMaintenance()
+	l.requestFlushCheck()
 }
 
 // removeTrailingSegments removes the given segments from the end of the log, newest first. It syncs

@@ -57,8 +57,8 @@ type partitionDirVerifier struct {
 	next   int64 // Offset after the last batch so far; -1 before the first one.
 }
 
-// verifiedBatch holds the properties of a batch that are needed to verify index entries.
-type verifiedBatch struct {
+// batchInfoForIndexCheck holds the properties of a batch that are needed to verify index entries.
+type batchInfoForIndexCheck struct {
 	pos, last, newest int64
 	empty             bool // Emptied by compaction; its timestamp comes from removed records.
 }
@@ -72,7 +72,7 @@ func (v *partitionDirVerifier) run() error {
 	if err != nil {
 		return err
 	}
-	if v.epochs, err = checkpoint.ReadEpochs(v.fs, v.path(checkpoint.LeaderEpochs)); err != nil {
+	if v.epochs, err = checkpoint.ReadLeaderEpochs(v.fs, v.filePath(checkpoint.LeaderEpochs)); err != nil {
 		return err
 	}
 	v.next = -1
@@ -87,27 +87,27 @@ func (v *partitionDirVerifier) run() error {
 				return err
 			}
 		case segment.SnapshotSuffix:
-			bytes, err := vfs.ReadFile(v.fs, v.path(e.Name()))
+			bytes, err := vfs.ReadFile(v.fs, v.filePath(e.Name()))
 			if err != nil {
 				return err
 			}
 			if _, err := producer.DecodeSnapshot(bytes); err != nil {
-				v.addError(v.path(e.Name()), "%v", err)
+				v.addError(v.filePath(e.Name()), "%v", err)
 			}
 		case segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix:
 			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == segment.FileName(base, segment.LogSuffix) }) {
-				v.addError(v.path(e.Name()), "no segment belongs to it")
+				v.addError(v.filePath(e.Name()), "no segment belongs to it")
 			}
 		}
 	}
 	return nil
 }
 
-func (v *partitionDirVerifier) path(name string) string { return filepath.Join(v.dir, name) }
+func (v *partitionDirVerifier) filePath(name string) string { return filepath.Join(v.dir, name) }
 
 // verifySegment checks one segment and its indexes.
 func (v *partitionDirVerifier) verifySegment(base int64) error {
-	path := v.path(segment.FileName(base, segment.LogSuffix))
+	path := v.filePath(segment.FileName(base, segment.LogSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (v *partitionDirVerifier) verifySegment(base int64) error {
 		v.addError(path, "begins at %d, the one before it ends at %d", base, v.next)
 	}
 	v.next = max(v.next, base)
-	var batches []verifiedBatch
+	var batches []batchInfoForIndexCheck
 	for rest := bytes; len(rest) > 0; {
 		pos := int64(len(bytes) - len(rest))
 		b, after, err := batch.ParseFirstBatch(rest)
@@ -125,7 +125,7 @@ func (v *partitionDirVerifier) verifySegment(base int64) error {
 			break
 		}
 		v.verifyBatch(path, pos, b, base)
-		batches = append(batches, verifiedBatch{pos, b.LastOffset(), b.MaxTimestamp(), b.RecordCount() == 0})
+		batches = append(batches, batchInfoForIndexCheck{pos, b.LastOffset(), b.MaxTimestamp(), b.RecordCount() == 0})
 		rest = after
 	}
 	return errors.Join(v.verifyOffsetIndex(base, batches), v.verifyTimeIndex(base, batches), v.verifyTxnIndex(base))
@@ -173,7 +173,7 @@ func (v *partitionDirVerifier) verifyRecords(path string, pos int64, b batch.Bat
 // forEachIndexEntry calls visit for each entry of an index file. size is the entry size in bytes. A
 // missing file is treated as empty.
 func (v *partitionDirVerifier) forEachIndexEntry(base int64, kind string, size int, visit func(path string, entry []byte)) error {
-	path := v.path(segment.FileName(base, kind))
+	path := v.filePath(segment.FileName(base, kind))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -190,11 +190,11 @@ func (v *partitionDirVerifier) forEachIndexEntry(base int64, kind string, size i
 	return nil
 }
 
-func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error {
+func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []batchInfoForIndexCheck) error {
 	before := base
 	return v.forEachIndexEntry(base, segment.IndexSuffix, 8, func(path string, e []byte) {
 		offset, pos := base+int64(int32(binary.BigEndian.Uint32(e))), int64(int32(binary.BigEndian.Uint32(e[4:])))
-		i, ok := slices.BinarySearchFunc(batches, pos, func(b verifiedBatch, pos int64) int { return int(b.pos - pos) })
+		i, ok := slices.BinarySearchFunc(batches, pos, func(b batchInfoForIndexCheck, pos int64) int { return int(b.pos - pos) })
 		switch {
 		case !ok:
 			v.addError(path, "offset %d leads to %d, where no batch begins", offset, pos)
@@ -207,11 +207,11 @@ func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []verifiedB
 	})
 }
 
-func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
+func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []batchInfoForIndexCheck) error {
 	before := int64(batch.NoTimestamp)
 	return v.forEachIndexEntry(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
 		ts, offset := int64(binary.BigEndian.Uint64(e)), base+int64(int32(binary.BigEndian.Uint32(e[8:])))
-		i, ok := slices.BinarySearchFunc(batches, offset, func(b verifiedBatch, o int64) int { return int(b.last - o) })
+		i, ok := slices.BinarySearchFunc(batches, offset, func(b batchInfoForIndexCheck, o int64) int { return int(b.last - o) })
 		switch {
 		case !ok:
 			v.addError(path, "offset %d is not the last of a batch", offset)
@@ -231,7 +231,7 @@ func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []verifiedBat
 }
 
 func (v *partitionDirVerifier) verifyTxnIndex(base int64) error {
-	path := v.path(segment.FileName(base, segment.TxnIndexSuffix))
+	path := v.filePath(segment.FileName(base, segment.TxnIndexSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

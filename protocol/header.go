@@ -68,7 +68,7 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	if !IsFlexibleVersion(h.Key, h.Version) {
 		return h, body, nil
 	}
-	if body, err = skipTags(body); err != nil {
+	if body, err = skipTaggedFields(body); err != nil {
 		return h, nil, &RequestHeaderError{Key: h.Key, Reason: err.Error()}
 	}
 	return h, body, nil
@@ -113,7 +113,7 @@ func ReadResponseHeader(frame []byte, key, version int16) (correlation int32, bo
 	}
 	correlation, body = int32(binary.BigEndian.Uint32(frame)), frame[4:]
 	if key != int16(kmsg.ApiVersions) && IsFlexibleVersion(key, version) {
-		if body, err = skipTags(body); err != nil {
+		if body, err = skipTaggedFields(body); err != nil {
 			return correlation, nil, fmt.Errorf("malformed response header: %w", err)
 		}
 	}
@@ -148,9 +148,9 @@ func firstFlexibleVersions() (first [kmsg.MaxKey + 1]int16) {
 	return first
 }
 
-// skipTags skips a set of tagged fields and returns the remaining bytes. Skipping is safe, because
+// skipTaggedFields skips a set of tagged fields and returns the remaining bytes. Skipping is safe, because
 // the protocol defines no tagged fields for headers so far, and Kafka also ignores unknown tags.
-func skipTags(b []byte) ([]byte, error) {
+func skipTaggedFields(b []byte) ([]byte, error) {
 	count, n := binary.Uvarint(b)
 	if n <= 0 || count > uint64(len(b)) {
 		return nil, fmt.Errorf("%d tagged fields in %d bytes", count, len(b))

@@ -2,9 +2,9 @@ package protocol
 
 import "sync"
 
-// Buffer is a buffer from a BufferPool. After Put, the caller must no longer use B or any slice of
+// PooledBuffer is a buffer from a BufferPool. After Put, the caller must no longer use B or any slice of
 // it.
-type Buffer struct {
+type PooledBuffer struct {
 	B     []byte
 	class int8 // Index into BufferPool.classes; -1 if the buffer is too large for the pool.
 }
@@ -32,22 +32,22 @@ type BufferPool struct {
 }
 
 // Get returns a buffer of at least n bytes. The buffer is not zeroed and may contain old data.
-func (p *BufferPool) Get(n int) *Buffer {
+func (p *BufferPool) Get(n int) *PooledBuffer {
 	for c := range p.classes {
 		size := SmallBuffer << (c * classStep)
 		if n > size {
 			continue
 		}
-		if b, _ := p.classes[c].Get().(*Buffer); b != nil {
+		if b, _ := p.classes[c].Get().(*PooledBuffer); b != nil {
 			return b
 		}
-		return &Buffer{B: make([]byte, size), class: int8(c)}
+		return &PooledBuffer{B: make([]byte, size), class: int8(c)}
 	}
-	return &Buffer{B: make([]byte, n), class: -1}
+	return &PooledBuffer{B: make([]byte, n), class: -1}
 }
 
 // Put returns a buffer to the pool. A nil buffer is allowed.
-func (p *BufferPool) Put(b *Buffer) {
+func (p *BufferPool) Put(b *PooledBuffer) {
 	if b == nil || b.class < 0 {
 		return
 	}

@@ -25,7 +25,7 @@ func TestReadRawFrame(t *testing.T) {
 		"the end inside the frame": {"\x00\x00\x00\x02a", "", io.ErrUnexpectedEOF},
 	} {
 		r := NewFrameReader(iotest.OneByteReader(strings.NewReader(tc.stream)), new(BufferPool), nil)
-		if got, err := r.ReadRawFrame(3); string(got) != tc.want || fmt.Sprint(err) != fmt.Sprint(tc.wantErr) {
+		if got, err := r.ReadHeaderlessFrame(3); string(got) != tc.want || fmt.Sprint(err) != fmt.Sprint(tc.wantErr) {
 			t.Errorf("%s: got %q, %v, want %q, %v", name, got, err, tc.want, tc.wantErr)
 		}
 	}
@@ -40,7 +40,7 @@ func TestRawFramesBetweenRequests(t *testing.T) {
 		if i%2 == 0 {
 			got, err = next(r, FrameSizeLimits{}.WithDefaults())
 		} else {
-			got, err = r.ReadRawFrame(1 << 20)
+			got, err = r.ReadHeaderlessFrame(1 << 20)
 		}
 		if err != nil || !bytes.Equal(got, want[sizeBytes:]) {
 			t.Fatalf("frame %d differs: %d bytes, error %v", i, len(got), err)

@@ -40,10 +40,10 @@ type FrameReader struct {
 	small   [512]byte // Large enough for most requests without records.
 	first   []byte    // Buffer for a frame's first read: f.small, or a larger one from growInitialReadBuffer.
 
-	buf  *Buffer // From the pool; nil while nothing is buffered.
-	r, w int     // buf.B[r:w] is buffered and not consumed.
-	left int     // Bytes of the current frame that are not consumed.
-	err  error   // Read error from src; returned once the buffered bytes are consumed.
+	buf  *PooledBuffer // From the pool; nil while nothing is buffered.
+	r, w int           // buf.B[r:w] is buffered and not consumed.
+	left int           // Bytes of the current frame that are not consumed.
+	err  error         // Read error from src; returned once the buffered bytes are consumed.
 }
 
 // ReserveMemoryFunc is a callback that accounts for buffer memory beyond the first 64 KiB (freeBytes). A
@@ -100,10 +100,10 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 	return key, nil
 }
 
-// ReadRawFrame reads a size-prefixed frame of at most maxBytes, without expecting a request header.
+// ReadHeaderlessFrame reads a size-prefixed frame of at most maxBytes, without expecting a request header.
 // The previous frame must have been read completely. The result is valid until the next call on the
 // FrameReader.
-func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
+func (f *FrameReader) ReadHeaderlessFrame(maxBytes int) ([]byte, error) {
 	if err := f.waitUntilBuffered(sizeBytes); err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
 	}
 	f.r, f.left = f.r+sizeBytes, int(size)
 	frame, err := f.Peek(f.left)
-	f.Skip(len(frame))
+	f.DiscardPeekedBytes(len(frame))
 	return frame, err
 }
 
@@ -149,8 +149,8 @@ func (f *FrameReader) Peek(n int) ([]byte, error) {
 	return f.buf.B[f.r : f.r+n : f.r+n], nil
 }
 
-// Skip consumes n bytes that Peek has returned.
-func (f *FrameReader) Skip(n int) {
+// DiscardPeekedBytes consumes n bytes that Peek has returned.
+func (f *FrameReader) DiscardPeekedBytes(n int) {
 	if n > f.left || n > f.Buffered() {
 		panic("BUG: protocol: bytes were skipped that have not arrived")
 	}
@@ -165,7 +165,7 @@ func (f *FrameReader) SkipFrame() error {
 		if _, err := f.Peek(n); err != nil {
 			return err
 		}
-		f.Skip(n)
+		f.DiscardPeekedBytes(n)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (f *FrameReader) Close() {
 	if f.buf == nil {
 		return
 	}
-	n := bytesToReserve(f.buf)
+	n := bytesChargedToMemoryBudget(f.buf)
 	f.pool.Put(f.buf)
 	f.buf, f.r, f.w, f.left = nil, 0, 0, 0
 	if n > 0 {
@@ -192,9 +192,9 @@ func (f *FrameReader) Close() {
 	}
 }
 
-// bytesToReserve returns how many bytes of the buffer count against the memory budget. The first 64
+// bytesChargedToMemoryBudget returns how many bytes of the buffer count against the memory budget. The first 64
 // KiB (freeBytes) do not count.
-func bytesToReserve(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
+func bytesChargedToMemoryBudget(b *PooledBuffer) int { return max(0, len(b.B)-freeBytes) }
 
 // PushBackByte makes b the next byte that the FrameReader returns. Use it for a byte that the caller
 // read directly from the connection. The FrameReader's buffer must be empty.
@@ -287,7 +287,7 @@ func (f *FrameReader) compactOrGrowBuffer(n int) error {
 
 func (f *FrameReader) growBuffer(n int) error {
 	bigger := f.pool.Get(n)
-	if more := bytesToReserve(bigger) - bytesToReserve(f.buf); more > 0 {
+	if more := bytesChargedToMemoryBudget(bigger) - bytesChargedToMemoryBudget(f.buf); more > 0 {
 		if err := f.reserve(more); err != nil {
 			f.pool.Put(bigger)
 			return err

@@ -30,7 +30,7 @@ func next(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Skip(len(frame))
+	r.DiscardPeekedBytes(len(frame))
 	return frame, nil
 }
 
@@ -105,7 +105,7 @@ func TestReaderByPieces(t *testing.T) {
 					t.Fatalf("holds %d bytes for pieces of %d", held, largest)
 				}
 				skip := rapid.IntRange(0, n).Draw(t, "skip")
-				r.Skip(skip)
+				r.DiscardPeekedBytes(skip)
 				want = want[skip:]
 			}
 			if _, err := r.Peek(r.RemainingFrameBytes() + 1); !errors.Is(err, ErrFrameEnd) {
@@ -319,7 +319,7 @@ func TestReadersDoNotShareBuffers(t *testing.T) {
 	for i := range 20 {
 		size := 100 << (i % 10)
 		sent := append(binary.BigEndian.AppendUint32(nil, uint32(size)), bytes.Repeat([]byte{byte(i)}, size)...)
-		frame, err := NewFrameReader(bytes.NewReader(sent), &pool, nil).ReadRawFrame(size)
+		frame, err := NewFrameReader(bytes.NewReader(sent), &pool, nil).ReadHeaderlessFrame(size)
 		if err != nil {
 			t.Fatal(err)
 		}

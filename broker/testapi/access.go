@@ -12,10 +12,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// rejectPublicListeners returns an error if a listener binds a non-loopback address. A broker with
+// requireLoopbackListeners returns an error if a listener binds a non-loopback address. A broker with
 // such a listener may have real users, and the test API can delete all their data. The check is
 // skipped if InContainer or AllowRemote is set.
-func (cfg Config) rejectPublicListeners(adminAddress string, listeners []broker.ClientListener) error {
+func (cfg Config) requireLoopbackListeners(adminAddress string, listeners []broker.ClientListener) error {
 	adminHost, _, err := net.SplitHostPort(adminAddress)
 	if err != nil {
 		return fmt.Errorf("setting %s must be HOST:PORT: %w", config.AdminListener, err)

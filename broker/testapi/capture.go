@@ -151,7 +151,7 @@ func (h *heldRequest) applyDecision(ctx context.Context, d heldRequestDecision) 
 		return nil
 	case d.Action == "respond":
 		response := cmp.Or(h.response, h.request.Body.ResponseKind())
-		if err := d.Body.applyTo(response); err != nil {
+		if err := d.Body.copyIntoStruct(response); err != nil {
 			return err
 		}
 		h.finished, h.response = true, response
@@ -160,7 +160,7 @@ func (h *heldRequest) applyDecision(ctx context.Context, d heldRequestDecision) 
 		return errors.New("the broker has already processed this request")
 	}
 	version := h.request.Body.GetVersion()
-	err := d.Body.applyTo(h.request.Body)
+	err := d.Body.copyIntoStruct(h.request.Body)
 	h.request.Body.SetVersion(version) // The client could not read a response in another version.
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (h *heldRequest) applyDecision(ctx context.Context, d heldRequestDecision) 
 	return h.closeReason
 }
 
-func (c operationContext) decideHeldRequest(d heldRequestDecision) (kafkaResponse, error) {
+func (c operationContext) applyHeldRequestDecision(d heldRequestDecision) (kafkaResponse, error) {
 	state, err := c.describeFault(d.faultIDInput)
 	if err != nil {
 		return kafkaResponse{}, err

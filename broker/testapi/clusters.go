@@ -28,9 +28,9 @@ const (
 	maxSnapshots = 256
 )
 
-// managedCluster is a named test cluster, together with the faults that tests have injected into it
+// namedCluster is a named test cluster, together with the faults that tests have injected into it
 // through the HTTP API.
-type managedCluster struct {
+type namedCluster struct {
 	*testcluster.Cluster
 	name   string
 	faults faultList
@@ -44,7 +44,7 @@ type clusterState struct {
 	CACertificate string                  `json:"caCertificate,omitzero" doc:"The generated PEM certificate that TLS clients must trust."`
 }
 
-func (c *managedCluster) describe() clusterState {
+func (c *namedCluster) describe() clusterState {
 	nodes := c.DescribeNodes()
 	var addresses []string
 	for _, n := range nodes {
@@ -53,14 +53,14 @@ func (c *managedCluster) describe() clusterState {
 	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, string(c.CACertificate())}
 }
 
-// clusterStateResult returns the cluster's current state together with err. Operations that change the
+// clusterStateAndError returns the cluster's current state together with err. Operations that change the
 // cluster use it as their result.
-func (c operationContext) clusterStateResult(err error) (clusterState, error) {
+func (c operationContext) clusterStateAndError(err error) (clusterState, error) {
 	return c.cluster.describe(), err
 }
 
 func (c operationContext) describeCluster(emptyPayload) (clusterState, error) {
-	return c.clusterStateResult(nil)
+	return c.clusterStateAndError(nil)
 }
 
 type advertisedAddressesInput struct {
@@ -68,7 +68,7 @@ type advertisedAddressesInput struct {
 }
 
 func (c operationContext) resetCluster(in advertisedAddressesInput) (clusterState, error) {
-	return c.clusterStateResult(c.cluster.Reset(in.Advertise...))
+	return c.clusterStateAndError(c.cluster.Reset(in.Advertise...))
 }
 
 type partitionNetworkInput struct {
@@ -130,9 +130,9 @@ type resourceNameInput struct {
 	Name string `json:"name"`
 }
 
-// validateURLSafe rejects names that cannot be part of a URL path, because the DELETE request has
+// validateURLSafeName rejects names that cannot be part of a URL path, because the DELETE request has
 // the name in its path.
-func (in resourceNameInput) validateURLSafe() error {
+func (in resourceNameInput) validateURLSafeName() error {
 	if strings.Trim(in.Name, ".") == "" || url.PathEscape(in.Name) != in.Name || len(in.Name) > 200 {
 		return errors.New("use a name of 1 to 200 letters, digits, dashes and underscores")
 	}
@@ -197,7 +197,7 @@ func (s *Server) addCluster(in resourceNameInput, start func(*slog.Logger) (*tes
 		return clusterState{}, err
 	}
 	started, err := start(s.cfg.Broker.Logger.With(slog.String("cluster", in.Name)))
-	served := &managedCluster{Cluster: started, name: in.Name}
+	served := &namedCluster{Cluster: started, name: in.Name}
 	s.mu.Lock()
 	closed := s.mu.closed
 	if s.mu.clusters[in.Name] = served; err != nil {
@@ -214,7 +214,7 @@ func (s *Server) addCluster(in resourceNameInput, start func(*slog.Logger) (*tes
 }
 
 func (s *Server) reserveClusterName(in resourceNameInput) error {
-	if err := in.validateURLSafe(); err != nil {
+	if err := in.validateURLSafeName(); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -229,7 +229,7 @@ func (s *Server) reserveClusterName(in resourceNameInput) error {
 	return nil
 }
 
-func (s *Server) findCluster(name string) (*managedCluster, error) {
+func (s *Server) findCluster(name string) (*namedCluster, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.mu.clusters[name]; c != nil {

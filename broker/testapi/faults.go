@@ -30,7 +30,7 @@ type faultRule struct {
 	Times    int            `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
 }
 
-type faultState struct {
+type faultStatus struct {
 	ID int `json:"id"`
 	faultRule
 	Count    int               `json:"count" doc:"The number of requests that have matched."`
@@ -45,8 +45,8 @@ type injectedFault struct {
 	capture *requestRecorder // Nil unless the action is observe or hold.
 }
 
-func (f *injectedFault) describe() faultState {
-	state := faultState{ID: f.id, faultRule: f.rule, Count: f.hook.Count()}
+func (f *injectedFault) describe() faultStatus {
+	state := faultStatus{ID: f.id, faultRule: f.rule, Count: f.hook.Count()}
 	if f.capture != nil {
 		state.Count, state.Requests = f.capture.list() // The hook counts a request before it is captured.
 	}
@@ -131,27 +131,27 @@ func (l *faultList) find(id int) (*injectedFault, error) {
 	return nil, testcluster.NotFoundError(fmt.Sprintf("there is no fault %d", id))
 }
 
-func (c operationContext) addFault(in faultRule) (faultState, error) {
+func (c operationContext) addFault(in faultRule) (faultStatus, error) {
 	l := &c.cluster.faults
 	if len(l.list()) >= maxFaults {
-		return faultState{}, fmt.Errorf("the cluster has %d faults; remove some first", maxFaults)
+		return faultStatus{}, fmt.Errorf("the cluster has %d faults; remove some first", maxFaults)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := &injectedFault{id: l.mu.lastID + 1, rule: in}
 	if err := f.install(c.cluster.Cluster); err != nil {
-		return faultState{}, err
+		return faultStatus{}, err
 	}
 	l.mu.faults, l.mu.lastID = append(l.mu.faults, f), f.id
 	return f.describe(), nil
 }
 
 type listFaultsOutput struct {
-	Faults []faultState `json:"faults" doc:"The faults without their requests."`
+	Faults []faultStatus `json:"faults" doc:"The faults without their requests."`
 }
 
 func (c operationContext) listFaults(emptyPayload) (listFaultsOutput, error) {
-	states := []faultState{}
+	states := []faultStatus{}
 	for _, f := range c.cluster.faults.list() {
 		state := f.describe()
 		state.Requests = nil
@@ -164,10 +164,10 @@ type faultIDInput struct {
 	ID int `json:"id" min:"1" doc:"The id of the fault."`
 }
 
-func (c operationContext) describeFault(in faultIDInput) (faultState, error) {
+func (c operationContext) describeFault(in faultIDInput) (faultStatus, error) {
 	f, err := c.cluster.faults.find(in.ID)
 	if err != nil {
-		return faultState{}, err
+		return faultStatus{}, err
 	}
 	return f.describe(), nil
 }

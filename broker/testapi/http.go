@@ -113,7 +113,7 @@ func (op *Operation) readInput(w http.ResponseWriter, r *http.Request) (map[stri
 	}
 	for name, property := range op.Input.Properties {
 		_, inBody := input[name]
-		switch location := op.FieldLocation(name); {
+		switch location := op.InputFieldLocation(name); {
 		case inBody && location != InBody:
 			return nil, fmt.Errorf("%q belongs in the %s, not in the body", name, location)
 		case location == InPath:

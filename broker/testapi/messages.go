@@ -65,9 +65,9 @@ func (m *kafkaMessage) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// applyTo copies the fields of m into a kmsg struct. Unlike json.Unmarshal, it initializes list
+// copyIntoStruct copies the fields of m into a kmsg struct. Unlike json.Unmarshal, it initializes list
 // elements with Kafka's defaults, such as -1 for an epoch.
-func (m kafkaMessage) applyTo(message any) error {
+func (m kafkaMessage) copyIntoStruct(message any) error {
 	target := reflect.ValueOf(message).Elem()
 	for name, value := range m {
 		field := target.FieldByNameFunc(func(candidate string) bool { return strings.EqualFold(candidate, name) })
@@ -96,7 +96,7 @@ func setMessageField(field reflect.Value, value any) error {
 		if withDefaults, ok := element.(interface{ Default() }); ok {
 			withDefaults.Default()
 		}
-		if err := kafkaMessage(fields).applyTo(element); err != nil {
+		if err := kafkaMessage(fields).copyIntoStruct(element); err != nil {
 			return err
 		}
 	}
@@ -115,7 +115,7 @@ type kafkaResponse struct {
 
 func (c operationContext) sendKafkaRequest(in kafkaRequestInput) (out kafkaResponse, err error) {
 	req := in.API.key().Request()
-	if err := in.Body.applyTo(req); err != nil {
+	if err := in.Body.copyIntoStruct(req); err != nil {
 		return out, err
 	}
 	if in.Node == 0 {

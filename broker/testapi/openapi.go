@@ -18,7 +18,7 @@ func buildOpenAPIDocument(operations []*Operation) jsonObject {
 		if paths[op.Path] == nil {
 			paths[op.Path] = jsonObject{}
 		}
-		paths[op.Path][strings.ToLower(op.Method)] = op.describeForOpenAPI()
+		paths[op.Path][strings.ToLower(op.Method)] = op.toOpenAPIOperation()
 	}
 	return jsonObject{
 		"openapi":    "3.1.0",
@@ -29,7 +29,7 @@ func buildOpenAPIDocument(operations []*Operation) jsonObject {
 	}
 }
 
-func (op *Operation) describeForOpenAPI() jsonObject {
+func (op *Operation) toOpenAPIOperation() jsonObject {
 	content := func(bodySchema any) jsonObject {
 		return jsonObject{"application/json": jsonObject{"schema": bodySchema}}
 	}
@@ -44,14 +44,14 @@ func (op *Operation) describeForOpenAPI() jsonObject {
 	}
 	parameters := []jsonObject{}
 	for _, name := range slices.Sorted(maps.Keys(op.Input.Properties)) {
-		if location := op.FieldLocation(name); location != InBody {
+		if location := op.InputFieldLocation(name); location != InBody {
 			parameters = append(parameters, jsonObject{
 				"name": name, "in": location, "required": slices.Contains(op.Input.Required, name), "schema": op.Input.Properties[name],
 			})
 		}
 	}
 	described := jsonObject{"operationId": strings.ReplaceAll(op.Command, " ", "-"), "summary": op.Summary, "parameters": parameters, "responses": responses}
-	if body := op.Input.FilterProperties(func(name string) bool { return op.FieldLocation(name) == InBody }); len(body.Properties) > 0 {
+	if body := op.Input.FilterProperties(func(name string) bool { return op.InputFieldLocation(name) == InBody }); len(body.Properties) > 0 {
 		described["requestBody"] = jsonObject{"required": len(body.Required) > 0, "content": content(body)}
 	}
 	return described

@@ -18,7 +18,7 @@ type Operation struct {
 	Method  string
 	Path    string // Below BasePath. It may contain fields of the input as {name}.
 	Summary string
-	Input   *schema.Schema // An object with all fields, wherever they are in the request; see FieldLocation.
+	Input   *schema.Schema // An object with all fields, wherever they are in the request; see InputFieldLocation.
 
 	output *schema.Schema
 	run    func(ctx context.Context, s *Server, input map[string]any) (any, error)
@@ -31,9 +31,9 @@ const (
 	InBody  = "body"
 )
 
-// FieldLocation returns where an input field goes in the HTTP request: the path, the query or the
+// InputFieldLocation returns where an input field goes in the HTTP request: the path, the query or the
 // body.
-func (op *Operation) FieldLocation(field string) string {
+func (op *Operation) InputFieldLocation(field string) string {
 	switch {
 	case strings.Contains(op.Path, "{"+field+"}"):
 		return InPath
@@ -64,7 +64,7 @@ func Operations() []*Operation {
 		newClusterOperation("wait group-end", "POST /wait/group-end", "Wait until a group has committed all records of a topic", operationContext.waitForGroupCaughtUp),
 		newClusterOperation("wait group-offset", "POST /wait/group-offset", "Wait until a group has committed this offset or a higher one", operationContext.waitForGroupOffset),
 		newClusterOperation("wait transaction", "POST /wait/transaction", "Wait until a transaction is committed or aborted", operationContext.waitForTransactionEnd),
-		newClusterOperation("wait fault", "POST /wait/fault", "Wait until this many requests have matched a fault", operationContext.waitForFaultMatches),
+		newClusterOperation("wait fault", "POST /wait/fault", "Wait until this many requests have matched a fault", operationContext.waitForFaultHitCount),
 		newClusterOperation("wait leader", "POST /wait/leader", "Wait for the leader of a partition", operationContext.waitForLeader),
 		newClusterOperation("wait controller", "POST /wait/controller", "Wait for the active controller", operationContext.waitForController),
 		newClusterOperation("wait settled", "POST /wait/settled", "Wait until lost nodes have left the metadata and all others are in sync", operationContext.waitUntilStable),
@@ -72,7 +72,7 @@ func Operations() []*Operation {
 		newClusterOperation("faults add", "POST /faults", "Disturb or observe requests of clients", operationContext.addFault),
 		newClusterOperation("faults list", "GET /faults", "List the faults", operationContext.listFaults),
 		newClusterOperation("faults describe", "GET /faults/{id}", "Show the requests that have matched a fault", operationContext.describeFault),
-		newClusterOperation("faults decide", "POST /faults/{id}/requests/{number}", "Decide what happens to a held request", operationContext.decideHeldRequest),
+		newClusterOperation("faults decide", "POST /faults/{id}/requests/{number}", "Decide what happens to a held request", operationContext.applyHeldRequestDecision),
 		newClusterOperation("faults remove", "DELETE /faults/{id}", "Remove a fault", operationContext.removeFault),
 		newClusterOperation("faults clear", "DELETE /faults", "Remove all faults", operationContext.removeAllFaults),
 
@@ -102,7 +102,7 @@ func Operations() []*Operation {
 type operationContext struct {
 	ctx     context.Context
 	server  *Server
-	cluster *managedCluster // The cluster that the request names, or the main cluster.
+	cluster *namedCluster // The cluster that the request names, or the main cluster.
 }
 
 // emptyPayload is the input or output of an operation that has no fields.
@@ -139,6 +139,6 @@ type nodeSelectionInput struct {
 // newNodeLifecycleOperation defines an operation that changes the state of nodes.
 func newNodeLifecycleOperation(command, summary string, change func(*testcluster.Cluster, ...int) error) *Operation {
 	return newClusterOperation(command, "POST /"+command, summary, func(c operationContext, in nodeSelectionInput) (clusterState, error) {
-		return c.clusterStateResult(change(c.cluster.Cluster, in.Nodes...))
+		return c.clusterStateAndError(change(c.cluster.Cluster, in.Nodes...))
 	})
 }

@@ -59,7 +59,7 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	listener net.Listener
-	main     *managedCluster
+	main     *namedCluster
 	// clientListener is the first listener of the main cluster. Additional clusters use the same host
 	// names for their listeners.
 	clientListener broker.ClientListener
@@ -68,7 +68,7 @@ type Server struct {
 		sync.Mutex
 
 		closed    bool
-		clusters  map[string]*managedCluster // A value is nil while the cluster starts.
+		clusters  map[string]*namedCluster // A value is nil while the cluster starts.
 		snapshots map[string]*testcluster.Snapshot
 	}
 }
@@ -81,7 +81,7 @@ func Start(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	address := cluster.Settings[config.AdminListener]
-	if err := cfg.rejectPublicListeners(address, cluster.Listeners); err != nil {
+	if err := cfg.requireLoopbackListeners(address, cluster.Listeners); err != nil {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0]}
@@ -94,8 +94,8 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.listener.Close())
 	}
-	s.main = &managedCluster{Cluster: started, name: mainCluster}
-	s.mu.clusters, s.mu.snapshots = map[string]*managedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
+	s.main = &namedCluster{Cluster: started, name: mainCluster}
+	s.mu.clusters, s.mu.snapshots = map[string]*namedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
 	cfg.Broker.Logger.Warn("the test API is on; everybody who reaches it can read and delete all data",
 		slog.String("url", "http://"+s.Addr().String()+BasePath),
 		slog.String("data", cmp.Or(cluster.Dir, "only in memory; the data directory is not used")))

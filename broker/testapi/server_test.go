@@ -187,7 +187,7 @@ func TestReachableListenersNeedConfirmation(t *testing.T) {
 		}
 	}
 	for _, cfg := range []Config{{AllowRemote: true}, {InContainer: true}} {
-		if err := cfg.rejectPublicListeners(":0", nil); err != nil {
+		if err := cfg.requireLoopbackListeners(":0", nil); err != nil {
 			t.Error(err)
 		}
 	}

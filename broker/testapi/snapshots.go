@@ -23,7 +23,7 @@ func (s *Server) findSnapshot(name string) (*testcluster.Snapshot, error) {
 
 func (c operationContext) saveSnapshot(in resourceNameInput) (emptyPayload, error) {
 	snapshot, err := c.cluster.Snapshot()
-	if err := errors.Join(err, in.validateURLSafe()); err != nil {
+	if err := errors.Join(err, in.validateURLSafeName()); err != nil {
 		return emptyPayload{}, err
 	}
 	c.server.mu.Lock()
@@ -56,7 +56,7 @@ func (c operationContext) restoreSnapshot(in snapshotNameInput) (clusterState, e
 	if err != nil {
 		return clusterState{}, err
 	}
-	return c.clusterStateResult(c.cluster.Restore(snapshot))
+	return c.clusterStateAndError(c.cluster.Restore(snapshot))
 }
 
 type startFromSnapshotInput struct {

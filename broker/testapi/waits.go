@@ -90,16 +90,16 @@ func (c operationContext) waitForTransactionEnd(in waitForTransactionEndInput) (
 	return c.cluster.WaitForTransactionEnd(c.ctx, in.timeout(), in.TransactionalID)
 }
 
-type waitForFaultMatchesInput struct {
+type waitForFaultHitCountInput struct {
 	timeoutInput
 	faultIDInput
 	Count int `json:"count" default:"1" min:"0" doc:"The number of requests."`
 }
 
-func (c operationContext) waitForFaultMatches(in waitForFaultMatchesInput) (faultState, error) {
+func (c operationContext) waitForFaultHitCount(in waitForFaultHitCountInput) (faultStatus, error) {
 	f, err := c.cluster.faults.find(in.ID)
 	if err != nil {
-		return faultState{}, err
+		return faultStatus{}, err
 	}
 	err = testcluster.WaitForRequestCount(c.ctx, in.timeout(), func() int { return f.describe().Count }, in.Count)
 	if timeout, ok := errors.AsType[*testcluster.TimeoutError](err); ok {
@@ -123,5 +123,5 @@ func (c operationContext) waitForController(in timeoutInput) (nodeNumberOutput, 
 }
 
 func (c operationContext) waitUntilStable(in timeoutInput) (clusterState, error) {
-	return c.clusterStateResult(c.cluster.WaitUntilStable(c.ctx, in.timeout()))
+	return c.clusterStateAndError(c.cluster.WaitUntilStable(c.ctx, in.timeout()))
 }

@@ -24,7 +24,7 @@ func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
 	case "text":
 		return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: formatStringerAttr})), nil
+		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: stringifyAttr})), nil
 	case "kafka", "":
 		if f.rootLevel {
 			return slog.New(newContainerLogHandler(out, level)), nil
@@ -34,10 +34,10 @@ func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
 	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %s: use text, json or kafka", f.logFormat)}
 }
 
-// formatStringerAttr replaces a log value that implements fmt.Stringer with its string, so that JSON
+// stringifyAttr replaces a log value that implements fmt.Stringer with its string, so that JSON
 // logs show the same values as the other formats. Otherwise an enum would appear as a number, and a
 // struct would show all its fields.
-func formatStringerAttr(_ []string, a slog.Attr) slog.Attr {
+func stringifyAttr(_ []string, a slog.Attr) slog.Attr {
 	if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
 		return slog.String(a.Key, s.String())
 	}

@@ -157,7 +157,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	case f.configFile != "":
 		cfg.Settings, err = environment.ReadPropertiesFile(f.configFile)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
-		cfg.Settings = environment.ClusterDefaults()
+		cfg.Settings = environment.MultiNodeDefaults()
 	default:
 		cfg.Settings = environment.SingleNodeDefaults()
 	}

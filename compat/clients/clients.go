@@ -29,13 +29,13 @@ const (
 // clientUnderTest describes a Kafka client library and the commands that install and run it.
 type clientUnderTest struct {
 	name, version, kind string
-	needs               []installStep // Installation steps, in order.
-	command             []string      // The program that runs the scripts.
+	needs               []clientInstallStep // Installation steps, in order.
+	command             []string            // The program that runs the scripts.
 }
 
-// installStep is one step in installing a Kafka client for the tests. Several clients may share a
+// clientInstallStep is one step in installing a Kafka client for the tests. Several clients may share a
 // step.
-type installStep struct {
+type clientInstallStep struct {
 	name string
 	run  []string
 	dir  string
@@ -52,25 +52,25 @@ func allClients(here string) []clientUnderTest {
 	bin := func(name string) string { return filepath.Join(work, "bin", name) }
 	at := func(dir string) string { return filepath.Join(here, dir) }
 
-	venv := installStep{"a Python environment", []string{"python3", "-m", "venv", filepath.Join(work, "venv")}, here}
-	pip := installStep{"Python's clients", []string{
+	venv := clientInstallStep{"a Python environment", []string{"python3", "-m", "venv", filepath.Join(work, "venv")}, here}
+	pip := clientInstallStep{"Python's clients", []string{
 		filepath.Join(work, "venv", "bin", "pip"), "install", "-q", "--disable-pip-version-check", "-r", at("python/requirements.txt"),
 	}, here}
-	npm := installStep{"JavaScript's clients", []string{"npm", "ci", "--silent"}, at("node")}
-	golang := installStep{"Go's clients", []string{"go", "build", "-o", filepath.Join(work, "bin") + "/", "./franzgo", "./sarama", "./kafkago", "./kcat"}, here}
-	kcat := installStep{"kcat", []string{"kcat", "-V"}, here}
+	npm := clientInstallStep{"JavaScript's clients", []string{"npm", "ci", "--silent"}, at("node")}
+	golang := clientInstallStep{"Go's clients", []string{"go", "build", "-o", filepath.Join(work, "bin") + "/", "./franzgo", "./sarama", "./kafkago", "./kcat"}, here}
+	kcat := clientInstallStep{"kcat", []string{"kcat", "-V"}, here}
 
 	python := func(name, module string) clientUnderTest {
-		return clientUnderTest{name, readPinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
+		return clientUnderTest{name, readPinnedVersion(at("python/requirements.txt"), name+"=="), general, []clientInstallStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
 	}
 	gone := func(name, module, program string, args ...string) clientUnderTest {
-		return clientUnderTest{name, readPinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
+		return clientUnderTest{name, readPinnedVersion(at("go.mod"), module+" "), general, []clientInstallStep{golang}, append([]string{bin(program)}, args...)}
 	}
 	java := func(name, folder, class, kind string) clientUnderTest {
 		jars := filepath.Join(work, "java-"+folder)
 		return clientUnderTest{
 			name, readXMLElement(at("java/"+folder+"/pom.xml"), "kafka.version"), kind,
-			[]installStep{{"Java's " + folder + " clients", []string{at("java/build"), folder, work}, here}},
+			[]clientInstallStep{{"Java's " + folder + " clients", []string{at("java/build"), folder, work}, here}},
 			[]string{
 				"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 				"-cp", filepath.Join(jars, "classes") + ":" + filepath.Join(jars, "libs", "*"), class,
@@ -81,10 +81,10 @@ func allClients(here string) []clientUnderTest {
 		java("kafka-clients", "current", "Clients", general),
 		java("kafka-clients-old", "old", "Clients", general),
 		python("confluent-kafka", "confluent"),
-		{"kcat", "from PATH", general, []installStep{golang, kcat}, []string{bin("kcat")}},
+		{"kcat", "from PATH", general, []clientInstallStep{golang, kcat}, []string{bin("kcat")}},
 		python("aiokafka", "aiokafka"),
 		python("kafka-python", "kafka_python"),
-		{"kafkajs", readPinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []installStep{npm}, []string{"node", at("node/run.js")}},
+		{"kafkajs", readPinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []clientInstallStep{npm}, []string{"node", at("node/run.js")}},
 		gone("franz-go", "github.com/twmb/franz-go", "franzgo"),
 	}
 	for _, release := range []string{"1.0.0", "2.8.0", "4.0.0"} {
@@ -137,7 +137,7 @@ func installClients(ctx context.Context, here string, list []clientUnderTest, co
 	}
 }
 
-func (s installStep) execute(ctx context.Context) error {
+func (s clientInstallStep) execute(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, s.run[0], s.run[1:]...)

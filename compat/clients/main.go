@@ -74,7 +74,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	if err != nil {
 		return 0, err
 	}
-	report := Report{Corrupt: s.corrupt}
+	report := ClientTestReport{Corrupt: s.corrupt}
 	for _, c := range chosen {
 		report.Clients = append(report.Clients, ClientResults{Name: c.name, Version: c.version, Kind: c.kind})
 	}
@@ -95,7 +95,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 }
 
 // runClientsAgainstBroker runs all clients against one broker.
-func runClientsAgainstBroker(ctx context.Context, here, name string, s commandLineFlags, chosen []clientUnderTest, report *Report, progress io.Writer) error {
+func runClientsAgainstBroker(ctx context.Context, here, name string, s commandLineFlags, chosen []clientUnderTest, report *ClientTestReport, progress io.Writer) error {
 	b, err := startBroker(ctx, here, name)
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func moduleDir() (string, error) {
 
 // writeFiles writes the report to a Markdown file and a JSON file. It skips a file whose name is
 // empty.
-func (r Report) writeFiles(markdown, list string) error {
+func (r ClientTestReport) writeFiles(markdown, list string) error {
 	if markdown != "" {
 		if err := os.WriteFile(markdown, []byte(r.Markdown()), 0o644); err != nil {
 			return err

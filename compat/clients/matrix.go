@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// Report holds the test results of all Kafka clients against all tested brokers.
-type Report struct {
+// ClientTestReport holds the test results of all Kafka clients against all tested brokers.
+type ClientTestReport struct {
 	Brokers []TestedBroker  `json:"brokers"`
 	Clients []ClientResults `json:"clients"`
 	Corrupt bool            `json:"corrupt,omitempty"`
@@ -64,7 +64,7 @@ func (c ClientResults) formatScriptOutcomes(name string) string {
 
 // scriptNames returns the names of the test scripts that were run by one kind of client, such as
 // Kafka Streams.
-func (r Report) scriptNames(kind string) []string {
+func (r ClientTestReport) scriptNames(kind string) []string {
 	var names []string
 	for _, c := range r.Clients {
 		for _, results := range c.Results {
@@ -81,7 +81,7 @@ func (r Report) scriptNames(kind string) []string {
 // CountUnexpectedFailures counts the test scripts that fail against the first broker (the broker
 // under test) but pass against the last broker (the reference). With a single broker, it counts all
 // failures.
-func (r Report) CountUnexpectedFailures() int {
+func (r ClientTestReport) CountUnexpectedFailures() int {
 	red := 0
 	for _, c := range r.Clients {
 		if len(c.Results) == 0 {
@@ -99,7 +99,7 @@ func (r Report) CountUnexpectedFailures() int {
 }
 
 // Markdown formats the report as a Markdown document.
-func (r Report) Markdown() string {
+func (r ClientTestReport) Markdown() string {
 	var b strings.Builder
 	var names []string
 	for _, broker := range r.Brokers {
@@ -120,7 +120,7 @@ func (r Report) Markdown() string {
 	return b.String()
 }
 
-func (r Report) writeTable(b *strings.Builder, kind string) {
+func (r ClientTestReport) writeTable(b *strings.Builder, kind string) {
 	names := r.scriptNames(kind)
 	if len(names) == 0 {
 		return
@@ -140,7 +140,7 @@ func (r Report) writeTable(b *strings.Builder, kind string) {
 
 // writeFailuresAndSkips writes three Markdown lists: the failed test scripts, the clients that could
 // not be installed, and the scripts that a client does not fully support.
-func (r Report) writeFailuresAndSkips(b *strings.Builder) {
+func (r ClientTestReport) writeFailuresAndSkips(b *strings.Builder) {
 	var failed, left, missing []string
 	for _, c := range r.Clients {
 		if c.NotHad != "" {

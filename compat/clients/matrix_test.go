@@ -31,7 +31,7 @@ func TestRed(t *testing.T) {
 		"the first fails, other left it": {[][]script.Result{failed, left}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := Report{Brokers: make([]TestedBroker, len(tc.results)), Clients: []ClientResults{column(general, tc.results...)}}
+			r := ClientTestReport{Brokers: make([]TestedBroker, len(tc.results)), Clients: []ClientResults{column(general, tc.results...)}}
 			if got := r.CountUnexpectedFailures(); got != tc.want {
 				t.Errorf("%d are red, want %d", got, tc.want)
 			}
@@ -41,7 +41,7 @@ func TestRed(t *testing.T) {
 
 // TestMarkdown holds the page to all that is in the report.
 func TestMarkdown(t *testing.T) {
-	r := Report{
+	r := ClientTestReport{
 		Brokers: []TestedBroker{{"A", "1", 2}, {"B", "2", 3}},
 		Clients: []ClientResults{
 			column(general,

@@ -13,7 +13,7 @@ import (
 // everything are all APIs that actions ask, at the versions that kmsg knows.
 func everything() apiVersionRanges {
 	all := apiVersionRanges{}
-	for _, a := range weightedRequestGenerators() {
+	for _, a := range allFuzzActions() {
 		all[a.api] = [2]int16{0, kmsg.RequestForKey(a.api.Int16()).MaxVersion()}
 	}
 	return all
@@ -73,7 +73,7 @@ func TestNormalise(t *testing.T) {
 		v := newBrokerState(prefix, 1_000_000)
 		v.setProducer("p0", producer, 3)
 		v.setTopic("t0", [16]byte{topic}, 1)
-		v.symbolicNameForValue("member", member)
+		v.normaliseBrokerAssignedID("member", member)
 		return v
 	}
 	a, b := view("a-", 7, 1, "m-uuid-a"), view("b-", 4000, 2, "m-uuid-b")

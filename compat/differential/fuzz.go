@@ -47,8 +47,8 @@ type Fuzzer struct {
 	Out io.Writer
 }
 
-// Difference is a field in which two responses differ.
-type Difference struct {
+// ResponseDifference is a field in which two responses differ.
+type ResponseDifference struct {
 	Seed        uint64
 	World       int
 	API         kmsg.Key
@@ -66,8 +66,8 @@ type Difference struct {
 	line    int                // Index in Lines of the request whose responses differ.
 }
 
-// groupingKey returns a key that is equal for similar differences, so that they can be grouped.
-func (d *Difference) groupingKey() string {
+// deduplicationKey returns a key that is equal for similar differences, so that they can be grouped.
+func (d *ResponseDifference) deduplicationKey() string {
 	return fmt.Sprintf("%s%s: %s, not %s", d.API.Name(), d.Path, elideLongValue(d.Here), elideLongValue(d.There))
 }
 
@@ -84,7 +84,7 @@ func elideLongValue(s string) string {
 type FuzzStats struct {
 	Worlds, Requests int
 	Known            map[string]int
-	Found            map[string]int // Number of differences, by groupingKey.
+	Found            map[string]int // Number of differences, by deduplicationKey.
 	APIs             map[string]int // Number of requests, by API.
 	KafkaVaried      int            // Number of differences that disappeared because Kafka changed its response in a replay.
 }
@@ -133,10 +133,10 @@ type fuzzRun struct {
 	printed time.Time
 }
 
-func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool) (*Difference, []TranscriptEntry, error) {
+func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool) (*ResponseDifference, []TranscriptEntry, error) {
 	r.serial++
 	base := time.Now().Add(-10 * time.Hour).UnixMilli()
-	w := newTestCaseRun(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
+	w := newTestCaseRun(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *ResponseDifference) {
 		if count {
 			r.tally.Known[d.Known.Name]++
 		}
@@ -167,12 +167,12 @@ func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 	}
 	d.Seed, d.World = r.Seed, n
 	steps = steps[:asked] // The steps after the difference are not needed.
-	if matchesKafkaOnReplay(d, func() (*Difference, []TranscriptEntry, error) { return r.runSteps(ctx, steps, false) }) {
+	if matchesKafkaOnReplay(d, func() (*ResponseDifference, []TranscriptEntry, error) { return r.runSteps(ctx, steps, false) }) {
 		r.tally.KafkaVaried++
 		_, err := fmt.Fprintf(r.Out, "\nKafka agreed on replay:%s", d)
 		return err
 	}
-	sig := d.groupingKey()
+	sig := d.deduplicationKey()
 	r.tally.Found[sig]++
 	if r.tally.Found[sig] > 1 { // Shrink only the first test case with this key, although later ones may have another cause.
 		_, err := fmt.Fprintf(r.Out, "\nagain %s (seed %d, world %d)\n  %s\n  here:    %s\n  control: %s\n", sig, d.Seed, d.World,
@@ -190,14 +190,14 @@ const shrinkLimit = time.Minute
 
 // reportDifference prints a difference between the two brokers. It first shrinks the test case by
 // removing requests that are not needed to reproduce the difference.
-func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *Difference) error {
+func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *ResponseDifference) error {
 	least, until := d, time.Now().Add(shrinkLimit)
 	shrinkTestCase(steps, 80, func(some []RequestStep) bool {
 		if time.Now().After(until) {
 			return false
 		}
 		again, _, err := r.runSteps(ctx, some, false)
-		if err != nil || again == nil || again.groupingKey() != d.groupingKey() {
+		if err != nil || again == nil || again.deduplicationKey() != d.deduplicationKey() {
 			return false
 		}
 		least = again
@@ -209,9 +209,9 @@ func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *
 }
 
 // String formats the difference and the steps that lead to it.
-func (d *Difference) String() string {
+func (d *ResponseDifference) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.groupingKey(), d.Seed, d.World)
+	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.deduplicationKey(), d.Seed, d.World)
 	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateString(d.near[0].String(), 400), truncateString(d.near[1].String(), 400))
 	for i, l := range d.Lines {
 		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateForReport(l.Request))

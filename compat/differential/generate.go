@@ -31,25 +31,25 @@ type requestGenerator struct {
 	joined  map[string]bool  // Members that have joined.
 }
 
-// weightedRequestGenerator is an action that adds a few random requests to a test case. Its weight determines
+// weightedFuzzAction is an action that adds a few random requests to a test case. Its weight determines
 // how often the generator chooses it.
-type weightedRequestGenerator struct {
+type weightedFuzzAction struct {
 	api    kmsg.Key // The API that the action tests.
 	weight int
 	draw   func(g *requestGenerator)
 }
 
-// weightedRequestGenerators returns all actions that the request generator can choose from.
-func weightedRequestGenerators() []weightedRequestGenerator {
+// allFuzzActions returns all actions that the request generator can choose from.
+func allFuzzActions() []weightedFuzzAction {
 	return slices.Concat(topicActions, configActions, dataActions, transactionActions, groupActions, consumerActions, offsetActions, otherActions)
 }
 
 // GenerateTestCase generates the requests of the random test case with the given index.
 func (f Fuzzer) GenerateTestCase(world int, offered apiVersionRanges) []RequestStep {
 	g := &requestGenerator{Rand: f.newRand(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
-	var all []weightedRequestGenerator
+	var all []weightedFuzzAction
 	total := 0
-	for _, a := range weightedRequestGenerators() {
+	for _, a := range allFuzzActions() {
 		_, ok := offered[a.api]
 		if ok && (len(f.APIs) == 0 || slices.Contains(f.APIs, a.api.Name())) {
 			all, total = append(all, a), total+a.weight
@@ -171,8 +171,8 @@ func (g *requestGenerator) randomPartitions(topic string) []int32 {
 	return removeDuplicates(randomList(g, 2, func() int32 { return g.randomPartition(topic) }))
 }
 
-// randomOffByOneDelta usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
-func (g *requestGenerator) randomOffByOneDelta() int32 {
+// randomOffByOneError usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
+func (g *requestGenerator) randomOffByOneError() int32 {
 	if g.oneInNChance(8) {
 		return pickRandom(g, int32(-1), 1)
 	}

@@ -4,19 +4,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var configActions = []weightedRequestGenerator{
+var configActions = []weightedFuzzAction{
 	{kmsg.DescribeConfigs, 3, (*requestGenerator).generateDescribeConfigs},
 	{kmsg.AlterConfigs, 1, (*requestGenerator).generateAlterConfigs},
 	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).generateIncrementalAlterConfigs},
 }
 
-// topicConfigTestValues is a topic configuration key with examples of valid and invalid values.
-type topicConfigTestValues struct {
+// topicConfigExamples is a topic configuration key with examples of valid and invalid values.
+type topicConfigExamples struct {
 	name      string
 	good, bad []string
 }
 
-var settings = []topicConfigTestValues{
+var settings = []topicConfigExamples{
 	{"cleanup.policy", []string{"delete", "compact", "compact,delete", "delete"}, []string{"none of them", "delete;compact"}},
 	{"retention.ms", []string{"-1", "172800000", "604800000"}, []string{"-2", "long", "1.5"}},
 	{"retention.bytes", []string{"-1", "1000000"}, []string{"x"}},
@@ -93,7 +93,7 @@ func (g *requestGenerator) generateDescribeConfigs() {
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
 		for _, a := range resources {
 			r := kmsg.NewDescribeConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.resolveSymbolicName(a.name), a.names
+			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.addTestCasePrefix(a.name), a.names
 			req.Resources = append(req.Resources, r)
 		}
 		return req
@@ -113,7 +113,7 @@ func (g *requestGenerator) generateAlterConfigs() {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.ValidateOnly = validate
 		r := kmsg.NewAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.Configs = kind, v.resolveSymbolicName(name), configs
+		r.ResourceType, r.ResourceName, r.Configs = kind, v.addTestCasePrefix(name), configs
 		req.Resources = append(req.Resources, r)
 		return req
 	}, nil)
@@ -147,7 +147,7 @@ func (g *requestGenerator) generateIncrementalAlterConfigs() {
 		req.ValidateOnly = validate
 		for _, a := range resources {
 			r := kmsg.NewIncrementalAlterConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.resolveSymbolicName(a.name), a.configs
+			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.addTestCasePrefix(a.name), a.configs
 			req.Resources = append(req.Resources, r)
 		}
 		return req

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var consumerActions = []weightedRequestGenerator{
+var consumerActions = []weightedFuzzAction{
 	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).generateConsumerGroupHeartbeat},
 	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).generateConsumerGroupDescribe},
 }
@@ -17,7 +17,7 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 	join := !g.joined[key] || g.oneInNChance(8)
 	leave := !join && g.oneInNChance(6)
 	g.joined[key] = !leave
-	off := g.randomOffByOneDelta()
+	off := g.randomOffByOneError()
 	topics := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
 	subscribe, own := join || g.oneInNChance(4), g.oneInNChance(2)
 	var assignor *string
@@ -29,11 +29,11 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 		timeout = pickRandom(g, int32(-1), 0)
 	}
 	g.appendRequestStep(kmsg.ConsumerGroupHeartbeat, func(v *brokerState, version int16) kmsg.Request {
-		m := v.memberByName(group, name)
+		m := v.groupMemberByName(group, name)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.resolveSymbolicName(group), m.id, m.generation+off, -1
+		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.addTestCasePrefix(group), m.id, m.generation+off, -1
 		if m.id == "" && version >= 1 {
-			req.MemberID = v.resolveSymbolicName(name) // From version 1 members choose their own id.
+			req.MemberID = v.addTestCasePrefix(name) // From version 1 members choose their own id.
 		}
 		req.InstanceID = staticInstanceID(v, name, static)
 		switch {
@@ -53,11 +53,11 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 		if subscribe {
 			req.SubscribedTopicNames = []string{}
 			for _, t := range topics {
-				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.resolveSymbolicName(t))
+				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.addTestCasePrefix(t))
 			}
 		}
 		if regex && version >= 1 {
-			pattern := v.resolveSymbolicName("t.*")
+			pattern := v.addTestCasePrefix("t.*")
 			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, &pattern
 		}
 		return req
@@ -70,7 +70,7 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 			delete(v.members, key)
 			return
 		}
-		m := v.memberByName(group, name)
+		m := v.groupMemberByName(group, name)
 		m.id, m.generation = *r.MemberID, r.MemberEpoch
 		if r.Assignment != nil {
 			m.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -78,16 +78,16 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 				m.owned = append(m.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 			slices.SortFunc(m.owned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
-				return slices.Compare([]byte(v.symbolicTopicID(a.TopicID)), []byte(v.symbolicTopicID(b.TopicID)))
+				return slices.Compare([]byte(v.normaliseTopicID(a.TopicID)), []byte(v.normaliseTopicID(b.TopicID)))
 			})
 		}
 		v.members[key] = m
 	})
 }
 
-// symbolicTopicID returns the symbolic name of a topic ID.
-func (v *brokerState) symbolicTopicID(id [16]byte) string {
-	return v.symbolicNameForValue("topic", string(id[:]))
+// normaliseTopicID returns the symbolic name of a topic ID.
+func (v *brokerState) normaliseTopicID(id [16]byte) string {
+	return v.normaliseBrokerAssignedID("topic", string(id[:]))
 }
 
 func (g *requestGenerator) generateConsumerGroupDescribe() {
@@ -97,7 +97,7 @@ func (g *requestGenerator) generateConsumerGroupDescribe() {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
+			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
 		}
 		return req
 	}, nil)

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var dataActions = []weightedRequestGenerator{
+var dataActions = []weightedFuzzAction{
 	{kmsg.Produce, 10, (*requestGenerator).generateNonIdempotentProduce},
 	{kmsg.Produce, 8, (*requestGenerator).generateIdempotentProduce},
 	{kmsg.Fetch, 8, (*requestGenerator).generateFetch},
@@ -83,13 +83,13 @@ func (g *requestGenerator) generateIdempotentProduce() {
 		b.epoch = pickRandom(g, int16(-1), 1)
 	}
 	place := g.randomTopicPartition()
-	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, newAdvanceSequenceCallback(b, place))
+	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, newProducerSequenceUpdater(b, place))
 }
 
-// newAdvanceSequenceCallback returns a callback for a Produce response. If the broker appended the
+// newProducerSequenceUpdater returns a callback for a Produce response. If the broker appended the
 // batch, the callback advances the producer's next sequence number. There is no callback (nil) if the
 // batch has a deliberately wrong sequence number or epoch.
-func newAdvanceSequenceCallback(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
+func newProducerSequenceUpdater(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = acks, 10000
 		if txn != nil {
-			id := v.resolveSymbolicName(*txn)
+			id := v.addTestCasePrefix(*txn)
 			req.TransactionID = &id
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 13) {
@@ -118,7 +118,7 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 			if version >= 13 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.resolveSymbolicName(topic)
+				t.Topic = v.addTestCasePrefix(topic)
 			}
 			for i, place := range places {
 				if place.topic == topic {
@@ -211,7 +211,7 @@ func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec)
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = f.partition, f.offset, f.max
 		p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = f.current, f.epoch, -1
-		name, id := v.resolveSymbolicName(f.topic), v.topicID(f.topic)
+		name, id := v.addTestCasePrefix(f.topic), v.topicID(f.topic)
 		found := false
 		for i := range topics {
 			if topics[i].Topic == name {
@@ -247,7 +247,7 @@ func (g *requestGenerator) generateFetch() {
 func (g *requestGenerator) generateFetchWithSession() {
 	name := pickRandom(g, "s0", "s1")
 	parts := g.randomFetchPartitions()
-	begin, none, strange, off := !g.began[name] || g.oneInNChance(6), g.oneInNChance(2), g.oneInNChance(20), g.randomOffByOneDelta()
+	begin, none, strange, off := !g.began[name] || g.oneInNChance(6), g.oneInNChance(2), g.oneInNChance(20), g.randomOffByOneError()
 	g.began[name] = true
 	var forget []fetchPartitionSpec
 	if g.oneInNChance(4) {
@@ -331,13 +331,13 @@ func (g *requestGenerator) generateListOffsets() {
 			}
 			found := false
 			for i := range req.Topics {
-				if req.Topics[i].Topic == v.resolveSymbolicName(a.topic) {
+				if req.Topics[i].Topic == v.addTestCasePrefix(a.topic) {
 					req.Topics[i].Partitions, found = append(req.Topics[i].Partitions, p), true
 				}
 			}
 			if !found {
 				t := kmsg.NewListOffsetsRequestTopic()
-				t.Topic, t.Partitions = v.resolveSymbolicName(a.topic), append(t.Partitions, p)
+				t.Topic, t.Partitions = v.addTestCasePrefix(a.topic), append(t.Partitions, p)
 				req.Topics = append(req.Topics, t)
 			}
 		}
@@ -353,7 +353,7 @@ func (g *requestGenerator) generateOffsetForLeaderEpoch() {
 		req.ReplicaID = -1
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetForLeaderEpochRequestTopic()
-			t.Topic = v.resolveSymbolicName(topic)
+			t.Topic = v.addTestCasePrefix(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 				p.Partition, p.LeaderEpoch, p.CurrentLeaderEpoch = n, epoch, current
@@ -373,7 +373,7 @@ func (g *requestGenerator) generateDeleteRecords() {
 		req.TimeoutMillis = 10000
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewDeleteRecordsRequestTopic()
-			t.Topic = v.resolveSymbolicName(topic)
+			t.Topic = v.addTestCasePrefix(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewDeleteRecordsRequestTopicPartition()
 				p.Partition, p.Offset = n, offset
@@ -392,7 +392,7 @@ func (g *requestGenerator) generateDescribeProducers() {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeProducersRequestTopic()
-			t.Topic, t.Partitions = v.resolveSymbolicName(n), partitions
+			t.Topic, t.Partitions = v.addTestCasePrefix(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req
@@ -406,7 +406,7 @@ func (g *requestGenerator) generateDescribeLogDirs() {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeLogDirsRequestTopic()
-			t.Topic, t.Partitions = v.resolveSymbolicName(n), partitions
+			t.Topic, t.Partitions = v.addTestCasePrefix(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req

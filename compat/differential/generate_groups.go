@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var groupActions = []weightedRequestGenerator{
+var groupActions = []weightedFuzzAction{
 	{kmsg.JoinGroup, 6, (*requestGenerator).generateRandomJoinGroup},
 	{kmsg.JoinGroup, 4, (*requestGenerator).generateRebalance},
 	{kmsg.SyncGroup, 4, (*requestGenerator).generateRandomSyncGroup},
@@ -36,7 +36,7 @@ func encodeSubscription(v *brokerState, topics []string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version = 1
 	for _, t := range topics {
-		m.Topics = append(m.Topics, v.resolveSymbolicName(t))
+		m.Topics = append(m.Topics, v.addTestCasePrefix(t))
 	}
 	return m.AppendTo(nil)
 }
@@ -47,7 +47,7 @@ func staticInstanceID(v *brokerState, member string, static bool) *string {
 	if !static {
 		return nil
 	}
-	id := v.resolveSymbolicName("static-" + member)
+	id := v.addTestCasePrefix("static-" + member)
 	return &id
 }
 
@@ -76,9 +76,9 @@ func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 	}
 	build := func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.MemberID, req.ProtocolType = v.resolveSymbolicName(group), v.memberByName(group, name).id, kind
+		req.Group, req.MemberID, req.ProtocolType = v.addTestCasePrefix(group), v.groupMemberByName(group, name).id, kind
 		if stranger {
-			req.MemberID = v.resolveSymbolicName("nobody")
+			req.MemberID = v.addTestCasePrefix("nobody")
 		}
 		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = session, 60000
 		if version >= 5 {
@@ -96,7 +96,7 @@ func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 	}
 	learn := func(v *brokerState, resp kmsg.Response) {
 		r := resp.(*kmsg.JoinGroupResponse)
-		m := v.memberByName(group, name)
+		m := v.groupMemberByName(group, name)
 		switch r.ErrorCode {
 		case 79: // MEMBER_ID_REQUIRED.
 			m.id = r.MemberID
@@ -143,7 +143,7 @@ func (g *requestGenerator) generateRebalance() {
 }
 
 func (g *requestGenerator) generateRandomSyncGroup() {
-	g.generateSyncGroup(g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta())
+	g.generateSyncGroup(g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneError())
 }
 
 func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
@@ -153,9 +153,9 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 	}
 	bare := g.oneInNChance(20)
 	g.appendRequestStep(kmsg.SyncGroup, func(v *brokerState, version int16) kmsg.Request {
-		m := v.memberByName(group, name)
+		m := v.groupMemberByName(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.addTestCasePrefix(group), m.id, m.generation+off
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -168,7 +168,7 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 			// the list is sorted by that name.
 			for _, id := range m.others {
 				a := kmsg.NewSyncGroupRequestGroupAssignment()
-				a.MemberID, a.MemberAssignment = id, []byte("for "+v.symbolicMemberName(id))
+				a.MemberID, a.MemberAssignment = id, []byte("for "+v.normaliseMemberID(id))
 				req.GroupAssignment = append(req.GroupAssignment, a)
 			}
 			slices.SortFunc(req.GroupAssignment, func(a, b kmsg.SyncGroupRequestGroupAssignment) int {
@@ -179,17 +179,17 @@ func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 	}, func(*brokerState, kmsg.Response) {})
 }
 
-// symbolicMemberName returns the symbolic name of a member ID.
-func (v *brokerState) symbolicMemberName(id string) string {
+// normaliseMemberID returns the symbolic name of a member ID.
+func (v *brokerState) normaliseMemberID(id string) string {
 	return v.normaliseString(id, "MemberID").text
 }
 
 func (g *requestGenerator) generateHeartbeat() {
-	group, name, off, static := g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta(), g.oneInNChance(12)
+	group, name, off, static := g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneError(), g.oneInNChance(12)
 	g.appendRequestStep(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
-		m := v.memberByName(group, name)
+		m := v.groupMemberByName(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.addTestCasePrefix(group), m.id, m.generation+off
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -205,14 +205,14 @@ func (g *requestGenerator) generateLeaveGroup() {
 	}
 	g.appendRequestStep(kmsg.LeaveGroup, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = v.resolveSymbolicName(group)
+		req.Group = v.addTestCasePrefix(group)
 		for _, n := range names {
 			if version < 3 {
-				req.MemberID = v.memberByName(group, n).id
+				req.MemberID = v.groupMemberByName(group, n).id
 				break
 			}
 			m := kmsg.NewLeaveGroupRequestMember()
-			m.MemberID, m.InstanceID = v.memberByName(group, n).id, staticInstanceID(v, n, static)
+			m.MemberID, m.InstanceID = v.groupMemberByName(group, n).id, staticInstanceID(v, n, static)
 			if static {
 				m.MemberID = ""
 			}
@@ -239,7 +239,7 @@ func (g *requestGenerator) generateDescribeGroups() {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
+			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
 		}
 		return req
 	}, nil)
@@ -272,7 +272,7 @@ func (g *requestGenerator) generateDeleteGroups() {
 	g.appendRequestStep(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
+			req.Groups = append(req.Groups, v.addTestCasePrefix(n))
 		}
 		return req
 	}, nil)

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var offsetActions = []weightedRequestGenerator{
+var offsetActions = []weightedFuzzAction{
 	{kmsg.OffsetCommit, 6, (*requestGenerator).generateOffsetCommit},
 	{kmsg.OffsetFetch, 6, (*requestGenerator).generateOffsetFetch},
 	{kmsg.OffsetDelete, 2, (*requestGenerator).generateOffsetDelete},
@@ -14,7 +14,7 @@ var offsetActions = []weightedRequestGenerator{
 
 func (g *requestGenerator) generateOffsetCommit() {
 	group, places := g.randomGroupID(groupNames), g.randomTopicPartitions(3)
-	as, off, offset := "", g.randomOffByOneDelta(), g.Int64N(30)
+	as, off, offset := "", g.randomOffByOneError(), g.Int64N(30)
 	if g.oneInNChance(2) {
 		as = pickRandom(g, memberNames...)
 	}
@@ -29,12 +29,12 @@ func (g *requestGenerator) generateOffsetCommit() {
 	retention, epoch := pickRandom(g, int64(-1), -1, 1000), pickRandom(g, int32(-1), 0, 3)
 	g.appendRequestStep(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation, req.RetentionTimeMillis = v.resolveSymbolicName(group), -1, -1
+		req.Group, req.Generation, req.RetentionTimeMillis = v.addTestCasePrefix(group), -1, -1
 		if version <= 4 {
 			req.RetentionTimeMillis = retention
 		}
 		if as != "" {
-			m := v.memberByName(group, as)
+			m := v.groupMemberByName(group, as)
 			req.MemberID, req.Generation = m.id, m.generation+off
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
@@ -42,7 +42,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 			if version >= 10 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.resolveSymbolicName(topic)
+				t.Topic = v.addTestCasePrefix(topic)
 			}
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetCommitRequestTopicPartition()
@@ -58,7 +58,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 func (g *requestGenerator) generateOffsetFetch() {
 	groups := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(groupNames) }))
 	places, all, stable := g.randomTopicPartitions(3), g.oneInNChance(4), g.oneInNChance(2)
-	as, off := "", g.randomOffByOneDelta()
+	as, off := "", g.randomOffByOneError()
 	if g.oneInNChance(5) {
 		as = pickRandom(g, memberNames...)
 	}
@@ -66,10 +66,10 @@ func (g *requestGenerator) generateOffsetFetch() {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.RequireStable = stable && version >= 7
 		if version < 8 {
-			req.Group = v.resolveSymbolicName(groups[0])
+			req.Group = v.addTestCasePrefix(groups[0])
 			for _, topic := range distinctTopics(places) {
 				t := kmsg.NewOffsetFetchRequestTopic()
-				t.Topic, t.Partitions = v.resolveSymbolicName(topic), partitionsOfTopic(places, topic)
+				t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
 				req.Topics = append(req.Topics, t)
 			}
 			if all && version >= 2 {
@@ -79,9 +79,9 @@ func (g *requestGenerator) generateOffsetFetch() {
 		}
 		for _, name := range groups {
 			r := kmsg.NewOffsetFetchRequestGroup()
-			r.Group, r.MemberEpoch = v.resolveSymbolicName(name), -1
+			r.Group, r.MemberEpoch = v.addTestCasePrefix(name), -1
 			if as != "" && version >= 9 {
-				m := v.memberByName(name, as)
+				m := v.groupMemberByName(name, as)
 				r.MemberID, r.MemberEpoch = &m.id, m.generation+off
 			}
 			for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
@@ -90,7 +90,7 @@ func (g *requestGenerator) generateOffsetFetch() {
 				if version >= 10 {
 					t.TopicID = v.topicID(topic)
 				} else {
-					t.Topic = v.resolveSymbolicName(topic)
+					t.Topic = v.addTestCasePrefix(topic)
 				}
 				r.Topics = append(r.Topics, t)
 			}
@@ -107,10 +107,10 @@ func (g *requestGenerator) generateOffsetDelete() {
 	group, places := g.randomGroupID(groupNames), g.randomTopicPartitions(2)
 	g.appendRequestStep(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = v.resolveSymbolicName(group)
+		req.Group = v.addTestCasePrefix(group)
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetDeleteRequestTopic()
-			t.Topic = v.resolveSymbolicName(topic)
+			t.Topic = v.addTestCasePrefix(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetDeleteRequestTopicPartition()
 				p.Partition = n

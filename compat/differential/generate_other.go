@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var otherActions = []weightedRequestGenerator{
+var otherActions = []weightedFuzzAction{
 	{kmsg.FindCoordinator, 2, (*requestGenerator).generateFindCoordinator},
 	{kmsg.DescribeCluster, 1, (*requestGenerator).generateDescribeCluster},
 	{kmsg.DescribeACLs, 1, (*requestGenerator).generateDescribeACLs},
@@ -23,10 +23,10 @@ func (g *requestGenerator) generateFindCoordinator() {
 			req.CoordinatorType = 0
 		}
 		for _, n := range names {
-			req.CoordinatorKeys = append(req.CoordinatorKeys, v.resolveSymbolicName(n))
+			req.CoordinatorKeys = append(req.CoordinatorKeys, v.addTestCasePrefix(n))
 		}
 		if version < 4 {
-			req.CoordinatorKey, req.CoordinatorKeys = v.resolveSymbolicName(names[0]), nil
+			req.CoordinatorKey, req.CoordinatorKeys = v.addTestCasePrefix(names[0]), nil
 		}
 		return req
 	}, nil)

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var topicActions = []weightedRequestGenerator{
+var topicActions = []weightedFuzzAction{
 	{kmsg.CreateTopics, 5, (*requestGenerator).generateRandomCreateTopics},
 	{kmsg.DeleteTopics, 3, (*requestGenerator).generateDeleteTopics},
 	{kmsg.CreatePartitions, 3, (*requestGenerator).generateCreatePartitions},
@@ -35,7 +35,7 @@ func (g *requestGenerator) generateCreateTopics(req *kmsg.CreateTopicsRequest) {
 		sent := *req
 		sent.Topics = nil
 		for _, t := range req.Topics {
-			t.Topic = v.resolveSymbolicName(t.Topic)
+			t.Topic = v.addTestCasePrefix(t.Topic)
 			sent.Topics = append(sent.Topics, t)
 		}
 		return &sent
@@ -108,7 +108,7 @@ func (g *requestGenerator) generateDeleteTopics() {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TimeoutMillis = 10000
 		for _, n := range names {
-			name := v.resolveSymbolicName(n)
+			name := v.addTestCasePrefix(n)
 			if version < 6 {
 				req.TopicNames = append(req.TopicNames, name)
 				continue
@@ -156,7 +156,7 @@ func (g *requestGenerator) generateCreatePartitions() {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10000, validate
 		for _, t := range topics {
-			t.Topic = v.resolveSymbolicName(t.Topic)
+			t.Topic = v.addTestCasePrefix(t.Topic)
 			req.Topics = append(req.Topics, t)
 		}
 		return req
@@ -178,7 +178,7 @@ func (g *requestGenerator) generateMetadata() {
 		}
 		for _, n := range names {
 			t := kmsg.NewMetadataRequestTopic()
-			name := v.resolveSymbolicName(n)
+			name := v.addTestCasePrefix(n)
 			t.Topic = &name
 			if byID && version >= 12 {
 				t.Topic, t.TopicID = nil, v.topicID(n)
@@ -206,12 +206,12 @@ func (g *requestGenerator) generateDescribeTopicPartitions() {
 		req.ResponsePartitionLimit = limit
 		for _, n := range names {
 			t := kmsg.NewDescribeTopicPartitionsRequestTopic()
-			t.Topic = v.resolveSymbolicName(n)
+			t.Topic = v.addTestCasePrefix(n)
 			req.Topics = append(req.Topics, t)
 		}
 		if cursor != "" {
 			c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-			c.Topic, c.Partition = v.resolveSymbolicName(cursor), at
+			c.Topic, c.Partition = v.addTestCasePrefix(cursor), at
 			req.Cursor = &c
 		}
 		return req

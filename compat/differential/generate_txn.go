@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var transactionActions = []weightedRequestGenerator{
+var transactionActions = []weightedFuzzAction{
 	{kmsg.EndTxn, 8, (*requestGenerator).generateTransaction},
 	{kmsg.InitProducerID, 3, (*requestGenerator).generateRandomInitProducerID},
 	{kmsg.AddPartitionsToTxn, 2, (*requestGenerator).generateRandomAddPartitionsToTxn},
@@ -68,13 +68,13 @@ func (g *requestGenerator) generateTransactionalProduce(name string, place topic
 	if g.oneInNChance(20) {
 		txn = nil
 	}
-	g.generateProduce(-1, txn, []topicPartition{place}, []batchSpec{b}, newAdvanceSequenceCallback(b, place))
+	g.generateProduce(-1, txn, []topicPartition{place}, []batchSpec{b}, newProducerSequenceUpdater(b, place))
 }
 
 // generateInitProducerID adds an InitProducerId request to the test case. Sometimes the request includes
 // the producer's current ID and epoch, possibly with a deliberate off-by-one error.
 func (g *requestGenerator) generateInitProducerID(name, transactional string, timeout int32) {
-	owns, off := transactional != "" && g.oneInNChance(4), int16(g.randomOffByOneDelta())
+	owns, off := transactional != "" && g.oneInNChance(4), int16(g.randomOffByOneError())
 	if timeout == 0 {
 		timeout = 60000
 	}
@@ -82,7 +82,7 @@ func (g *requestGenerator) generateInitProducerID(name, transactional string, ti
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = timeout, -1, -1
 		if transactional != "" {
-			id := v.resolveSymbolicName(transactional)
+			id := v.addTestCasePrefix(transactional)
 			req.TransactionalID = &id
 		}
 		if p, ok := v.producers[name]; ok && owns && version >= 3 {
@@ -138,19 +138,19 @@ func (g *requestGenerator) generateAddPartitionsToTxn(name string, places []topi
 		}
 		req := kmsg.NewPtrAddPartitionsToTxnRequest()
 		if version < 4 {
-			req.TransactionalID, req.ProducerID, req.ProducerEpoch = v.resolveSymbolicName(name), p.id, p.epoch+off
+			req.TransactionalID, req.ProducerID, req.ProducerEpoch = v.addTestCasePrefix(name), p.id, p.epoch+off
 			for _, topic := range distinctTopics(places) {
 				t := kmsg.NewAddPartitionsToTxnRequestTopic()
-				t.Topic, t.Partitions = v.resolveSymbolicName(topic), partitionsOfTopic(places, topic)
+				t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
 				req.Topics = append(req.Topics, t)
 			}
 			return req
 		}
 		txn := kmsg.NewAddPartitionsToTxnRequestTransaction()
-		txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.VerifyOnly = v.resolveSymbolicName(name), p.id, p.epoch+off, verify
+		txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.VerifyOnly = v.addTestCasePrefix(name), p.id, p.epoch+off, verify
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-			t.Topic, t.Partitions = v.resolveSymbolicName(topic), partitionsOfTopic(places, topic)
+			t.Topic, t.Partitions = v.addTestCasePrefix(topic), partitionsOfTopic(places, topic)
 			txn.Topics = append(txn.Topics, t)
 		}
 		req.Transactions = append(req.Transactions, txn)
@@ -166,7 +166,7 @@ func (g *requestGenerator) generateAddOffsetsToTxn(name, group string, off int16
 	g.appendRequestStep(kmsg.AddOffsetsToTxn, func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveSymbolicName(name), p.id, p.epoch+off, v.resolveSymbolicName(group)
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.addTestCasePrefix(name), p.id, p.epoch+off, v.addTestCasePrefix(group)
 		return req
 	}, nil)
 }
@@ -177,17 +177,17 @@ func (g *requestGenerator) generateRandomTxnOffsetCommit() {
 
 func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16) {
 	places, offset := g.randomTopicPartitions(2), g.Int64N(20)
-	as, generation := "", g.randomOffByOneDelta()
+	as, generation := "", g.randomOffByOneError()
 	if g.oneInNChance(3) {
 		as = pickRandom(g, memberNames...)
 	}
 	g.appendRequestStep(kmsg.TxnOffsetCommit, func(v *brokerState, version int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveSymbolicName(name), p.id, p.epoch+off, v.resolveSymbolicName(group)
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.addTestCasePrefix(name), p.id, p.epoch+off, v.addTestCasePrefix(group)
 		req.Generation = -1
 		if as != "" && version >= 3 {
-			m := v.memberByName(group, as)
+			m := v.groupMemberByName(group, as)
 			req.MemberID, req.Generation = m.id, m.generation+generation
 		}
 		for _, topic := range distinctTopics(places) {
@@ -195,7 +195,7 @@ func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16
 			if version >= 6 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.resolveSymbolicName(topic)
+				t.Topic = v.addTestCasePrefix(topic)
 			}
 			for _, n := range partitionsOfTopic(places, topic) {
 				tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -218,7 +218,7 @@ func (g *requestGenerator) generateEndTxn(name string, commit bool, off int16) {
 	build := func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = v.resolveSymbolicName(name), p.id, p.epoch+off, commit
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = v.addTestCasePrefix(name), p.id, p.epoch+off, commit
 		return req
 	}
 	learn := func(v *brokerState, resp kmsg.Response) {
@@ -240,7 +240,7 @@ func (g *requestGenerator) generateDescribeTransactions() {
 	g.appendRequestStep(kmsg.DescribeTransactions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		for _, n := range names {
-			req.TransactionalIDs = append(req.TransactionalIDs, v.resolveSymbolicName(n))
+			req.TransactionalIDs = append(req.TransactionalIDs, v.addTestCasePrefix(n))
 		}
 		return req
 	}, nil)

@@ -19,7 +19,7 @@ type KnownDifference struct {
 	// or a statement about Kafka's behavior.
 	Reference string
 
-	is   func(d *Difference) bool
+	is   func(d *ResponseDifference) bool
 	ends bool // If true, the brokers' states have diverged, so the test case stops.
 }
 
@@ -31,14 +31,14 @@ var known = []KnownDifference{
 	{
 		Name:      "min.insync.replicas is a config of the whole cluster",
 		Reference: "KIP-966: in a cluster that is formatted with eligible.leader.replicas",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			return d.near[1].fieldText("Name") == `"min.insync.replicas"` && d.near[1].fieldText("Value") == d.near[0].fieldText("Value")
 		},
 	},
 	{
 		Name:      "a batch with a producer id and a negative epoch that the broker must rewrite",
 		Reference: "MemoryRecordsBuilder throws IllegalArgumentException, for which there is no error code",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.Produce && d.There == "UNKNOWN_SERVER_ERROR" && slices.ContainsFunc(producedBatchHeaders(d.sent), func(b kmsg.RecordBatch) bool {
 				return b.ProducerID >= 0 && b.ProducerEpoch < 0
 			})
@@ -48,7 +48,7 @@ var known = []KnownDifference{
 	{
 		Name:      "a member that got a member id and then joins with an instance id",
 		Reference: "Kafka throws IllegalStateException: a static member is not expected to be pending",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			req, ok := d.sent.(*kmsg.JoinGroupRequest)
 			resp, answered := d.answers[1].(*kmsg.JoinGroupResponse)
 			return ok && answered && resp.ErrorCode == -1 && req.InstanceID != nil && req.MemberID != ""
@@ -57,7 +57,7 @@ var known = []KnownDifference{
 	{
 		Name:      "the order of members and partitions in the uniform assignor",
 		Reference: deviations + "uniform-order",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			count := countAssignedPartitions
 			if strings.Contains(d.Path, ".TargetAssignment") { // Ignore current assignments, which may differ for other reasons.
 				count = countTargetAssignmentPartitions
@@ -77,7 +77,7 @@ var known = []KnownDifference{
 	{
 		Name:      "Kafka raises the epoch of a group whose members prefer two assignors equally often",
 		Reference: deviations + "assignor-tie", // In Kafka, ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
 			return strings.HasSuffix(d.Path, "Epoch") && 0 < here && here < there && d.wasAssignorRequested("range") && d.wasAssignorRequested("uniform")
@@ -87,9 +87,9 @@ var known = []KnownDifference{
 	{
 		Name:      "which member leads a classic group after its leader has left",
 		Reference: deviations + "next-group-leader", // Kafka's ClassicGroup.remove picks the first key of a HashMap as the new leader.
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.JoinGroup && d.Path == ".LeaderID" && strings.HasPrefix(d.Here, "member-") && strings.HasPrefix(d.There, "member-") &&
-				slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+				slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 					return strings.HasPrefix(d.Lines[i].Request, "LeaveGroup") && !strings.Contains(d.Lines[i].Answer, "ErrorCode:")
 				})
 		},
@@ -98,23 +98,23 @@ var known = []KnownDifference{
 	{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
 		Reference: deviations + "overtaken-join", // Kafka's ClassicGroupMember has room for one waiting request; a second one replaces it.
-		is: func(d *Difference) bool {
-			return isBlockingAPI(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
+		is: func(d *ResponseDifference) bool {
+			return isJoinOrSyncGroup(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
 		},
 	},
 	{
 		Name:      "Kafka never answers a waiting SyncGroup after its member has left",
 		Reference: deviations + "sync-after-leave", // Kafka's GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.SyncGroup && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:UNKNOWN_MEMBER_ID") && memberHasLeftGroup(d)
 		},
 	},
 	{
 		Name:      "a failed conversion to a consumer group answers the waiting members of the classic group",
 		Reference: deviations + "failed-upgrade", // Kafka's GroupMetadataManager.convertToConsumerGroup responds to waiting members even if the conversion then fails.
-		is: func(d *Difference) bool {
-			return isBlockingAPI(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
-				slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+		is: func(d *ResponseDifference) bool {
+			return isJoinOrSyncGroup(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
+				slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 					l := d.Lines[i]
 					return i > d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "ErrorCode:GROUP_ID_NOT_FOUND")
 				})
@@ -124,8 +124,8 @@ var known = []KnownDifference{
 	{
 		Name:      "a JoinGroup that names a protocol twice",
 		Reference: "ClassicGroup.supportedProtocols counts the protocol twice, so no protocol is common to all members: UNKNOWN_SERVER_ERROR or no response, and INCONSISTENT_GROUP_PROTOCOL for members that join later",
-		is: func(d *Difference) bool {
-			return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+		is: func(d *ResponseDifference) bool {
+			return slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 				l, failed := d.Lines[i], !d.Lines[i].Answered
 				if i == d.line {
 					failed = d.There == "no answer yet" || d.There == "UNKNOWN_SERVER_ERROR"
@@ -139,7 +139,7 @@ var known = []KnownDifference{
 	{
 		Name:      "the size of batches that the broker has compressed",
 		Reference: "each implementation of gzip, lz4 and zstd compresses differently; the records are compared in Fetch responses",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			return d.API == kmsg.DescribeLogDirs && strings.HasSuffix(d.Path, ".Size") &&
 				slices.ContainsFunc(d.Lines, func(l TranscriptEntry) bool { return compressesItself.MatchString(l.Request) })
 		},
@@ -147,17 +147,17 @@ var known = []KnownDifference{
 	{
 		Name:      "a member that joins again with a new instance id gets no partitions",
 		Reference: deviations + "static-id-added",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			req, ok := d.sent.(*kmsg.ConsumerGroupHeartbeatRequest)
 			return ok && req.MemberEpoch == 0 && req.InstanceID != nil && strings.Contains(d.Path, "Assignment") &&
-				countAssignedPartitions(d.answers[0]) > 0 && countAssignedPartitions(d.answers[1]) == 0 && wasDynamicMember(d)
+				countAssignedPartitions(d.answers[0]) > 0 && countAssignedPartitions(d.answers[1]) == 0 && hadJoinedWithoutInstanceID(d)
 		},
 		ends: true,
 	},
 	{
 		Name:      "a fetch session that continues in a version without diverging epochs",
 		Reference: deviations + "fetch-session-older-version", // Kafka's FetchResponse.json does not mark the diverging epoch as "ignorable".
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			req, ok := d.sent.(*kmsg.FetchRequest)
 			resp, answered := d.answers[1].(*kmsg.FetchResponse)
 			return ok && answered && resp.ErrorCode == kerr.UnsupportedVersion.Code && req.Version < 12 && req.SessionEpoch > 0 && slices.ContainsFunc(d.Lines[:d.line], func(l TranscriptEntry) bool {
@@ -168,7 +168,7 @@ var known = []KnownDifference{
 	{
 		Name:      "a last stable offset below the start of the log",
 		Reference: deviations + "stable-offset-after-delete",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			if d.API != kmsg.Fetch || !strings.HasSuffix(d.Path, ".LastStableOffset") {
 				return false
 			}
@@ -181,7 +181,7 @@ var known = []KnownDifference{
 	{
 		Name:      "DescribeTopicPartitions of a topic with an empty name",
 		Reference: "Kafka throws IllegalArgumentException for a resource without a name, and all topics fail",
-		is: func(d *Difference) bool {
+		is: func(d *ResponseDifference) bool {
 			req, ok := d.sent.(*kmsg.DescribeTopicPartitionsRequest)
 			resp, answered := d.answers[1].(*kmsg.DescribeTopicPartitionsResponse)
 			return ok && answered &&
@@ -202,9 +202,9 @@ var divergedFetch = regexp.MustCompile(`^Fetch v1[2-9] `)
 // groupOf extracts the group ID from a formatted request.
 var groupOf = regexp.MustCompile(`\bGroup:("[^"]*")`)
 
-// transcriptIndexesForGroup returns the indexes in d.Lines of all requests for the consumer group in which the
+// groupRequestIndexes returns the indexes in d.Lines of all requests for the consumer group in which the
 // difference occurred.
-func (d *Difference) transcriptIndexesForGroup() (lines []int) {
+func (d *ResponseDifference) groupRequestIndexes() (lines []int) {
 	about := d.Lines[d.line].Request + d.near[0].String() + d.near[1].String()
 	for i, l := range d.Lines {
 		if m := groupOf.FindStringSubmatch(l.Request); m != nil && strings.Contains(about, m[1]) {
@@ -219,9 +219,9 @@ var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 
 // joinedGroupMembers returns the group members that sent a successful heartbeat. If the group was
 // converted from a classic group, the classic members are included.
-func (d *Difference) joinedGroupMembers() map[string]bool {
+func (d *ResponseDifference) joinedGroupMembers() map[string]bool {
 	members := map[string]bool{}
-	for _, i := range d.transcriptIndexesForGroup() {
+	for _, i := range d.groupRequestIndexes() {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Answer)
 		if i == d.line {
@@ -237,8 +237,8 @@ func (d *Difference) joinedGroupMembers() map[string]bool {
 
 // usesServerSideAssignment reports whether the group coordinator computes the group's assignment.
 // This is true once a member has joined with the consumer protocol (KIP-848).
-func (d *Difference) usesServerSideAssignment() bool {
-	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+func (d *ResponseDifference) usesServerSideAssignment() bool {
+	return slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -246,8 +246,8 @@ func (d *Difference) usesServerSideAssignment() bool {
 
 // wasAssignorRequested reports whether a member requested the given server-side assignor in a
 // successful heartbeat before the difference occurred.
-func (d *Difference) wasAssignorRequested(assignor string) bool {
-	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+func (d *ResponseDifference) wasAssignorRequested(assignor string) bool {
+	return slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.Contains(l.Request, "ServerAssignor:"+strconv.Quote(assignor)) && !strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -255,9 +255,9 @@ func (d *Difference) wasAssignorRequested(assignor string) bool {
 
 // memberHasLeftGroup looks at the member that sent the request in which d was found. It reports
 // whether that member left its group later in the test case.
-func memberHasLeftGroup(d *Difference) bool {
+func memberHasLeftGroup(d *ResponseDifference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 		l := d.Lines[i]
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
 		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
@@ -265,11 +265,11 @@ func memberHasLeftGroup(d *Difference) bool {
 	})
 }
 
-// wasDynamicMember looks at the member that sent the heartbeat in which d was found. It reports
+// hadJoinedWithoutInstanceID looks at the member that sent the heartbeat in which d was found. It reports
 // whether that member had joined the group earlier as a dynamic member (without an instance ID).
-func wasDynamicMember(d *Difference) bool {
+func hadJoinedWithoutInstanceID(d *ResponseDifference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Request)
 		joins := strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || strings.HasPrefix(l.Request, "JoinGroup")
@@ -339,7 +339,7 @@ func producedBatchHeaders(sent kmsg.Request) []kmsg.RecordBatch {
 }
 
 // findKnownDifference returns the entry in the list of known differences that matches d, or nil.
-func findKnownDifference(d *Difference) *KnownDifference {
+func findKnownDifference(d *ResponseDifference) *KnownDifference {
 	for i := range known {
 		if known[i].is(d) {
 			return &known[i]

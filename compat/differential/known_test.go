@@ -91,7 +91,7 @@ func TestKnownIsNarrow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
-			if k := findKnownDifference(&Difference{API: c.api, Path: c.path, Here: c.here, There: c.there, Lines: c.lines, line: len(c.lines) - 1}); k != nil {
+			if k := findKnownDifference(&ResponseDifference{API: c.api, Path: c.path, Here: c.here, There: c.there, Lines: c.lines, line: len(c.lines) - 1}); k != nil {
 				got = k.Name
 			}
 			if got != c.want {
@@ -126,7 +126,7 @@ func TestWhoIsGivenThePartition(t *testing.T) {
 		"two members and two partitions": {[]TranscriptEntry{beat(`"m0"`)}, none, two, false},
 		"a member who was refused":       {[]TranscriptEntry{{Request: beat("").Request, Answer: `{ErrorCode:FENCED_MEMBER_EPOCH MemberID:"m0"}`}}, none, given, false},
 	} {
-		d := &Difference{
+		d := &ResponseDifference{
 			API: kmsg.ConsumerGroupHeartbeat, Path: ".Assignment.Topics", HereAnswer: "{MemberID:member-1 MemberEpoch:2}",
 			Lines: append(c.before, beat("member-1")), line: len(c.before), answers: [2]kmsg.Response{c.here, c.there},
 		}
@@ -152,7 +152,7 @@ func TestSyncOfWhoLeaves(t *testing.T) {
 		"it leaves in another group": {TranscriptEntry{Request: `LeaveGroup v0 {Group:"g1" MemberID:member-2}`, Answer: "{}"}, false},
 		"it does not leave":          {TranscriptEntry{Request: `Heartbeat v0 {Group:"g0" MemberID:member-2}`, Answer: "{}"}, false},
 	} {
-		d := &Difference{
+		d := &ResponseDifference{
 			API: kmsg.SyncGroup, Here: `{ErrorCode:UNKNOWN_MEMBER_ID MemberAssignment:""}`, There: "no answer yet",
 			Lines: []TranscriptEntry{{Request: `SyncGroup v5 {Group:"g0" Generation:2 MemberID:member-2 ProtocolType:"consumer"}`}, c.after},
 		}
@@ -179,7 +179,7 @@ func TestWhoWaitsForAFailedUpgrade(t *testing.T) {
 		"it succeeds":            {[]TranscriptEntry{waits, beat("g0", "{MemberEpoch:1}")}, 0, false},
 		"it is of another group": {[]TranscriptEntry{waits, beat("g1", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, false},
 	} {
-		d := &Difference{API: kmsg.JoinGroup, Here: "no answer yet", There: "{ErrorCode:REBALANCE_IN_PROGRESS Generation:-1}", Lines: c.lines, line: c.at}
+		d := &ResponseDifference{API: kmsg.JoinGroup, Here: "no answer yet", There: "{ErrorCode:REBALANCE_IN_PROGRESS Generation:-1}", Lines: c.lines, line: c.at}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
@@ -203,7 +203,7 @@ func TestWhoTakesOnAnInstanceID(t *testing.T) {
 		"a member of another group":       {`JoinGroup v4 {Group:"c1" SessionTimeoutMillis:60000 MemberID:member-1 ProtocolType:"consumer"}`, false},
 		"a member that was static so far": {`ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:member-1 InstanceID:"i" RebalanceTimeoutMillis:60000}`, false},
 	} {
-		d := &Difference{
+		d := &ResponseDifference{
 			API: kmsg.ConsumerGroupHeartbeat, Path: ".Assignment.Topics", sent: req, line: 1,
 			Lines:   []TranscriptEntry{{Request: c.before, Answer: "{}"}, {Request: `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:member-1 InstanceID:"i"}`, Answer: "{}"}},
 			answers: [2]kmsg.Response{given, kmsg.NewPtrConsumerGroupHeartbeatResponse()},
@@ -239,7 +239,7 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 		"of a classic group":    {classic, synced(0, 1), synced(1), false},
 		"of one that stayed so": {refused, synced(0, 1), synced(1), false},
 	} {
-		d := &Difference{
+		d := &ResponseDifference{
 			API: kmsg.SyncGroup, Path: "MemberAssignment.Topics[].Partitions", line: 1, answers: [2]kmsg.Response{c.here, c.there},
 			Lines: []TranscriptEntry{c.before, {Request: `SyncGroup v5 {Group:"g1" Generation:4 MemberID:member-2}`}},
 		}
@@ -267,7 +267,7 @@ func TestStableBelowTheStart(t *testing.T) {
 		"ours is not the start": {fetched(4, 3), fetched(2, 3), false},
 		"ours is the lower":     {fetched(2, 2), fetched(3, 2), false},
 	} {
-		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]messageTreeNode{c.here, c.there}, Lines: []TranscriptEntry{{Request: "Fetch v10 {}"}}}
+		d := &ResponseDifference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]messageTreeNode{c.here, c.there}, Lines: []TranscriptEntry{{Request: "Fetch v10 {}"}}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
@@ -296,7 +296,7 @@ func TestTargetsAreCountedAlone(t *testing.T) {
 		"a target of three more": {".TargetAssignment.TopicPartitions", described(0, 0, 1, 2, 3), described(0, 0), false},
 		"three more, and had":    {".Assignment.TopicPartitions", described(3, 0), described(6, 1), false},
 	} {
-		d := &Difference{API: kmsg.ConsumerGroupDescribe, Path: "Groups[].Members[]" + c.path, Lines: []TranscriptEntry{{}}, answers: [2]kmsg.Response{c.here, c.there}}
+		d := &ResponseDifference{API: kmsg.ConsumerGroupDescribe, Path: "Groups[].Members[]" + c.path, Lines: []TranscriptEntry{{}}, answers: [2]kmsg.Response{c.here, c.there}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
@@ -319,7 +319,7 @@ func TestSessionsThatGoBack(t *testing.T) {
 	} {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.SessionEpoch = c.version, c.epoch
-		d := &Difference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []TranscriptEntry{{Request: c.before}, {Request: "Fetch"}}}
+		d := &ResponseDifference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []TranscriptEntry{{Request: c.before}, {Request: "Fetch"}}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}

@@ -159,7 +159,7 @@ func (v *brokerState) normaliseListElements(x reflect.Value, owner, field string
 		n.text = "null"
 	}
 	anyOrder := unordered[x.Type().Elem().Name()] != "" || unordered[owner+"."+field] != ""
-	for _, i := range v.listNormalisationOrder(x, field, anyOrder) {
+	for _, i := range v.canonicalElementOrder(x, field, anyOrder) {
 		if foreign, _ := v.belongsToOtherTestCase(x.Index(i)); foreign {
 			continue
 		}
@@ -171,12 +171,12 @@ func (v *brokerState) normaliseListElements(x reflect.Value, owner, field string
 	return n
 }
 
-// listNormalisationOrder returns the indexes of a list's elements, in the order in which they must be
+// canonicalElementOrder returns the indexes of a list's elements, in the order in which they must be
 // normalised. The order matters because each broker-generated value, such as an ID, gets a number
 // when it is first normalised. Both brokers must get the same numbers. If Kafka does not define the
 // list's order (anyOrder), the elements are therefore sorted by the fields that the broker does not
 // generate.
-func (v *brokerState) listNormalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
+func (v *brokerState) canonicalElementOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())
 	for i := range all {
@@ -248,7 +248,7 @@ func (v *brokerState) normaliseUUID(x reflect.Value) *messageTreeNode {
 	if [16]byte(b) == strangerTopic {
 		return &messageTreeNode{text: "unknown-id"}
 	}
-	return &messageTreeNode{text: v.symbolicNameForValue("topic", string(b))}
+	return &messageTreeNode{text: v.normaliseBrokerAssignedID("topic", string(b))}
 }
 
 // normaliseString replaces broker-specific strings, such as IDs and error messages, with
@@ -261,7 +261,7 @@ func (v *brokerState) normaliseString(s, field string) *messageTreeNode {
 		return &messageTreeNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &messageTreeNode{text: v.symbolicNameForValue("member", s)}
+			return &messageTreeNode{text: v.normaliseBrokerAssignedID("member", s)}
 		}
 	}
 	return &messageTreeNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
@@ -277,16 +277,16 @@ func (v *brokerState) normaliseNumber(i int64, _, field string) *messageTreeNode
 	case field == "CoordinatorEpoch" && i >= 0: // The epoch depends on the number of broker restarts.
 		n.text, n.zero = "an epoch", false
 	case field == "SessionID" && i != 0 && i != strangerSession:
-		n.text = v.symbolicNameForValue("session", n.text)
+		n.text = v.normaliseBrokerAssignedID("session", n.text)
 	case (field == "ProducerID" || field == "ProducerIDs" || field == "ProducerIDFilters") && i >= 0:
-		n.text, n.zero = v.symbolicProducerName(i), false
+		n.text, n.zero = v.normaliseProducerID(i), false
 	case (strings.Contains(field, "Timestamp") || field == "LogAppendTime") && i >= v.base && i < 1<<62:
 		n.text = v.normaliseTimestamp(i)
 	}
 	return n
 }
 
-func (v *brokerState) symbolicProducerName(id int64) string {
+func (v *brokerState) normaliseProducerID(id int64) string {
 	if name, ok := v.symbols["producer"][strconv.FormatInt(id, 10)]; ok {
 		return name
 	}
@@ -366,9 +366,9 @@ type fieldDifference struct {
 	near        [2]messageTreeNode // The struct that contains the differing field, in each response.
 }
 
-// isExtraErrorMessage reports whether the broker under test returned an error message where
+// isErrorMessageWhereKafkaHasNone reports whether the broker under test returned an error message where
 // Kafka returned null. This difference is allowed.
-func (p fieldDifference) isExtraErrorMessage() bool {
+func (p fieldDifference) isErrorMessageWhereKafkaHasNone() bool {
 	code := p.near[0].fieldText("ErrorCode")
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }

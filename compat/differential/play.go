@@ -52,7 +52,7 @@ type testCaseRun struct {
 	reread  time.Duration // How long to wait for the two brokers' responses to match.
 	waiting []pendingRequest
 	lines   []TranscriptEntry
-	known   func(*Difference)
+	known   func(*ResponseDifference)
 }
 
 // pendingRequest is a request that neither broker has responded to yet.
@@ -74,7 +74,7 @@ type TranscriptEntry struct {
 	hereAnswer string // The response of the broker under test, which may have expected differences.
 }
 
-func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration, known func(*Difference)) *testCaseRun {
+func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration, known func(*ResponseDifference)) *testCaseRun {
 	return &testCaseRun{
 		sides: [2]*brokerClient{
 			{addr: here, view: newBrokerState(prefix, base)},
@@ -95,7 +95,7 @@ func (w *testCaseRun) runOnBothBrokers(do func(i int, s *brokerClient)) {
 }
 
 // runSteps sends the requests to both brokers in order, and stops early if their responses differ.
-func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Difference, error) {
+func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*ResponseDifference, error) {
 	defer w.close()
 	defer w.cleanUp(ctx) // Clean up even after a timeout, so that later test cases see no leftover resources.
 	ctx, cancel := context.WithTimeout(ctx, worldLimit)
@@ -103,7 +103,7 @@ func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Diffe
 	for _, s := range steps {
 		d, err := w.runStep(ctx, s)
 		if d == nil && err == nil && len(w.waiting) > 0 {
-			d, err = w.compareDelayedResponses(ctx)
+			d, err = w.compareBlockedJoinSyncResponses(ctx)
 		}
 		if d != nil || err != nil {
 			return d, err
@@ -112,7 +112,7 @@ func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Diffe
 	return nil, nil
 }
 
-func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, error) {
+func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*ResponseDifference, error) {
 	var got [2]requestResult
 	w.runOnBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s) })
 	if got[0].late != nil && got[1].late != nil {
@@ -142,7 +142,7 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 	if d != nil {
 		return d, nil
 	}
-	w.runOnBothBrokers(func(i int, side *brokerClient) { side.waitUntilChangesVisible(ctx, got[i]) })
+	w.runOnBothBrokers(func(i int, side *brokerClient) { side.waitForRequestToTakeEffect(ctx, got[i]) })
 	return nil, ctx.Err()
 }
 
@@ -150,18 +150,18 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 // the test case, or nil. An unexpected difference always stops the test case. An expected difference
 // (see known.go) stops it only if the brokers' states have diverged. If tell is true, expected
 // differences are also passed to the w.known callback.
-func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *Difference {
+func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *ResponseDifference {
 	var nodes [2]*messageTreeNode
 	for i, side := range w.sides {
-		nodes[i] = side.recordAndNormaliseResponse(s, got[i])
+		nodes[i] = side.updateStateAndNormaliseResponse(s, got[i])
 	}
 	w.lines[line].Answer, w.lines[line].Answered = nodes[1].String(), true
 	w.lines[line].hereAnswer = nodes[0].String()
 	for _, p := range compareMessageTrees(nodes[0], nodes[1]) {
-		if p.isExtraErrorMessage() {
+		if p.isErrorMessageWhereKafkaHasNone() {
 			continue
 		}
-		d := &Difference{
+		d := &ResponseDifference{
 			API: s.API, Version: s.Version, Path: p.path, Here: p.here, There: p.there, near: p.near,
 			sent: got[1].sent, answers: [2]kmsg.Response{got[0].response, got[1].response},
 			HereAnswer: nodes[0].String(), ThereAnswer: nodes[1].String(),
@@ -178,10 +178,10 @@ func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line
 	return nil
 }
 
-// compareDelayedResponses compares the responses that have arrived for blocked JoinGroup and
+// compareBlockedJoinSyncResponses compares the responses that have arrived for blocked JoinGroup and
 // SyncGroup requests. If one broker has responded to such a request, the other broker must respond
 // too.
-func (w *testCaseRun) compareDelayedResponses(ctx context.Context) (*Difference, error) {
+func (w *testCaseRun) compareBlockedJoinSyncResponses(ctx context.Context) (*ResponseDifference, error) {
 	if err := sleepContext(ctx, pendingRest); err != nil {
 		return nil, err
 	}
@@ -228,9 +228,9 @@ func (p *pendingRequest) awaitResponse(ctx context.Context, i int) requestResult
 	return requestResult{late: p.late[i]}.awaitPendingResponse(ctx, otherLimit)
 }
 
-// recordAndNormaliseResponse updates the tracked broker state from a response, and returns the response normalised
+// updateStateAndNormaliseResponse updates the tracked broker state from a response, and returns the response normalised
 // for comparison.
-func (s *brokerClient) recordAndNormaliseResponse(step RequestStep, a requestResult) *messageTreeNode {
+func (s *brokerClient) updateStateAndNormaliseResponse(step RequestStep, a requestResult) *messageTreeNode {
 	switch {
 	case a.late != nil:
 		return &messageTreeNode{text: "no answer yet"}
@@ -245,9 +245,9 @@ func (s *brokerClient) recordAndNormaliseResponse(step RequestStep, a requestRes
 	return s.view.normaliseMessage(a.response)
 }
 
-// isBlockingAPI reports whether the broker may delay its response to this API while it waits for
+// isJoinOrSyncGroup reports whether the broker may delay its response to this API while it waits for
 // other group members.
-func isBlockingAPI(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
+func isJoinOrSyncGroup(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
 
 // sendWithRetries sends the step's request, and retries it after a retriable error.
 func (s *brokerClient) sendWithRetries(ctx context.Context, step RequestStep) requestResult {
@@ -265,7 +265,7 @@ func (s *brokerClient) sendWithRetries(ctx context.Context, step RequestStep) re
 
 func (s *brokerClient) sendOnce(ctx context.Context, step RequestStep) requestResult {
 	req := step.buildRequest(s.view)
-	a := s.roundTrip(ctx, req, isBlockingAPI(step.API))
+	a := s.roundTrip(ctx, req, isJoinOrSyncGroup(step.API))
 	a.sent, a.request = req, s.view.normaliseMessage(req)
 	return a
 }

@@ -125,14 +125,14 @@ func appendRecord(out []byte, i int, b batchSpec) []byte {
 	if b.fault == faultKey {
 		body = binary.AppendVarint(body, -1)
 	} else {
-		body = appendBytes(body, fmt.Appendf(nil, "k%d", i))
+		body = appendVarintPrefixedBytes(body, fmt.Appendf(nil, "k%d", i))
 	}
-	body = appendBytes(body, append(fmt.Appendf(nil, "s%d-%d", b.tag, i), bytes.Repeat([]byte("x"), b.size)...))
+	body = appendVarintPrefixedBytes(body, append(fmt.Appendf(nil, "s%d-%d", b.tag, i), bytes.Repeat([]byte("x"), b.size)...))
 	body = binary.AppendVarint(body, 0)
 	return append(binary.AppendVarint(out, int64(len(body))), body...)
 }
 
-func appendBytes(out, b []byte) []byte {
+func appendVarintPrefixedBytes(out, b []byte) []byte {
 	return append(binary.AppendVarint(out, int64(len(b))), b...)
 }
 

@@ -11,7 +11,7 @@ const maxReplays = 3
 //
 // If the brokers now agree only because the tested broker changed its response, the result is false.
 // Such a change may indicate a race in the tested broker.
-func matchesKafkaOnReplay(d *Difference, replay func() (*Difference, []TranscriptEntry, error)) bool {
+func matchesKafkaOnReplay(d *ResponseDifference, replay func() (*ResponseDifference, []TranscriptEntry, error)) bool {
 	for range maxReplays {
 		again, lines, err := replay()
 		if err == nil && again == nil {

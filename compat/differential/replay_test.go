@@ -6,7 +6,7 @@ import (
 )
 
 func TestReplayExplainsOnlyChangesOfKafka(t *testing.T) {
-	first := &Difference{HereAnswer: "a", ThereAnswer: "b"}
+	first := &ResponseDifference{HereAnswer: "a", ThereAnswer: "b"}
 	for name, c := range map[string]struct {
 		differingReplays int
 		hereAnswer       string
@@ -20,7 +20,7 @@ func TestReplayExplainsOnlyChangesOfKafka(t *testing.T) {
 		"the replays fail":                {hereAnswer: "a", err: context.DeadlineExceeded},
 	} {
 		replays := 0
-		got := matchesKafkaOnReplay(first, func() (again *Difference, _ []TranscriptEntry, _ error) {
+		got := matchesKafkaOnReplay(first, func() (again *ResponseDifference, _ []TranscriptEntry, _ error) {
 			if replays++; replays <= c.differingReplays {
 				again = first
 			}

@@ -17,10 +17,10 @@ const (
 	anything = -1
 )
 
-// waitUntilChangesVisible waits until a change that the broker has acknowledged is visible to later
+// waitForRequestToTakeEffect waits until a change that the broker has acknowledged is visible to later
 // requests. This is needed because Kafka responds before all of its components have applied
 // the change.
-func (s *brokerClient) waitUntilChangesVisible(ctx context.Context, a requestResult) {
+func (s *brokerClient) waitForRequestToTakeEffect(ctx context.Context, a requestResult) {
 	if a.err != nil || a.late != nil {
 		return
 	}
@@ -147,14 +147,14 @@ func (w *testCaseRun) cleanUp(ctx context.Context) {
 		s.abortOpenTransactions(ctx)
 		del := kmsg.NewPtrDeleteGroupsRequest()
 		for _, g := range slices.Concat(groupNames, []string{"!", "g9"}) { // "!" is the empty group ID, which all test cases share.
-			del.Groups = append(del.Groups, s.view.resolveSymbolicName(g))
+			del.Groups = append(del.Groups, s.view.addTestCasePrefix(g))
 		}
 		del.Version = 2
 		s.roundTrip(ctx, del, false)
 		topics := kmsg.NewPtrDeleteTopicsRequest()
 		topics.Version, topics.TimeoutMillis = 5, 10000
 		for name := range s.view.topics {
-			topics.TopicNames = append(topics.TopicNames, s.view.resolveSymbolicName(name))
+			topics.TopicNames = append(topics.TopicNames, s.view.addTestCasePrefix(name))
 		}
 		s.roundTrip(ctx, topics, false)
 	})
@@ -163,17 +163,17 @@ func (w *testCaseRun) cleanUp(ctx context.Context) {
 // leaveGroup removes a member from its group, whether the group uses the classic or the consumer
 // protocol.
 func (s *brokerClient) leaveGroup(ctx context.Context, group, name string) {
-	m := s.view.memberByName(group, name)
+	m := s.view.groupMemberByName(group, name)
 	if m.id == "" {
 		return
 	}
 	classic := kmsg.NewPtrLeaveGroupRequest()
 	lm := kmsg.NewLeaveGroupRequestMember()
 	lm.MemberID = m.id
-	classic.Version, classic.Group, classic.Members = 4, s.view.resolveSymbolicName(group), append(classic.Members, lm)
+	classic.Version, classic.Group, classic.Members = 4, s.view.addTestCasePrefix(group), append(classic.Members, lm)
 	s.roundTrip(ctx, classic, false)
 	next := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	next.Group, next.MemberID, next.MemberEpoch = s.view.resolveSymbolicName(group), m.id, -1
+	next.Group, next.MemberID, next.MemberEpoch = s.view.addTestCasePrefix(group), m.id, -1
 	s.roundTrip(ctx, next, false)
 }
 
@@ -184,7 +184,7 @@ func (s *brokerClient) abortOpenTransactions(ctx context.Context) {
 		if _, ok := s.view.producers[name]; !ok {
 			continue
 		}
-		id := s.view.resolveSymbolicName(name)
+		id := s.view.addTestCasePrefix(name)
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &id, 60000
 		s.pollUntil(ctx, func() bool {

@@ -16,7 +16,7 @@ type brokerState struct {
 	topics    map[string]topicState
 	producers map[string]producerIDAndEpoch
 	members   map[string]groupMemberState  // By group and member, such as "g0/m1".
-	peeks     bool                         // If true, symbolicNameForValue does not register new values (see listNormalisationOrder).
+	peeks     bool                         // If true, normaliseBrokerAssignedID does not register new values (see canonicalElementOrder).
 	sessions  map[string]fetchSessionState // Fetch sessions.
 	symbols   map[string]map[string]string
 }
@@ -63,10 +63,10 @@ func newBrokerState(prefix string, base int64) *brokerState {
 	}
 }
 
-// resolveSymbolicName converts a symbolic name to the name sent to the broker, by adding the test case's
+// addTestCasePrefix converts a symbolic name to the name sent to the broker, by adding the test case's
 // prefix. A leading "!" marks a deliberately invalid name, which is sent without the "!" and
 // without the prefix.
-func (v *brokerState) resolveSymbolicName(n string) string {
+func (v *brokerState) addTestCasePrefix(n string) string {
 	if bad, ok := strings.CutPrefix(n, "!"); ok {
 		return bad
 	}
@@ -93,14 +93,14 @@ func (v *brokerState) setProducer(name string, id int64, epoch int16) {
 	if id < 0 {
 		return
 	}
-	v.symbolicNameForValue("producer", strconv.FormatInt(id, 10))
+	v.normaliseBrokerAssignedID("producer", strconv.FormatInt(id, 10))
 	if p, ok := v.producers[name]; ok && p.id == id && p.epoch == epoch {
 		return
 	}
 	v.producers[name] = producerIDAndEpoch{id: id, epoch: epoch, next: map[string]int32{}}
 }
 
-func (v *brokerState) memberByName(group, name string) groupMemberState {
+func (v *brokerState) groupMemberByName(group, name string) groupMemberState {
 	if m, ok := v.members[group+"/"+name]; ok {
 		return m
 	}
@@ -117,22 +117,22 @@ func (v *brokerState) setTopic(name string, id [16]byte, partitions int32) {
 				incarnation++
 			}
 		}
-		v.symbolTable("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
+		v.normalisedIDsOfKind("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
 	}
 	v.topics[name] = topicState{id, partitions}
 }
 
-func (v *brokerState) symbolTable(class string) map[string]string {
+func (v *brokerState) normalisedIDsOfKind(class string) map[string]string {
 	if v.symbols[class] == nil {
 		v.symbols[class] = map[string]string{}
 	}
 	return v.symbols[class]
 }
 
-// symbolicNameForValue returns the symbolic name of a broker-generated value, such as "producer-1" for a
+// normaliseBrokerAssignedID returns the symbolic name of a broker-generated value, such as "producer-1" for a
 // producer ID. Values of the same class are numbered in order of first appearance.
-func (v *brokerState) symbolicNameForValue(class, value string) string {
-	known := v.symbolTable(class)
+func (v *brokerState) normaliseBrokerAssignedID(class, value string) string {
+	known := v.normalisedIDsOfKind(class)
 	if _, ok := known[value]; !ok && v.peeks {
 		return class + "-?"
 	} else if !ok {

@@ -17,13 +17,13 @@ const warmNames = 64
 func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
 	for kind := range int8(2) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.resolveSymbolicName("warm")}
+		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.addTestCasePrefix("warm")}
 		groups := kmsg.NewPtrDescribeGroupsRequest()
 		groups.Version = 5
 		txns := kmsg.NewPtrDescribeTransactionsRequest()
 		for i := range warmNames {
-			groups.Groups = append(groups.Groups, s.view.resolveSymbolicName(fmt.Sprint("warm", i)))
-			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.resolveSymbolicName(fmt.Sprint("warm", i)))
+			groups.Groups = append(groups.Groups, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))
+			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.addTestCasePrefix(fmt.Sprint("warm", i)))
 		}
 		requests := []kmsg.Request{find, groups}
 		if kind == 1 {

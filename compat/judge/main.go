@@ -35,7 +35,7 @@ func main() {
 	}
 }
 
-func run(stream io.Reader, out io.Writer, all bool, leftOut string, judge checkResultsFunc) error {
+func run(stream io.Reader, out io.Writer, all bool, leftOut string, judge testResultChecker) error {
 	allow, err := readTestList("tests.allow")
 	if err != nil {
 		return err
@@ -119,8 +119,8 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 	return results, in.Err()
 }
 
-// checkResultsFunc is a function that checks test results and returns a message for each violation.
-type checkResultsFunc func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
+// testResultChecker is a function that checks test results and returns a message for each violation.
+type testResultChecker func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
 // checkExcludedTestsFailOnKafka checks the results of a run against Apache Kafka. In tests.excluded,
 // the reason "control" marks the tests that are expected to fail on Kafka too. The function returns a
@@ -147,7 +147,7 @@ func checkExcludedTestsFailOnKafka(results map[string]testResult, _, excluded ma
 //   - is in tests.allow but was skipped or did not run.
 //
 // Set "all" if the broker has every feature. Then most tests in tests.excluded must run too (see
-// isRequiredWithAllFeatures).
+// mustRunOnFullFeaturedBroker).
 func findUnexpectedResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
@@ -157,7 +157,7 @@ func findUnexpectedResults(results map[string]testResult, allow, excluded map[st
 			wrong = append(wrong, fmt.Sprintf("%s: %s", name, r.action))
 		case r.action == "skip" && !listed:
 			wrong = append(wrong, name+": skipped without a reason in tests.excluded")
-		case r.action == "skip" && all && isRequiredWithAllFeatures(name, excluded):
+		case r.action == "skip" && all && mustRunOnFullFeaturedBroker(name, excluded):
 			wrong = append(wrong, name+": skipped by a broker that has every feature")
 		}
 	}
@@ -170,7 +170,7 @@ func findUnexpectedResults(results map[string]testResult, allow, excluded map[st
 	}
 	if all {
 		for name := range excluded {
-			if _, ok := results[name]; !ok && isRequiredWithAllFeatures(name, excluded) {
+			if _, ok := results[name]; !ok && mustRunOnFullFeaturedBroker(name, excluded) {
 				wrong = append(wrong, name+": did not run")
 			}
 		}
@@ -179,10 +179,10 @@ func findUnexpectedResults(results map[string]testResult, allow, excluded map[st
 	return wrong
 }
 
-// isRequiredWithAllFeatures reports whether a test on the exclusion list must still run when the broker
+// mustRunOnFullFeaturedBroker reports whether a test on the exclusion list must still run when the broker
 // supports every feature. It returns false for subtests, because the test suite may skip them
 // regardless of the broker's features.
-func isRequiredWithAllFeatures(name string, excluded map[string]string) bool {
+func mustRunOnFullFeaturedBroker(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 

@@ -49,7 +49,7 @@ func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 	// Send the following requests on separate connections. A failure report shows the last request of
 	// each of the scenario's connections, and these helper requests must not replace it.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
-	defer own.Reconnect()
+	defer own.CloseConnections()
 	sent := own.SendRequest(own.Conn(), 0, NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, NewSetConfigChange("retention.bytes", value)))
 	own.RequireNoErrorCode("alter "+b.topic, RequireOneElement(own, "resources", ReceiveResponse[*kmsg.IncrementalAlterConfigsResponse](own, own.Conn(), sent).Resources).ErrorCode)
 	own.RunOnEachBroker(func() { own.WaitForTopicConfig(b.topic, "retention.bytes", value) })

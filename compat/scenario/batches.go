@@ -46,12 +46,12 @@ type Record struct {
 	At      int64 // Timestamp in ms. 0 means now; use EpochStart for timestamp 0.
 	Key     []byte
 	Value   []byte
-	Headers []Header
+	Headers []RecordHeader
 	Delta   *int32 // Overrides the offset delta, which defaults to the record's index.
 }
 
-// Header is a header of a record.
-type Header struct {
+// RecordHeader is a header of a record.
+type RecordHeader struct {
 	Key   string
 	Value []byte
 }
@@ -219,7 +219,7 @@ type DecodedRecord struct {
 	At      int64
 	Key     []byte
 	Value   []byte
-	Headers []Header
+	Headers []RecordHeader
 }
 
 // DecodeBatches decodes the batches of a response. Like clients, it ignores an incomplete batch at
@@ -330,7 +330,7 @@ func (r *recordDecoder) readRecord(b DecodedBatch) DecodedRecord {
 		if r.short {
 			break
 		}
-		got.Headers = append(got.Headers, Header{Key: string(r.readNullableBytes()), Value: r.readNullableBytes()})
+		got.Headers = append(got.Headers, RecordHeader{Key: string(r.readNullableBytes()), Value: r.readNullableBytes()})
 	}
 	return got
 }

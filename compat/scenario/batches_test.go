@@ -9,7 +9,7 @@ import (
 func TestBatchesAreRead(t *testing.T) {
 	for codec := range int16(5) {
 		b := Batch{Codec: codec, Records: []Record{
-			{At: 5, Value: []byte("v")}, {At: 7, Key: []byte{}, Headers: []Header{{"h", nil}, {"", []byte("x")}}},
+			{At: 5, Value: []byte("v")}, {At: 7, Key: []byte{}, Headers: []RecordHeader{{"h", nil}, {"", []byte("x")}}},
 		}}
 		raw := b.Bytes()
 		got, err := readBatch(raw)

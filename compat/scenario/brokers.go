@@ -80,9 +80,9 @@ func (t *T) RunOnEachBroker(f func()) {
 	}
 }
 
-// Addr returns the address of the broker that the scenario currently uses. Connect to it with
+// CurrentBrokerAddr returns the address of the broker that the scenario currently uses. Connect to it with
 // DialContext.
-func (t *T) Addr() string {
+func (t *T) CurrentBrokerAddr() string {
 	if t.node == t.target.node {
 		return t.target.addr
 	}

@@ -21,12 +21,12 @@ const prepareLimit = 2 * time.Minute
 
 func (t *TargetBroker) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// TakeOverAllCoordinators makes the broker under test the coordinator of all groups and transactions
+// BecomeSoleCoordinator makes the broker under test the coordinator of all groups and transactions
 // in its cluster. It does nothing if the cluster has only one broker.
 //
 // The returned function undo restores the replica assignments of the internal topics. The caller must
 // call undo even if err is not nil.
-func (t *TargetBroker) TakeOverAllCoordinators(ctx context.Context) (undo func(context.Context) error, err error) {
+func (t *TargetBroker) BecomeSoleCoordinator(ctx context.Context) (undo func(context.Context) error, err error) {
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}

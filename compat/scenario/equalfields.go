@@ -59,9 +59,9 @@ func fieldDifferences(at string, got, want reflect.Value) []string {
 	return nil
 }
 
-// BuildKafkaStruct returns a Kafka protocol struct that is initialized with its default values and then
+// BuildWithDefaults returns a Kafka protocol struct that is initialized with its default values and then
 // modified by the set callback.
-func BuildKafkaStruct[V any, P interface {
+func BuildWithDefaults[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) V {
@@ -71,12 +71,12 @@ func BuildKafkaStruct[V any, P interface {
 	return v
 }
 
-// BuildKafkaStructPtr returns a pointer to a new Kafka protocol struct. The struct starts with its
+// BuildPtrWithDefaults returns a pointer to a new Kafka protocol struct. The struct starts with its
 // default values, and the callback then modifies it.
-func BuildKafkaStructPtr[V any, P interface {
+func BuildPtrWithDefaults[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) P {
-	v := BuildKafkaStruct[V, P](set)
+	v := BuildWithDefaults[V, P](set)
 	return &v
 }

@@ -190,9 +190,9 @@ func (m *ClassicGroupMember) JoinAndSync() *ClassicGroupMember {
 	return m
 }
 
-// JoinTwoMembers creates a group of two members that have completed JoinGroup but have not yet sent
+// JoinTwoMembersWithoutSync creates a group of two members that have completed JoinGroup but have not yet sent
 // SyncGroup.
-func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicGroupMember) {
+func (t *T) JoinTwoMembersWithoutSync(group string) (leader, follower *ClassicGroupMember) {
 	leader, follower = t.NewClassicGroupMember(group), t.NewClassicGroupMember(group)
 	leader.LeaveOnCleanup()
 	follower.LeaveOnCleanup()
@@ -209,7 +209,7 @@ func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicGroupMember) 
 
 // JoinAndSyncTwoMembers creates a group of two members that have their assignments.
 func (t *T) JoinAndSyncTwoMembers(group string) (leader, follower *ClassicGroupMember) {
-	leader, follower = t.JoinTwoMembers(group)
+	leader, follower = t.JoinTwoMembersWithoutSync(group)
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "for the leader", follower.ID: "for the follower"}).ErrorCode)
 	t.RequireNoErrorCode("follower's sync", follower.Sync(nil).ErrorCode)
 	return leader, follower

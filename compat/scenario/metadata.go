@@ -60,9 +60,9 @@ const (
 // CurrentBrokerMetadata returns the Metadata entry of the broker that the scenario sends its requests to.
 func (t *T) CurrentBrokerMetadata() kmsg.MetadataResponseBroker {
 	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), NewMetadataRequest())
-	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.NodeID() })
+	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.CurrentBrokerID() })
 	if i < 0 {
-		t.Fatalf("Metadata does not return broker %d", t.NodeID())
+		t.Fatalf("Metadata does not return broker %d", t.CurrentBrokerID())
 	}
 	return resp.Brokers[i]
 }

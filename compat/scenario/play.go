@@ -67,9 +67,9 @@ func newT(ctx context.Context, target *TargetBroker) *T {
 	}
 }
 
-// earlyExitPanic is the panic value that ends a scenario early, because the scenario either failed or
+// failOrSkipPanic is the panic value that ends a scenario early, because the scenario either failed or
 // does not apply to the broker.
-type earlyExitPanic struct {
+type failOrSkipPanic struct {
 	text          string
 	notApplicable bool
 	exchanges     []RequestResponsePair
@@ -77,14 +77,14 @@ type earlyExitPanic struct {
 
 // runAndRecover runs f and recovers from any panic. It returns the reason why f ended early, or nil
 // if f returned normally.
-func (t *T) runAndRecover(f func(*T)) (end *earlyExitPanic) {
+func (t *T) runAndRecover(f func(*T)) (end *failOrSkipPanic) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
-		case *earlyExitPanic:
+		case *failOrSkipPanic:
 			end = p
 		default:
-			end = &earlyExitPanic{text: fmt.Sprintf("the scenario itself panicked: %v\n%s", p, debug.Stack())}
+			end = &failOrSkipPanic{text: fmt.Sprintf("the scenario itself panicked: %v\n%s", p, debug.Stack())}
 		}
 	}()
 	f(t)

@@ -36,10 +36,10 @@ func SortProduceResponse(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
 	return resp
 }
 
-// ExpectedProduceSuccess returns the expected Produce response for partition n after a successful write, with
+// NewProducePartitionSuccess returns the expected Produce response for partition n after a successful write, with
 // the given base offset and log start offset.
-func ExpectedProduceSuccess(n int32, base, start int64) kmsg.ProduceResponseTopicPartition {
-	return BuildKafkaStruct(func(p *kmsg.ProduceResponseTopicPartition) {
+func NewProducePartitionSuccess(n int32, base, start int64) kmsg.ProduceResponseTopicPartition {
+	return BuildWithDefaults(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, base, -1, start
 	})
 }

@@ -107,11 +107,11 @@ func (t *T) RestartBroker() {
 	if err := t.restarts.waitForRestart(t.ctx); err != nil {
 		t.Fatalf("restart of the broker: %v", err)
 	}
-	t.Reconnect()
+	t.CloseConnections()
 }
 
-// Reconnect closes all connections. The next request opens a new one.
-func (t *T) Reconnect() {
+// CloseConnections closes all connections. The next request opens a new one.
+func (t *T) CloseConnections() {
 	for _, c := range t.conns {
 		_ = c.Close()
 	}
@@ -128,7 +128,7 @@ func (t *T) RunWhileBrokerStopped(f func()) {
 	if err := target.stop(t.ctx); err != nil {
 		t.Fatalf("stop the broker: %v", err)
 	}
-	t.Reconnect()
+	t.CloseConnections()
 	target.stopped = true
 	failed := t.runAndRecover(func(*T) { f() })
 	target.stopped = false

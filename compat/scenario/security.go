@@ -82,7 +82,7 @@ func (t *T) DialWithoutLogin(clientID string) *Conn {
 // TryDialTLS connects with the given TLS configuration, or without TLS if config is nil. It does not
 // log in. The connection is closed at the end of the scenario.
 func (t *T) TryDialTLS(config *tls.Config) (*Conn, error) {
-	c, err := dial(t.ctx, t.target.newDialFunc(config), t.Addr(), "moldau-compat")
+	c, err := dial(t.ctx, t.target.newDialFunc(config), t.CurrentBrokerAddr(), "moldau-compat")
 	if err == nil {
 		t.conns = append(t.conns, c)
 	}

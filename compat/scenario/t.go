@@ -30,7 +30,7 @@ type T struct {
 
 // Fatalf fails and ends the scenario.
 func (t *T) Fatalf(format string, args ...any) {
-	f := &earlyExitPanic{text: fmt.Sprintf(format, args...)}
+	f := &failOrSkipPanic{text: fmt.Sprintf(format, args...)}
 	if t.part != "" {
 		f.text = t.part + ": " + f.text
 	}
@@ -40,7 +40,7 @@ func (t *T) Fatalf(format string, args ...any) {
 
 // SkipNotApplicable skips the rest of the scenario because the broker lacks a required feature.
 func (t *T) SkipNotApplicable(format string, args ...any) {
-	panic(&earlyExitPanic{text: fmt.Sprintf(format, args...), notApplicable: true})
+	panic(&failOrSkipPanic{text: fmt.Sprintf(format, args...), notApplicable: true})
 }
 
 // ReportKnownDeviation records a known difference between the broker and Kafka. id identifies the row of
@@ -53,11 +53,11 @@ func (t *T) ReportKnownDeviation(id, format string, args ...any) {
 // this name.
 func (t *T) SetFailurePrefix(name string) { t.part = name }
 
-// NodeID returns the node id of the broker that requests go to.
-func (t *T) NodeID() int32 { return t.node }
+// CurrentBrokerID returns the node id of the broker that requests go to.
+func (t *T) CurrentBrokerID() int32 { return t.node }
 
-// NodeIDString returns the node id as text, which is the resource name for the broker's configs.
-func (t *T) NodeIDString() string { return strconv.Itoa(int(t.NodeID())) }
+// CurrentBrokerIDString returns the node id as text, which is the resource name for the broker's configs.
+func (t *T) CurrentBrokerIDString() string { return strconv.Itoa(int(t.CurrentBrokerID())) }
 
 // DialContext opens a connection. The caller must close it.
 func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -79,9 +79,9 @@ func (t *T) Conn() *Conn {
 	return t.main[t.node]
 }
 
-// RunOnConn runs f. While f runs, c replaces the scenario's default connection, so RoundTrip sends
+// WithDefaultConn runs f. While f runs, c replaces the scenario's default connection, so RoundTrip sends
 // requests on c.
-func (t *T) RunOnConn(c *Conn, f func()) {
+func (t *T) WithDefaultConn(c *Conn, f func()) {
 	before := t.main
 	defer func() { t.main = before }()
 	t.main = map[int32]*Conn{t.node: c}
@@ -96,7 +96,7 @@ func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 func (t *T) DialWithClientID(clientID string) *Conn { return t.openConn(t.target.dial, clientID) }
 
 func (t *T) openConn(dialer DialFunc, clientID string) *Conn {
-	c, err := dial(t.ctx, dialer, t.Addr(), clientID)
+	c, err := dial(t.ctx, dialer, t.CurrentBrokerAddr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)
 	}

@@ -24,7 +24,7 @@ type TargetBroker struct {
 	answered *apiVersionCoverage
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
-	barrier  *metadataPropagationWaiter    // Nil unless TakeOverAllCoordinators has found several brokers.
+	barrier  *metadataPropagationWaiter    // Nil unless BecomeSoleCoordinator has found several brokers.
 	run      string                        // Id of this run; included in generated topic and group names.
 	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
 	restarts *brokerRestartBarrier         // Nil unless SetRestartFunc was called.

@@ -66,7 +66,7 @@ func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
 		return newAPIError(kerr.InvalidRequest,
 			"Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
 	}
-	return checkRecordStringLengths(c.ResourceName, c.Principal, c.Host)
+	return checkMetadataStringLengths(c.ResourceName, c.Principal, c.Host)
 }
 
 // checkACLHost validates the host of a new ACL. A CIDR address range requires metadata.version
@@ -86,9 +86,9 @@ func (s *Shard) checkACLHost(host string) *APIError {
 	return nil
 }
 
-// checkRecordStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them
+// checkMetadataStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them
 // from a metadata record.
-func checkRecordStringLengths(texts ...string) *APIError {
+func checkMetadataStringLengths(texts ...string) *APIError {
 	for _, text := range texts {
 		if len(text) > math.MaxInt16 {
 			return newAPIError(kerr.InvalidRequest, "A name has %d bytes; the maximum is %d.", len(text), math.MaxInt16)

@@ -89,7 +89,7 @@ func TestLocalBrokerRegistersAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 2)
 			c.Failover()
-			resp := askAs[*kmsg.BrokerRegistrationResponse](c, Request{Body: registration(tc.id, 2), Local: tc.local})
+			resp := askAs[*kmsg.BrokerRegistrationResponse](c, ClientRequest{Body: registration(tc.id, 2), Local: tc.local})
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}

@@ -76,7 +76,7 @@ func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 		r.Leader = c.p.Leader
 	}
 	c.writeISRToRecord(r)
-	c.writeLastKnownLeaderToRecord(r)
+	c.writeLastKnownELRToRecord(r)
 	c.writeAssignmentToRecord(r)
 	if c.recovering != c.p.Recovering {
 		r.LeaderRecoveryState = metadata.Recovered
@@ -151,13 +151,13 @@ func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 // chooseLeader returns the broker that should lead the partition. unclean is true if that broker may
 // lack acknowledged records.
 func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
-	if c.election == electPreferred && len(c.replicas) > 0 && c.canLead(c.replicas[0]) {
+	if c.election == electPreferred && len(c.replicas) > 0 && c.isCleanLeaderCandidate(c.replicas[0]) {
 		return c.replicas[0], false
 	}
-	if c.canLead(c.p.Leader) {
+	if c.isCleanLeaderCandidate(c.p.Leader) {
 		return c.p.Leader, false
 	}
-	if i := slices.IndexFunc(c.replicas, c.canLead); i >= 0 {
+	if i := slices.IndexFunc(c.replicas, c.isCleanLeaderCandidate); i >= 0 {
 		return c.replicas[i], false
 	}
 	if c.elr && len(c.eligible) == 0 && len(c.isr) == 0 && len(c.p.LastKnownELR) == 1 && c.canHostLeader(c.p.LastKnownELR[0]) {
@@ -171,10 +171,10 @@ func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	return metadata.NoLeader, false
 }
 
-// canLead reports whether the replica on the given broker can become leader without data loss. The
+// isCleanLeaderCandidate reports whether the replica on the given broker can become leader without data loss. The
 // replica must be in the ISR, or be an eligible leader replica (ELR) while the ISR is empty.
 // c.canHostLeader must also accept the broker.
-func (c *partitionChange) canLead(broker int32) bool {
+func (c *partitionChange) isCleanLeaderCandidate(broker int32) bool {
 	has := slices.Contains(c.isr, broker) || len(c.isr) == 0 && slices.Contains(c.eligible, broker)
 	return has && c.canHostLeader(broker)
 }
@@ -198,9 +198,9 @@ func (c *partitionChange) writeISRToRecord(r *metadata.PartitionChangeRecord) {
 	}
 }
 
-// writeLastKnownLeaderToRecord stores the previous leader in LastKnownELR when the partition loses its
+// writeLastKnownELRToRecord stores the previous leader in LastKnownELR when the partition loses its
 // leader, and clears the field when a new leader is elected.
-func (c *partitionChange) writeLastKnownLeaderToRecord(r *metadata.PartitionChangeRecord) {
+func (c *partitionChange) writeLastKnownELRToRecord(r *metadata.PartitionChangeRecord) {
 	switch {
 	case !c.elr:
 	case r.Leader == metadata.NoLeader && len(c.p.LastKnownELR) == 0:

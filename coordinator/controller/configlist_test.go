@@ -19,7 +19,7 @@ func TestApplyToList(t *testing.T) {
 		"SUBTRACT removes one occurrence":  {"a,b,a", subtract, "a", "b,a"},
 		"SUBTRACT ignores an unknown item": {"a", subtract, "b", "a"},
 	} {
-		if got := (ConfigAlteration{Op: tc.op, Value: &tc.value}).ApplyToList(tc.list); got != tc.want {
+		if got := (ConfigAlteration{Op: tc.op, Value: &tc.value}).AppendOrSubtractListItems(tc.list); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
 	}

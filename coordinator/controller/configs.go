@@ -21,14 +21,14 @@ const (
 	uncleanLeaderElection = "unclean.leader.election.enable"
 )
 
-// localBrokerDynamicConfig returns this node's per-broker dynamic settings, without the cluster-wide ones.
-func (s *Shard) localBrokerDynamicConfig() map[string]string {
+// dynamicConfigOfThisNode returns this node's per-broker dynamic settings, without the cluster-wide ones.
+func (s *Shard) dynamicConfigOfThisNode() map[string]string {
 	return s.resourceConfig(ConfigResource{KindBroker, strconv.Itoa(int(s.cfg.NodeID))})
 }
 
 // topicConfigValue returns the effective value of a topic's setting.
 func (s *Shard) topicConfigValue(topic, key string) string {
-	return s.cfg.Schema.EffectiveTopicConfigValue(key, s.resourceConfig(ConfigResource{KindTopic, topic}), s.localBrokerDynamicConfig(), s.defaultBrokerConfig())
+	return s.cfg.Schema.EffectiveTopicConfigValue(key, s.resourceConfig(ConfigResource{KindTopic, topic}), s.dynamicConfigOfThisNode(), s.defaultBrokerConfig())
 }
 
 // ConfigAlteration is a change of one setting.
@@ -126,12 +126,12 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	if !had {
 		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
-	return new(op.ApplyToList(old)), nil
+	return new(op.AppendOrSubtractListItems(old)), nil
 }
 
-// ApplyToList returns a comma-separated list after this change. The operation must be APPEND or
+// AppendOrSubtractListItems returns a comma-separated list after this change. The operation must be APPEND or
 // SUBTRACT, and the value must not be nil.
-func (op ConfigAlteration) ApplyToList(list string) string {
+func (op ConfigAlteration) AppendOrSubtractListItems(list string) string {
 	items := slices.DeleteFunc(splitCommaList(list), func(v string) bool { return v == "" })
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
 		toRemove := countOccurrences(splitCommaList(*op.Value)) // As in Kafka, subtracting an item removes only one occurrence of it.

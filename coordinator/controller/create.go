@@ -115,7 +115,7 @@ func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(parts)), int16(len(parts[0].Replicas))
-		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.localBrokerDynamicConfig(), s.defaultBrokerConfig())
+		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.dynamicConfigOfThisNode(), s.defaultBrokerConfig())
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}

@@ -131,7 +131,7 @@ func TestCreateTopicsDefaults(t *testing.T) {
 
 func TestCreateTopicsHidesSettings(t *testing.T) {
 	c := newCluster(t, 1)
-	resp := askAs[*kmsg.CreateTopicsResponse](c, Request{
+	resp := askAs[*kmsg.CreateTopicsResponse](c, ClientRequest{
 		Body: createRequest(newTopic("t", 2, 1)), Describable: func(string) bool { return false },
 	})
 	if rt := resp.Topics[0]; rt.ErrorCode != 0 || rt.ConfigErrorCode != 29 || rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || len(rt.Configs) != 0 {

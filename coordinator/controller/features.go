@@ -165,15 +165,15 @@ func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesReques
 	}
 	for _, u := range req.FeatureUpdates {
 		if u.Feature == metadata.FeatureELR && u.MaxVersionLevel > 0 {
-			recs = append(s.clusterWideMinISRRecords(), recs...)
+			recs = append(s.recordsToUnifyMinISR(), recs...)
 		}
 	}
 	return recs, resp
 }
 
-// clusterWideMinISRRecords returns records that give all brokers the same min.insync.replicas, which
+// recordsToUnifyMinISR returns records that give all brokers the same min.insync.replicas, which
 // ELR requires.
-func (s *Shard) clusterWideMinISRRecords() []metadata.Record {
+func (s *Shard) recordsToUnifyMinISR() []metadata.Record {
 	var recs []metadata.Record
 	if _, ok := s.defaultBrokerConfig()[minInsyncReplicas]; !ok {
 		recs = append(recs, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
@@ -232,7 +232,7 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 // updateMetadataVersion validates an update of metadata.version and returns the record for the
 // update. It rejects a downgrade that could lose metadata.
 func (s *Shard) updateMetadataVersion(to metadata.VersionLevel, kind int8) (metadata.Record, *APIError) {
-	if to < s.level && s.level.HasFormatChangedSince(to) {
+	if to < s.level && s.level.HasRecordFormatChangedSince(to) {
 		why := "Refusing to perform the requested downgrade because it might delete metadata information."
 		if kind == unsafeDowngrade {
 			why = "Unsafe metadata downgrade is not supported in this version."

@@ -71,17 +71,17 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	c.create(newTopic("a", 1, 1))
 	before, shown := len(c.images), dump(&c.image().state)
 	c.Log.PauseCommits()
-	if _, answered := c.SubmitAndGetReply(Request{Body: createRequest(newTopic("b", 1, 1))}); answered {
+	if _, answered := c.SubmitAndGetReply(ClientRequest{Body: createRequest(newTopic("b", 1, 1))}); answered {
 		t.Error("answered before it was committed")
 	}
 	first := c.Log.LogEndOffset()
-	c.SubmitAndGetReply(Request{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
-	c.SubmitAndGetReply(Request{Body: createRequest(newTopic("c", 1, 1))})
+	c.SubmitAndGetReply(ClientRequest{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
+	c.SubmitAndGetReply(ClientRequest{Body: createRequest(newTopic("c", 1, 1))})
 	if len(c.images) != before {
 		t.Fatalf("%d images were published of what is not committed", len(c.images)-before)
 	}
 	c.Log.CommitUpTo(first)
-	c.SubmitAndGetReply(Request{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
+	c.SubmitAndGetReply(ClientRequest{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
 	if im := c.image(); len(c.images) != before+1 || im.Offset != first || im.TopicCount() != 2 || im.ResourceConfig(KindTopic, "a") != nil {
 		t.Errorf("%d images, the last at %d with %d topics", len(c.images)-before, im.Offset, im.TopicCount())
 	}
@@ -337,7 +337,7 @@ func TestNewFromReplica(t *testing.T) {
 	for at := range recs {
 		r := NewImageBuilder("", nil)
 		replay(r, 0, at)
-		seed := r.SnapshotState()
+		seed := r.SnapshotClusterState()
 		for range 2 { // The runtime may load the shard again.
 			s := NewFromSnapshot(Config{}, seed)
 			replay(s, at, len(recs))

@@ -36,7 +36,7 @@ func (s *Shard) alterPartition(_ *handlerContext, req *kmsg.AlterPartitionReques
 				op.ErrorCode = kerr.UnknownTopicID.Code
 			} else if len(recs) == maxRecords {
 				op.ErrorCode = kerr.OperationNotAttempted.Code // The leader retries.
-			} else if r = s.handleProposedISR(req.BrokerID, t, &rp, &op); r != nil {
+			} else if r = s.validateAndBuildISRChange(req.BrokerID, t, &rp, &op); r != nil {
 				recs = append(recs, r)
 			}
 			out.Partitions = append(out.Partitions, op)
@@ -46,8 +46,8 @@ func (s *Shard) alterPartition(_ *handlerContext, req *kmsg.AlterPartitionReques
 	return recs, resp
 }
 
-// handleProposedISR checks one proposed ISR and fills in its part of the response.
-func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitionRequestTopicPartition, op *kmsg.AlterPartitionResponseTopicPartition) *metadata.PartitionChangeRecord {
+// validateAndBuildISRChange checks one proposed ISR and fills in its part of the response.
+func (s *Shard) validateAndBuildISRChange(broker int32, t *Topic, rp *kmsg.AlterPartitionRequestTopicPartition, op *kmsg.AlterPartitionResponseTopicPartition) *metadata.PartitionChangeRecord {
 	p, ok := t.partition(rp.Partition)
 	if !ok {
 		op.ErrorCode = kerr.UnknownTopicOrPartition.Code
@@ -61,7 +61,7 @@ func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitio
 	if s.isUncleanElectionAllowed(t) {
 		c.election = electUnclean
 	}
-	c.isr = proposedISR(rp)
+	c.isr = isrFromAlterPartition(rp)
 	c.recovering = rp.LeaderRecoveryState == metadata.Recovering
 	r := c.toRecord()
 	after := p
@@ -86,7 +86,7 @@ func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitio
 	return r
 }
 
-func proposedISR(rp *kmsg.AlterPartitionRequestTopicPartition) []int32 {
+func isrFromAlterPartition(rp *kmsg.AlterPartitionRequestTopicPartition) []int32 {
 	var isr []int32
 	for _, m := range rp.NewEpochISR {
 		isr = append(isr, m.BrokerID)
@@ -97,7 +97,7 @@ func proposedISR(rp *kmsg.AlterPartitionRequestTopicPartition) []int32 {
 // checkProposedISR validates a proposed ISR. The checks run in the same order as in Kafka,
 // because the leader's reaction depends on which error it gets.
 func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterPartitionRequestTopicPartition) *kerr.Error {
-	isr := proposedISR(rp)
+	isr := isrFromAlterPartition(rp)
 	switch {
 	case rp.LeaderEpoch > p.LeaderEpoch, rp.PartitionEpoch > p.PartitionEpoch:
 		// The leader has seen newer metadata than this node, so another node is the

@@ -171,18 +171,18 @@ const maxElections = 1000
 
 // electPreferredLeaders moves leadership back to preferred replicas.
 func (s *Shard) electPreferredLeaders() []metadata.Record {
-	return s.electLeadersByFilter(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
+	return s.electLeadersForMatchingPartitions(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
 }
 
 // electUncleanLeaders runs unclean leader elections for leaderless partitions whose topic
 // allows them. Records may be lost.
 func (s *Shard) electUncleanLeaders() []metadata.Record {
-	return s.electLeadersByFilter(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
+	return s.electLeadersForMatchingPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersByFilter elects leaders for the partitions that match the filter pick. If allow is not
+// electLeadersForMatchingPartitions elects leaders for the partitions that match the filter pick. If allow is not
 // nil, the partition's topic must also match allow.
-func (s *Shard) electLeadersByFilter(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
+func (s *Shard) electLeadersForMatchingPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {
 		for _, p := range t.Partitions {

@@ -47,7 +47,7 @@ func TestManyPartitions(t *testing.T) {
 		t.Helper()
 		req := registration(1, run)
 		req.PreviousBrokerEpoch = previous
-		ticket := c.SubmitInput(Request{Body: req, Local: true})
+		ticket := c.SubmitInput(ClientRequest{Body: req, Local: true})
 		settle()
 		reply, ok := c.Replies[ticket]
 		if !ok {
@@ -111,8 +111,8 @@ func TestRegistrationOvertaken(t *testing.T) {
 	for i := range 3 {
 		c.create(newTopic(fmt.Sprintf("t%d", i), 4000, 1))
 	}
-	first := c.SubmitInput(Request{Body: registration(1, 2), Local: true})
-	second := c.SubmitInput(Request{Body: registration(1, 3), Local: true})
+	first := c.SubmitInput(ClientRequest{Body: registration(1, 2), Local: true})
+	second := c.SubmitInput(ClientRequest{Body: registration(1, 3), Local: true})
 	for range 4 {
 		c.AdvanceClock(time.Millisecond)
 	}

@@ -86,7 +86,7 @@ func (w *world) play(o op) {
 		w.CommitAll()
 	default:
 		if req := w.request(o); req != nil {
-			w.SubmitAndGetReply(Request{Body: req})
+			w.SubmitAndGetReply(ClientRequest{Body: req})
 		}
 	}
 }

@@ -111,7 +111,7 @@ func checkQuotaEntity(entity []metadata.QuotaEntity) *APIError {
 				return newAPIError(kerr.InvalidRequest, "%s is not a valid IP address.", *part.Name)
 			}
 		default:
-			if refusal := checkRecordStringLengths(*part.Name); refusal != nil {
+			if refusal := checkMetadataStringLengths(*part.Name); refusal != nil {
 				return refusal
 			}
 		}

@@ -94,7 +94,7 @@ func TestMutationQuota(t *testing.T) {
 		c.create(newTopic("t", 3, 1))
 		for _, allowed := range []bool{false, true} {
 			end, charged := c.Log.LogEndOffset(), 0
-			resp := askAs[kmsg.Response](c, Request{Body: tc.body, AllowMutations: func(n int) bool {
+			resp := askAs[kmsg.Response](c, ClientRequest{Body: tc.body, AllowMutations: func(n int) bool {
 				charged += n
 				return allowed
 			}})

@@ -76,15 +76,15 @@ func (j *metadataReplayer) applyRecord(r metadata.Record) error {
 		}
 		j.producerID = r.NextProducerID
 	case *metadata.BeginTransactionRecord, *metadata.EndTransactionRecord, *metadata.AbortTransactionRecord:
-		return j.applyMetadataTransactionRecord(r)
+		return j.applyBeginEndOrAbortTxnRecord(r)
 	case *metadata.NoOpRecord, *metadata.ZkMigrationStateRecord:
 	default:
-		return j.applyNodeOrSecurityRecord(r)
+		return j.applyBrokerControllerOrSecurityRecord(r)
 	}
 	return nil
 }
 
-func (j *metadataReplayer) applyNodeOrSecurityRecord(r metadata.Record) error {
+func (j *metadataReplayer) applyBrokerControllerOrSecurityRecord(r metadata.Record) error {
 	switch r := r.(type) {
 	case *metadata.RegisterBrokerRecord, *metadata.UnregisterBrokerRecord, *metadata.BrokerRegistrationChangeRecord,
 		*metadata.FenceBrokerRecord, *metadata.UnfenceBrokerRecord:
@@ -347,7 +347,7 @@ func (j *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecor
 	return nil
 }
 
-func (j *metadataReplayer) applyMetadataTransactionRecord(r metadata.Record) error {
+func (j *metadataReplayer) applyBeginEndOrAbortTxnRecord(r metadata.Record) error {
 	_, begin := r.(*metadata.BeginTransactionRecord)
 	if begin == (j.before != nil) {
 		return fmt.Errorf("a metadata transaction is open: %v", j.before != nil)

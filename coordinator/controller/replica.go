@@ -51,9 +51,9 @@ func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, b
 // starts from this copy. Creating the copy takes constant time regardless of the cluster size.
 type ClusterStateSnapshot struct{ state, before *clusterState }
 
-// SnapshotState returns a copy of the builder's cluster state. A newly elected controller passes it
+// SnapshotClusterState returns a copy of the builder's cluster state. A newly elected controller passes it
 // to NewFromSnapshot as its initial state.
-func (r *ImageBuilder) SnapshotState() *ClusterStateSnapshot {
+func (r *ImageBuilder) SnapshotClusterState() *ClusterStateSnapshot {
 	s := &ClusterStateSnapshot{state: r.journal.writableCopy()}
 	if r.journal.before != nil {
 		s.before = r.journal.before.writableCopy()

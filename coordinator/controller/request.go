@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Request is the input of Shard.Step. The reply is the kmsg response to Body, in the same
+// ClientRequest is the input of Shard.Step. The reply is the kmsg response to Body, in the same
 // version.
-type Request struct {
+type ClientRequest struct {
 	// Body is the Kafka request. Its type must be one that Shard.handleRequest or
-	// Shard.handleNodeRequest accepts.
+	// Shard.handleBrokerOrControllerRequest accepts.
 	Body kmsg.Request
 	// Describable reports whether the client is authorized to describe a topic. Only then does a
 	// CreateTopics response include the topic's settings. If Describable is nil, all topics are

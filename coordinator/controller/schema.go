@@ -27,7 +27,7 @@ var _ ConfigSchema = KafkaConfigSchema{}
 func (s KafkaConfigSchema) ValidateChange(r ConfigResource, before, after map[string]string) error {
 	switch r.Kind {
 	case KindTopic:
-		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicValueLookup())
+		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicSettingGetter())
 		return err
 	case KindGroup:
 		return config.LayeredSettings{Group: after, Static: s.Static}.ValidateGroupSettings()
@@ -147,7 +147,7 @@ func (s KafkaConfigSchema) IsIgnoredConfig(kind ConfigResourceType, key string) 
 
 // EffectiveTopicConfigValue implements ConfigSchema.
 func (s KafkaConfigSchema) EffectiveTopicConfigValue(key string, topic, broker, cluster map[string]string) string {
-	return s.configLayers(topic, broker, cluster).TopicValueLookup()(key)
+	return s.configLayers(topic, broker, cluster).TopicSettingGetter()(key)
 }
 
 func (s KafkaConfigSchema) configLayers(topic, broker, cluster map[string]string) config.LayeredSettings {
@@ -178,11 +178,11 @@ func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string
 
 // GroupSettings returns the effective settings of a group on the broker nodeID. static holds the
 // settings from that broker's configuration file.
-func (im *Image) GroupSettings(groupID string, nodeID int32, static map[string]string) config.ValueLookup {
+func (im *Image) GroupSettings(groupID string, nodeID int32, static map[string]string) config.SettingValueGetter {
 	return config.LayeredSettings{
 		Group:          im.ResourceConfig(KindGroup, groupID),
 		Broker:         im.ResourceConfig(KindBroker, strconv.Itoa(int(nodeID))),
 		ClusterDefault: im.ResourceConfig(KindBroker, ""),
 		Static:         static,
-	}.GroupValueLookup()
+	}.GroupSettingGetter()
 }

@@ -80,18 +80,18 @@ func (p *scripted) parse(command string) (any, error) {
 		if b, ok := p.shard.brokers.Get(int32(id)); ok && arg(3) == "clean" {
 			req.PreviousBrokerEpoch = b.Epoch
 		}
-		return Request{Body: req}, nil
+		return ClientRequest{Body: req}, nil
 	case "beat":
-		return Request{Body: p.beat(int32(id), w[2:])}, nil
+		return ClientRequest{Body: p.beat(int32(id), w[2:])}, nil
 	case "create":
-		return Request{Body: createRequest(scriptTopic(w))}, nil
+		return ClientRequest{Body: createRequest(scriptTopic(w))}, nil
 	case "delete":
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Version, req.TopicNames = 5, []string{arg(1)}
-		return Request{Body: req}, nil
+		return ClientRequest{Body: req}, nil
 	case "set":
 		key, value, _ := strings.Cut(arg(2), "=")
-		return Request{Body: editRequest(KindTopic, arg(1), edit{key, 0, value})}, nil
+		return ClientRequest{Body: editRequest(KindTopic, arg(1), edit{key, 0, value})}, nil
 	case "isr", "move":
 		return p.partitionRequest(w)
 	}
@@ -145,7 +145,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 			Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: part.ID, Replicas: to}},
 		}}
-		return Request{Body: req}, nil
+		return ClientRequest{Body: req}, nil
 	}
 	rp := kmsg.NewAlterPartitionRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = part.ID, part.LeaderEpoch, part.PartitionEpoch
@@ -158,7 +158,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 		req.BrokerEpoch = b.Epoch
 	}
 	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: t.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}}
-	return Request{Body: req}, nil
+	return ClientRequest{Body: req}, nil
 }
 
 // showRecord prints what a reader of a script wants to know of a record.

@@ -66,17 +66,17 @@ type handlerContext struct {
 	allowMutations func(partitions int) bool
 	principal      string
 	local          bool
-	timers         []coordinator.TimerRequest
+	timers         []coordinator.TimerUpdate
 }
 
 func (st *handlerContext) setTimer(key any, at time.Time) {
-	st.timers = append(st.timers, coordinator.TimerRequest{Key: key, At: at})
+	st.timers = append(st.timers, coordinator.TimerUpdate{Key: key, At: at})
 }
 
 // Step implements coordinator.Shard. It handles one input, which must be a Request.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.queueImageForPublishing()
-	req, ok := in.(Request)
+	s.queueImageUntilCommitted()
+	req, ok := in.(ClientRequest)
 	if !ok {
 		panic(fmt.Sprintf("BUG: the controller was given a %T", in))
 	}
@@ -95,7 +95,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		recs, resp = s.handleRequest(st, req.Body)
 		replies = []coordinator.Reply{{To: t, Body: resp}}
 	}
-	eff := s.buildEffects(st, recs)
+	eff := s.effectsFromRecordsAndTimers(st, recs)
 	eff.Replies = replies
 	return eff
 }
@@ -137,12 +137,12 @@ func (s *Shard) handleRequest(st *handlerContext, body kmsg.Request) ([]metadata
 	case *kmsg.ExpireDelegationTokenRequest:
 		return asKmsgResponse(s.expireDelegationToken(st, req))
 	}
-	return s.handleNodeRequest(st, body)
+	return s.handleBrokerOrControllerRequest(st, body)
 }
 
-// handleNodeRequest handles the requests that brokers and controllers send to the active controller.
+// handleBrokerOrControllerRequest handles the requests that brokers and controllers send to the active controller.
 // It also handles admin requests about these nodes, such as UnregisterBroker.
-func (s *Shard) handleNodeRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleBrokerOrControllerRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
 		return asKmsgResponse(s.handleBrokerHeartbeat(st, req))
@@ -167,9 +167,9 @@ func asKmsgResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata
 	return recs, resp
 }
 
-// buildEffects returns instructions for the coordinator runtime: append the given records to the
+// effectsFromRecordsAndTimers returns instructions for the coordinator runtime: append the given records to the
 // metadata log, and set the timers in st.timers.
-func (s *Shard) buildEffects(st *handlerContext, recs []metadata.Record) coordinator.Effects {
+func (s *Shard) effectsFromRecordsAndTimers(st *handlerContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
 		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.EncodeRecord(r, s.level.RecordVersion(r))})
@@ -185,9 +185,9 @@ func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.R
 		}
 		// The log rejected the records that a timer produced. Retry by firing the timer again
 		// in one second.
-		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: in, At: m.Now.Add(time.Second)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in, At: m.Now.Add(time.Second)}}}
 	}
-	if req, ok := in.(Request).Body.(*kmsg.BrokerRegistrationRequest); ok {
+	if req, ok := in.(ClientRequest).Body.(*kmsg.BrokerRegistrationRequest); ok {
 		delete(s.registrations, req.BrokerID)
 	}
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
@@ -202,7 +202,7 @@ type (
 
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.queueImageForPublishing()
+	s.queueImageUntilCommitted()
 	st := &handlerContext{ShardCallContext: m}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
@@ -228,7 +228,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
 	}
-	eff := s.buildEffects(st, recs)
+	eff := s.effectsFromRecordsAndTimers(st, recs)
 	eff.Replies = replies
 	return eff
 }
@@ -261,13 +261,13 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	if s.cfg.Tokens.Secret != "" {
 		st.setTimer(tokenExpiryTimerKey{}, m.Now.Add(s.cfg.Tokens.CheckInterval))
 	}
-	return s.buildEffects(st, s.controllerActivationRecords())
+	return s.effectsFromRecordsAndTimers(st, s.controllerActivationRecords())
 }
 
-// queueImageForPublishing takes a read-only copy of the cluster metadata and queues it for
+// queueImageUntilCommitted takes a read-only copy of the cluster metadata and queues it for
 // publishing. It does nothing if the metadata is unchanged or a metadata transaction is open. It
 // runs before each request or timer, so there is one copy for each batch in the log.
-func (s *Shard) queueImageForPublishing() {
+func (s *Shard) queueImageUntilCommitted() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
 	}
@@ -278,7 +278,7 @@ func (s *Shard) queueImageForPublishing() {
 
 // OnCommitted implements coordinator.CommitListener.
 func (s *Shard) OnCommitted(committed int64) {
-	s.queueImageForPublishing()
+	s.queueImageUntilCommitted()
 	n := 0
 	for n < len(s.waiting) && s.waiting[n].end <= committed {
 		n++

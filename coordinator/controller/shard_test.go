@@ -54,10 +54,10 @@ func (c *cluster) image() *Image {
 // ask asks and returns the answer, which must come at once.
 func ask[R kmsg.Response](c *cluster, req kmsg.Request) R {
 	c.t.Helper()
-	return askAs[R](c, Request{Body: req})
+	return askAs[R](c, ClientRequest{Body: req})
 }
 
-func askAs[R kmsg.Response](c *cluster, req Request) R {
+func askAs[R kmsg.Response](c *cluster, req ClientRequest) R {
 	c.t.Helper()
 	reply, ok := c.SubmitAndGetReply(req)
 	if !ok || reply.Err != nil {

@@ -28,12 +28,12 @@ func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 // empty state.
 func (s *clusterState) snapshotRecords() iter.Seq[metadata.Record] {
 	return func(yield func(metadata.Record) bool) {
-		_ = s.featureRecords(yield) && s.nodeRecords(yield) && s.topicRecords(yield) &&
-			s.configRecords(yield) && s.yieldQuotaProducerAndAuthRecords(yield)
+		_ = s.yieldFeatureRecords(yield) && s.yieldBrokerAndControllerRecords(yield) && s.yieldTopicRecords(yield) &&
+			s.yieldConfigRecords(yield) && s.yieldQuotaProducerAndAuthRecords(yield)
 	}
 }
 
-func (s *clusterState) featureRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) yieldFeatureRecords(yield func(metadata.Record) bool) bool {
 	if s.level == 0 {
 		return true // The log is still empty.
 	}
@@ -48,7 +48,7 @@ func (s *clusterState) featureRecords(yield func(metadata.Record) bool) bool {
 	return true
 }
 
-func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) yieldBrokerAndControllerRecords(yield func(metadata.Record) bool) bool {
 	for b := range btreeValues(s.brokers) {
 		if !yield(b.registrationRecord(s.level)) {
 			return false
@@ -57,7 +57,7 @@ func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
 	for c := range btreeValues(s.controllers) {
 		if !yield(&metadata.RegisterControllerRecord{
 			ControllerID: c.ID, IncarnationID: c.Incarnation,
-			EndPoints: toRecordEndpoints(c.Endpoints), Features: toRecordFeatureRanges(c.Features),
+			EndPoints: endpointsToRecord(c.Endpoints), Features: featureRangesToRecord(c.Features),
 		}) {
 			return false
 		}
@@ -69,7 +69,7 @@ func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
 func (b *Broker) registrationRecord(level metadata.VersionLevel) *metadata.RegisterBrokerRecord {
 	r := &metadata.RegisterBrokerRecord{
 		BrokerID: b.ID, IncarnationID: b.Incarnation, BrokerEpoch: b.Epoch,
-		EndPoints: toRecordEndpoints(b.Endpoints), Features: toRecordFeatureRanges(b.Features),
+		EndPoints: endpointsToRecord(b.Endpoints), Features: featureRangesToRecord(b.Features),
 		Rack: b.Rack, Fenced: b.Fenced, InControlledShutdown: b.ShuttingDown,
 	}
 	if level.RegisterBrokerRecordVersion() >= 3 {
@@ -81,7 +81,7 @@ func (b *Broker) registrationRecord(level metadata.VersionLevel) *metadata.Regis
 	return r
 }
 
-func toRecordEndpoints(in []Endpoint) []metadata.Endpoint {
+func endpointsToRecord(in []Endpoint) []metadata.Endpoint {
 	var out []metadata.Endpoint
 	for _, e := range in {
 		out = append(out, metadata.Endpoint{Name: e.Listener, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
@@ -89,7 +89,7 @@ func toRecordEndpoints(in []Endpoint) []metadata.Endpoint {
 	return out
 }
 
-func toRecordFeatureRanges(in map[string]FeatureLevelRange) []metadata.SupportedFeatureRange {
+func featureRangesToRecord(in map[string]FeatureLevelRange) []metadata.SupportedFeatureRange {
 	var out []metadata.SupportedFeatureRange
 	for _, name := range slices.Sorted(maps.Keys(in)) {
 		out = append(out, metadata.SupportedFeatureRange{Name: name, MinSupportedVersion: in[name].Min, MaxSupportedVersion: in[name].Max})
@@ -97,7 +97,7 @@ func toRecordFeatureRanges(in map[string]FeatureLevelRange) []metadata.Supported
 	return out
 }
 
-func (s *clusterState) topicRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) yieldTopicRecords(yield func(metadata.Record) bool) bool {
 	for t := range btreeValues(s.topics) {
 		if !yield(&metadata.TopicRecord{Name: t.Name, TopicID: t.ID}) {
 			return false
@@ -130,7 +130,7 @@ func (s *clusterState) partitionRecord(topic [16]byte, p *Partition) *metadata.P
 	return r
 }
 
-func (s *clusterState) configRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) yieldConfigRecords(yield func(metadata.Record) bool) bool {
 	for key, set := range s.configs.Scan {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
 			if !yield(&metadata.ConfigRecord{ResourceType: int8(key[0]), ResourceName: key[1:], Name: name, Value: new(set[name])}) {

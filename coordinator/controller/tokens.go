@@ -62,13 +62,13 @@ func (s *Shard) createDelegationToken(st *handlerContext, req *kmsg.CreateDelega
 		if !strings.HasPrefix(principal, "User:") {
 			resp.ErrorCode = kerr.InvalidPrincipalType.Code
 		}
-		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkRecordStringLengths(principal).code())
+		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkMetadataStringLengths(principal).code())
 	}
 	if resp.ErrorCode != 0 {
 		return nil, resp
 	}
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = now, t.ExpirationTimestamp, t.MaxTimestamp
-	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(s.cfg.Tokens.Secret, t.TokenID)
+	resp.TokenID, resp.HMAC = t.TokenID, scram.DelegationTokenHMAC(s.cfg.Tokens.Secret, t.TokenID)
 	s.tokenIDsByHMAC()[sha256.Sum256(resp.HMAC)] = t.TokenID
 	return []metadata.Record{t}, resp
 }
@@ -157,7 +157,7 @@ func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
 	if s.tokenIDs == nil {
 		s.tokenIDs = map[[sha256.Size]byte]string{}
 		for t := range btreeValues(s.tokens) {
-			s.tokenIDs[sha256.Sum256(scram.TokenHMAC(s.cfg.Tokens.Secret, t.TokenID))] = t.TokenID
+			s.tokenIDs[sha256.Sum256(scram.DelegationTokenHMAC(s.cfg.Tokens.Secret, t.TokenID))] = t.TokenID
 		}
 	}
 	return s.tokenIDs

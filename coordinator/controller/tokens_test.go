@@ -20,7 +20,7 @@ func withTokens(cfg *Config) {
 
 // createToken lets User:requester create a token for User:owner.
 func (c *cluster) createToken(lifetimeMs int64, renewerType string) *kmsg.CreateDelegationTokenResponse {
-	return askAs[*kmsg.CreateDelegationTokenResponse](c, Request{Principal: "User:requester", Body: &kmsg.CreateDelegationTokenRequest{
+	return askAs[*kmsg.CreateDelegationTokenResponse](c, ClientRequest{Principal: "User:requester", Body: &kmsg.CreateDelegationTokenRequest{
 		Version: 3, OwnerPrincipalType: new("User"), OwnerPrincipalName: new("owner"), MaxLifetimeMillis: lifetimeMs,
 		Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: renewerType, PrincipalName: "renewer"}},
 	}})
@@ -35,7 +35,7 @@ func TestCreateToken(t *testing.T) {
 			TokenID: got.TokenID, Owner: "User:owner", Requester: "User:requester", Renewers: []string{"User:renewer"},
 			IssueTimestamp: now, ExpirationTimestamp: now + min(lifetimeMs, 1000), MaxTimestamp: now + lifetimeMs,
 		}
-		if diff := cmp.Diff(want, stored); diff != "" || got.ExpiryTimestamp != want.ExpirationTimestamp || !bytes.Equal(got.HMAC, scram.TokenHMAC("secret", got.TokenID)) {
+		if diff := cmp.Diff(want, stored); diff != "" || got.ExpiryTimestamp != want.ExpirationTimestamp || !bytes.Equal(got.HMAC, scram.DelegationTokenHMAC("secret", got.TokenID)) {
 			t.Errorf("lifetime %d: response %+v (-want +stored)\n%s", requestedMs, got, diff)
 		}
 	}
@@ -79,7 +79,7 @@ func TestRenewAndExpireToken(t *testing.T) {
 		c.Failover()
 		original, _ := c.image().DelegationToken(token.TokenID)
 		c.AdvanceClock(time.Duration(tc.atMs) * time.Millisecond)
-		req, expiryMs := Request{Principal: "User:" + tc.user}, int64(removed)
+		req, expiryMs := ClientRequest{Principal: "User:" + tc.user}, int64(removed)
 		var code int16
 		if tc.action == "renew" {
 			req.Body = &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: tc.periodMs}

@@ -70,7 +70,7 @@ func (s *Shard) checkSCRAMUser(user string, mechanism int8) *APIError {
 	case !scram.Mechanism(mechanism).IsValid():
 		return newAPIError(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
 	}
-	return checkRecordStringLengths(user)
+	return checkMetadataStringLengths(user)
 }
 
 func (s *Shard) appendBootstrapUserRecords(recs []metadata.Record) []metadata.Record {

@@ -12,7 +12,7 @@ import (
 
 // ReadGoldenRecord reads an example record from docs/format. notes holds the expected values
 // of its fields.
-func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes formattest.FieldAnnotations) {
+func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes formattest.FieldNameValueList) {
 	t.Helper()
 	golden := formattest.ReadGoldenFile(t, name)
 	for _, f := range golden {
@@ -22,7 +22,7 @@ func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes fo
 			r.Value = append(r.Value, f.Bytes...)
 		}
 	}
-	return r, golden.Annotations()
+	return r, golden.FieldNamesAndValues()
 }
 
 // ReadHexRecords reads a file with one record per line: its key and its value in hex, or "null" for

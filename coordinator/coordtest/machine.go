@@ -20,7 +20,7 @@ type ShardSimulator struct {
 	// Replies holds the shard's replies, keyed by the request id that SubmitInput returned.
 	Replies map[coordinator.RequestID]coordinator.Reply
 	// OnEvent, if set, is called for each event.
-	OnEvent func(ShardEvent)
+	OnEvent func(SimulationEvent)
 
 	newShard  func() coordinator.Shard
 	shard     coordinator.Shard
@@ -33,9 +33,9 @@ type ShardSimulator struct {
 	published int64 // The last offset given to OnCommitted.
 }
 
-// ShardEvent is one event in a coordinator simulation: a fired timer, a written record, a reply or
+// SimulationEvent is one event in a coordinator simulation: a fired timer, a written record, a reply or
 // an outgoing message.
-type ShardEvent struct {
+type SimulationEvent struct {
 	Due    any // The key of a timer that fired.
 	Record *coordinator.Record
 	Offset int64 // The offset of Record.
@@ -88,7 +88,7 @@ func (m *ShardSimulator) SubmitInput(in any) coordinator.RequestID {
 		m.appendMarker(t, marker)
 		return t
 	}
-	m.runStateTransition(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
+	m.callShardAndApplyEffects(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
 	return t
 }
 
@@ -112,8 +112,8 @@ func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 		if at.After(m.now) {
 			m.now = at
 		}
-		m.emitEvent(ShardEvent{Due: key})
-		m.runStateTransition(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
+		m.emitEvent(SimulationEvent{Due: key})
+		m.callShardAndApplyEffects(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
 	}
 	m.now = until
 }
@@ -157,21 +157,21 @@ func (m *ShardSimulator) loadShard() {
 	m.timers = make(map[any]timer)
 	m.published = -1
 	m.deliverRepliesAndMessages()
-	m.runStateTransition(0, nil, m.shard.OnLoaded)
+	m.callShardAndApplyEffects(0, nil, m.shard.OnLoaded)
 }
 
 func (m *ShardSimulator) newCallContext() coordinator.ShardCallContext {
 	return coordinator.ShardCallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
 }
 
-func (m *ShardSimulator) runStateTransition(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
+func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
 	eff := decide(m.newCallContext())
 	if len(eff.Records) > 0 {
 		base, err := m.appendRecords(eff)
 		if refused, ok := errors.AsType[*coordinator.AppendRejectedError](err); ok {
 			eff = m.shard.OnAppendRejected(m.newCallContext(), t, in, refused)
 			if len(eff.Records) > 0 {
-				panic("BUG: records from Refused")
+				panic("BUG: OnAppendRejected returned records")
 			}
 		} else if err != nil {
 			panic(fmt.Sprintf("append: %v", err))
@@ -186,7 +186,7 @@ func (m *ShardSimulator) runStateTransition(t coordinator.RequestID, in any, dec
 			if err := m.shard.Replay(at, r); err != nil {
 				panic(fmt.Sprintf("BUG: replay of own record: %v", err))
 			}
-			m.emitEvent(ShardEvent{Record: &r, Offset: at.Offset, Within: eff.Within})
+			m.emitEvent(SimulationEvent{Record: &r, Offset: at.Offset, Within: eff.Within})
 		}
 	}
 	for _, r := range eff.Replies {
@@ -241,18 +241,18 @@ func (m *ShardSimulator) deliverRepliesAndMessages() {
 		r, message := m.pending[0].reply, m.pending[0].send
 		m.pending = m.pending[1:]
 		if message != nil {
-			m.emitEvent(ShardEvent{Send: message})
+			m.emitEvent(SimulationEvent{Send: message})
 			continue
 		}
 		if _, ok := m.Replies[r.To]; ok || r.To > m.last {
 			panic(fmt.Sprintf("BUG: ticket %d answered twice or never given", r.To))
 		}
 		m.Replies[r.To] = r
-		m.emitEvent(ShardEvent{Reply: &r})
+		m.emitEvent(SimulationEvent{Reply: &r})
 	}
 }
 
-func (m *ShardSimulator) emitEvent(e ShardEvent) {
+func (m *ShardSimulator) emitEvent(e SimulationEvent) {
 	if m.OnEvent != nil {
 		m.OnEvent(e)
 	}

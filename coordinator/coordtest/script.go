@@ -103,7 +103,7 @@ func (s ScriptRunner) runCommands(t *testing.T, text string) (string, *ShardSimu
 		}
 		due, times = "", 0
 	}
-	show := func(e ShardEvent) {
+	show := func(e SimulationEvent) {
 		if e.Due != nil {
 			if line := "due " + s.ShowTimer(e.Due); line != due {
 				flush()

@@ -19,7 +19,7 @@ type counter struct {
 func (c *counter) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	if in == "later" {
 		c.waiter = t
-		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: "later", At: m.Now.Add(time.Second)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: "later", At: m.Now.Add(time.Second)}}}
 	}
 	return coordinator.Effects{
 		Records: []coordinator.Record{{Key: []byte("n"), Value: fmt.Append(nil, c.n+1)}},

@@ -23,13 +23,13 @@ const describeNotFound = 6
 // listGroups handles ListGroups (16), versions 0 to 5, for this shard's groups.
 func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	wantsState, wantsType := newNameFilter(req.StatesFilter), newNameFilter(req.TypesFilter)
+	wantsState, wantsType := newCaseInsensitiveFilter(req.StatesFilter), newCaseInsensitiveFilter(req.TypesFilter)
 	for _, id := range sortedKeys(s.groups) {
 		g := s.findGroupForReadOnlyRequest(id)
 		if g == nil {
 			continue
 		}
-		state, typ, protocol := g.listGroupsFields()
+		state, typ, protocol := g.stateAndTypesForListGroups()
 		// Accept both spellings of the streams group state NotReady in the filter. Kafka's broker
 		// expects "not_ready", but Kafka's clients send "NotReady".
 		if (wantsState(state) || state == "NotReady" && wantsState("not_ready")) && wantsType(typ) {
@@ -41,8 +41,8 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 	s.queueReply(t, resp)
 }
 
-// listGroupsFields returns the group's state, group type and protocol type for a ListGroups response.
-func (g *group) listGroupsFields() (state, typ, protocol string) {
+// stateAndTypesForListGroups returns the group's state, group type and protocol type for a ListGroups response.
+func (g *group) stateAndTypesForListGroups() (state, typ, protocol string) {
 	switch {
 	case g.consumers != nil:
 		return g.consumers.stateName(), consumerType, consumerProtocol
@@ -52,9 +52,9 @@ func (g *group) listGroupsFields() (state, typ, protocol string) {
 	return g.state.String(), classicType, g.protocolType
 }
 
-// newNameFilter returns a function that reports whether a name is in the list, ignoring case. An
+// newCaseInsensitiveFilter returns a function that reports whether a name is in the list, ignoring case. An
 // empty list accepts all names.
-func newNameFilter(names []string) func(string) bool {
+func newCaseInsensitiveFilter(names []string) func(string) bool {
 	set := map[string]bool{}
 	for _, name := range names {
 		set[strings.ToLower(strings.TrimSpace(name))] = true

@@ -24,7 +24,7 @@ type consumerGroupTransientState struct {
 }
 
 // consumerGroupUpdate is a pending update of a consumer group. It collects the group's next state and
-// the records that persist that state. The update has no effect until queueEffects is called.
+// the records that persist that state. The update has no effect until queueRecordsRepliesAndTimers is called.
 type consumerGroupUpdate struct {
 	s       *Shard
 	g       *group
@@ -32,10 +32,10 @@ type consumerGroupUpdate struct {
 	drafted bool // The field "now" is a private copy that may be modified.
 	records []coordinator.Record
 	replies []coordinator.Reply
-	timers  []coordinator.TimerRequest
+	timers  []coordinator.TimerUpdate
 	sends   []any
 	// hashedAt is the version of the cluster metadata at which the subscribed topics were last
-	// checked for changes. queueEffects copies this value to the group.
+	// checked for changes. queueRecordsRepliesAndTimers copies this value to the group.
 	hashedAt int64
 	// newSubscription means that the member has changed its subscription.
 	newSubscription bool
@@ -93,18 +93,18 @@ func (ch *consumerGroupUpdate) addRecords(records ...coordinator.Record) {
 	ch.records = append(ch.records, records...)
 }
 
-// mutableState returns a copy of the group's state that this update may modify. The state is copied
+// mutableGroupState returns a copy of the group's state that this update may modify. The state is copied
 // at most once.
-func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
+func (ch *consumerGroupUpdate) mutableGroupState() *consumerGroup {
 	if !ch.drafted {
 		ch.now, ch.drafted = ch.now.mutableCopy(), true
 	}
 	return ch.now
 }
 
-// queueEffects queues the records, replies and timers that this group update has collected.
+// queueRecordsRepliesAndTimers queues the records, replies and timers that this group update has collected.
 // coordinator.Runtime later writes the records, sends the replies and sets the timers.
-func (ch *consumerGroupUpdate) queueEffects() {
+func (ch *consumerGroupUpdate) queueRecordsRepliesAndTimers() {
 	s := ch.s
 	s.queueRecords(ch.records...)
 	s.eff.Replies = append(s.eff.Replies, ch.replies...)
@@ -141,7 +141,7 @@ func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq ClientReq
 	}
 	assignor := ch.now.preferredAssignor(ch.defaultAssignor())
 	if changed {
-		ch.mutableState().putMember(m)
+		ch.mutableGroupState().putMember(m)
 	}
 	ch.dropRegexIfUnused(ch.oldPattern)
 	ch.maybeRequestRegexResolution(rq)
@@ -165,7 +165,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	if !must && hash == ch.now.hash {
 		return
 	}
-	d := ch.mutableState()
+	d := ch.mutableGroupState()
 	d.epoch++
 	d.hash = hash
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
@@ -188,7 +188,7 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	if ch.now.assignedAtMs != 0 && ageMs >= 0 && ageMs < interval.Milliseconds() && !ch.now.hasOnlyClassicMembers() {
 		return
 	}
-	d := ch.mutableState()
+	d := ch.mutableGroupState()
 	name := d.preferredAssignor(ch.defaultAssignor())
 	assignor, ok := assign.AssignorByName(name)
 	if !ok { // A newer release stored the name of an assignor that this release does not have.
@@ -255,7 +255,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 		return next, nil
 	}
 	next.updateAssignmentEpochs(m)
-	ch.mutableState().putMember(next)
+	ch.mutableGroupState().putMember(next)
 	ch.addRecords(currentAssignmentRecord(ch.g.id, next))
 	key := timerKey{revokeTimer, ch.g.id, next.id}
 	switch {
@@ -273,7 +273,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id string) *consumerMember {
 	m := *old
 	m.id, m.epoch, m.previousEpoch = id, 0, 0
-	d := ch.mutableState()
+	d := ch.mutableGroupState()
 	target := d.target[old.id]
 	d.removeMember(old.id)
 	delete(d.target, old.id)
@@ -297,11 +297,11 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 }
 
 func (ch *consumerGroupUpdate) setTimer(key timerKey, d time.Duration) {
-	ch.timers = append(ch.timers, coordinator.TimerRequest{Key: key, At: ch.s.now.Add(d)})
+	ch.timers = append(ch.timers, coordinator.TimerUpdate{Key: key, At: ch.s.now.Add(d)})
 }
 
 func (ch *consumerGroupUpdate) cancelTimer(key timerKey) {
-	ch.timers = append(ch.timers, coordinator.TimerRequest{Key: key})
+	ch.timers = append(ch.timers, coordinator.TimerUpdate{Key: key})
 }
 
 // cancelRejoinTimer cancels the timeout within which a classic member must rejoin the group.
@@ -321,7 +321,7 @@ func (ch *consumerGroupUpdate) cancelMemberTimers(id string) {
 // removeMembers removes members from the group and increments the group epoch. The new target
 // assignment is computed later, when a remaining member sends a heartbeat.
 func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
-	d := ch.mutableState()
+	d := ch.mutableGroupState()
 	for _, m := range members {
 		ch.addRecords(
 			flex.NewTombstone(keyCurrent, ch.g.id, m.id),

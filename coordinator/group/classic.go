@@ -57,7 +57,7 @@ type group struct {
 	open map[string]map[int32]map[int64]struct{}
 
 	// shownFrom delays the visibility of a new group. Read-only requests do not see the group until
-	// the number of applied records (Shard.replayed) reaches shownFrom. See keepNewGroupInMemory.
+	// the number of applied records (Shard.replayed) reaches shownFrom. See createInMemoryGroupIfNoRecords.
 	shownFrom int64
 
 	classicGroup
@@ -146,9 +146,9 @@ func (g *classicGroup) transitionTo(st classicGroupState, nowMs int64) {
 	g.previous, g.state, g.sinceMs = g.state, st, nowMs
 }
 
-// canRebalance reports whether a membership change must start a new rebalance. It returns
+// canStartRebalance reports whether a membership change must start a new rebalance. It returns
 // false if the group is already preparing a rebalance.
-func (g *classicGroup) canRebalance() bool { return g.state != preparing }
+func (g *classicGroup) canStartRebalance() bool { return g.state != preparing }
 
 // addMember adds a member.
 func (g *classicGroup) addMember(m *classicGroupMember, protocolType string) {

@@ -81,7 +81,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq ClientRequest, req *kmsg.Joi
 		SubscribedTopicNames: said.topics, SubscribedTopicRegex: new(""),
 	})
 	m.classic = &classicMemberMetadata{sessionMs: req.SessionTimeoutMillis, protocols: req.Protocols}
-	next, downgraded, code := ch.updateAssignmentAfterJoin(was, &m, rq, ch.s.ownedPartitionsFromSubscription(said), replaced)
+	next, downgraded, code := ch.reconcileJoiningClassicMember(was, &m, rq, ch.s.ownedPartitionsFromSubscription(said), replaced)
 	if code != 0 {
 		return nil, code
 	}
@@ -89,7 +89,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq ClientRequest, req *kmsg.Joi
 	if !downgraded {
 		ch.setTimer(timerKey{sessionTimer, ch.g.id, m.id}, millisToDuration(req.SessionTimeoutMillis))
 		ch.setTimer(timerKey{syncTimer, ch.g.id, m.id}, millisToDuration(req.RebalanceTimeoutMillis))
-		ch.queueEffects()
+		ch.queueRecordsRepliesAndTimers()
 	}
 	resp := joinErrorResponseForVersion(req.Version, m.id, 0)
 	resp.Generation = next.epoch
@@ -97,10 +97,10 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq ClientRequest, req *kmsg.Joi
 	return resp, 0
 }
 
-// updateAssignmentAfterJoin handles a classic member m that joins a consumer group. It computes a new
+// reconcileJoiningClassicMember handles a classic member m that joins a consumer group. It computes a new
 // target assignment if needed, and advances m towards its target. If m replaces the last member that
 // used the KIP-848 protocol, the group may be downgraded to a classic group.
-func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember, rq ClientRequest, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
+func (ch *consumerGroupUpdate) reconcileJoiningClassicMember(was, m *consumerMember, rq ClientRequest, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
 	if err := ch.updateMember(was, m, rq); err != nil {

@@ -33,7 +33,7 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 	switch {
 	case g == nil:
 	case g.typed != nil:
-		if code := g.validateCommitWithPlugin(s.newOffsetCommitInfo(req)); code != 0 {
+		if code := g.validatePluginGroupOffsetCommit(s.newOffsetCommitInfo(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
@@ -66,18 +66,18 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil {
-		s.keepNewGroupInMemory(req.Group)
+		s.createInMemoryGroupIfNoRecords(req.Group)
 	}
 	s.queueReply(t, resp)
 }
 
-// keepNewGroupInMemory creates a group only in memory, if an offset commit for an unknown group wrote
+// createInMemoryGroupIfNoRecords creates a group only in memory, if an offset commit for an unknown group wrote
 // no records. Kafka does the same.
 //
 // Requests that modify groups see the group immediately. Read-only requests see it only after the
 // next record is written to this __consumer_offsets partition. The group exists until the next
 // cleanup of expired offsets, or until a failover.
-func (s *Shard) keepNewGroupInMemory(id string) {
+func (s *Shard) createInMemoryGroupIfNoRecords(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
 	}
@@ -179,7 +179,7 @@ func (s *Shard) deleteOffsets(t coordinator.RequestID, req *kmsg.OffsetDeleteReq
 	switch {
 	case req.Group == "":
 		resp.ErrorCode = kerr.InvalidGroupID.Code
-	case g == nil || !g.canCommitOffsets():
+	case g == nil || !g.supportsOffsetCommits():
 		resp.ErrorCode = kerr.GroupIDNotFound.Code
 	case g.consumers == nil && g.state != empty && !g.usesConsumerProtocol():
 		resp.ErrorCode = kerr.NonEmptyGroup.Code

@@ -42,7 +42,7 @@ func (s *Shard) handleConsumerGroupHeartbeat(t coordinator.RequestID, rq ClientR
 	case req.MemberEpoch == epochLeaves || req.MemberEpoch == epochLeavesFor:
 		err = s.handleConsumerLeave(req, resp)
 	default:
-		err = s.joinOrUpdateConsumer(rq, req, resp)
+		err = s.handleConsumerJoinOrHeartbeat(rq, req, resp)
 	}
 	if err != nil {
 		*resp = kmsg.ConsumerGroupHeartbeatResponse{Version: req.Version, ErrorCode: err.Code, ErrorMessage: &err.Message}
@@ -86,9 +86,9 @@ func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 	return nil
 }
 
-// joinOrUpdateConsumer handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
+// handleConsumerJoinOrHeartbeat handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
 // or a regular heartbeat.
-func (s *Shard) joinOrUpdateConsumer(rq ClientRequest, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
+func (s *Shard) handleConsumerJoinOrHeartbeat(rq ClientRequest, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
 	if req.MemberID == "" {
 		req.MemberID = s.newConsumerMemberID()
 	}
@@ -118,7 +118,7 @@ func (s *Shard) joinOrUpdateConsumer(rq ClientRequest, req *kmsg.ConsumerGroupHe
 		ch.cancelRejoinTimer(timerKey{joinTimer, req.Group, m.id})
 		ch.cancelTimer(timerKey{syncTimer, req.Group, m.id})
 	}
-	ch.queueEffects()
+	ch.queueRecordsRepliesAndTimers()
 	s.setTimer(timerKey{sessionTimer, req.Group, m.id}, s.consumerSessionTimeout(req.Group))
 
 	resp.MemberID, resp.MemberEpoch = &next.id, next.epoch
@@ -262,7 +262,7 @@ func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
 		return
 	}
 	ch.removeMembers(members...)
-	ch.queueEffects()
+	ch.queueRecordsRepliesAndTimers()
 }
 
 // handleConsumerTimer handles an expired timeout in a consumer group, such as a member's session

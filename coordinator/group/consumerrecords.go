@@ -231,7 +231,7 @@ func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) 
 	switch typ {
 	case keyEpoch:
 		g.consumers, g.memory = nil, consumerGroupTransientState{}
-		s.removeGroupAfterTombstone(g)
+		s.removeTombstonedGroupIfUnused(g)
 	case keyOldMetadata:
 		c.oldMetadata = false
 	case keyMember:

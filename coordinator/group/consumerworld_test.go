@@ -56,7 +56,7 @@ func newConsumerWorld(t *rapid.T, assignmentInterval time.Duration) *consumerWor
 	return w
 }
 
-func (w *consumerWorld) event(e coordtest.ShardEvent) {
+func (w *consumerWorld) event(e coordtest.SimulationEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(&w.log, "due", e.Due)

@@ -26,7 +26,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *APIErro
 	c := ch.now
 	c.epoch, c.assignmentEpoch = g.generation, g.generation
 	for _, m := range g.members {
-		cm, err := s.toConsumerMember(g, m)
+		cm, err := s.convertClassicToConsumerMember(g, m)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *APIErro
 	c.hash = combinedTopicMetadataHash(c.allSubscribedTopics(), s.cluster)
 	ch.cancelClassicTimers()
 	ch.addRecords(groupTombstone(g.id))
-	ch.writeAllGroupRecords()
+	ch.addRecordsForWholeGroup()
 	s.cfg.Logger.Info("classic group became a consumer group", slog.String("group", g.id),
 		slog.Int("generation", int(g.generation)), slog.Int("members", len(g.members)))
 	return ch, nil
@@ -75,8 +75,8 @@ func (s *Shard) checkGroupUpgradeAllowed(g *group) *APIError {
 	return nil
 }
 
-// toConsumerMember converts a member of a classic group to a member of a consumer group.
-func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMember, *APIError) {
+// convertClassicToConsumerMember converts a member of a classic group to a member of a consumer group.
+func (s *Shard) convertClassicToConsumerMember(g *group, m *classicGroupMember) (*consumerMember, *APIError) {
 	const malformed = "the embedded consumer protocol is malformed"
 	name := ""
 	if g.protocol != nil {
@@ -125,9 +125,9 @@ func (m *classicGroupMember) metadataForProtocol(protocol string) []byte {
 	return nil
 }
 
-// writeAllGroupRecords adds to the update the records that store the consumer group's members, epochs
+// addRecordsForWholeGroup adds to the update the records that store the consumer group's members, epochs
 // and assignments.
-func (ch *consumerGroupUpdate) writeAllGroupRecords() {
+func (ch *consumerGroupUpdate) addRecordsForWholeGroup() {
 	id, c := ch.g.id, ch.now
 	ids := sortedKeys(c.members)
 	for _, m := range ids {
@@ -220,7 +220,7 @@ func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*con
 	}
 	ch.addRecords(ch.now.tombstones(g.id)...)
 	ch.addRecords((&group{id: g.id, classicGroup: made}).metadataRecord())
-	ch.queueEffects()
+	ch.queueRecordsRepliesAndTimers()
 	s.cfg.Logger.Info("consumer group became a classic group", slog.String("group", g.id),
 		slog.Int("generation", int(made.generation)), slog.Int("members", len(made.members)))
 

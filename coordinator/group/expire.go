@@ -97,9 +97,9 @@ func (s *Shard) forEachGroupAfterID(after *string, visit func(*group) (done bool
 	return true
 }
 
-// tryWriteTombstones queues tombstones for the next append to the log. If the queued records have
+// queueTombstonesIfUnderLimit queues tombstones for the next append to the log. If the queued records have
 // already reached the size limit cleanupBytes, it queues nothing and returns false.
-func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool) {
+func (s *Shard) queueTombstonesIfUnderLimit(tombstones ...coordinator.Record) (wrote bool) {
 	if s.written >= cleanupBytes {
 		return false
 	}
@@ -111,7 +111,7 @@ func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool
 // offsets did not fit into the batch. An offset with a different topic id is kept, because it
 // belongs to a new topic with the same name.
 func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done bool) {
-	if tracker, ok := g.typed.(TopicDeletionHandler); ok && !s.tryWriteTombstones(tracker.TopicRemovalRecords(d.IDs)...) {
+	if tracker, ok := g.typed.(TopicDeletionHandler); ok && !s.queueTombstonesIfUnderLimit(tracker.RecordsForDeletedTopics(d.IDs)...) {
 		return false
 	}
 	var none [16]byte
@@ -121,7 +121,7 @@ func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done
 			if d.IDs != nil && c.topicID != none && c.topicID != d.IDs[i] {
 				continue
 			}
-			if !s.tryWriteTombstones(offsetTombstone(offsetKey{g.id, topic, p})) {
+			if !s.queueTombstonesIfUnderLimit(offsetTombstone(offsetKey{g.id, topic, p})) {
 				return false
 			}
 		}
@@ -147,12 +147,12 @@ func (s *Shard) expireGroupOffsets(g *group) (done bool) {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
 	})
 	for _, k := range gone {
-		if !s.tryWriteTombstones(offsetTombstone(k)) {
+		if !s.queueTombstonesIfUnderLimit(offsetTombstone(k)) {
 			return false
 		}
 	}
-	if left == 0 && len(g.open) == 0 && g.isEmpty() && g.canCommitOffsets() {
-		return s.tryWriteTombstones(g.tombstones()...)
+	if left == 0 && len(g.open) == 0 && g.isEmpty() && g.supportsOffsetCommits() {
+		return s.queueTombstonesIfUnderLimit(g.tombstones()...)
 	}
 	return true
 }

@@ -18,7 +18,7 @@ import (
 // TestFormatPage holds docs/format/coordinator-records.md to what a shard reads from each
 // golden record and what it writes.
 func TestFormatPage(t *testing.T) {
-	for name, again := range map[string]func(g *group, n *formattest.FieldAnnotations) coordinator.Record{
+	for name, again := range map[string]func(g *group, n *formattest.FieldNameValueList) coordinator.Record{
 		"offset-commit.hex":  againOffset,
 		"group-metadata.hex": againGroup,
 		"consumer-3.hex":     againEpoch,
@@ -34,7 +34,7 @@ func TestFormatPage(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		var got formattest.FieldAnnotations
+		var got formattest.FieldNameValueList
 		got.Add("key.type", binary.BigEndian.Uint16(in.Key))
 		got.Add("key.group", s.groups["g"].id)
 		if diff := cmp.Diff(in, again(s.groups["g"], &got)); diff != "" {
@@ -62,7 +62,7 @@ func orNull(s *string) string {
 	return *s
 }
 
-func againOffset(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	k := offsetKey{group: g.id, topic: "orders", partition: 0}
 	c := g.offsets[k.topic][k.partition]
 	n.Add("key.topic", k.topic)
@@ -78,7 +78,7 @@ func againOffset(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return offsetRecord(k, c)
 }
 
-func againGroup(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againGroup(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	v := g.stored
 	n.Add("value.version", v.Version)
 	n.Add("value.protocolType", v.ProtocolType)
@@ -100,7 +100,7 @@ func againGroup(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return g.metadataRecord()
 }
 
-func againEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("value.version", 0)
 	n.Add("value.epoch", g.consumers.epoch)
 	n.Add("value.tags", 1)
@@ -109,7 +109,7 @@ func againEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return groupEpochRecord(g.id, g.consumers.epoch, g.consumers.hash)
 }
 
-func againMember(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againMember(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
 	n.Add("value.version", 0)
@@ -127,14 +127,14 @@ func againMember(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return memberMetadataRecord(g.id, m)
 }
 
-func againTargetEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againTargetEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("value.version", 0)
 	n.Add("value.assignmentEpoch", g.consumers.assignmentEpoch)
 	n.Add("value.tags", 0)
 	return targetAssignmentEpochRecord(g.id, g.consumers)
 }
 
-func againTarget(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againTarget(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("key.member", "m1")
 	n.Add("value.version", 0)
 	n.Add("value.topicPartitions", formatPartitions(g.consumers.target["m1"]))
@@ -142,7 +142,7 @@ func againTarget(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return targetAssignmentRecord(g.id, "m1", g.consumers.target["m1"])
 }
 
-func againCurrent(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againCurrent(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
 	n.Add("value.version", 0)
@@ -155,7 +155,7 @@ func againCurrent(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	return currentAssignmentRecord(g.id, m)
 }
 
-func againRegex(g *group, n *formattest.FieldAnnotations) coordinator.Record {
+func againRegex(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	r := g.consumers.regexes["^o"]
 	n.Add("key.regex", "^o")
 	n.Add("value.version", 0)

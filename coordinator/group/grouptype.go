@@ -67,8 +67,8 @@ type OffsetCommittingGroup interface {
 // stores data about topics even while it has no members. The coordinator uses the interface to remove
 // that data when a topic is deleted.
 type TopicDeletionHandler interface {
-	// TopicRemovalRecords returns the records that remove deleted topics from the group.
-	TopicRemovalRecords(ids [][16]byte) []coordinator.Record
+	// RecordsForDeletedTopics returns the records that remove deleted topics from the group.
+	RecordsForDeletedTopics(ids [][16]byte) []coordinator.Record
 }
 
 // OffsetCommitInfo describes an OffsetCommit or TxnOffsetCommit request.
@@ -135,12 +135,12 @@ func (c PluginContext) QueueMessage(message any) { c.s.eff.Sends = append(c.s.ef
 
 // SetTimer sets or replaces a timer. The key must be comparable.
 func (c PluginContext) SetTimer(key any, after time.Duration) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerRequest{Key: pluginTimerKey{c.typ, key}, At: c.s.now.Add(after)})
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerUpdate{Key: pluginTimerKey{c.typ, key}, At: c.s.now.Add(after)})
 }
 
 // CancelTimer cancels a timer, if it is set.
 func (c PluginContext) CancelTimer(key any) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerRequest{Key: pluginTimerKey{c.typ, key}})
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerUpdate{Key: pluginTimerKey{c.typ, key}})
 }
 
 // OnAppendRejected registers the function undo, which runs if the log rejects the queued records. In
@@ -178,15 +178,15 @@ func (c PluginContext) DeleteEmptyClassicGroup(id string) {
 
 func (g *group) isClassic() bool { return g.consumers == nil && g.typed == nil }
 
-// canCommitOffsets reports whether the group is of a type that has committed offsets.
-func (g *group) canCommitOffsets() bool {
+// supportsOffsetCommits reports whether the group is of a type that has committed offsets.
+func (g *group) supportsOffsetCommits() bool {
 	_, ok := g.typed.(OffsetCommittingGroup)
 	return ok || g.typed == nil
 }
 
-// validateCommitWithPlugin lets the group's type (such as streams) validate an offset commit, and
+// validatePluginGroupOffsetCommit lets the group's type (such as streams) validate an offset commit, and
 // returns the error code. Types without committed offsets give GROUP_ID_NOT_FOUND.
-func (g *group) validateCommitWithPlugin(commit OffsetCommitInfo) int16 {
+func (g *group) validatePluginGroupOffsetCommit(commit OffsetCommitInfo) int16 {
 	if owner, ok := g.typed.(OffsetCommittingGroup); ok {
 		return owner.ValidateOffsetCommit(commit)
 	}
@@ -228,17 +228,17 @@ func (s *Shard) replayPluginRecord(typ ProtocolPlugin, at coordinator.RecordMeta
 		g.typed, g.typeName = typed, typ.Name()
 	case g != nil && g.typeName == typ.Name():
 		g.typed, g.typeName = nil, ""
-		s.removeGroupAfterTombstone(g)
+		s.removeTombstonedGroupIfUnused(g)
 	}
 	return nil
 }
 
-// removeGroupAfterTombstone removes a group from memory after its last tombstone is replayed. It
+// removeTombstonedGroupIfUnused removes a group from memory after its last tombstone is replayed. It
 // keeps the group if the group has offsets, or if a group of another type now uses the same id.
 //
 // Classic members are enough to show that a new classic group uses the id. JoinGroup adds its member
 // before the old group's tombstones are replayed.
-func (s *Shard) removeGroupAfterTombstone(g *group) {
+func (s *Shard) removeTombstonedGroupIfUnused(g *group) {
 	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
 		delete(s.groups, g.id)
 	}

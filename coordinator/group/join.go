@@ -42,7 +42,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq ClientRequest, req *
 		s.handleClassicJoinInConsumerGroup(t, rq, req, g)
 		return
 	}
-	if g != nil && g.typed != nil && (!g.isEmpty() || !g.canCommitOffsets()) {
+	if g != nil && g.typed != nil && (!g.isEmpty() || !g.supportsOffsetCommits()) {
 		s.queueReply(t, joinErrorResponse(req, "", kerr.InconsistentGroupProtocol.Code))
 		return
 	}
@@ -62,7 +62,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq ClientRequest, req *
 	switch {
 	case !s.hasCapacityForMember(g, req.MemberID):
 		s.queueReply(t, joinErrorResponse(req, "", kerr.GroupMaxSizeReached.Code))
-		s.removeMemberFromFullGroup(g, req.MemberID)
+		s.removeMemberRejectedAtMaxSize(g, req.MemberID)
 	case !g.supportsProtocols(req.ProtocolType, req.Protocols):
 		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.InconsistentGroupProtocol.Code))
 	case req.MemberID == "":
@@ -92,10 +92,10 @@ func (s *Shard) hasCapacityForMember(g *group, id string) bool {
 	return m != nil || len(g.members) < s.cfg.MaxSize
 }
 
-// removeMemberFromFullGroup removes a member that was rejected because the group is full, so that the
+// removeMemberRejectedAtMaxSize removes a member that was rejected because the group is full, so that the
 // rebalance does not wait for that member. Kafka behaves differently: it makes the other members wait
 // until the rebalance timeout expires.
-func (s *Shard) removeMemberFromFullGroup(g *group, id string) {
+func (s *Shard) removeMemberRejectedAtMaxSize(g *group, id string) {
 	if g.hasMember(id) || g.isPendingMember(id) {
 		g.removeMember(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})

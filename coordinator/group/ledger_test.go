@@ -28,7 +28,7 @@ func newLedger() *ledger {
 }
 
 // record enters what e says. mayForget is asked before an offset is forgotten.
-func (l *ledger) record(e coordtest.ShardEvent, mayForget func(k offsetKey, s saved, open bool) error) error {
+func (l *ledger) record(e coordtest.SimulationEvent, mayForget func(k offsetKey, s saved, open bool) error) error {
 	if binary.BigEndian.Uint16(e.Record.Key) > keyOffset {
 		return nil
 	}

@@ -27,7 +27,7 @@ type bench struct {
 func newBench(t *testing.T, cfg *Config) *bench {
 	b := &bench{t: t, parser: parser{ids: &names{numbers: make(map[string]string)}}}
 	b.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(*cfg) }, 1)
-	b.OnEvent = func(e coordtest.ShardEvent) {
+	b.OnEvent = func(e coordtest.SimulationEvent) {
 		if e.Record != nil {
 			b.records++
 		}
@@ -150,7 +150,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 			b := newBench(t, &cfg)
 			offsets := tc.fill(b)
 			largest, size := 0, 0
-			b.OnEvent = func(e coordtest.ShardEvent) {
+			b.OnEvent = func(e coordtest.SimulationEvent) {
 				switch {
 				case e.Record == nil:
 					size = 0
@@ -211,7 +211,7 @@ func TestRefusedCleaning(t *testing.T) {
 			}
 			b.run(string(command))
 			end, tries := b.Log.LogEndOffset(), 0
-			b.OnEvent = func(e coordtest.ShardEvent) {
+			b.OnEvent = func(e coordtest.SimulationEvent) {
 				if e.Due != nil {
 					tries++
 				}

@@ -49,7 +49,7 @@ func newWorld(t *rapid.T) *world {
 	return w
 }
 
-func (w *world) event(e coordtest.ShardEvent) {
+func (w *world) event(e coordtest.SimulationEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(&w.log, "due", e.Due)

@@ -11,7 +11,7 @@ import (
 // rebalance is already in its join phase and all members have joined, it completes that phase
 // instead.
 func (s *Shard) startRebalanceOrCompleteJoin(g *group, reason string) {
-	if g.canRebalance() {
+	if g.canStartRebalance() {
 		s.prepareRebalance(g, reason)
 	} else {
 		s.completeJoinIfAllJoined(g)
@@ -30,7 +30,7 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 		slog.Int("generation", int(g.generation)), slog.Int("members", len(g.members)), slog.String("reason", reason))
 	g.transitionTo(preparing, s.nowMs())
 	if !first {
-		s.completeJoinOrStartTimer(g)
+		s.completeJoinPhaseOrWait(g)
 		return
 	}
 	g.initial = initialRebalanceDelay{
@@ -40,9 +40,9 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.initial.delay)
 }
 
-// completeJoinOrStartTimer completes the join phase of the rebalance if all members have joined.
+// completeJoinPhaseOrWait completes the join phase of the rebalance if all members have joined.
 // Otherwise it sets the join timer to the longest rebalance timeout of the members.
-func (s *Shard) completeJoinOrStartTimer(g *group) {
+func (s *Shard) completeJoinPhaseOrWait(g *group) {
 	if g.haveAllMembersJoined() {
 		s.completeJoinPhase(g)
 		return

@@ -38,7 +38,7 @@ func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumer
 		return m, true
 	case unrevoked:
 		switch {
-		case !c.memberMayOwnAnyPartition(m.revoking):
+		case !c.mayStillOwnAnyOf(m.revoking):
 			return c.moveTowardsTargetAssignment(m), true
 		case c.newSubscription:
 			return c.revokeUnsubscribedTopics(m), true
@@ -55,9 +55,9 @@ func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumer
 	return c.moveTowardsTargetAssignment(&fresh), true
 }
 
-// memberMayOwnAnyPartition reports whether the member may still own any partition in p. It also
+// mayStillOwnAnyOf reports whether the member may still own any partition in p. It also
 // returns true if the request does not list the member's owned partitions.
-func (c assignmentReconciler) memberMayOwnAnyPartition(p assign.PartitionSet) bool {
+func (c assignmentReconciler) mayStillOwnAnyOf(p assign.PartitionSet) bool {
 	return c.owned == nil || c.owned.Overlaps(p)
 }
 
@@ -97,7 +97,7 @@ func (c assignmentReconciler) moveTowardsTargetAssignment(m *consumerMember) *co
 	}
 	next := *m
 	next.previousEpoch = m.epoch
-	if len(revoke) > 0 && c.memberMayOwnAnyPartition(revoke) {
+	if len(revoke) > 0 && c.mayStillOwnAnyOf(revoke) {
 		next.state, next.assigned, next.revoking = unrevoked, keep, revoke
 		return &next
 	}
@@ -131,7 +131,7 @@ func (c assignmentReconciler) revokeUnsubscribedTopics(m *consumerMember) *consu
 	}
 	next := *m
 	next.previousEpoch, next.assigned = m.epoch, keep
-	if c.memberMayOwnAnyPartition(revoke) {
+	if c.mayStillOwnAnyOf(revoke) {
 		next.state, next.revoking = unrevoked, revoke
 	}
 	return &next

@@ -132,7 +132,7 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 func (s *Shard) replayGroupMetadata(at coordinator.RecordMetadata, id string, value []byte) error {
 	if value == nil {
 		if g := s.groups[id]; g != nil {
-			s.clearGroupMetadata(g, at.TimestampMs)
+			s.clearClassicGroupMetadata(g, at.TimestampMs)
 		}
 		return nil
 	}
@@ -155,9 +155,9 @@ func (s *Shard) replayGroupMetadata(at coordinator.RecordMetadata, id string, va
 	return nil
 }
 
-// clearGroupMetadata clears a group's classic metadata when its tombstone is replayed. If the group has
+// clearClassicGroupMetadata clears a group's classic metadata when its tombstone is replayed. If the group has
 // offsets, it stays as a group that only stores offsets.
-func (s *Shard) clearGroupMetadata(g *group, nowMs int64) {
+func (s *Shard) clearClassicGroupMetadata(g *group, nowMs int64) {
 	g.stored = nil
 	g.classicGroup = classicGroup{sinceMs: nowMs}
 	if len(g.offsets) == 0 && len(g.open) == 0 && g.typed == nil {

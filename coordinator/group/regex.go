@@ -126,7 +126,7 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 	if _, ok := ch.now.regexes[regex]; !ok {
 		return
 	}
-	delete(ch.mutableState().regexes, regex)
+	delete(ch.mutableGroupState().regexes, regex)
 	ch.addRecords(flex.NewTombstone(keyRegex, ch.g.id, regex))
 }
 
@@ -181,12 +181,12 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 		}
 		differs = differs || !same
 		r := resolvedRegex{topics: in.Topics[regex], version: in.Version, atMs: now}
-		ch.mutableState().regexes[regex] = r
+		ch.mutableGroupState().regexes[regex] = r
 		ch.addRecords(resolvedRegexRecord(g.id, regex, r))
 	}
 	// Force maybeBumpGroupEpoch to recompute the hash of the subscribed topics, because the topics that
 	// match a new regex were not known until now.
 	ch.hashedAt = 0
 	ch.maybeBumpGroupEpoch(differs)
-	ch.queueEffects()
+	ch.queueRecordsRepliesAndTimers()
 }

@@ -109,7 +109,7 @@ func New(cfg Config) *Shard {
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, a TopicsDeletedEvent, a
 // ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.resetCallState(m)
+	s.resetPerCallState(m)
 	switch in := in.(type) {
 	case ClientRequest:
 		s.handleRequest(t, in)
@@ -164,7 +164,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq ClientRequest) {
 // registered an undo function.
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
-	s.resetCallState(m)
+	s.resetPerCallState(m)
 	if undo != nil {
 		undo(errorCodeForFailedAppend(err), err)
 	} else {
@@ -227,7 +227,7 @@ func (k timerKey) String() string {
 
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.resetCallState(m)
+	s.resetPerCallState(m)
 	if k, ok := key.(pluginTimerKey); ok {
 		s.handlePluginTimer(k)
 		return s.collectEffects()
@@ -255,7 +255,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 // OnLoaded implements coordinator.Shard. It restarts the session timeout of every member, because
 // members could not send heartbeats while there was no coordinator.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	s.resetCallState(m)
+	s.resetPerCallState(m)
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -277,7 +277,7 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	return s.collectEffects()
 }
 
-func (s *Shard) resetCallState(m coordinator.ShardCallContext) {
+func (s *Shard) resetPerCallState(m coordinator.ShardCallContext) {
 	s.now, s.rand = m.Now, m.Rand
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
@@ -302,11 +302,11 @@ func (s *Shard) queueRecords(recs ...coordinator.Record) {
 }
 
 func (s *Shard) setTimer(key timerKey, d time.Duration) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key, At: s.now.Add(d)})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerUpdate{Key: key, At: s.now.Add(d)})
 }
 
 func (s *Shard) cancelTimer(key timerKey) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerUpdate{Key: key})
 }
 
 // newMemberID returns a member id as Kafka generates it: a prefix and a random UUID. It shortens

@@ -24,8 +24,8 @@ type PartitionOffset struct {
 	Offset    int64
 }
 
-// MemberCounter is an optional interface of a PluginGroup. It provides the member count for metrics.
-type MemberCounter interface{ MemberCount() int }
+// MemberCountReporter is an optional interface of a PluginGroup. It provides the member count for metrics.
+type MemberCountReporter interface{ MemberCount() int }
 
 func (s *Shard) replyWithMetricsSnapshots(t coordinator.RequestID) {
 	summaries := make([]MetricsSnapshot, 0, len(s.groups))
@@ -39,10 +39,10 @@ func (s *Shard) replyWithMetricsSnapshots(t coordinator.RequestID) {
 
 func (g *group) metricsSnapshot() MetricsSnapshot {
 	summary := MetricsSnapshot{ID: g.id, Members: len(g.members)}
-	summary.State, summary.Type, _ = g.listGroupsFields()
+	summary.State, summary.Type, _ = g.stateAndTypesForListGroups()
 	if g.consumers != nil {
 		summary.Members = len(g.consumers.members)
-	} else if typed, ok := g.typed.(MemberCounter); ok {
+	} else if typed, ok := g.typed.(MemberCountReporter); ok {
 		summary.Members = typed.MemberCount()
 	}
 	count := 0

@@ -48,7 +48,7 @@ func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequ
 		m.sync = w
 		delete(g.pendingSync, m.id)
 		if g.leader == m.id {
-			s.storeAssignmentFromLeader(g, req)
+			s.storeSyncGroupAssignment(g, req)
 		}
 	case stable:
 		delete(g.pendingSync, m.id)
@@ -70,10 +70,10 @@ func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) int16 {
 	return 0
 }
 
-// storeAssignmentFromLeader stores the assignment that the group leader sent. The SyncGroup responses are sent
+// storeSyncGroupAssignment stores the assignment that the group leader sent. The SyncGroup responses are sent
 // only after the assignment's record is committed. If the log refuses the record, all members
 // have to rejoin.
-func (s *Shard) storeAssignmentFromLeader(g *group, req *kmsg.SyncGroupRequest) {
+func (s *Shard) storeSyncGroupAssignment(g *group, req *kmsg.SyncGroupRequest) {
 	parts := make(map[string][]byte, len(req.GroupAssignment))
 	for _, a := range req.GroupAssignment {
 		parts[a.MemberID] = a.MemberAssignment

@@ -21,7 +21,7 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	code := kerr.IllegalGeneration.Code
 	switch {
 	case g != nil && g.typed != nil:
-		code = g.validateCommitWithPlugin(s.newTxnOffsetCommitInfo(req))
+		code = g.validatePluginGroupOffsetCommit(s.newTxnOffsetCommitInfo(req))
 	case g != nil && g.consumers != nil:
 		code = g.consumers.validateOffsetCommit(s.newTxnOffsetCommitInfo(req))
 	case g != nil:
@@ -49,7 +49,7 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil && code == 0 {
-		s.keepNewGroupInMemory(req.Group)
+		s.createInMemoryGroupIfNoRecords(req.Group)
 	}
 	s.eff.Within = &coordinator.TxnIdentity{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Guard: guard}
 	s.queueReply(t, resp)

@@ -34,16 +34,16 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effect
 	return eff
 }
 
-func (s *Shard) startCleanupTimers(now time.Time) []coordinator.TimerRequest {
-	return []coordinator.TimerRequest{s.nextColdSnapshotTimer(now), s.nextPruneTimer(now)}
+func (s *Shard) startCleanupTimers(now time.Time) []coordinator.TimerUpdate {
+	return []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(now), s.nextLogPruneTimer(now)}
 }
 
-func (s *Shard) nextColdSnapshotTimer(now time.Time) coordinator.TimerRequest {
-	return coordinator.TimerRequest{Key: coldSnapshotTimer, At: now.Add(s.cfg.ColdSnapshotInterval)}
+func (s *Shard) nextIdleStateCleanupTimer(now time.Time) coordinator.TimerUpdate {
+	return coordinator.TimerUpdate{Key: coldSnapshotTimer, At: now.Add(s.cfg.ColdSnapshotInterval)}
 }
 
-func (s *Shard) nextPruneTimer(now time.Time) coordinator.TimerRequest {
-	return coordinator.TimerRequest{Key: pruneTimer, At: now.Add(s.cfg.PruneInterval)}
+func (s *Shard) nextLogPruneTimer(now time.Time) coordinator.TimerUpdate {
+	return coordinator.TimerUpdate{Key: pruneTimer, At: now.Add(s.cfg.PruneInterval)}
 }
 
 // OnTimer implements coordinator.Shard.
@@ -55,7 +55,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	for _, stored := range s.states {
 		end = min(end, stored.snapshotOffset)
 	}
-	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerRequest{s.nextPruneTimer(m.Now)}}
+	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerUpdate{s.nextLogPruneTimer(m.Now)}}
 }
 
 // snapshotOrDeleteIdleStates cleans up each share partition whose last snapshot is older than
@@ -66,7 +66,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 // no leader. States with a recent snapshot are skipped, because this broker's metadata may not
 // contain their topic yet.
 func (s *Shard) snapshotOrDeleteIdleStates(m coordinator.ShardCallContext) coordinator.Effects {
-	eff := coordinator.Effects{Timers: []coordinator.TimerRequest{s.nextColdSnapshotTimer(m.Now)}}
+	eff := coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(m.Now)}}
 	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b PartitionKey) int {
 		return cmp.Compare(s.states[a].snapshotOffset, s.states[b].snapshotOffset)
 	})

@@ -32,19 +32,19 @@ func encodeSnapshotRecord(k PartitionKey, stored storedPartitionState) coordinat
 	v = kbin.AppendInt64(v, stored.StartOffset)
 	v = kbin.AppendInt64(v, stored.createdMs)
 	v = kbin.AppendInt64(v, stored.writtenMs)
-	return coordinator.Record{Key: encodeRecordKey(keySnapshot, k), Value: appendDeliveryProgress(v, stored.PartitionState)}
+	return coordinator.Record{Key: encodeRecordKey(keySnapshot, k), Value: appendBatchesAndCompleteCount(v, stored.PartitionState)}
 }
 
 func encodeUpdateRecord(k PartitionKey, snapshotEpoch int32, change PartitionState) coordinator.Record {
 	v := kbin.AppendInt32(flex.NewRecordValue(), snapshotEpoch)
 	v = kbin.AppendInt32(v, change.LeaderEpoch)
 	v = kbin.AppendInt64(v, change.StartOffset)
-	return coordinator.Record{Key: encodeRecordKey(keyUpdate, k), Value: appendDeliveryProgress(v, change)}
+	return coordinator.Record{Key: encodeRecordKey(keyUpdate, k), Value: appendBatchesAndCompleteCount(v, change)}
 }
 
-// appendDeliveryProgress appends the state batches and DeliveryCompleteCount. These are the last
+// appendBatchesAndCompleteCount appends the state batches and DeliveryCompleteCount. These are the last
 // fields of both snapshot and update records.
-func appendDeliveryProgress(v []byte, state PartitionState) []byte {
+func appendBatchesAndCompleteCount(v []byte, state PartitionState) []byte {
 	v = kbin.AppendCompactArrayLen(v, len(state.Batches))
 	for _, b := range state.Batches {
 		v = kbin.AppendInt64(kbin.AppendInt64(v, b.First), b.Last)
@@ -56,9 +56,9 @@ func appendDeliveryProgress(v []byte, state PartitionState) []byte {
 	return flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
 }
 
-// readDeliveryProgress reads the last fields of a snapshot or update record: the batches and
+// readBatchesAndCompleteCount reads the last fields of a snapshot or update record: the batches and
 // DeliveryCompleteCount. It merges the batches into state.Batches.
-func (state *PartitionState) readDeliveryProgress(v *flex.Reader) {
+func (state *PartitionState) readBatchesAndCompleteCount(v *flex.Reader) {
 	var batches []StateBatch
 	v.ReadArray(func() {
 		batches = append(batches, StateBatch{First: v.Int64(), Last: v.Int64(), DeliveryState: v.Int8(), DeliveryCount: v.Int16()})
@@ -73,16 +73,16 @@ func (state *PartitionState) readDeliveryProgress(v *flex.Reader) {
 	})
 }
 
-func (stored *storedPartitionState) readSnapshot(v *flex.Reader) {
+func (stored *storedPartitionState) readSnapshotRecord(v *flex.Reader) {
 	stored.snapshotEpoch, stored.updates = v.Int32(), 0
 	stored.PartitionState = PartitionState{StateEpoch: v.Int32(), LeaderEpoch: v.Int32(), StartOffset: v.Int64()}
 	stored.createdMs, stored.writtenMs = v.Int64(), v.Int64()
-	stored.readDeliveryProgress(v)
+	stored.readBatchesAndCompleteCount(v)
 }
 
-// readUpdate decodes an update record and applies it to the state. If the record's leader epoch or
+// applyUpdateRecord decodes an update record and applies it to the state. If the record's leader epoch or
 // start offset is -1, that field keeps its value.
-func (stored *storedPartitionState) readUpdate(v *flex.Reader) {
+func (stored *storedPartitionState) applyUpdateRecord(v *flex.Reader) {
 	stored.snapshotEpoch = v.Int32()
 	stored.updates++
 	if epoch := v.Int32(); epoch != Unknown {
@@ -91,7 +91,7 @@ func (stored *storedPartitionState) readUpdate(v *flex.Reader) {
 	if start := v.Int64(); start != Unknown {
 		stored.StartOffset = start
 	}
-	stored.readDeliveryProgress(v)
+	stored.readBatchesAndCompleteCount(v)
 }
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer release may
@@ -115,9 +115,9 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 		stored = &storedPartitionState{PartitionState: PartitionState{StartOffset: Unknown}, snapshotOffset: at.Offset}
 		s.states[k] = stored
 	}
-	read := stored.readUpdate
+	read := stored.applyUpdateRecord
 	if recordType == keySnapshot {
-		read, stored.snapshotOffset = stored.readSnapshot, at.Offset
+		read, stored.snapshotOffset = stored.readSnapshotRecord, at.Offset
 	}
 	if err := flex.ReadRecordValue(r.Value, read); err != nil {
 		return fmt.Errorf("record of share partition %s: %w", k, err)

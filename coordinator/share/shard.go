@@ -143,10 +143,10 @@ func (s *Shard) executeRequest(req PartitionStateRequest, nowMs int64) (reply Pa
 		if req.LeaderEpoch != stored.LeaderEpoch {
 			change := stored.PartitionState
 			change.LeaderEpoch, change.Batches = req.LeaderEpoch, nil
-			records = append(records, s.encodeStateChangeRecord(req.PartitionKey, change, nowMs))
+			records = append(records, s.encodeUpdateOrSnapshotRecord(req.PartitionKey, change, nowMs))
 		}
 	case Write:
-		records = append(records, s.encodeStateChangeRecord(req.PartitionKey, computeStateUpdate(stored.PartitionState, req.PartitionState), nowMs))
+		records = append(records, s.encodeUpdateOrSnapshotRecord(req.PartitionKey, computePartitionStateDelta(stored.PartitionState, req.PartitionState), nowMs))
 	case Delete:
 		if stored != nil {
 			records = append(records, encodeTombstone(req.PartitionKey))
@@ -172,11 +172,11 @@ func encodeInitialSnapshotRecord(req PartitionStateRequest, replaced *storedPart
 	return encodeSnapshotRecord(req.PartitionKey, initial)
 }
 
-// computeStateUpdate returns the change that a Write request makes to the stored state. The result
+// computePartitionStateDelta returns the change that a Write request makes to the stored state. The result
 // has the new start offset and DeliveryCompleteCount, but only the batches from the request. An
 // outdated offset or count in the request is ignored, because a leader's writes can arrive out of
 // order.
-func computeStateUpdate(stored, written PartitionState) PartitionState {
+func computePartitionStateDelta(stored, written PartitionState) PartitionState {
 	switch {
 	case written.StartOffset > stored.StartOffset:
 		stored.StartOffset, stored.DeliveryCompleteCount = written.StartOffset, written.DeliveryCompleteCount
@@ -187,9 +187,9 @@ func computeStateUpdate(stored, written PartitionState) PartitionState {
 	return stored
 }
 
-// encodeStateChangeRecord returns the log record that stores a change. It is an update record, or a full
+// encodeUpdateOrSnapshotRecord returns the log record that stores a change. It is an update record, or a full
 // snapshot record once UpdatesPerSnapshot updates have followed the last snapshot.
-func (s *Shard) encodeStateChangeRecord(k PartitionKey, change PartitionState, nowMs int64) coordinator.Record {
+func (s *Shard) encodeUpdateOrSnapshotRecord(k PartitionKey, change PartitionState, nowMs int64) coordinator.Record {
 	stored := s.states[k]
 	if stored.updates < s.cfg.UpdatesPerSnapshot {
 		return encodeUpdateRecord(k, stored.snapshotEpoch, change)
@@ -201,7 +201,7 @@ func (s *Shard) encodeStateChangeRecord(k PartitionKey, change PartitionState, n
 // OnAppendRejected implements coordinator.Shard.
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
 	if t == 0 {
-		return coordinator.Effects{Timers: []coordinator.TimerRequest{s.nextColdSnapshotTimer(m.Now)}}
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(m.Now)}}
 	}
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }

@@ -32,7 +32,7 @@ func newTestShard(updatesPerSnapshot int) *testShard {
 		CountPartitions: func([16]byte) int32 { return s.partitions },
 	}
 	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(s.cfg) }, 1)
-	s.OnEvent = func(e coordtest.ShardEvent) {
+	s.OnEvent = func(e coordtest.SimulationEvent) {
 		if prune, ok := e.Send.(PruneLogRequest); ok {
 			s.prunedEnd = max(s.prunedEnd, prune.End)
 		} else if e.Record != nil {

@@ -63,9 +63,9 @@ type StateBatch struct {
 	DeliveryCount int16
 }
 
-// compareDeliveryProgress compares two batches by delivery count, and then by delivery state. The
+// compareDeliveryCountAndState compares two batches by delivery count, and then by delivery state. The
 // greater batch is the one whose delivery is further advanced.
-func compareDeliveryProgress(a, b StateBatch) int {
+func compareDeliveryCountAndState(a, b StateBatch) int {
 	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
 }
 
@@ -87,7 +87,7 @@ func sortAndMergeBatches(batches []StateBatch, start int64) []StateBatch {
 func mergeBatches(a, b []StateBatch, start int64) (merged []StateBatch) {
 	done := max(start, 0) - 1 // The last offset that needs no more work.
 	for {
-		a, b = skipBatchesUpTo(a, done), skipBatchesUpTo(b, done)
+		a, b = dropBatchesThroughOffset(a, done), dropBatchesThroughOffset(b, done)
 		if len(a) == 0 || len(b) > 0 && b[0].First < a[0].First {
 			a, b = b, a
 		}
@@ -102,11 +102,11 @@ func mergeBatches(a, b []StateBatch, start int64) (merged []StateBatch) {
 			next.Last = min(next.Last, b[0].First-1)
 		default:
 			next.Last = min(next.Last, b[0].Last)
-			if compareDeliveryProgress(b[0], next) > 0 {
+			if compareDeliveryCountAndState(b[0], next) > 0 {
 				next.DeliveryState, next.DeliveryCount = b[0].DeliveryState, b[0].DeliveryCount
 			}
 		}
-		if n := len(merged); n > 0 && next.First == done+1 && compareDeliveryProgress(merged[n-1], next) == 0 {
+		if n := len(merged); n > 0 && next.First == done+1 && compareDeliveryCountAndState(merged[n-1], next) == 0 {
 			merged[n-1].Last = next.Last
 		} else {
 			merged = append(merged, next)
@@ -115,9 +115,9 @@ func mergeBatches(a, b []StateBatch, start int64) (merged []StateBatch) {
 	}
 }
 
-// skipBatchesUpTo drops batches from the front of the list while they are empty or end at or before
+// dropBatchesThroughOffset drops batches from the front of the list while they are empty or end at or before
 // the given offset.
-func skipBatchesUpTo(batches []StateBatch, last int64) []StateBatch {
+func dropBatchesThroughOffset(batches []StateBatch, last int64) []StateBatch {
 	for len(batches) > 0 && (batches[0].Last <= last || batches[0].Last < batches[0].First) {
 		batches = batches[1:]
 	}

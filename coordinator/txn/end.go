@@ -43,7 +43,7 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 	case v.end:
 		done, ok := s.prepareCommitOrAbort(e, req.Commit, version)
 		if !ok {
-			s.queueRequestForProducerID(q)
+			s.deferUntilProducerIDsArrive(q)
 			return
 		}
 		s.replyEndTxn(q, req, done.producerID, done.epoch, 0)

@@ -106,7 +106,7 @@ func TestExhausted(t *testing.T) {
 func play(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
 	t.Helper()
 	var got []string
-	m.OnEvent = func(e coordtest.ShardEvent) {
+	m.OnEvent = func(e coordtest.SimulationEvent) {
 		switch {
 		case e.Reply != nil:
 			got = append(got, "> "+s.ShowReply(*e.Reply))

@@ -21,7 +21,7 @@ func TestFormatPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := s.ids["tx"]
-	var got formattest.FieldAnnotations
+	var got formattest.FieldNameValueList
 	got.Add("key.type", binary.BigEndian.Uint16(in.Key))
 	got.Add("key.transactionalId", e.id)
 	got.Add("value.version", binary.BigEndian.Uint16(in.Value))

@@ -18,9 +18,9 @@ func (s *Shard) allocateProducerID() (int64, bool) {
 	return s.nextID - 1, true
 }
 
-// queueRequestForProducerID queues a request until producer ids are available. The request is then handled
+// deferUntilProducerIDsArrive queues a request until producer ids are available. The request is then handled
 // again from the start, because the state may have changed.
-func (s *Shard) queueRequestForProducerID(q pendingRequest) {
+func (s *Shard) deferUntilProducerIDsArrive(q pendingRequest) {
 	s.waiting = append(s.waiting, q)
 	s.requestProducerIDs()
 }
@@ -34,10 +34,10 @@ func (s *Shard) requestProducerIDs() {
 	s.eff.Sends = append(s.eff.Sends, ProducerIDBlockRequest{Count: int32(max(idBatch, len(s.waiting)))})
 }
 
-// onProducerIDBlock stores new producer ids and handles the requests that waited for them. If no ids were
+// onProducerIDBlockAllocated stores new producer ids and handles the requests that waited for them. If no ids were
 // allocated, the clients get COORDINATOR_LOAD_IN_PROGRESS and retry. Kafka chose this code
 // because old clients do not treat it as fatal.
-func (s *Shard) onProducerIDBlock(in ProducerIDBlock) {
+func (s *Shard) onProducerIDBlockAllocated(in ProducerIDBlock) {
 	waiting := s.waiting
 	s.waiting, s.flags.requestedIDs = nil, false
 	if in.Count <= 0 {

@@ -32,7 +32,7 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 	next, code, ok := s.stateAfterInitProducerID(e, id, was)
 	switch {
 	case !ok:
-		s.queueRequestForProducerID(q)
+		s.deferUntilProducerIDsArrive(q)
 		return
 	case code != 0:
 		s.replyInitProducerID(q, req, noID, noEpoch, code)

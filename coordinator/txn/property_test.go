@@ -90,7 +90,7 @@ func (w *world) ask(in any) {
 	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 }
 
-func (w *world) event(e coordtest.ShardEvent) {
+func (w *world) event(e coordtest.SimulationEvent) {
 	describeEvent(&w.log, e)
 	switch {
 	case e.Record != nil:
@@ -107,7 +107,7 @@ func (w *world) event(e coordtest.ShardEvent) {
 	}
 }
 
-func describeEvent(log *strings.Builder, e coordtest.ShardEvent) {
+func describeEvent(log *strings.Builder, e coordtest.SimulationEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(log, "due", e.Due)
@@ -415,7 +415,7 @@ func TestWorld(t *testing.T) {
 		}
 		var again strings.Builder
 		m := w.newMachine()
-		m.OnEvent = func(e coordtest.ShardEvent) { describeEvent(&again, e) }
+		m.OnEvent = func(e coordtest.SimulationEvent) { describeEvent(&again, e) }
 		for _, op := range w.ops {
 			op(m)
 		}

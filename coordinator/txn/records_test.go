@@ -75,7 +75,7 @@ func TestSweeps(t *testing.T) {
 	m.Failover()
 	var owed []WriteMarkersRequest
 	gone, steps := 0, 0
-	m.OnEvent = func(e coordtest.ShardEvent) {
+	m.OnEvent = func(e coordtest.SimulationEvent) {
 		switch {
 		case e.Due != nil:
 			steps++

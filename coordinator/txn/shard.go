@@ -89,7 +89,7 @@ type Shard struct {
 	// that wait for a producer id.
 	nextID, endID int64
 	waiting       []pendingRequest
-	flags         revertibleShardState
+	flags         pendingWorkFlags
 
 	// These fields are reset for each input that the Shard handles. The map "staged" holds the new
 	// states of transactional ids until their records are in the log; a nil entry deletes the id. The
@@ -98,11 +98,11 @@ type Shard struct {
 	eff    coordinator.Effects
 	staged map[string]*transactionalIDState
 	asked  []pendingRequest
-	before revertibleShardState
+	before pendingWorkFlags
 }
 
-// revertibleShardState holds the shard state that is rolled back if appending records to the log fails.
-type revertibleShardState struct {
+// pendingWorkFlags holds the shard state that is rolled back if appending records to the log fails.
+type pendingWorkFlags struct {
 	scanning       bool // The scan timer is set.
 	requestedIDs   bool // ProducerIDBlockRequest was sent and not yet answered.
 	timeoutNeedsID bool // Aborting a timed-out transaction needs a new producer id.
@@ -141,7 +141,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 	case ShardStatsRequest:
 		s.reply(t, s.computeStats())
 	case ProducerIDBlock:
-		s.onProducerIDBlock(in)
+		s.onProducerIDBlockAllocated(in)
 		s.reply(t, nil)
 	default:
 		s.handleRequest(pendingRequest{t, in})
@@ -301,7 +301,7 @@ func (s *Shard) reply(t coordinator.RequestID, body any) {
 }
 
 func (s *Shard) setTimer(key timerKey, d time.Duration) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key, At: s.now.Add(d)})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerUpdate{Key: key, At: s.now.Add(d)})
 }
 
 func millisToDuration(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

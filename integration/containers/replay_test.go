@@ -12,7 +12,7 @@ import (
 // The start sequence of each module of another language ends with a broker that a
 // client works with through the mapped port.
 func TestReplays(t *testing.T) {
-	for name, r := range allStartupSequences() {
+	for name, r := range allTestcontainersSpecs() {
 		t.Run(name, func(t *testing.T) {
 			c, addr := replayStartup(t, r)
 			produce(t, addr, "numbers", 0, 100)
@@ -23,7 +23,7 @@ func TestReplays(t *testing.T) {
 }
 
 // replayStartup starts a container by the steps of a module. It also returns the address for clients.
-func replayStartup(t *testing.T, r startupSequence, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
+func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
 	t.Helper()
 	opts = append(opts, testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port))
 	if r.entrypoint != nil {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// startupSequence describes how a Testcontainers module for a language other than Go starts a Kafka
+// containerStartupSpec describes how a Testcontainers module for a language other than Go starts a Kafka
 // container. The container first waits for a startup script. When the module knows the mapped port,
 // it copies the script into the container. It then waits for a log line that shows that the broker
 // is ready.
-type startupSequence struct {
+type containerStartupSpec struct {
 	env        map[string]string
 	entrypoint []string // Nil keeps the image's entrypoint.
 	command    []string
@@ -27,8 +27,8 @@ type startupSequence struct {
 	prints string // Expected output of the tools that the script calls, or empty.
 }
 
-// buildScriptLauncherCommand returns a command that waits for a script and runs it.
-func buildScriptLauncherCommand(test, script, runs string) string {
+// buildWaitAndRunScriptCommand returns a command that waits for a script and runs it.
+func buildWaitAndRunScriptCommand(test, script, runs string) string {
 	return fmt.Sprintf("while [ ! %s %s ]; do sleep 0.1; done; %s", test, script, runs)
 }
 
@@ -105,21 +105,21 @@ func formatAdvertisedListenersEnv(mapped, broker string) string {
 	return "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + broker + "\n"
 }
 
-// javaStartupSequences returns the startup sequences of the three Kafka modules of testcontainers-java: one
+// testcontainersJavaSpecs returns the startup sequences of the three Kafka modules of testcontainers-java: one
 // for Apache's image, and a current and an older one for Confluent's image.
-func javaStartupSequences() map[string]startupSequence {
+func testcontainersJavaSpecs() map[string]containerStartupSpec {
 	const script = "/tmp/testcontainers_start.sh"
-	wait := []string{"sh", "-c", buildScriptLauncherCommand("-f", script, script)}
-	modern := func(run string) startupSequence {
-		return startupSequence{
+	wait := []string{"sh", "-c", buildWaitAndRunScriptCommand("-f", script, script)}
+	modern := func(run string) containerStartupSpec {
+		return containerStartupSpec{
 			env: kraftEnv("9092", "9093"), command: wait, port: "9092/tcp", script: script, mode: 0o777, waits: kraftReady,
 			body: func(mapped, hostname, _ string) string {
 				return "#!/bin/bash\n" + formatAdvertisedListenersEnv(mapped, hostname+":9093") + run + "\n"
 			},
 		}
 	}
-	older := func(env map[string]string, waits, first, prints string) startupSequence {
-		return startupSequence{
+	older := func(env map[string]string, waits, first, prints string) containerStartupSpec {
+		return containerStartupSpec{
 			env: env, entrypoint: wait[:1], command: wait[1:], port: "9093/tcp", script: script, mode: 0o777, waits: waits,
 			prints: prints,
 			body: func(mapped, hostname, _ string) string {
@@ -128,7 +128,7 @@ func javaStartupSequences() map[string]startupSequence {
 			},
 		}
 	}
-	return map[string]startupSequence{
+	return map[string]containerStartupSpec{
 		"java apache/kafka":                     modern("/etc/kafka/docker/run"),
 		"java confluentinc/cp-kafka":            modern("/etc/confluent/docker/run"),
 		"java before 1.20, KRaft":               older(kraftEnv("9093", "9092"), kraftReady, formatInConfigure, formatted),
@@ -137,13 +137,13 @@ func javaStartupSequences() map[string]startupSequence {
 	}
 }
 
-// pythonStartupSequences returns the startup sequences of testcontainers-python. Their script finds the
+// testcontainersPythonSpecs returns the startup sequences of testcontainers-python. Their script finds the
 // broker's address with "hostname -i".
-func pythonStartupSequences() map[string]startupSequence {
+func testcontainersPythonSpecs() map[string]containerStartupSpec {
 	const script = "/tc-start.sh"
-	of := func(env map[string]string, waits, first, prints string) startupSequence {
-		return startupSequence{
-			env: env, command: []string{"sh", "-c", buildScriptLauncherCommand("-f", script, "sh "+script)}, port: "9093/tcp",
+	of := func(env map[string]string, waits, first, prints string) containerStartupSpec {
+		return containerStartupSpec{
+			env: env, command: []string{"sh", "-c", buildWaitAndRunScriptCommand("-f", script, "sh "+script)}, port: "9093/tcp",
 			script: script, mode: 0o644, waits: waits, prints: prints,
 			body: func(mapped, _, _ string) string {
 				return "#!/bin/bash\n" + first + formatAdvertisedListenersEnv(mapped, "$(hostname -i):9092") +
@@ -153,38 +153,38 @@ func pythonStartupSequences() map[string]startupSequence {
 	}
 	env := kraftEnv("9093", "9092")
 	env["CLUSTER_ID"] = "MkU3OEVBNTcwNTJENDM2Qk"
-	return map[string]startupSequence{
+	return map[string]containerStartupSpec{
 		"python KRaft":     of(env, started, formatInConfigure, formatted),
 		"python ZooKeeper": of(zookeeperEnv("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
 	}
 }
 
-// dotnetStartupSequences returns the startup sequences of testcontainers-dotnet. Their advertised.listeners
+// testcontainersDotnetSpecs returns the startup sequences of testcontainers-dotnet. Their advertised.listeners
 // value ends with a comma.
-func dotnetStartupSequences() map[string]startupSequence {
+func testcontainersDotnetSpecs() map[string]containerStartupSpec {
 	const script = "/testcontainers.sh"
-	of := func(run string) startupSequence {
-		return startupSequence{
-			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{buildScriptLauncherCommand("-f", script, script)},
+	of := func(run string) containerStartupSpec {
+		return containerStartupSpec{
+			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{buildWaitAndRunScriptCommand("-f", script, script)},
 			port: "9092/tcp", script: script, mode: 0o755, waits: kraftReady,
 			body: func(mapped, _, ip string) string {
 				return "#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + ip + ":9093,\nexec " + run + "\n"
 			},
 		}
 	}
-	return map[string]startupSequence{
+	return map[string]containerStartupSpec{
 		".NET apache/kafka":          of("/etc/kafka/docker/run"),
 		".NET confluentinc/cp-kafka": of("/etc/confluent/docker/run"),
 	}
 }
 
-// rustStartupSequences returns the steps that testcontainers-rs uses to start the apache/kafka
+// testcontainersRustSpecs returns the steps that testcontainers-rs uses to start the apache/kafka
 // image. The start script is written to /opt/kafka with the permissions of the container's user.
-func rustStartupSequences() map[string]startupSequence {
+func testcontainersRustSpecs() map[string]containerStartupSpec {
 	const script = "/opt/kafka/testcontainers_start.sh"
-	return map[string]startupSequence{"rust apache/kafka": {
+	return map[string]containerStartupSpec{"rust apache/kafka": {
 		env: kraftEnv("9092", "9093"), entrypoint: []string{"bash"},
-		command: []string{"-c", buildScriptLauncherCommand("-f", script, "chmod 755 "+script+" && "+script)},
+		command: []string{"-c", buildWaitAndRunScriptCommand("-f", script, "chmod 755 "+script+" && "+script)},
 		port:    "9092/tcp", script: script, byUser: true, waits: started,
 		body: func(mapped, _, _ string) string {
 			return "#!/usr/bin/env bash\n" + formatAdvertisedListenersEnv(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
@@ -192,15 +192,15 @@ func rustStartupSequences() map[string]startupSequence {
 	}}
 }
 
-// strimziStartupSequences returns the startup sequence of Strimzi's test container. Its script writes
+// strimziContainerSpecs returns the startup sequence of Strimzi's test container. Its script writes
 // a server.properties file and calls Kafka's scripts by relative paths.
 //
 // Strimzi gives the script the file mode 700 in decimal, which is 0o1274. With this mode, the file's
 // group may execute the script, but the file's owner may not.
-func strimziStartupSequences() map[string]startupSequence {
+func strimziContainerSpecs() map[string]containerStartupSpec {
 	const script = "/testcontainers_start.sh"
-	return map[string]startupSequence{"strimzi": {
-		command: []string{"sh", "-c", buildScriptLauncherCommand("-x", script, script)},
+	return map[string]containerStartupSpec{"strimzi": {
+		command: []string{"sh", "-c", buildWaitAndRunScriptCommand("-x", script, script)},
 		port:    "9092/tcp", script: script, mode: 700, waits: kraftReady, prints: formatted,
 		body: func(mapped, hostname, _ string) string {
 			const file = "/opt/kafka/config/kraft/server.properties"
@@ -219,10 +219,10 @@ func strimziStartupSequences() map[string]startupSequence {
 	}}
 }
 
-// allStartupSequences returns the startup sequences of all Testcontainers modules by name.
-func allStartupSequences() map[string]startupSequence {
-	out := map[string]startupSequence{}
-	for _, some := range []map[string]startupSequence{javaStartupSequences(), pythonStartupSequences(), dotnetStartupSequences(), rustStartupSequences(), strimziStartupSequences()} {
+// allTestcontainersSpecs returns the startup sequences of all Testcontainers modules by name.
+func allTestcontainersSpecs() map[string]containerStartupSpec {
+	out := map[string]containerStartupSpec{}
+	for _, some := range []map[string]containerStartupSpec{testcontainersJavaSpecs(), testcontainersPythonSpecs(), testcontainersDotnetSpecs(), testcontainersRustSpecs(), strimziContainerSpecs()} {
 		maps.Copy(out, some)
 	}
 	return out

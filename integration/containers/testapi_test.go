@@ -87,7 +87,7 @@ func TestExampleXUnitReplay(t *testing.T) {
 		}
 		return matches
 	}
-	sequence := dotnetStartupSequences()[".NET apache/kafka"]
+	sequence := testcontainersDotnetSpecs()[".NET apache/kafka"]
 	variable, port := find(`WithEnvironment\("(\w+)", "(\w+)"\)`)[0], find(`WithPortBinding\((\d+)`)[0][1]+"/tcp"
 	sequence.env[variable[1]] = variable[2]
 	c, bootstrap := replayStartup(t, sequence, testcontainers.WithExposedPorts(port))

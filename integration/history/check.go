@@ -230,9 +230,9 @@ func (c *anomalyChecker) forEachConsecutiveRecordPair(of func(*ClientOperation) 
 	}
 }
 
-// addPrefixIfInternalAnomaly adds the prefix "int-" (internal) to the name if the anomaly occurred within a single
+// formatAnomalyName adds the prefix "int-" (internal) to the name if the anomaly occurred within a single
 // client operation.
-func addPrefixIfInternalAnomaly(name string, one bool) string {
+func formatAnomalyName(name string, one bool) string {
 	if one {
 		return "int-" + name
 	}
@@ -247,13 +247,13 @@ func (c *anomalyChecker) checkPollOrder() {
 			return
 		}
 		if r.Offset <= before.Offset {
-			c.addAnomaly(addPrefixIfInternalAnomaly("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
+			c.addAnomaly(formatAnomalyName("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
 			return
 		}
 		records := c.Final[r.Partition]
 		next := sort.Search(len(records), func(n int) bool { return records[n].Offset > before.Offset })
 		if next < len(records) && records[next].Offset < r.Offset {
-			c.addAnomaly(addPrefixIfInternalAnomaly("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
+			c.addAnomaly(formatAnomalyName("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
 				r.Partition, r.Offset, before.Offset, records[next].Value, records[next].Offset)
 		}
 	})
@@ -265,7 +265,7 @@ func (c *anomalyChecker) checkPollOrder() {
 func (c *anomalyChecker) checkSendOrder() {
 	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
-			c.addAnomaly(addPrefixIfInternalAnomaly("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
+			c.addAnomaly(formatAnomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
 				r.Partition, r.Value, r.Offset, before.Value, before.Offset)
 		}
 	})
@@ -279,7 +279,7 @@ func (c *anomalyChecker) checkExactlyOnceProcessing() {
 		for _, out := range p.Out {
 			for _, r := range c.Final[out] {
 				if w := c.writer[r.Value]; w != nil {
-					derived[findInputValueOfOutput(w, r.Value)]++
+					derived[findSourceRecordValue(w, r.Value)]++
 				}
 			}
 		}
@@ -300,8 +300,8 @@ func (c *anomalyChecker) checkExactlyOnceProcessing() {
 	}
 }
 
-// findInputValueOfOutput returns the value of the input record from which op derived the given output value.
-func findInputValueOfOutput(op *ClientOperation, value string) string {
+// findSourceRecordValue returns the value of the input record from which op derived the given output value.
+func findSourceRecordValue(op *ClientOperation, value string) string {
 	for _, r := range op.Sends {
 		if r.Value == value {
 			return r.Of

@@ -37,7 +37,7 @@ func (c *anomalyChecker) checkDependencyCycles() {
 	if c.reportCycles("G1c", reads) {
 		return
 	}
-	c.addRealtimeEdges(reads)
+	c.addRealTimeOrderEdges(reads)
 	c.reportCycles("G1c-realtime", reads)
 }
 
@@ -62,10 +62,10 @@ func (c *anomalyChecker) reportCycles(name string, g *simple.DirectedGraph) bool
 	return found
 }
 
-// addRealtimeEdges adds to the graph a path from each operation to all operations that began after it
+// addRealTimeOrderEdges adds to the graph a path from each operation to all operations that began after it
 // ended. The paths go through a chain of extra nodes, which represent points in time. This needs
 // fewer edges than one edge for each pair of operations.
-func (c *anomalyChecker) addRealtimeEdges(g *simple.DirectedGraph) {
+func (c *anomalyChecker) addRealTimeOrderEdges(g *simple.DirectedGraph) {
 	type moment struct {
 		at    time.Duration
 		begin bool

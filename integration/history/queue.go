@@ -51,12 +51,12 @@ type RecordDelivery struct {
 
 func (d RecordDelivery) isAcceptedOrRejected() bool { return d.Ack == Accept || d.Ack == Reject }
 
-type shareSessionDelivery struct {
+type recordDeliveryInSession struct {
 	RecordDelivery
 	session *ShareSession
 }
 
-func (d shareSessionDelivery) String() string {
+func (d recordDeliveryInSession) String() string {
 	return fmt.Sprintf("%s in leader epoch %d: %+v", d.session.Member, d.session.LeaderEpoch, d.RecordDelivery)
 }
 
@@ -71,10 +71,10 @@ func (d shareSessionDelivery) String() string {
 //   - finished-redelivered: a record was delivered after a confirmed accept or reject.
 //   - count-not-raised: the delivery count did not grow after a confirmed release.
 func FindShareGroupAnomalies(h *ShareGroupHistory) (found []Anomaly) {
-	byPosition := map[recordPosition][]shareSessionDelivery{}
+	byPosition := map[recordPosition][]recordDeliveryInSession{}
 	for _, session := range h.Sessions {
 		for _, delivery := range session.Deliveries {
-			d, position := shareSessionDelivery{delivery, session}, recordPosition{delivery.Partition, delivery.Offset}
+			d, position := recordDeliveryInSession{delivery, session}, recordPosition{delivery.Partition, delivery.Offset}
 			if d.Count < 1 || d.Count > h.DeliveryLimit {
 				found = append(found, Anomaly{"count-out-of-range", d.String()})
 			}
@@ -97,14 +97,14 @@ func FindShareGroupAnomalies(h *ShareGroupHistory) (found []Anomaly) {
 
 // findRecordAnomaly checks the deliveries of one record together. It returns the name of the anomaly
 // that it finds, or "" if there is none.
-func (h *ShareGroupHistory) findRecordAnomaly(record Record, deliveries []shareSessionDelivery) string {
-	mayBeLast := func(d shareSessionDelivery) bool {
+func (h *ShareGroupHistory) findRecordAnomaly(record Record, deliveries []recordDeliveryInSession) string {
+	mayBeLast := func(d recordDeliveryInSession) bool {
 		return d.isAcceptedOrRejected() && d.AckOutcome != Aborted || d.Count >= h.DeliveryLimit
 	}
 	switch {
 	case len(deliveries) == 0:
 		return "never-delivered"
-	case slices.ContainsFunc(deliveries, func(d shareSessionDelivery) bool { return d.Value != record.Value }):
+	case slices.ContainsFunc(deliveries, func(d recordDeliveryInSession) bool { return d.Value != record.Value }):
 		return "wrong-value"
 	case !slices.ContainsFunc(deliveries, mayBeLast):
 		return "unfinished"
@@ -114,7 +114,7 @@ func (h *ShareGroupHistory) findRecordAnomaly(record Record, deliveries []shareS
 
 // findDeliveryConflict compares two deliveries of the same record. If they conflict, it returns the
 // name of the anomaly. Otherwise it returns "".
-func (h *ShareGroupHistory) findDeliveryConflict(first, second shareSessionDelivery) string {
+func (h *ShareGroupHistory) findDeliveryConflict(first, second recordDeliveryInSession) string {
 	if second.FetchAnswered < first.FetchAnswered {
 		first, second = second, first
 	}
@@ -150,7 +150,7 @@ func (h *ShareGroupHistory) minRecordLockDuration() time.Duration {
 }
 
 // earliestRecordUnlockTime returns the earliest time at which the lock on a delivered record may have ended.
-func (h *ShareGroupHistory) earliestRecordUnlockTime(d shareSessionDelivery) time.Duration {
+func (h *ShareGroupHistory) earliestRecordUnlockTime(d recordDeliveryInSession) time.Duration {
 	duration := h.minRecordLockDuration()
 	end := d.FetchSent + duration
 	switch {

@@ -89,7 +89,7 @@ func show(t *testing.T, b batch.Batch) string {
 }
 
 // round runs one round over the whole of a log. hw is the high watermark.
-func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.StateEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
+func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.SnapshotEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
 	t.Helper()
 	keys := NewOffsetMap(0, 1<<20, 0.9, [16]byte{1}, heap)
 	var txns TxnTracker
@@ -100,11 +100,11 @@ func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []p
 				t.Fatal(err)
 			}
 		} else if !txns.TrackDataBatch(b) {
-			if ok, err := keys.AddBatch(b); !ok || err != nil {
+			if ok, err := keys.AddKeysFromBatch(b); !ok || err != nil {
 				t.Fatal(ok, err)
 			}
 		}
-		keys.SkipToOffset(b.NextOffset())
+		keys.AdvanceNextOffsetToScan(b.NextOffset())
 	}
 	f := NewRecordFilter(keys, now, time.Hour, producers, hw)
 	f.AddAbortedTxns(aborted)
@@ -131,7 +131,7 @@ func TestFilter(t *testing.T) {
 		later     time.Duration // When a second round is run, if it is.
 		hw        int64
 		aborted   []producer.AbortedTxn
-		producers []producer.StateEntry
+		producers []producer.SnapshotEntry
 		want      []string
 		index     []producer.AbortedTxn
 	}{
@@ -196,12 +196,12 @@ func TestFilter(t *testing.T) {
 		},
 		"the last batch of a producer stays without records": {
 			log:       []batch.Batch{txn(0, 5, 0, a, b), marker(2, 5, true), at(3, 0, a, b)},
-			producers: []producer.StateEntry{{ProducerID: 5, LastOffset: 1}},
+			producers: []producer.SnapshotEntry{{ProducerID: 5, LastOffset: 1}},
 			want:      []string{"[0-1]", "[2-2 marker]", "[3-4 3:a=1 4:b=2]"},
 		},
 		"the last marker of a producer without data stays": {
 			log: []batch.Batch{txn(0, 5, 0, a), marker(1, 5, true), at(2, 0, a)}, later: 48 * time.Hour,
-			producers: []producer.StateEntry{{ProducerID: 5, LastOffset: -1, Epoch: 0}},
+			producers: []producer.SnapshotEntry{{ProducerID: 5, LastOffset: -1, Epoch: 0}},
 			want:      []string{"[1-1 until 49h0m0s marker]", "[2-2 2:a=1]"},
 		},
 		"a key that looks like a marker's is only a key": {
@@ -294,7 +294,7 @@ func TestMapMemory(t *testing.T) {
 			return make([]byte, bytes), func() { held -= bytes }
 		})
 		for i := int64(0); !m.IsFull(); i++ {
-			if _, err := m.AddBatch(at(i, 0, rec{fmt.Sprint(i), "x"})); err != nil {
+			if _, err := m.AddKeysFromBatch(at(i, 0, rec{fmt.Sprint(i), "x"})); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -322,7 +322,7 @@ func TestMap(t *testing.T) {
 		for i := range int64(10) {
 			recs = append(recs, rec{key(next + i), "x"})
 		}
-		if ok, err := m.AddBatch(at(next, 0, recs...)); !ok || err != nil {
+		if ok, err := m.AddKeysFromBatch(at(next, 0, recs...)); !ok || err != nil {
 			t.Fatal(next, ok, err)
 		}
 	}
@@ -347,7 +347,7 @@ func TestMap(t *testing.T) {
 func lastOf(m *OffsetMap, key string) int64 {
 	s := at(0, 0, rec{key, "x"}).NewRecordScanner()
 	m.hashNextRecordKey(s)
-	return m.latestOffsetOfKey(m.currentKeyHash())
+	return m.latestOffsetOfKey(m.lastReadKeyHash())
 }
 
 // TestMapFull fills a map in the middle of a batch. The round ends at the first record
@@ -360,15 +360,15 @@ func TestMapFull(t *testing.T) {
 		}
 		return recs
 	}
-	if ok, err := m.AddBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
+	if ok, err := m.AddKeysFromBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
 		t.Fatal(ok, err, m.Len()) // Those below 100 do not count.
 	}
-	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
+	if ok, err := m.AddKeysFromBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 	// However small the map is, a round gets further than the one before.
 	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
-	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
+	if ok, err := m.AddKeysFromBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 }

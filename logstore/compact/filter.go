@@ -13,7 +13,7 @@ type RecordFilter struct {
 	keys      *OffsetMap
 	nowMs     int64
 	retainMs  int64 // Kafka's delete.retention.ms.
-	producers map[int64]producer.StateEntry
+	producers map[int64]producer.SnapshotEntry
 	hw        int64 // High watermark.
 	txns      TxnTracker
 	keep      []bool // Which records of the current batch stay.
@@ -27,8 +27,8 @@ type Stats struct {
 	Bytes, BytesKept     int64
 }
 
-// BatchResult is the result of compacting one batch.
-type BatchResult struct {
+// CompactedBatch is the result of compacting one batch.
+type CompactedBatch struct {
 	Batch   batch.Batch          // The new batch, or nil if nothing remains.
 	Changed bool                 // The batch was changed or removed.
 	Aborted *producer.AbortedTxn // New entry of the transaction index, if the marker needs one.
@@ -37,10 +37,10 @@ type BatchResult struct {
 // NewRecordFilter returns a filter that decides which records one compaction round keeps. The filter
 // keeps the batches needed to restore the sequence numbers of the given producers. It also keeps
 // the batch that ends at the high watermark, even if that batch becomes empty.
-func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.StateEntry, highWatermark int64) *RecordFilter {
+func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.SnapshotEntry, highWatermark int64) *RecordFilter {
 	f := &RecordFilter{
 		keys: keys, nowMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
-		producers: make(map[int64]producer.StateEntry, len(producers)),
+		producers: make(map[int64]producer.SnapshotEntry, len(producers)),
 	}
 	for _, e := range producers {
 		f.producers[e.ProducerID] = e
@@ -56,7 +56,7 @@ func (f *RecordFilter) AddAbortedTxns(list []producer.AbortedTxn) { f.txns.AddAb
 func (f *RecordFilter) Stats() Stats { return f.stats }
 
 // CompactBatch compacts the next batch and returns the part to keep.
-func (f *RecordFilter) CompactBatch(b batch.Batch) (BatchResult, error) {
+func (f *RecordFilter) CompactBatch(b batch.Batch) (CompactedBatch, error) {
 	f.stats.Batches++
 	f.stats.Records += int64(b.RecordCount())
 	f.stats.Bytes += int64(len(b))
@@ -69,13 +69,13 @@ func (f *RecordFilter) CompactBatch(b batch.Batch) (BatchResult, error) {
 	return r, err
 }
 
-func (f *RecordFilter) filterBatch(b batch.Batch) (BatchResult, error) {
+func (f *RecordFilter) filterBatch(b batch.Batch) (CompactedBatch, error) {
 	var discard, needless bool
 	var entry *producer.AbortedTxn
 	if b.IsControl() {
 		var err error
 		if needless, entry, err = f.txns.TrackControlBatch(b); err != nil {
-			return BatchResult{}, err
+			return CompactedBatch{}, err
 		}
 		discard = needless && b.HasDeleteHorizon() && b.BaseTimestamp() <= f.nowMs
 	} else {
@@ -85,27 +85,27 @@ func (f *RecordFilter) filterBatch(b batch.Batch) (BatchResult, error) {
 	if !discard {
 		var err error
 		if kept, tombstones, err = f.chooseRecordsToKeep(b); err != nil {
-			return BatchResult{}, err
+			return CompactedBatch{}, err
 		}
 	}
 	newHorizon := (tombstones || needless) && !b.HasDeleteHorizon()
 	switch {
 	case kept == 0 && !f.mustKeepEmptyBatch(b):
-		return BatchResult{Changed: true}, nil
+		return CompactedBatch{Changed: true}, nil
 	case kept == 0 && b.RecordCount() == 0 && !b.HasDeleteHorizon():
-		return BatchResult{Batch: b, Aborted: entry}, nil // An earlier compaction emptied this batch.
+		return CompactedBatch{Batch: b, Aborted: entry}, nil // An earlier compaction emptied this batch.
 	case kept == 0:
 		empty := batch.NewEmptyBatch(headerFieldsForEmptyBatch(b), b.LastOffsetDelta(), b.MaxTimestamp())
-		return BatchResult{Batch: empty, Changed: true, Aborted: entry}, nil
+		return CompactedBatch{Batch: empty, Changed: true, Aborted: entry}, nil
 	case kept == b.RecordCount() && !newHorizon:
-		return BatchResult{Batch: b, Aborted: entry}, nil
+		return CompactedBatch{Batch: b, Aborted: entry}, nil
 	}
 	horizonMs := int64(batch.NoTimestamp) // The batch's delete horizon, if it has one.
 	if newHorizon {
 		horizonMs = f.nowMs + f.retainMs
 	}
 	smaller, err := b.FilterRecords(func(index int32) bool { return f.keep[index] }, horizonMs)
-	return BatchResult{Batch: smaller, Changed: true, Aborted: entry}, err
+	return CompactedBatch{Batch: smaller, Changed: true, Aborted: entry}, err
 }
 
 // mustKeepEmptyBatch reports whether a batch must be kept even though compaction removed all its
@@ -158,7 +158,7 @@ func (f *RecordFilter) shouldKeepRecord(b batch.Batch, s *batch.RecordScanner) b
 		return true // The key map does not cover this offset.
 	case !s.HasKey():
 		return false
-	case s.Offset() < f.keys.latestOffsetOfKey(f.keys.currentKeyHash()):
+	case s.Offset() < f.keys.latestOffsetOfKey(f.keys.lastReadKeyHash()):
 		return false
 	}
 	return s.HasValue() || !b.HasDeleteHorizon() || f.nowMs < b.BaseTimestamp()

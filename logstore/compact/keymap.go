@@ -86,14 +86,14 @@ func (m *OffsetMap) IsFull() bool { return m.full }
 // Utilization returns the number of keys divided by the maximum number of slots, from 0 to 1.
 func (m *OffsetMap) Utilization() float64 { return float64(m.used) / float64(m.most) }
 
-// SkipToOffset marks all records below the given offset as processed, without adding their keys to
+// AdvanceNextOffsetToScan marks all records below the given offset as processed, without adding their keys to
 // the map.
-func (m *OffsetMap) SkipToOffset(offset int64) { m.end = max(m.end, offset) }
+func (m *OffsetMap) AdvanceNextOffsetToScan(offset int64) { m.end = max(m.end, offset) }
 
-// AddBatch adds the keys of the batch's records to the map. It skips records below NextOffsetToScan.
+// AddKeysFromBatch adds the keys of the batch's records to the map. It skips records below NextOffsetToScan.
 // It returns false if the map runs out of space. NextOffsetToScan then returns the offset of the
 // first record that did not fit.
-func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
+func (m *OffsetMap) AddKeysFromBatch(b batch.Batch) (bool, error) {
 	s := b.NewRecordScanner()
 	defer s.Close()
 	start := m.end
@@ -101,16 +101,16 @@ func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 		if !s.HasKey() || s.Offset() < start {
 			continue
 		}
-		if !m.put(m.currentKeyHash(), s.Offset()) {
+		if !m.put(m.lastReadKeyHash(), s.Offset()) {
 			m.full = true
-			m.SkipToOffset(s.Offset())
+			m.AdvanceNextOffsetToScan(s.Offset())
 			return false, nil
 		}
 	}
 	if err := s.Err(); err != nil {
 		return false, err
 	}
-	m.SkipToOffset(b.NextOffset())
+	m.AdvanceNextOffsetToScan(b.NextOffset())
 	return true, nil
 }
 
@@ -121,20 +121,20 @@ func (m *OffsetMap) hashNextRecordKey(s *batch.RecordScanner) bool {
 	return s.Next(m.digest)
 }
 
-// currentKeyHash returns the hash of the key that hashNextRecordKey read last.
-func (m *OffsetMap) currentKeyHash() keyHash {
+// lastReadKeyHash returns the hash of the key that hashNextRecordKey read last.
+func (m *OffsetMap) lastReadKeyHash() keyHash {
 	m.scratch = m.digest.Sum(m.scratch[:0])
 	return keyHash{binary.BigEndian.Uint64(m.scratch), binary.BigEndian.Uint64(m.scratch[8:])}
 }
 
 // latestOffsetOfKey returns the offset of the last record of a key, or -1.
 func (m *OffsetMap) latestOffsetOfKey(h keyHash) int64 {
-	return readSlotNextOffset(m.table[findSlotForHash(m.table, h):]) - 1
+	return readOffsetPlusOneFromSlot(m.table[findSlotForHash(m.table, h):]) - 1
 }
 
 func (m *OffsetMap) put(h keyHash, offset int64) bool {
 	at := findSlotForHash(m.table, h)
-	if readSlotNextOffset(m.table[at:]) == 0 {
+	if readOffsetPlusOneFromSlot(m.table[at:]) == 0 {
 		// Always accept the first key, so that every compaction round makes progress.
 		if m.used > 0 && float64(m.used+1) > m.load*float64(len(m.table)/slotBytes) {
 			if !m.grow() {
@@ -144,7 +144,7 @@ func (m *OffsetMap) put(h keyHash, offset int64) bool {
 		}
 		m.used++
 	}
-	writeSlot(m.table[at:], h, max(readSlotNextOffset(m.table[at:]), offset+1))
+	writeHashTableSlot(m.table[at:], h, max(readOffsetPlusOneFromSlot(m.table[at:]), offset+1))
 	return true
 }
 
@@ -156,9 +156,9 @@ func (m *OffsetMap) grow() bool {
 	m.halved--
 	larger, free := m.memory(m.slotCount() * slotBytes)
 	for at := 0; at < len(m.table); at += slotBytes {
-		if n := readSlotNextOffset(m.table[at:]); n != 0 {
-			h := readSlotKeyHash(m.table[at:])
-			writeSlot(larger[findSlotForHash(larger, h):], h, n)
+		if n := readOffsetPlusOneFromSlot(m.table[at:]); n != 0 {
+			h := readKeyHashFromSlot(m.table[at:])
+			writeHashTableSlot(larger[findSlotForHash(larger, h):], h, n)
 		}
 	}
 	m.free()
@@ -166,13 +166,15 @@ func (m *OffsetMap) grow() bool {
 	return true
 }
 
-func readSlotKeyHash(slot []byte) keyHash {
+func readKeyHashFromSlot(slot []byte) keyHash {
 	return keyHash{binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint64(slot[8:])}
 }
 
-func readSlotNextOffset(slot []byte) int64 { return int64(binary.LittleEndian.Uint64(slot[16:])) }
+func readOffsetPlusOneFromSlot(slot []byte) int64 {
+	return int64(binary.LittleEndian.Uint64(slot[16:]))
+}
 
-func writeSlot(slot []byte, h keyHash, next int64) {
+func writeHashTableSlot(slot []byte, h keyHash, next int64) {
 	binary.LittleEndian.PutUint64(slot, h[0])
 	binary.LittleEndian.PutUint64(slot[8:], h[1])
 	binary.LittleEndian.PutUint64(slot[16:], uint64(next))
@@ -189,7 +191,7 @@ func findSlotForHash(table []byte, h keyHash) int {
 		if at == len(table) {
 			at = 0
 		}
-		if slot := table[at : at+slotBytes]; readSlotNextOffset(slot) == 0 || readSlotKeyHash(slot) == h {
+		if slot := table[at : at+slotBytes]; readOffsetPlusOneFromSlot(slot) == 0 || readKeyHashFromSlot(slot) == h {
 			return at
 		}
 	}

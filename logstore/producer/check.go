@@ -34,7 +34,7 @@ func (o AppendOrigin) String() string {
 	return "unknown"
 }
 
-// BatchCheckResult is the result of a successful CheckBatch. If Duplicate is set, the batch must not
+// BatchCheckResult is the result of a successful CheckDataBatch. If Duplicate is set, the batch must not
 // be appended again, and the other fields describe the original append. The broker must still wait
 // until the original batch is replicated before it responds.
 type BatchCheckResult struct {
@@ -97,13 +97,13 @@ func (e *CoordinatorFencedError) Error() string {
 	return fmt.Sprintf("transaction marker of producer %d comes from coordinator epoch %d, replaced by %d", e.ProducerID, e.Epoch, e.Current)
 }
 
-// CheckBatch decides whether a data batch may be appended, or is a duplicate. It ignores the batch's
+// CheckDataBatch decides whether a data batch may be appended, or is a duplicate. It ignores the batch's
 // offsets, and accepts every batch without a producer id. Use CheckTxnMarker for transaction markers.
 //
 // g is the token from StartTxnVerification, which shows that the coordinator has verified the
 // transaction (KIP-890). The possible errors are *StaleEpochError, *OutOfOrderSequenceError,
 // *InvalidTxnStateError and *UnverifiedTxnError.
-func (s *StateManager) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
+func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
 	if h.ProducerID() < 0 || h.IsControl() || o == Replica {
 		return BatchCheckResult{}, nil
 	}
@@ -120,7 +120,7 @@ func (s *StateManager) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationG
 		return BatchCheckResult{}, &StaleEpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if o == Client {
-		if err := s.checkUnverifiedTxnSequence(h); err != nil {
+		if err := s.checkSequenceDuringTxnVerification(h); err != nil {
 			return BatchCheckResult{}, err
 		}
 	}

@@ -14,12 +14,12 @@ import (
 // file that Kafka wrote.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "producer-snapshot.hex")
-	in, want := golden.Bytes(), golden.Annotations()
+	in, want := golden.Bytes(), golden.FieldNamesAndValues()
 	entries, err := DecodeSnapshot(in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got formattest.FieldAnnotations
+	var got formattest.FieldNameValueList
 	got.Add("version", snapshotVersion)
 	got.Add("crc", fmt.Sprintf("%x", in[snapshotAtCRC:snapshotAtCount])) // Decode compared it.
 	got.Add("count", len(entries))

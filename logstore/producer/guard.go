@@ -119,10 +119,10 @@ func (s *StateManager) checkVerificationGuard(h batch.Batch, g VerificationGuard
 	return nil
 }
 
-// checkUnverifiedTxnSequence checks the base sequence of a batch whose transaction is being verified
+// checkSequenceDuringTxnVerification checks the base sequence of a batch whose transaction is being verified
 // with the coordinator. The sequence must not be above the lowest one seen during the verification.
 // It must be 0 if the producer is unknown and gets a new epoch for each transaction.
-func (s *StateManager) checkUnverifiedTxnSequence(h batch.Batch) error {
+func (s *StateManager) checkSequenceDuringTxnVerification(h batch.Batch) error {
 	p := s.verifying[h.ProducerID()]
 	if p == nil {
 		return nil

@@ -21,7 +21,7 @@ func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGu
 // try checks a transactional batch, and applies it if it passes.
 func try(s *StateManager, at head, o AppendOrigin, g VerificationGuard) error {
 	at.pid, at.txn = 9, true
-	_, err := s.CheckBatch(at.batch(), o, g)
+	_, err := s.CheckDataBatch(at.batch(), o, g)
 	if err == nil {
 		s.ApplyBatch(at.batch(), nil)
 	}

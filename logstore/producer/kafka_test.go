@@ -112,13 +112,13 @@ func TestReplayOfKafkaLogs(t *testing.T) {
 }
 
 func replayKafkaLog(t *testing.T, dir string) {
-	snapshots := map[int64][]StateEntry{}
+	snapshots := map[int64][]SnapshotEntry{}
 	for _, path := range kafkaFiles(t, dir, "*.snapshot") {
 		list, err := DecodeSnapshot(readFile(t, path))
 		if err != nil {
 			t.Fatal(err)
 		}
-		slices.SortFunc(list, func(a, b StateEntry) int { return stdcmp.Compare(a.ProducerID, b.ProducerID) })
+		slices.SortFunc(list, func(a, b SnapshotEntry) int { return stdcmp.Compare(a.ProducerID, b.ProducerID) })
 		snapshots[numberOf(t, path)] = list
 	}
 	s, compared := New(expiry), 0

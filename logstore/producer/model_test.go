@@ -185,14 +185,14 @@ func verdictOf(v BatchCheckResult, err error) string {
 }
 
 // entries is what Entries must say.
-func (h *history) entries() []StateEntry {
-	list := []StateEntry{}
+func (h *history) entries() []SnapshotEntry {
+	list := []SnapshotEntry{}
 	for pid := range int64(4) {
 		events := h.of(pid)
 		if len(events) == 0 {
 			continue
 		}
-		e := StateEntry{
+		e := SnapshotEntry{
 			ProducerID: pid, Epoch: h.epoch(pid), LastSequence: -1, LastOffset: -1,
 			TimestampMs: events[len(events)-1].ts, CoordinatorEpoch: h.coordinator(pid), TxnFirst: h.open(pid),
 		}
@@ -225,7 +225,7 @@ func TestStateAgainstHistory(t *testing.T) {
 			"restart": w.restart,
 			"high watermark": func(t *rapid.T) {
 				w.h.hw = max(w.h.hw, rapid.Int64Range(0, w.end).Draw(t, "hw"))
-				w.s.RemoveReplicatedTxns(w.h.hw)
+				w.s.RemoveTxnsBelowHighWatermark(w.h.hw)
 			},
 			"": w.compare,
 		})
@@ -309,7 +309,7 @@ func (w *world) draw(t *rapid.T) event {
 func (w *world) client(t *rapid.T) {
 	e := w.draw(t)
 	want := w.h.verdict(e)
-	v, err := w.s.CheckBatch(e.batch(), Client, Trusted)
+	v, err := w.s.CheckDataBatch(e.batch(), Client, Trusted)
 	if got := verdictOf(v, err); got != want {
 		t.Fatalf("%+v: %s, want %s", e, got, want)
 	}
@@ -320,7 +320,7 @@ func (w *world) client(t *rapid.T) {
 
 func (w *world) replica(t *rapid.T) {
 	e := w.draw(t)
-	if got := verdictOf(w.s.CheckBatch(e.batch(), Replica, Trusted)); got != "ok" {
+	if got := verdictOf(w.s.CheckDataBatch(e.batch(), Replica, Trusted)); got != "ok" {
 		t.Fatalf("%+v: %s", e, got)
 	}
 	w.apply(t, e)

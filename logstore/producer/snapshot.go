@@ -31,7 +31,7 @@ func (e *CorruptSnapshotError) Error() string { return "damaged producer snapsho
 func (s *StateManager) EncodeSnapshot() []byte { return EncodeSnapshot(s.ListProducers()) }
 
 // EncodeSnapshot returns the content of a snapshot file with these entries.
-func EncodeSnapshot(entries []StateEntry) []byte {
+func EncodeSnapshot(entries []SnapshotEntry) []byte {
 	if len(entries) > math.MaxInt32 {
 		panic(fmt.Sprintf("BUG: %d producers in one partition", len(entries)))
 	}
@@ -54,7 +54,7 @@ func EncodeSnapshot(entries []StateEntry) []byte {
 
 // DecodeSnapshot decodes a producer snapshot file. If the file is damaged, it returns a
 // *CorruptSnapshotError.
-func DecodeSnapshot(b []byte) ([]StateEntry, error) {
+func DecodeSnapshot(b []byte) ([]SnapshotEntry, error) {
 	if len(b) < snapshotHeadLen {
 		return nil, &CorruptSnapshotError{fmt.Sprintf("%d bytes are too short", len(b))}
 	}
@@ -70,7 +70,7 @@ func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	if int64(len(b)) != int64(count)*snapshotLen {
 		return nil, &CorruptSnapshotError{fmt.Sprintf("%d entries in %d bytes", count, len(b))}
 	}
-	entries := make([]StateEntry, 0, count)
+	entries := make([]SnapshotEntry, 0, count)
 	seen := make(map[int64]struct{}, count)
 	for ; len(b) > 0; b = b[snapshotLen:] {
 		e := decodeSnapshotEntry(b)
@@ -83,8 +83,8 @@ func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	return entries, nil
 }
 
-func decodeSnapshotEntry(b []byte) StateEntry {
-	return StateEntry{
+func decodeSnapshotEntry(b []byte) SnapshotEntry {
+	return SnapshotEntry{
 		ProducerID:       int64(binary.BigEndian.Uint64(b)),
 		Epoch:            int16(binary.BigEndian.Uint16(b[8:])),
 		LastSequence:     int32(binary.BigEndian.Uint32(b[10:])),

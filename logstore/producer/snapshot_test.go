@@ -26,7 +26,7 @@ ffffffffffffffff 00000000 0000018bcfe56801
 00000000 ffffffffffffffff
 `
 
-var goldenEntries = []StateEntry{
+var goldenEntries = []SnapshotEntry{
 	{ProducerID: 1000, Epoch: 2, LastSequence: 11, LastOffset: 100, OffsetDelta: 4, TimestampMs: 1700000000000, CoordinatorEpoch: 5, TxnFirst: 96},
 	{ProducerID: 1001, LastSequence: -1, LastOffset: -1, TimestampMs: 1700000000001, TxnFirst: -1},
 }
@@ -71,7 +71,7 @@ func TestSnapshotOfState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []StateEntry{
+	want := []SnapshotEntry{
 		{ProducerID: 8, LastSequence: -1, LastOffset: -1, TimestampMs: 7, CoordinatorEpoch: 3, TxnFirst: -1},
 		{ProducerID: 9, LastSequence: 4, LastOffset: 102, TimestampMs: 6, CoordinatorEpoch: -1, TxnFirst: -1},
 		{ProducerID: 1000, Epoch: 2, LastSequence: 11, LastOffset: 100, OffsetDelta: 4, TimestampMs: 1, CoordinatorEpoch: -1, TxnFirst: 96},
@@ -92,10 +92,10 @@ func TestSnapshotOfState(t *testing.T) {
 		t.Errorf("first unstable offset %d, %v; map end %d", first, ok, loaded.AppliedEndOffset())
 	}
 	// The window is one batch now: the newest is a duplicate, the one before is not.
-	if v, err := loaded.CheckBatch(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
+	if v, err := loaded.CheckDataBatch(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
 		t.Errorf("the last batch again: %+v, %v", v, err)
 	}
-	if v, err := loaded.CheckBatch(head{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
+	if v, err := loaded.CheckDataBatch(head{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
 		t.Errorf("the batch before it again: %+v", v)
 	}
 
@@ -206,11 +206,11 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("a loaded state does not save: %v", err)
 		}
 		for _, e := range entries {
-			_, _ = s.CheckBatch(head{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
+			_, _ = s.CheckDataBatch(head{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
 			s.ApplyBatch(head{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &TxnMarker{})
 		}
 		if _, ok := s.FirstUnstableOffset(); ok {
-			s.RemoveReplicatedTxns(1 << 62)
+			s.RemoveTxnsBelowHighWatermark(1 << 62)
 		}
 		if first, ok := s.FirstUnstableOffset(); ok {
 			t.Fatalf("unstable from %d with every transaction decided", first)

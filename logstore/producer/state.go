@@ -1,7 +1,7 @@
 // Package producer tracks the producers of one partition: which batch each idempotent producer may
 // send next, which transactions are open, and the last stable offset.
 //
-// StateManager holds this state. Its method CheckBatch decides whether a batch may be appended.
+// StateManager holds this state. Its method CheckDataBatch decides whether a batch may be appended.
 // ApplyBatch updates the state after the append, and during recovery. Batches must be passed in log
 // order. StateManager accesses neither the clock nor files. Begin with state.go, then read check.go
 // for the rules, snapshot.go for the snapshots that avoid replaying the whole log at startup, and
@@ -100,8 +100,8 @@ type CompletedTxn struct {
 	LastStable int64
 }
 
-// StateEntry describes a producer, for snapshots and DescribeProducers.
-type StateEntry struct {
+// SnapshotEntry describes a producer, for snapshots and DescribeProducers.
+type SnapshotEntry struct {
 	ProducerID       int64
 	Epoch            int16
 	LastSequence     int32 // Last sequence of the last data batch, or -1.
@@ -273,15 +273,15 @@ func (s *StateManager) FirstUnstableOffset() (int64, bool) {
 	return min(s.ongoing[0].first, s.unreplicated[0].first), true
 }
 
-// RemoveReplicatedTxns removes ended transactions whose markers are below the high watermark.
-func (s *StateManager) RemoveReplicatedTxns(hw int64) {
+// RemoveTxnsBelowHighWatermark removes ended transactions whose markers are below the high watermark.
+func (s *StateManager) RemoveTxnsBelowHighWatermark(hw int64) {
 	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txnOffsetRange) bool { return t.last < hw })
 }
 
 // AdvanceLogStartOffset drops ended transactions below the new log start offset. It keeps the
 // producers, because their epochs and sequences must still be checked.
 func (s *StateManager) AdvanceLogStartOffset(start int64) {
-	s.RemoveReplicatedTxns(start)
+	s.RemoveTxnsBelowHighWatermark(start)
 	s.SetAppliedEndOffset(start)
 }
 
@@ -312,26 +312,26 @@ func (s *StateManager) isProducerExpired(txnFirst, timestampMs, nowMs int64) boo
 }
 
 // LookupProducer returns the state of one producer, or false if the producer is unknown.
-func (s *StateManager) LookupProducer(producerID int64) (StateEntry, bool) {
+func (s *StateManager) LookupProducer(producerID int64) (SnapshotEntry, bool) {
 	e, ok := s.producers[producerID]
 	if !ok {
-		return StateEntry{}, false
+		return SnapshotEntry{}, false
 	}
-	return e.toStateEntry(producerID), true
+	return e.toSnapshotEntry(producerID), true
 }
 
 // ListProducers returns all producers, sorted by id.
-func (s *StateManager) ListProducers() []StateEntry {
-	list := make([]StateEntry, 0, len(s.producers))
+func (s *StateManager) ListProducers() []SnapshotEntry {
+	list := make([]SnapshotEntry, 0, len(s.producers))
 	for id, e := range s.producers {
-		list = append(list, e.toStateEntry(id))
+		list = append(list, e.toSnapshotEntry(id))
 	}
-	slices.SortFunc(list, func(a, b StateEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	slices.SortFunc(list, func(a, b SnapshotEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	return list
 }
 
-func (e *producerEntry) toStateEntry(producerID int64) StateEntry {
-	d := StateEntry{
+func (e *producerEntry) toSnapshotEntry(producerID int64) SnapshotEntry {
+	d := SnapshotEntry{
 		ProducerID:       producerID,
 		Epoch:            e.epoch,
 		LastSequence:     batch.NoSequence,
@@ -357,7 +357,7 @@ func (s *StateManager) Reset(end int64) {
 // LoadSnapshot replaces the state of all producers with the entries of a snapshot. The parameter
 // end is the snapshot's offset. Like Kafka, LoadSnapshot drops producers that have expired at time
 // nowMs.
-func (s *StateManager) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
+func (s *StateManager) LoadSnapshot(entries []SnapshotEntry, end, nowMs int64) {
 	s.Reset(end)
 	for _, d := range entries {
 		if s.isProducerExpired(d.TxnFirst, d.TimestampMs, nowMs) {

@@ -154,7 +154,7 @@ func TestCheckData(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := New(expiry)
 			applyAll(t, s, tc.before...)
-			got, err := s.CheckBatch(tc.in.batch(), tc.origin, Trusted)
+			got, err := s.CheckDataBatch(tc.in.batch(), tc.origin, Trusted)
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("verdict (-want +got):\n%s", diff)
 			}
@@ -232,9 +232,9 @@ func TestTransactionsHoldTheStableOffset(t *testing.T) {
 		t.Errorf("abort of 1 (-want +got):\n%s", diff)
 	}
 	unstable(0) // Its marker is not replicated.
-	s.RemoveReplicatedTxns(4)
+	s.RemoveTxnsBelowHighWatermark(4)
 	unstable(0) // The high watermark excludes the marker.
-	s.RemoveReplicatedTxns(5)
+	s.RemoveTxnsBelowHighWatermark(5)
 	unstable(1)
 	commit2 := s.ApplyBatch(head{offset: 5, pid: 2, epoch: 1, control: true}.batch(), &TxnMarker{})
 	if diff := cmp.Diff(&CompletedTxn{ProducerID: 2, First: 1, Last: 5, LastStable: 6}, commit2); diff != "" {
@@ -319,7 +319,7 @@ func TestExpiryOfMany(t *testing.T) {
 		t.Errorf("%d expired, %d left", got, s.ProducerCount())
 	}
 	for _, e := range s.ListProducers() {
-		if v, err := s.CheckBatch(head{pid: e.ProducerID}.batch(), Client, Trusted); !v.Duplicate || err != nil {
+		if v, err := s.CheckDataBatch(head{pid: e.ProducerID}.batch(), Client, Trusted); !v.Duplicate || err != nil {
 			t.Errorf("producer %d: %+v, %v", e.ProducerID, v, err)
 		}
 	}
@@ -333,7 +333,7 @@ func TestProduceDoesNotAllocate(t *testing.T) {
 		b.SetBaseOffset(next)
 		binary.BigEndian.PutUint32(b[53:], uint32(next)) // The sequence.
 		next++
-		if v, err := s.CheckBatch(b, Client, Trusted); v.Duplicate || err != nil {
+		if v, err := s.CheckDataBatch(b, Client, Trusted); v.Duplicate || err != nil {
 			t.Fatalf("batch %d: %+v, %v", next, v, err)
 		}
 		s.ApplyBatch(b, nil)

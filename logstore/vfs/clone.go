@@ -27,7 +27,7 @@ func cloneTreeCopyOnWrite(n *inode) *inode {
 		n.shared = true
 		return &inode{data: n.data, durable: n.data, shared: true, modTime: n.modTime}
 	}
-	dir := newDir(n.modTime)
+	dir := newDirInode(n.modTime)
 	for name, child := range n.entries {
 		dir.entries[name] = cloneTreeCopyOnWrite(child)
 		dir.synced[name] = dir.entries[name]

@@ -53,8 +53,8 @@ func (c CrashMode) String() string {
 func (m *MemFS) SimulateCrash(rng *rand.Rand, mode CrashMode) *MemFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	keepNames, content := m.chooseSurvivingChangesLocked(rng, mode)
-	keepPrerequisiteChanges(m.mu.names, keepNames)
+	keepNames, content := m.chooseChangesSurvivingCrashLocked(rng, mode)
+	keepEarlierChangesToSameEntries(m.mu.names, keepNames)
 
 	trees := map[*inode]map[string]*inode{}
 	entries := func(dir *inode) map[string]*inode {
@@ -81,7 +81,7 @@ func buildPostCrashTree(n *inode, entries func(*inode) map[string]*inode, conten
 		data := content(n)
 		return &inode{data: data, durable: slices.Clone(data), modTime: n.modTime}
 	}
-	cp := newDir(n.modTime)
+	cp := newDirInode(n.modTime)
 	children := entries(n)
 	for _, name := range slices.Sorted(maps.Keys(children)) {
 		child := buildPostCrashTree(children[name], entries, content)
@@ -90,9 +90,9 @@ func buildPostCrashTree(n *inode, entries func(*inode) map[string]*inode, conten
 	return cp
 }
 
-// chooseSurvivingChangesLocked decides which unsynced directory changes survive the crash. It also returns a
+// chooseChangesSurvivingCrashLocked decides which unsynced directory changes survive the crash. It also returns a
 // function that computes a file's content after the crash.
-func (m *MemFS) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*inode) []byte) {
+func (m *MemFS) chooseChangesSurvivingCrashLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*inode) []byte) {
 	names := func(keep func(directoryChange) bool) []bool {
 		flags := make([]bool, len(m.mu.names))
 		for i, op := range m.mu.names {
@@ -110,7 +110,7 @@ func (m *MemFS) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (ke
 		return before(m.mu.seq + 1)
 	case CrashPrefix:
 		if rng.IntN(2) == 0 {
-			return before(randomCrashPoint(rng, m.unsyncedSeqNumsLocked()))
+			return before(randomCrashPoint(rng, m.listUnsyncedChangeSeqNumsLocked()))
 		}
 		var nameSeqs []uint64
 		for _, op := range m.mu.names {
@@ -123,12 +123,12 @@ func (m *MemFS) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (ke
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
 		return names(func(directoryChange) bool { return rng.IntN(2) == 0 }), func(n *inode) []byte {
-			return applyRandomUnsyncedBlocks(rng, n, blockBytes)
+			return simulateRandomBlockLoss(rng, n, blockBytes)
 		}
 	case CrashTorn:
 		victim, ok := m.chooseTornWriteLocked(rng)
 		if !ok {
-			return before(randomCrashPoint(rng, m.unsyncedSeqNumsLocked()))
+			return before(randomCrashPoint(rng, m.listUnsyncedChangeSeqNumsLocked()))
 		}
 		keepNames, content := before(victim.seq)
 		return keepNames, func(n *inode) []byte {
@@ -141,8 +141,8 @@ func (m *MemFS) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (ke
 	panic("BUG: unknown crash mode " + mode.String())
 }
 
-// unsyncedSeqNumsLocked returns the sorted sequence numbers of all unsynced changes.
-func (m *MemFS) unsyncedSeqNumsLocked() []uint64 {
+// listUnsyncedChangeSeqNumsLocked returns the sorted sequence numbers of all unsynced changes.
+func (m *MemFS) listUnsyncedChangeSeqNumsLocked() []uint64 {
 	var seqs []uint64
 	for _, op := range m.mu.names {
 		seqs = append(seqs, op.seq)
@@ -187,9 +187,9 @@ func fileContentAtCrashPoint(n *inode, cut uint64) []byte {
 	return buf
 }
 
-// applyRandomUnsyncedBlocks returns the content of a file after a simulated crash. This is the
+// simulateRandomBlockLoss returns the content of a file after a simulated crash. This is the
 // durable content plus randomly chosen blocks of the unsynced changes.
-func applyRandomUnsyncedBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
+func simulateRandomBlockLoss(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
 	}
@@ -266,13 +266,13 @@ func (o directoryChange) apply(entries func(*inode) map[string]*inode) {
 	}
 }
 
-// keepPrerequisiteChanges marks additional changes as surviving the crash. If a directory change is
+// keepEarlierChangesToSameEntries marks additional changes as surviving the crash. If a directory change is
 // kept, all earlier changes to the same directory entries are kept, too. Real file systems never
 // lose an earlier change to an entry while keeping a later one.
-func keepPrerequisiteChanges(ops []directoryChange, keep []bool) {
+func keepEarlierChangesToSameEntries(ops []directoryChange, keep []bool) {
 	needed := map[dirEntryKey]bool{}
 	for i, op := range slices.Backward(ops) {
-		places := op.affectedEntries()
+		places := op.affectedDirEntries()
 		keep[i] = keep[i] || slices.ContainsFunc(places, func(p dirEntryKey) bool { return needed[p] })
 		if keep[i] {
 			for _, p := range places {

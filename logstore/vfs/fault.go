@@ -48,8 +48,8 @@ func (o Op) String() string {
 	return names[o]
 }
 
-// Call describes a file system call that is about to be made.
-type Call struct {
+// FileSystemCall describes a file system call that is about to be made.
+type FileSystemCall struct {
 	Op   Op
 	Path string
 	To   string // The new name, for OpRename.
@@ -61,7 +61,7 @@ type Call struct {
 }
 
 // IsMutation reports whether the call changes files or directories.
-func (e Call) IsMutation() bool {
+func (e FileSystemCall) IsMutation() bool {
 	switch e.Op {
 	case OpOpen:
 		return e.Creates || e.Cuts
@@ -94,7 +94,7 @@ type FaultRule struct {
 	Discard bool
 }
 
-func (r FaultRule) matches(e Call) bool {
+func (r FaultRule) matches(e FileSystemCall) bool {
 	if r.Op != OpAny && r.Op != e.Op {
 		return false
 	}
@@ -124,8 +124,8 @@ type FaultFS struct {
 		sync.Mutex
 
 		rules   []*countedFaultRule
-		hook    func(Call)
-		tracing func(Call) bool // Nil if calls are not recorded.
+		hook    func(FileSystemCall)
+		tracing func(FileSystemCall) bool // Nil if calls are not recorded.
 		root    string
 		trace   strings.Builder
 	}
@@ -162,15 +162,15 @@ func (f *FaultFS) ClearRules() {
 // SetBeforeCallHook sets a hook that runs before every file system operation, on the operation's
 // goroutine and with no lock held. The hook may call MemFS.SimulateCrash, or block to simulate a slow
 // disk. Passing nil removes the hook.
-func (f *FaultFS) SetBeforeCallHook(fn func(Call)) {
+func (f *FaultFS) SetBeforeCallHook(fn func(FileSystemCall)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.hook = fn
 }
 
 // SetBeforeSyncHook sets a hook that is only called before files and directories are synced.
-func (f *FaultFS) SetBeforeSyncHook(fn func(Call)) {
-	f.SetBeforeCallHook(func(e Call) {
+func (f *FaultFS) SetBeforeSyncHook(fn func(FileSystemCall)) {
+	f.SetBeforeCallHook(func(e FileSystemCall) {
 		if e.Op == OpSync || e.Op == OpSyncDir {
 			fn(e)
 		}
@@ -185,9 +185,9 @@ func (f *FaultFS) StartTrace(root string, kinds ...Op) {
 	defer f.mu.Unlock()
 	f.mu.root = root
 	f.mu.trace.Reset()
-	f.mu.tracing = Call.IsMutation
+	f.mu.tracing = FileSystemCall.IsMutation
 	if len(kinds) > 0 {
-		f.mu.tracing = func(e Call) bool {
+		f.mu.tracing = func(e FileSystemCall) bool {
 			return slices.Contains(kinds, e.Op) || slices.Contains(kinds, OpAny)
 		}
 	}
@@ -202,9 +202,9 @@ func (f *FaultFS) DrainTrace() string {
 	return f.mu.trace.String()
 }
 
-// runHookAndFindFault runs before each file system call. It runs the hook, and returns the rule that makes
+// runHookAndMatchFaultRule runs before each file system call. It runs the hook, and returns the rule that makes
 // the file system call fail, if there is one.
-func (f *FaultFS) runHookAndFindFault(e Call) *FaultRule {
+func (f *FaultFS) runHookAndMatchFaultRule(e FileSystemCall) *FaultRule {
 	f.mu.Lock()
 	hook := f.mu.hook
 	f.mu.Unlock()
@@ -232,7 +232,7 @@ func (f *FaultFS) runHookAndFindFault(e Call) *FaultRule {
 
 // addCallToTrace adds a file system call to the trace, if tracing is enabled for that call. It returns
 // err unchanged.
-func (f *FaultFS) addCallToTrace(e Call, err error) error {
+func (f *FaultFS) addCallToTrace(e FileSystemCall, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.tracing == nil || !f.mu.tracing(e) {
@@ -246,7 +246,7 @@ func (f *FaultFS) addCallToTrace(e Call, err error) error {
 	return err
 }
 
-func (f *FaultFS) formatCallLocked(e Call) string {
+func (f *FaultFS) formatCallLocked(e FileSystemCall) string {
 	line := e.Op.String() + " " + f.relativePathLocked(e.Path)
 	switch e.Op {
 	case OpOpen:
@@ -286,8 +286,8 @@ func unwrapPathError(err error) error {
 
 // runOrInjectError runs a file system operation, unless a fault rule injects an error instead. It
 // is for operations that cannot fail partially.
-func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
-	if r := f.runHookAndFindFault(e); r != nil {
+func (f *FaultFS) runOrInjectError(e FileSystemCall, do func() error) error {
+	if r := f.runHookAndMatchFaultRule(e); r != nil {
 		return f.addCallToTrace(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
 	}
 	return f.addCallToTrace(e, do())
@@ -295,7 +295,7 @@ func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
 
 // runWithFaultInjection runs a file system operation that returns a value, unless a fault rule injects an
 // error instead.
-func runWithFaultInjection[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
+func runWithFaultInjection[T any](f *FaultFS, e FileSystemCall, do func() (T, error)) (v T, err error) {
 	err = f.runOrInjectError(e, func() error {
 		v, err = do()
 		return err
@@ -305,7 +305,7 @@ func runWithFaultInjection[T any](f *FaultFS, e Call, do func() (T, error)) (v T
 
 // OpenFile implements FS.
 func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	e := Call{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
+	e := FileSystemCall{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
 	return runWithFaultInjection(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {
@@ -317,42 +317,42 @@ func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error
 
 // Remove implements FS.
 func (f *FaultFS) Remove(name string) error {
-	return f.runOrInjectError(Call{Op: OpRemove, Path: name}, func() error { return f.inner.Remove(name) })
+	return f.runOrInjectError(FileSystemCall{Op: OpRemove, Path: name}, func() error { return f.inner.Remove(name) })
 }
 
 // RemoveAll implements FS.
 func (f *FaultFS) RemoveAll(name string) error {
-	return f.runOrInjectError(Call{Op: OpRemoveAll, Path: name}, func() error { return f.inner.RemoveAll(name) })
+	return f.runOrInjectError(FileSystemCall{Op: OpRemoveAll, Path: name}, func() error { return f.inner.RemoveAll(name) })
 }
 
 // Rename implements FS.
 func (f *FaultFS) Rename(oldName, newName string) error {
-	return f.runOrInjectError(Call{Op: OpRename, Path: oldName, To: newName}, func() error { return f.inner.Rename(oldName, newName) })
+	return f.runOrInjectError(FileSystemCall{Op: OpRename, Path: oldName, To: newName}, func() error { return f.inner.Rename(oldName, newName) })
 }
 
 // MkdirAll implements FS.
 func (f *FaultFS) MkdirAll(name string, perm fs.FileMode) error {
-	return f.runOrInjectError(Call{Op: OpMkdir, Path: name}, func() error { return f.inner.MkdirAll(name, perm) })
+	return f.runOrInjectError(FileSystemCall{Op: OpMkdir, Path: name}, func() error { return f.inner.MkdirAll(name, perm) })
 }
 
 // ReadDir implements FS.
 func (f *FaultFS) ReadDir(name string) ([]fs.DirEntry, error) {
-	return runWithFaultInjection(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
+	return runWithFaultInjection(f, FileSystemCall{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
 }
 
 // Stat implements FS.
 func (f *FaultFS) Stat(name string) (fs.FileInfo, error) {
-	return runWithFaultInjection(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
+	return runWithFaultInjection(f, FileSystemCall{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
 
 // SyncDir implements FS.
 func (f *FaultFS) SyncDir(name string) error {
-	return f.runOrInjectError(Call{Op: OpSyncDir, Path: name}, func() error { return f.inner.SyncDir(name) })
+	return f.runOrInjectError(FileSystemCall{Op: OpSyncDir, Path: name}, func() error { return f.inner.SyncDir(name) })
 }
 
 // Lock implements FS.
 func (f *FaultFS) Lock(name string) (io.Closer, error) {
-	return runWithFaultInjection(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
+	return runWithFaultInjection(f, FileSystemCall{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
 // Usage returns the disk usage of the wrapped file system; see vfs.DiskUsage.

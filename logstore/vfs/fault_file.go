@@ -10,15 +10,15 @@ type faultFile struct {
 }
 
 func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	return runWithFaultInjection(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
+	return runWithFaultInjection(ff.f, FileSystemCall{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
 		return ff.File.ReadAt(p, off)
 	})
 }
 
 // WriteAt may write part of p before it returns an injected error, as happens on a full disk.
 func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
-	e := Call{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
-	r := ff.f.runHookAndFindFault(e)
+	e := FileSystemCall{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
+	r := ff.f.runHookAndMatchFaultRule(e)
 	if r == nil {
 		n, err := ff.File.WriteAt(p, off)
 		return n, ff.f.addCallToTrace(e, err)
@@ -34,13 +34,13 @@ func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (ff *faultFile) Truncate(size int64) error {
-	return ff.f.runOrInjectError(Call{Op: OpTruncate, Path: ff.path, Off: size}, func() error { return ff.File.Truncate(size) })
+	return ff.f.runOrInjectError(FileSystemCall{Op: OpTruncate, Path: ff.path, Off: size}, func() error { return ff.File.Truncate(size) })
 }
 
 // Sync may lose unsynced bytes when it fails; see FaultRule.Discard.
 func (ff *faultFile) Sync() error {
-	e := Call{Op: OpSync, Path: ff.path}
-	r := ff.f.runHookAndFindFault(e)
+	e := FileSystemCall{Op: OpSync, Path: ff.path}
+	r := ff.f.runHookAndMatchFaultRule(e)
 	if r == nil {
 		return ff.f.addCallToTrace(e, ff.File.Sync())
 	}
@@ -54,18 +54,18 @@ func (ff *faultFile) Sync() error {
 	return ff.f.addCallToTrace(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
 }
 
-func (ff *faultFile) Allocate(off, n int64) error {
-	return ff.f.runOrInjectError(Call{Op: OpAllocate, Path: ff.path, Off: off, Len: n}, func() error { return ff.File.Allocate(off, n) })
+func (ff *faultFile) Preallocate(off, n int64) error {
+	return ff.f.runOrInjectError(FileSystemCall{Op: OpAllocate, Path: ff.path, Off: off, Len: n}, func() error { return ff.File.Preallocate(off, n) })
 }
 
 func (ff *faultFile) Stat() (fs.FileInfo, error) {
-	return runWithFaultInjection(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
+	return runWithFaultInjection(ff.f, FileSystemCall{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
 // Close always closes the underlying file, even if a fault rule makes Close return an error.
 func (ff *faultFile) Close() error {
-	e := Call{Op: OpClose, Path: ff.path}
-	if r := ff.f.runHookAndFindFault(e); r != nil {
+	e := FileSystemCall{Op: OpClose, Path: ff.path}
+	if r := ff.f.runHookAndMatchFaultRule(e); r != nil {
 		_ = ff.File.Close()
 		return ff.f.addCallToTrace(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
 	}

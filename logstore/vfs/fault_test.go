@@ -103,7 +103,7 @@ func TestFaultOfEveryKind(t *testing.T) {
 		OpWrite:     func() error { _, err := file.WriteAt([]byte("x"), 0); return err },
 		OpTruncate:  func() error { return file.Truncate(0) },
 		OpSync:      func() error { return file.Sync() },
-		OpAllocate:  func() error { return file.Allocate(0, 1) },
+		OpAllocate:  func() error { return file.Preallocate(0, 1) },
 		OpClose:     func() error { g, _ := f.OpenFile("/d/f", os.O_RDWR, 0); return g.Close() },
 		OpRemove:    func() error { return f.Remove("/d/f") },
 		OpRemoveAll: func() error { return f.RemoveAll("/d/none") },
@@ -171,7 +171,7 @@ func TestWriteFileAtomicAtEveryCall(t *testing.T) {
 	f := NewFaultFS(m)
 	rng := rand.New(rand.NewPCG(1, 2))
 	moments, seen := 0, map[string]bool{}
-	f.SetBeforeCallHook(func(e Call) {
+	f.SetBeforeCallHook(func(e FileSystemCall) {
 		moments++
 		for _, mode := range CrashModes() {
 			for range 20 {
@@ -192,7 +192,7 @@ func TestWriteFileAtomicAtEveryCall(t *testing.T) {
 func TestBeforeSync(t *testing.T) {
 	f := NewFaultFS(NewMemFS())
 	var got []string
-	f.SetBeforeSyncHook(func(e Call) { got = append(got, e.Op.String()+" "+e.Path) })
+	f.SetBeforeSyncHook(func(e FileSystemCall) { got = append(got, e.Op.String()+" "+e.Path) })
 	must(t, WriteFileAtomic(f, "/f", []byte("x")))
 	if diff := cmp.Diff([]string{"sync /f.tmp", "syncdir " + filepath.Dir("/f")}, got); diff != "" {
 		t.Error(diff)

@@ -80,7 +80,7 @@ type directoryChange struct {
 	from, to dirEntryKey
 }
 
-func (o directoryChange) affectedEntries() []dirEntryKey {
+func (o directoryChange) affectedDirEntries() []dirEntryKey {
 	var ps []dirEntryKey
 	for _, p := range []dirEntryKey{o.from, o.to} {
 		if p.dir != nil {
@@ -94,12 +94,12 @@ func (o directoryChange) affectedEntries() []dirEntryKey {
 func NewMemFS() *MemFS {
 	m := &MemFS{}
 	m.mu.now = time.Now
-	m.mu.root = newDir(time.Time{})
+	m.mu.root = newDirInode(time.Time{})
 	m.mu.locked = map[string]bool{}
 	return m
 }
 
-func newDir(t time.Time) *inode {
+func newDirInode(t time.Time) *inode {
 	return &inode{entries: map[string]*inode{}, synced: map[string]*inode{}, modTime: t}
 }
 
@@ -314,7 +314,7 @@ func (m *MemFS) MkdirAll(name string, _ fs.FileMode) error {
 	for _, elem := range splitPath(name) {
 		next, ok := n.entries[elem]
 		if !ok {
-			next = newDir(m.mu.now())
+			next = newDirInode(m.mu.now())
 			m.changeDirEntryLocked(next, dirEntryKey{}, dirEntryKey{n, elem})
 		}
 		if !next.isDir() {
@@ -370,7 +370,7 @@ func (m *MemFS) SyncDir(name string) error {
 	for i, op := range m.mu.names {
 		keep[i] = op.from.dir == n || op.to.dir == n
 	}
-	keepPrerequisiteChanges(m.mu.names, keep)
+	keepEarlierChangesToSameEntries(m.mu.names, keep)
 	var rest []directoryChange
 	for i, op := range m.mu.names {
 		if keep[i] {
@@ -389,13 +389,13 @@ func (m *MemFS) Usage(string) (total, usable int64, err error) {
 	const diskBytes = 1 << 40
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return diskBytes, diskBytes - usedBytes(m.mu.root), nil
+	return diskBytes, diskBytes - treeSizeBytes(m.mu.root), nil
 }
 
-func usedBytes(n *inode) int64 {
+func treeSizeBytes(n *inode) int64 {
 	sum := int64(len(n.data))
 	for _, child := range n.entries {
-		sum += usedBytes(child)
+		sum += treeSizeBytes(child)
 	}
 	return sum
 }

@@ -135,8 +135,8 @@ func (f *memFile) Stat() (fs.FileInfo, error) {
 	return newFileInfo(f.n, filepath.Base(f.name)), nil
 }
 
-// Allocate reserves no space, because a MemFS is never full.
-func (f *memFile) Allocate(off, n int64) error {
+// Preallocate reserves no space, because a MemFS is never full.
+func (f *memFile) Preallocate(off, n int64) error {
 	if err := f.checkAccess("allocate", true); err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ type osFile struct{ *os.File }
 
 func (f osFile) Fd() (uintptr, bool) { return f.File.Fd(), true }
 
-func (f osFile) Allocate(off, n int64) error {
+func (f osFile) Preallocate(off, n int64) error {
 	if err := allocate(f.File, off, n); err != nil {
 		return &fs.PathError{Op: "allocate", Path: f.Name(), Err: err}
 	}

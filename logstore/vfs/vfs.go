@@ -67,9 +67,9 @@ type File interface {
 	Sync() error
 	// Stat describes the file.
 	Stat() (fs.FileInfo, error)
-	// Allocate reserves disk space for the byte range [off, off+n), without changing the file size. If
+	// Preallocate reserves disk space for the byte range [off, off+n), without changing the file size. If
 	// that is not supported, the error wraps errors.ErrUnsupported, and the caller may continue.
-	Allocate(off, n int64) error
+	Preallocate(off, n int64) error
 	// Fd returns the file descriptor, for use with mmap and sendfile. The descriptor is valid until
 	// Close. Fd returns false if the file has no descriptor.
 	Fd() (uintptr, bool)

@@ -90,7 +90,7 @@ func TestAllocateKeepsLength(t *testing.T) {
 	each(t, func(t *testing.T, fsys FS, dir string) {
 		f := open(t, fsys, filepath.Join(dir, "f"), os.O_CREATE|os.O_RDWR)
 		write(t, f, 0, "abc")
-		if err := f.Allocate(0, 1<<16); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		if err := f.Preallocate(0, 1<<16); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			t.Fatal(err)
 		}
 		if info, err := f.Stat(); err != nil || info.Size() != 3 {

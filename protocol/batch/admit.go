@@ -50,8 +50,8 @@ type ValidationRules struct {
 	MaxRecordBytes int64
 }
 
-// targetCodec returns the codec for storing a batch, given the codec c that the client used.
-func (r *ValidationRules) targetCodec(c codec.Codec) codec.Codec {
+// codecForStorage returns the codec for storing a batch, given the codec c that the client used.
+func (r *ValidationRules) codecForStorage(c codec.Codec) codec.Codec {
 	if r.Recompress {
 		return r.Codec
 	}
@@ -82,7 +82,7 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	if err := checkHeader(b, &r); err != nil {
 		return nil, err
 	}
-	target := r.targetCodec(b.Codec())
+	target := r.codecForStorage(b.Codec())
 	if r.HeaderOnly && target == b.Codec() && !r.Compacted && areHeaderTimestampsInRange(b, &r) {
 		updateHeaderTimestamp(b, &r, b.MaxTimestamp())
 		return b, nil
@@ -110,7 +110,7 @@ func ParseSingleBatch(in []byte, allowZstd bool) (Batch, error) {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, newInvalidBatchError("there is no whole record batch in %d bytes", len(in))
-	case err != nil && isLegacyFormat(err):
+	case err != nil && isLegacyFormatError(err):
 		return nil, newInvalidBatchError("message format %d is not supported, only record batches are", in[atMagic])
 	case err != nil:
 		return nil, err
@@ -119,7 +119,7 @@ func ParseSingleBatch(in []byte, allowZstd bool) (Batch, error) {
 		return nil, &UnsupportedCodecError{codec.Zstd}
 	}
 	switch _, _, err := ParseFirstBatch(rest); {
-	case err == nil || isLegacyFormat(err):
+	case err == nil || isLegacyFormatError(err):
 		return nil, newInvalidBatchError("there is more than one record batch for the partition")
 	case !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, err
@@ -127,7 +127,7 @@ func ParseSingleBatch(in []byte, allowZstd bool) (Batch, error) {
 	return b, nil
 }
 
-func isLegacyFormat(err error) bool {
+func isLegacyFormatError(err error) bool {
 	bad, ok := errors.AsType[*CorruptError](err)
 	return ok && bad.Legacy
 }

@@ -413,7 +413,7 @@ func TestAdmitKeeps(t *testing.T) {
 		if diff := diffEntries(want, got); diff != "" {
 			t.Fatalf("sent (-), stored (+):\n%s", diff)
 		}
-		if b.MaxTimestamp() != largest || b.Codec() != r.targetCodec(m.Codec) || b.ProducerID() != m.ProducerID ||
+		if b.MaxTimestamp() != largest || b.Codec() != r.codecForStorage(m.Codec) || b.ProducerID() != m.ProducerID ||
 			b.ProducerEpoch() != m.ProducerEpoch || b.BaseSequence() != m.BaseSequence || b.IsTransactional() != m.Transactional {
 			t.Fatalf("stored a header that says %v", fmt.Sprint(b[:HeaderLen]))
 		}

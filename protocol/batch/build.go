@@ -66,8 +66,8 @@ func (bl *Builder) Append(timestampMs int64, key, value []byte, hs ...RecordHead
 	bl.count++
 }
 
-// Len returns the size in bytes of the batch so far, before compression.
-func (bl *Builder) Len() int { return len(bl.buf) }
+// UncompressedSize returns the size in bytes of the batch so far, before compression.
+func (bl *Builder) UncompressedSize() int { return len(bl.buf) }
 
 // RecordCount returns the number of records so far.
 func (bl *Builder) RecordCount() int { return int(bl.count) }

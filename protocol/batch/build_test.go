@@ -16,12 +16,12 @@ func TestBuilder(t *testing.T) {
 		t.Errorf("a batch of nothing is %d bytes", len(b))
 	}
 	bl := NewBuilder(DefaultHeaderFields(5, 2))
-	if bl.Len() != HeaderLen || bl.RecordCount() != 0 {
-		t.Errorf("empty: %d bytes, %d records", bl.Len(), bl.RecordCount())
+	if bl.UncompressedSize() != HeaderLen || bl.RecordCount() != 0 {
+		t.Errorf("empty: %d bytes, %d records", bl.UncompressedSize(), bl.RecordCount())
 	}
 	bl.Append(7, []byte("k"), nil)
 	bl.Append(3, nil, []byte{})
-	size := bl.Len()
+	size := bl.UncompressedSize()
 	if bl.RecordCount() != 2 {
 		t.Errorf("%d records of 2", bl.RecordCount())
 	}

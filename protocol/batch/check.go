@@ -89,7 +89,7 @@ func (c *recordValidator) checkUncompressedRecords(p []byte) error {
 
 // scanNextRecord checks the record at the start of p, and returns its length including the
 // length field.
-func scanNextRecord(p []byte) (s scannedRecord, n int, err error) {
+func scanNextRecord(p []byte) (s recordDeltasAndKeyLength, n int, err error) {
 	size, at := decodeVarint32(p)
 	if at == 0 || size < 0 || int(size) > len(p)-at {
 		return s, 0, errRecordCut

@@ -15,8 +15,8 @@ import (
 // Builder writes.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "segment.hex")
-	in, want := golden.Bytes(), golden.Annotations()
-	var got formattest.FieldAnnotations
+	in, want := golden.Bytes(), golden.FieldNamesAndValues()
+	var got formattest.FieldNameValueList
 	var again []byte
 	for rest := in; len(rest) > 0; {
 		b, next, err := ParseFirstBatch(rest)
@@ -51,7 +51,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func sayBatch(n *formattest.FieldAnnotations, b Batch) {
+func sayBatch(n *formattest.FieldNameValueList, b Batch) {
 	n.Add("baseOffset", b.BaseOffset())
 	n.Add("batchLength", b.Size()-lengthOverhead)
 	n.Add("partitionLeaderEpoch", b.LeaderEpoch())
@@ -67,7 +67,7 @@ func sayBatch(n *formattest.FieldAnnotations, b Batch) {
 	n.Add("recordCount", b.RecordCount())
 }
 
-func sayRecord(n *formattest.FieldAnnotations, r Record, control bool) {
+func sayRecord(n *formattest.FieldNameValueList, r Record, control bool) {
 	n.Add("length", len(r.appendTo(nil))-1) // Of one byte, in short records.
 	n.Add("attributes", 0)
 	n.Add("timestampDelta", r.TimestampDelta)

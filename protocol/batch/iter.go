@@ -103,10 +103,10 @@ func (it *RecordIterator) readRecordBody() ([]byte, error) {
 		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
 	}
 	if !ok || size < 0 || !it.win.growBuffer(int(size)) {
-		return nil, it.win.readErrorOrDefault(errRecordCut)
+		return nil, it.win.preferReadError(errRecordCut)
 	}
 	body := it.win.unreadBytes()[:size]
-	it.win.advance(int(size))
+	it.win.consumeBufferedBytes(int(size))
 	return body, nil
 }
 
@@ -124,7 +124,7 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 				return errRecordsRemain
 			}
 		}
-		return it.win.readErrorOrDefault(nil)
+		return it.win.preferReadError(nil)
 	}
 	if len(it.flat) > 0 {
 		return errRecordsRemain

@@ -20,7 +20,7 @@ func rewriteBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, error
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)
-	err := copyRecords(&out, target, r.Level, b, func(index int32, rec *recordDeltas) bool {
+	err := recompressRecords(&out, target, r.Level, b, func(index int32, rec *timestampAndOffsetDeltas) bool {
 		ts := b.recordTimestamp(rec.timestampDelta)
 		if index == 0 {
 			base = ts
@@ -61,7 +61,7 @@ func (b Batch) FilterRecords(keep func(index int32) bool, deleteHorizonMs int64)
 	}
 	count, newest := int32(0), int64(NoTimestamp)
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: math.MaxInt32}
-	err := copyRecords(&out, b.Codec(), codec.DefaultLevel, b, func(index int32, rec *recordDeltas) bool {
+	err := recompressRecords(&out, b.Codec(), codec.DefaultLevel, b, func(index int32, rec *timestampAndOffsetDeltas) bool {
 		if !keep(index) {
 			return false
 		}
@@ -91,16 +91,16 @@ func finalizeHeader(b Batch, attrs int16, base, newest int64) Batch {
 	return b
 }
 
-// recordDeltas holds the leading fields of a record, which are relative to the batch's base
+// timestampAndOffsetDeltas holds the leading fields of a record, which are relative to the batch's base
 // timestamp and base offset.
-type recordDeltas struct {
+type timestampAndOffsetDeltas struct {
 	timestampDelta int64
 	offsetDelta    int32
 }
 
-// copyRecords compresses the records of b into dst. The edit callback may change each record's
+// recompressRecords compresses the records of b into dst. The edit callback may change each record's
 // timestamp and offset deltas, or return false to drop the record.
-func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(index int32, rec *recordDeltas) bool) error {
+func recompressRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(index int32, rec *timestampAndOffsetDeltas) bool) error {
 	win, err := openDecompressingReader(b)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 	}
 	var scratch []byte
 	for index := int32(0); index < b.RecordCount() && err == nil; index++ {
-		scratch, err = win.copyRecord(zw, scratch, func(rec *recordDeltas) bool { return edit(index, rec) })
+		scratch, err = win.copyRecord(zw, scratch, func(rec *timestampAndOffsetDeltas) bool { return edit(index, rec) })
 	}
 	return errors.Join(err, zw.Close())
 }
@@ -120,7 +120,7 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 // copyRecord reads one record and writes it to dst. The callback may change the record's timestamp
 // and offset deltas, or return false to drop the record. copyRecord returns the scratch buffer for
 // reuse.
-func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
+func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit func(*timestampAndOffsetDeltas) bool) ([]byte, error) {
 	size, ok := w.readVarint32()
 	end := w.consumed + int64(size)
 	ok = ok && w.skip(1) // Skip the unused record attributes.
@@ -128,12 +128,12 @@ func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit fun
 	offsetDelta, okOffset := w.readVarint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.readErrorOrDefault(errRecordCut)
+		return scratch, w.preferReadError(errRecordCut)
 	}
-	rec := recordDeltas{timestampDelta, offsetDelta}
+	rec := timestampAndOffsetDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.readErrorOrDefault(errRecordCut)
+			return scratch, w.preferReadError(errRecordCut)
 		}
 		return scratch, nil
 	}
@@ -148,14 +148,14 @@ func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit fun
 		// If the whole record is buffered, write it in one call, because many short writes
 		// slow down the compressor.
 		scratch = append(scratch, w.unreadBytes()[:rest]...)
-		w.advance(int(rest))
+		w.consumeBufferedBytes(int(rest))
 		rest = 0
 	}
 	if _, err := dst.Write(scratch); err != nil {
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.readErrorOrDefault(errRecordCut)
+		return scratch, w.preferReadError(errRecordCut)
 	}
 	return scratch, nil
 }

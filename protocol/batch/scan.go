@@ -1,7 +1,7 @@
 package batch
 
-// scannedRecord holds the fields of a record that the checks need.
-type scannedRecord struct {
+// recordDeltasAndKeyLength holds the fields of a record that the checks need.
+type recordDeltasAndKeyLength struct {
 	timestampDelta int64
 	offsetDelta    int32
 	keyLen         int32 // Negative if the key is null.
@@ -31,19 +31,19 @@ func readUvarint32Slow(p []byte, i int) (uint32, int) {
 // decodeZigzag32 decodes a zigzag-encoded number into a signed integer.
 func decodeZigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
-// fieldEndPosition returns the index just past a field of n bytes that starts at index i. A null field (n
+// recordFieldEndIndex returns the index just past a field of n bytes that starts at index i. A null field (n
 // < 0) has no bytes.
-func fieldEndPosition(i int, n int32) int {
+func recordFieldEndIndex(i int, n int32) int {
 	if n > 0 && i >= 0 {
 		return i + int(n)
 	}
 	return i
 }
 
-// readShortVarint reads a varint of one or two bytes at p[i], and returns its value and the index of
+// readUvarintUpToTwoBytes reads a varint of one or two bytes at p[i], and returns its value and the index of
 // the next byte. p must have at least i+2 bytes. If the varint has more than two bytes, the value is
 // wrong; the caller detects this by u >= tooLong.
-func readShortVarint(p []byte, i int) (u uint32, next int) {
+func readUvarintUpToTwoBytes(p []byte, i int) (u uint32, next int) {
 	u = uint32(p[i])
 	if u < 0x80 {
 		return u, i + 1
@@ -60,15 +60,15 @@ const tooLong = 1 << 14
 //
 // n is 0 if the fast path cannot handle the record, if the record is invalid, or if the record is too
 // close to the end of p. The caller must then use scanRecord.
-func scanRecordFast(p []byte) (s scannedRecord, n int) {
+func scanRecordFast(p []byte) (s recordDeltasAndKeyLength, n int) {
 	if len(p) < 9 {
 		return s, 0
 	}
-	size, i := readShortVarint(p, 0)
+	size, i := readUvarintUpToTwoBytes(p, 0)
 	end := i + int(size>>1)
-	ts, i := readShortVarint(p, i+1)
-	offset, i := readShortVarint(p, i)
-	key, i := readShortVarint(p, i)
+	ts, i := readUvarintUpToTwoBytes(p, i+1)
+	offset, i := readUvarintUpToTwoBytes(p, i)
+	key, i := readUvarintUpToTwoBytes(p, i)
 	if (size|ts|offset|key) >= tooLong || size&1 != 0 {
 		return s, 0
 	}
@@ -76,12 +76,12 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	if i+1 >= len(p) {
 		return s, 0
 	}
-	value, i := readShortVarint(p, i)
+	value, i := readUvarintUpToTwoBytes(p, i)
 	i += int(value>>1) * int(1-value&1)
 	if value >= tooLong || i >= len(p) || p[i] != 0 || i+1 != end {
 		return s, 0
 	}
-	return scannedRecord{
+	return recordDeltasAndKeyLength{
 		timestampDelta: int64(ts>>1) ^ -int64(ts&1),
 		offsetDelta:    decodeZigzag32(offset),
 		keyLen:         decodeZigzag32(key),
@@ -91,7 +91,7 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 // scanRecord validates one record. p holds the record's bytes after the length field. scanRecord
 // accepts the same records as Record.parse, but extracts only a few fields. It must be fast, because
 // it runs for every produced record.
-func scanRecord(p []byte) (s scannedRecord, err error) {
+func scanRecord(p []byte) (s recordDeltasAndKeyLength, err error) {
 	if len(p) < minRecordLen-1 {
 		return s, errRecordFields
 	}
@@ -109,8 +109,8 @@ func scanRecord(p []byte) (s scannedRecord, err error) {
 	s.offsetDelta = decodeZigzag32(u)
 	u, i = readUvarint32(p, i)
 	s.keyLen = decodeZigzag32(u)
-	u, i = readUvarint32(p, fieldEndPosition(i, s.keyLen))
-	u, i = readUvarint32(p, fieldEndPosition(i, decodeZigzag32(u)))
+	u, i = readUvarint32(p, recordFieldEndIndex(i, s.keyLen))
+	u, i = readUvarint32(p, recordFieldEndIndex(i, decodeZigzag32(u)))
 	switch {
 	case i < 0:
 		return s, errRecordFields
@@ -133,8 +133,8 @@ func scanRecordHeaders(p []byte, n int32) error {
 		if keyLen < 0 {
 			return errHeaderKey
 		}
-		u, i = readUvarint32(p, fieldEndPosition(i, keyLen))
-		if i = fieldEndPosition(i, decodeZigzag32(u)); i < 0 || i > len(p) {
+		u, i = readUvarint32(p, recordFieldEndIndex(i, keyLen))
+		if i = recordFieldEndIndex(i, decodeZigzag32(u)); i < 0 || i > len(p) {
 			return errRecordFields
 		}
 	}

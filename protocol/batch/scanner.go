@@ -19,7 +19,7 @@ type RecordScanner struct {
 	batch    Batch // Only the batch header.
 	win      *decompressingReader
 	left     int32 // Records not yet read.
-	record   scannedRecord
+	record   recordDeltasAndKeyLength
 	hasValue bool
 	err      error
 }

@@ -57,8 +57,8 @@ func (w *decompressingReader) close() {
 // unreadBytes returns the decompressed bytes that are not consumed.
 func (w *decompressingReader) unreadBytes() []byte { return w.buf[w.pos:w.end] }
 
-// advance consumes n buffered bytes.
-func (w *decompressingReader) advance(n int) {
+// consumeBufferedBytes consumes n buffered bytes.
+func (w *decompressingReader) consumeBufferedBytes(n int) {
 	w.pos += n
 	w.consumed += int64(n)
 }
@@ -97,7 +97,7 @@ func (w *decompressingReader) growBuffer(n int) bool {
 func (w *decompressingReader) readVarint32() (int32, bool) {
 	w.fillBuffer(maxVarint32Len)
 	v, n := decodeVarint32(w.unreadBytes())
-	w.advance(n)
+	w.consumeBufferedBytes(n)
 	return v, n > 0
 }
 
@@ -105,7 +105,7 @@ func (w *decompressingReader) readVarint32() (int32, bool) {
 func (w *decompressingReader) readVarint64() (int64, bool) {
 	w.fillBuffer(maxVarint64Len)
 	v, n := decodeVarint64(w.unreadBytes())
-	w.advance(n)
+	w.consumeBufferedBytes(n)
 	return v, n > 0
 }
 
@@ -128,15 +128,15 @@ func (w *decompressingReader) copyTo(dst io.Writer, n int64) bool {
 				return false
 			}
 		}
-		w.advance(len(part))
+		w.consumeBufferedBytes(len(part))
 		n -= int64(len(part))
 	}
 	return true
 }
 
-// readErrorOrDefault returns the error that ended reading, such as a decompression error. If there is
-// none, or if it is io.EOF, readErrorOrDefault returns its argument.
-func (w *decompressingReader) readErrorOrDefault(cut error) error {
+// preferReadError returns the error that ended reading, such as a decompression error. If there is
+// none, or if it is io.EOF, preferReadError returns its argument.
+func (w *decompressingReader) preferReadError(cut error) error {
 	if w.err != nil && !errors.Is(w.err, io.EOF) {
 		return w.err
 	}
@@ -148,50 +148,50 @@ func (w *decompressingReader) checkNoTrailingBytes() error {
 	if w.fillBuffer(1) {
 		return errRecordsRemain
 	}
-	return w.readErrorOrDefault(nil)
+	return w.preferReadError(nil)
 }
 
 // scanRecord consumes one record and checks that it is well-formed. maxBytes limits the record's size,
 // excluding its length field.
-func (w *decompressingReader) scanRecord(maxBytes int64) (scannedRecord, error) {
+func (w *decompressingReader) scanRecord(maxBytes int64) (recordDeltasAndKeyLength, error) {
 	if s, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
-		w.advance(n)
+		w.consumeBufferedBytes(n)
 		return s, nil
 	}
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return scannedRecord{}, w.readErrorOrDefault(errRecordCut)
+		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordCut)
 	}
 	if int64(size) > maxBytes {
-		return scannedRecord{}, &recordSizeError{int64(size), maxBytes}
+		return recordDeltasAndKeyLength{}, &recordSizeError{int64(size), maxBytes}
 	}
 	if int(size) > len(w.buf) {
 		s, _, err := w.scanLargeRecord(int64(size), nil)
 		return s, err
 	}
 	if !w.fillBuffer(int(size)) {
-		return scannedRecord{}, w.readErrorOrDefault(errRecordCut)
+		return recordDeltasAndKeyLength{}, w.preferReadError(errRecordCut)
 	}
 	s, err := scanRecord(w.unreadBytes()[:size])
-	w.advance(int(size))
+	w.consumeBufferedBytes(int(size))
 	return s, err
 }
 
 // scanRecordAndCopyKey consumes and validates one record of any size. It writes the record's key to the
 // given writer and reports whether the record has a value.
-func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s recordDeltasAndKeyLength, hasValue bool, err error) {
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return s, false, w.readErrorOrDefault(errRecordCut)
+		return s, false, w.preferReadError(errRecordCut)
 	}
 	if int(size) > len(w.buf) {
 		return w.scanLargeRecord(int64(size), key)
 	}
 	if !w.fillBuffer(int(size)) {
-		return s, false, w.readErrorOrDefault(errRecordCut)
+		return s, false, w.preferReadError(errRecordCut)
 	}
 	body := w.unreadBytes()[:size]
-	w.advance(int(size))
+	w.consumeBufferedBytes(int(size))
 	if s, err = scanRecord(body); err != nil {
 		return s, false, err
 	}
@@ -206,21 +206,21 @@ func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s scannedReco
 
 // scanLargeRecord scans, field by field, a record that is too large for the buffer. It writes the
 // record's key to the given writer, if that is not nil.
-func (w *decompressingReader) scanLargeRecord(size int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanLargeRecord(size int64, key io.Writer) (s recordDeltasAndKeyLength, hasValue bool, err error) {
 	end := w.consumed + size
 	s, hasValue, err = w.scanRecordFields(end, key)
 	if err != nil && w.consumed < end && !w.fillBuffer(1) {
 		err = errRecordCut // The data ended in the middle of the record.
 	}
 	if err != nil {
-		err = w.readErrorOrDefault(err)
+		err = w.preferReadError(err)
 	}
 	return s, hasValue, err
 }
 
 // scanRecordFields scans the fields of one record. end is the record's end position in the
 // decompressed stream.
-func (w *decompressingReader) scanRecordFields(end int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanRecordFields(end int64, key io.Writer) (s recordDeltasAndKeyLength, hasValue bool, err error) {
 	var ok [5]bool
 	var valueLen, headers int32
 	ok[0] = w.skip(1)
@@ -230,7 +230,7 @@ func (w *decompressingReader) scanRecordFields(end int64, key io.Writer) (s scan
 	if ok[0] && ok[1] && ok[2] && ok[3] && w.consumed+int64(s.keyLen) <= end && w.copyTo(key, int64(s.keyLen)) {
 		valueLen, ok[4] = w.readVarint32()
 	}
-	if !ok[4] || !w.trySkipRecordBytes(valueLen, end) {
+	if !ok[4] || !w.skipBytesWithinRecord(valueLen, end) {
 		return s, false, errRecordFields
 	}
 	headers, okHeaders := w.readVarint32()
@@ -258,17 +258,17 @@ func (w *decompressingReader) scanRecordHeader(end int64) error {
 	if ok && keyLen < 0 {
 		return errHeaderKey
 	}
-	if !ok || !w.trySkipRecordBytes(keyLen, end) {
+	if !ok || !w.skipBytesWithinRecord(keyLen, end) {
 		return errRecordFields
 	}
 	valueLen, ok := w.readVarint32()
-	if !ok || !w.trySkipRecordBytes(valueLen, end) {
+	if !ok || !w.skipBytesWithinRecord(valueLen, end) {
 		return errRecordFields
 	}
 	return nil
 }
 
-// trySkipRecordBytes skips n bytes. It returns false if they extend past the record's end position.
-func (w *decompressingReader) trySkipRecordBytes(n int32, end int64) bool {
+// skipBytesWithinRecord skips n bytes. It returns false if they extend past the record's end position.
+func (w *decompressingReader) skipBytesWithinRecord(n int32, end int64) bool {
 	return w.consumed+int64(n) <= end && w.skip(int64(n))
 }

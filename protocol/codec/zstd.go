@@ -124,15 +124,15 @@ func (d *zstdDecoder) Read(p []byte) (int, error) {
 	if n > 0 {
 		return n, nil // The next call gets the error again.
 	}
-	if err := d.restartWithFullWindow(); err != nil {
+	if err := d.retryWithOriginalWindowSize(); err != nil {
 		return 0, err
 	}
 	return d.wide.Read(p)
 }
 
-// restartWithFullWindow restarts decompression with the window size that the frame requests,
+// retryWithOriginalWindowSize restarts decompression with the window size that the frame requests,
 // and skips the output that Read has already returned.
-func (d *zstdDecoder) restartWithFullWindow() error {
+func (d *zstdDecoder) retryWithOriginalWindowSize() error {
 	wide := newZstdReader(zstdLongestWindowBytes)
 	zstdWide.Lock()
 	d.wide = wide

@@ -90,7 +90,7 @@ func TestDefaultsAreValid(t *testing.T) {
 }
 
 func TestCheckTopic(t *testing.T) {
-	defaults := config.LayeredSettings{}.TopicValueLookup()
+	defaults := config.LayeredSettings{}.TopicSettingGetter()
 	if _, err := config.ValidateTopicSettings(map[string]string{"foo.bar.baz": "1"}, defaults); !errors.As(err, new(*config.UnknownTopicSettingError)) {
 		t.Errorf("unknown name: %v", err)
 	}

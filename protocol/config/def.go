@@ -33,13 +33,13 @@ func (t ValueType) String() string {
 	}[t]
 }
 
-// SupportLevel is Moldau's level of support for a setting.
-type SupportLevel int8
+// SettingSupportLevel is Moldau's level of support for a setting.
+type SettingSupportLevel int8
 
 const (
 	// Inert settings are accepted, validated and returned by DescribeConfigs, but have no
 	// effect, because they configure components that Moldau does not have (thread pools, JMX).
-	Inert SupportLevel = iota
+	Inert SettingSupportLevel = iota
 	// Works means that the setting does what Kafka's documentation says.
 	Works
 	// Ignored marks the settings of a feature that this release lacks. If such a setting is set, the
@@ -53,7 +53,7 @@ const (
 
 // String returns the support level as `moldau config` prints it, for example "ignored with a
 // warning".
-func (c SupportLevel) String() string {
+func (c SettingSupportLevel) String() string {
 	return [...]string{"accepted without effect", "works", "ignored with a warning", "rejected"}[c]
 }
 
@@ -76,7 +76,7 @@ type SettingDefinition struct {
 	Default string // In the form that DescribeConfigs returns; see NoDefault.
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
-	Class     SupportLevel
+	Class     SettingSupportLevel
 	// Instead is set only if the broker ignores the setting. The text tells the user what the broker
 	// does instead of applying the setting.
 	Instead string
@@ -144,7 +144,7 @@ func (d *SettingDefinition) NormalizeValue(value string) (string, error) {
 			return "", d.newInvalidValueError(value, "Not a number of type "+d.Type.String())
 		}
 		if d.check.number != nil {
-			err = d.reasonToError(v, d.check.number(f))
+			err = d.invalidValueErrorOrNil(v, d.check.number(f))
 		}
 		v = formatJavaDouble(f)
 	case List:
@@ -164,7 +164,7 @@ func (d *SettingDefinition) NormalizeValue(value string) (string, error) {
 		v = strings.Join(items, ",")
 	default:
 		if d.check.text != nil {
-			err = d.reasonToError(v, d.check.text(v))
+			err = d.invalidValueErrorOrNil(v, d.check.text(v))
 		}
 	}
 	if err != nil {
@@ -217,7 +217,7 @@ func (d *SettingDefinition) newInvalidValueError(value, why string) error {
 	return &InvalidValueError{d.Name, value, why}
 }
 
-func (d *SettingDefinition) reasonToError(value, why string) error {
+func (d *SettingDefinition) invalidValueErrorOrNil(value, why string) error {
 	if why == "" {
 		return nil
 	}

@@ -41,10 +41,10 @@ func (l LayeredSettings) GroupSynonyms(d *SettingDefinition) []ValueWithSource {
 	return append(out, ValueWithSource{Name: d.Name, Value: d.Default, Source: SourceDefault})
 }
 
-// GroupValueLookup returns a function that looks up the effective value of a group setting by name.
+// GroupSettingGetter returns a function that looks up the effective value of a group setting by name.
 // The function clamps a dynamically set integer to the broker's current minimum and maximum, because
 // these limits may have changed after the value was set.
-func (l LayeredSettings) GroupValueLookup() ValueLookup {
+func (l LayeredSettings) GroupSettingGetter() SettingValueGetter {
 	return func(name string) string {
 		d, ok := LookupGroupSetting(name)
 		if !ok {
@@ -66,10 +66,10 @@ func (l LayeredSettings) GroupValueLookup() ValueLookup {
 	}
 }
 
-// DynamicGroupValues returns the effective values of the group settings that were set dynamically, or
+// DynamicGroupSettings returns the effective values of the group settings that were set dynamically, or
 // nil if there are none. This includes settings of the group itself, and dynamic broker settings that
 // have the same name with the prefix "group.".
-func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
+func (l LayeredSettings) DynamicGroupSettings() (values map[string]string) {
 	add := func(name string) {
 		if _, ok := LookupGroupSetting(name); !ok {
 			return
@@ -77,7 +77,7 @@ func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
 		if values == nil {
 			values = make(map[string]string)
 		}
-		values[name] = l.GroupValueLookup()(name)
+		values[name] = l.GroupSettingGetter()(name)
 	}
 	for name := range l.Group {
 		add(name)
@@ -100,7 +100,7 @@ func (l LayeredSettings) groupSettingBounds(name string) (least, most int64) {
 		if _, ok := LookupBrokerSetting(name); !ok {
 			return unbounded
 		}
-		return l.BrokerValueLookup().Int(name)
+		return l.BrokerSettingGetter().Int(name)
 	}
 	return bound(".min.", math.MinInt64), bound(".max.", math.MaxInt64)
 }
@@ -113,7 +113,7 @@ func (l LayeredSettings) ValidateGroupSettings() error {
 			return err
 		}
 	}
-	values := l.GroupValueLookup()
+	values := l.GroupSettingGetter()
 	for _, groupType := range []string{"consumer", "share", "streams"} {
 		session, heartbeat := groupType+".session.timeout.ms", groupType+".heartbeat.interval.ms"
 		if (l.Group[session] != "" || l.Group[heartbeat] != "") && values.Int(session) <= values.Int(heartbeat) {
@@ -130,7 +130,7 @@ func (l LayeredSettings) validateGroupSetting(name, given string) error {
 		return fmt.Errorf("Unknown group config name: %s", name)
 	}
 	value, err := d.NormalizeValue(given)
-	switch assignors := SplitList(l.BrokerValueLookup()(streamsAssignors)); {
+	switch assignors := SplitList(l.BrokerSettingGetter()(streamsAssignors)); {
 	case err != nil:
 		return err
 	case d.Type == Int:

@@ -19,7 +19,7 @@ func TestDynamicGroupValues(t *testing.T) {
 		"share.delivery.count.limit": "7", "share.renew.acknowledge.enable": "false",
 		"share.assignment.interval.ms": "1", "consumer.assignment.interval.ms": "3",
 	}
-	if diff := cmp.Diff(want, layers.DynamicGroupValues()); diff != "" {
+	if diff := cmp.Diff(want, layers.DynamicGroupSettings()); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -122,8 +122,8 @@ func (l LayeredSettings) EffectiveBrokerValue(d *SettingDefinition) string {
 	return d.Default
 }
 
-// TopicValueLookup returns a function that looks up the effective value of a topic setting by name.
-func (l LayeredSettings) TopicValueLookup() ValueLookup {
+// TopicSettingGetter returns a function that looks up the effective value of a topic setting by name.
+func (l LayeredSettings) TopicSettingGetter() SettingValueGetter {
 	return func(name string) string {
 		d, ok := LookupTopicSetting(name)
 		if !ok {
@@ -133,8 +133,8 @@ func (l LayeredSettings) TopicValueLookup() ValueLookup {
 	}
 }
 
-// BrokerValueLookup returns a function that looks up the effective value of a broker setting by name.
-func (l LayeredSettings) BrokerValueLookup() ValueLookup {
+// BrokerSettingGetter returns a function that looks up the effective value of a broker setting by name.
+func (l LayeredSettings) BrokerSettingGetter() SettingValueGetter {
 	return func(name string) string {
 		d, ok := LookupBrokerSetting(name)
 		if !ok {
@@ -166,12 +166,12 @@ func brokerSynonymNames(name string) []string {
 	return []string{name}
 }
 
-// ValueLookup is a function that looks up a setting's value by name. Its methods panic if they cannot
+// SettingValueGetter is a function that looks up a setting's value by name. Its methods panic if they cannot
 // parse a number. That would be a bug, because every value is validated when it is set.
-type ValueLookup func(name string) string
+type SettingValueGetter func(name string) string
 
 // Int returns the named setting as an integer.
-func (v ValueLookup) Int(name string) int64 {
+func (v SettingValueGetter) Int(name string) int64 {
 	n, err := strconv.ParseInt(v(name), 10, 64)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: setting %s has the value %q: %v", name, v(name), err))
@@ -180,7 +180,7 @@ func (v ValueLookup) Int(name string) int64 {
 }
 
 // Float returns the named setting as a floating-point number.
-func (v ValueLookup) Float(name string) float64 {
+func (v SettingValueGetter) Float(name string) float64 {
 	n, err := strconv.ParseFloat(v(name), 64)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: setting %s has the value %q: %v", name, v(name), err))
@@ -189,11 +189,11 @@ func (v ValueLookup) Float(name string) float64 {
 }
 
 // Bool returns the named setting as a boolean.
-func (v ValueLookup) Bool(name string) bool { return v(name) == "true" }
+func (v SettingValueGetter) Bool(name string) bool { return v(name) == "true" }
 
 // DurationFromMillis converts the named setting from milliseconds to a Duration, capped at the maximum
 // Duration.
-func (v ValueLookup) DurationFromMillis(name string) time.Duration {
+func (v SettingValueGetter) DurationFromMillis(name string) time.Duration {
 	n := v.Int(name)
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	if n > most {

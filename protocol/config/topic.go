@@ -86,7 +86,7 @@ func ValidateTopicSettings(set map[string]string, def func(name string) string) 
 		}
 		return def(name)
 	}
-	least, most := ValueLookup(value).Int(MinCompactionLagMs), ValueLookup(value).Int(MaxCompactionLagMs)
+	least, most := SettingValueGetter(value).Int(MinCompactionLagMs), SettingValueGetter(value).Int(MaxCompactionLagMs)
 	if least > most {
 		return nil, &ConflictingSettingsError{fmt.Sprintf("conflict topic config setting %s (%d) > %s (%d)",
 			MinCompactionLagMs, least, MaxCompactionLagMs, most)}

@@ -80,8 +80,8 @@ func (g GoldenFile) Bytes() (all []byte) {
 	return all
 }
 
-// Annotations returns the annotation text of each field.
-func (g GoldenFile) Annotations() (all FieldAnnotations) {
+// FieldNamesAndValues returns the annotation text of each field.
+func (g GoldenFile) FieldNamesAndValues() (all FieldNameValueList) {
 	for _, f := range g {
 		if f.Note != "" {
 			all = append(all, f.Note)
@@ -90,11 +90,11 @@ func (g GoldenFile) Annotations() (all FieldAnnotations) {
 	return all
 }
 
-// FieldAnnotations lists decoded fields as "name value" strings, the format of the annotations in a
+// FieldNameValueList lists decoded fields as "name value" strings, the format of the annotations in a
 // golden file.
-type FieldAnnotations []string
+type FieldNameValueList []string
 
 // Add appends an annotation with the field's name and value.
-func (n *FieldAnnotations) Add(name string, value any) {
+func (n *FieldNameValueList) Add(name string, value any) {
 	*n = append(*n, fmt.Sprintf("%s %v", name, value))
 }

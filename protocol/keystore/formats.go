@@ -181,16 +181,16 @@ func (s unparsedStore) decodePKCS12(withKey bool) (key any, certs []*x509.Certif
 	}
 	certs = append([]*x509.Certificate{first}, others...)
 	if !withKey {
-		certs = removeLeafCertIssuers(certs)
+		certs = removeIssuersOfLeafCert(certs)
 	}
 	return key, certs, nil
 }
 
-// removeLeafCertIssuers removes the issuer chain of certs[0] from certs. certs[0] is the certificate
+// removeIssuersOfLeafCert removes the issuer chain of certs[0] from certs. certs[0] is the certificate
 // of the private key. The reason is that Java does not trust this chain when it uses a PKCS12
 // keystore as a truststore. Java does trust an issuer that the file contains a second time, as a
 // separate entry. So the function removes only one copy of each issuer.
-func removeLeafCertIssuers(certs []*x509.Certificate) []*x509.Certificate {
+func removeIssuersOfLeafCert(certs []*x509.Certificate) []*x509.Certificate {
 	for c := certs[0]; !bytes.Equal(c.RawIssuer, c.RawSubject); {
 		i := slices.IndexFunc(certs, func(issuer *x509.Certificate) bool { return bytes.Equal(issuer.RawSubject, c.RawIssuer) })
 		if i < 0 {

@@ -42,15 +42,15 @@ type KeyAndTrustStores struct {
 // ReadUnparsedStores loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
 func ReadUnparsedStores(get SettingLookup) (s UnparsedStores, err error) {
 	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
-	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
+	if s.keys, err = readKeystoreOrTruststore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
 		return s, err
 	}
 	s.keyPassword = get("ssl.key.password")
-	s.trusted, err = readStore(get, "ssl.truststore", "ssl.truststore.certificates", get("ssl.truststore.certificates"))
+	s.trusted, err = readKeystoreOrTruststore(get, "ssl.truststore", "ssl.truststore.certificates", get("ssl.truststore.certificates"))
 	return s, err
 }
 
-func readStore(get SettingLookup, prefix, inlineSetting, inline string) (unparsedStore, error) {
+func readKeystoreOrTruststore(get SettingLookup, prefix, inlineSetting, inline string) (unparsedStore, error) {
 	path := get(prefix + ".location")
 	switch {
 	case path != "" && inline != "":

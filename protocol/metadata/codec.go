@@ -229,7 +229,9 @@ func (c *fieldCodec) readOrWriteInt32s(v *[]int32) { readOrWriteArray(c, v, 4, c
 func (c *fieldCodec) readOrWriteNullableInt32s(v *[]int32) {
 	readOrWriteNullableArray(c, v, 4, c.readOrWriteInt32)
 }
+
 func (c *fieldCodec) readOrWriteUUIDs(v *[][16]byte) { readOrWriteArray(c, v, 16, c.readOrWriteUUID) }
+
 func (c *fieldCodec) readOrWriteNullableUUIDs(v *[][16]byte) {
 	readOrWriteNullableArray(c, v, 16, c.readOrWriteUUID)
 }

@@ -104,9 +104,9 @@ func ParseVersionLevel(s string) (VersionLevel, bool) {
 	return 0, false
 }
 
-// HasFormatChangedSince reports whether a downgrade from l to the given older level can lose
+// HasRecordFormatChangedSince reports whether a downgrade from l to the given older level can lose
 // records or fields.
-func (l VersionLevel) HasFormatChangedSince(older VersionLevel) bool {
+func (l VersionLevel) HasRecordFormatChangedSince(older VersionLevel) bool {
 	for ; l > older; l-- {
 		if levels[l-Level33IV3].changed {
 			return true

@@ -36,7 +36,7 @@ func TestChangedSince(t *testing.T) {
 		"4.3-IV0 to 4.2-IV1 loses cordons":   {Level43IV0, Level42IV1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := tc.from.HasFormatChangedSince(tc.to); got != tc.want {
+			if got := tc.from.HasRecordFormatChangedSince(tc.to); got != tc.want {
 				t.Errorf("got %v", got)
 			}
 		})

@@ -107,6 +107,6 @@ func (m Mechanism) CredentialFromSaltedPassword(user string, salted, salt []byte
 	}
 }
 
-// TokenHMAC returns the HMAC of a delegation token. Its base64 form is the token's SCRAM password.
+// DelegationTokenHMAC returns the HMAC of a delegation token. Its base64 form is the token's SCRAM password.
 // secret is Kafka's delegation.token.secret.key.
-func TokenHMAC(secret, tokenID string) []byte { return SHA512.HMAC([]byte(secret), tokenID) }
+func DelegationTokenHMAC(secret, tokenID string) []byte { return SHA512.HMAC([]byte(secret), tokenID) }

@@ -45,7 +45,7 @@ func TestCredential(t *testing.T) {
 // TestTokenHMAC is test case 2 of RFC 4231.
 func TestTokenHMAC(t *testing.T) {
 	const want = "164b7a7bfcf819e2e395fbe73b56e0a387bd64222e831fd610270cd7ea2505549758bf75c05a994a6d034f65f8f0e6fdcaeab1a34d4a6b4b636e070a38bce737"
-	if got := hex.EncodeToString(TokenHMAC("Jefe", "what do ya want for nothing?")); got != want {
+	if got := hex.EncodeToString(DelegationTokenHMAC("Jefe", "what do ya want for nothing?")); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -41,7 +41,7 @@ func (a asks) FindCoordinator(ctx context.Context, _ string) (int32, error) { re
 func (a asks) WriteTxnMarker(ctx context.Context, _ int32, _ coordinator.TxnMarker) error {
 	return a.wait(ctx)
 }
-func (a asks) OffsetsPartition(string) int32 { return 0 }
+func (a asks) OffsetsTopicPartition(string) int32 { return 0 }
 
 // waits counts the fetch watches and offset waiters of a node's partitions. It reads private
 // fields, because package replica does not export these numbers.
@@ -70,7 +70,7 @@ func newWaiting(t *testing.T) *waiting {
 	n.HandlerEnv, n.id = api.NewCopiedNode(t)
 	a := asks{waiting: &n.asked}
 	n.Groups, n.Transactions = a, a
-	n.Control = func(ctx context.Context, _ controller.Request) (kmsg.Response, error) { return nil, a.wait(ctx) }
+	n.Control = func(ctx context.Context, _ controller.ClientRequest) (kmsg.Response, error) { return nil, a.wait(ctx) }
 	n.AutoCreate = func(ctx context.Context, _ string, _ api.ControllerSender) error { return a.wait(ctx) }
 	n.Features = func() api.Features {
 		return api.Features{Finalized: map[string]int16{"group.version": 1, "streams.version": 1}}

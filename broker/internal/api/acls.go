@@ -45,14 +45,14 @@ func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *RawRequest, req
 
 // serveCreateACLs serves CreateAcls (30), versions 0 to 3.
 func serveCreateACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
-	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
+	return env.createOrDeleteACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.CreateACLsResponse{Results: slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Creations))}
 	})
 }
 
 // serveDeleteACLs serves DeleteAcls (31), versions 0 to 3.
 func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
-	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
+	return env.createOrDeleteACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.DeleteACLsResponse{Results: slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Filters))}
 	})
 }
@@ -60,7 +60,7 @@ func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req
 // errorResponseFunc returns a response in which the whole request fails with one error.
 type errorResponseFunc func(code int16, message *string) kmsg.Response
 
-func (e *HandlerEnv) changeACLs(ctx context.Context, call *RawRequest, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+func (e *HandlerEnv) createOrDeleteACLs(ctx context.Context, call *RawRequest, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
 	if e.Authorizer == nil {
 		return fail(kerr.SecurityDisabled.Code, new("No Authorizer is configured.")), nil
 	}
@@ -72,7 +72,7 @@ func (e *HandlerEnv) callControllerIfAuthorized(ctx context.Context, call *RawRe
 	if !e.mayAccessCluster(call.Conn, op) {
 		return fail(kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
-	resp, err := e.Control(ctx, controller.Request{Body: req})
+	resp, err := e.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return fail(controllerErrorCode(err), nil), ctx.Err()
 	}

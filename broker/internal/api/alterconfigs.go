@@ -31,7 +31,7 @@ func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 		func(rest []kmsg.AlterConfigsRequestResource) (map[configResource]kmsg.AlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.sendToControllerAsClient(ctx, call, &body)
+			out, err := env.sendToControllerOnBehalfOfClient(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
@@ -64,7 +64,7 @@ func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *Ra
 		func(rest []kmsg.IncrementalAlterConfigsRequestResource) (map[configResource]kmsg.IncrementalAlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.sendToControllerAsClient(ctx, call, &body)
+			out, err := env.sendToControllerOnBehalfOfClient(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
@@ -190,7 +190,7 @@ func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, r
 		case o.Op == kmsg.IncrementalAlterConfigOpSet:
 			after[o.Key] = *o.Value
 		default:
-			after[o.Key] = o.ApplyToList(after[o.Key])
+			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
 		}
 	}
 	if err := e.CheckDynamicSettings(after); err != nil {

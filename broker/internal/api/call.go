@@ -113,8 +113,8 @@ type RequestBodyStream interface {
 	// the next Peek. protocol.ErrFrameEnd means that the request has fewer than n bytes left;
 	// any other error comes from the connection.
 	Peek(n int) ([]byte, error)
-	// Skip discards the next n bytes. The caller must first have read these bytes with Peek.
-	Skip(n int)
+	// DiscardPeekedBytes discards the next n bytes. The caller must first have read these bytes with Peek.
+	DiscardPeekedBytes(n int)
 	// RemainingFrameBytes returns how many bytes of the request have not been consumed with Skip yet.
 	RemainingFrameBytes() int
 }
@@ -169,10 +169,10 @@ func (p ResponsePart) Len() int {
 // stays readable until EncodedResponse.Release.
 type FileRange interface {
 	Len() int
-	// AppendMappedBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
+	// AppendMmapBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
 	// only be passed to writev; Go code must not read them. If the file is not mapped, the method
 	// appends nothing and returns false.
-	AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool)
+	AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool)
 	// ReadAt copies len(p) bytes, beginning at off, into p.
 	ReadAt(p []byte, off int64) (int, error)
 	// File returns the file descriptor and the start position of this range of log data, for sendfile.

@@ -72,7 +72,7 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *RawRequest
 		return resp, env.describeControllers(ctx, call, resp)
 	}
 	im := env.Image()
-	resp.ClusterID, resp.ControllerID = im.ClusterID, env.chooseAdminBrokerID(env.liveBrokers(call.Conn, im))
+	resp.ClusterID, resp.ControllerID = im.ClusterID, env.controllerIDForClients(env.liveBrokers(call.Conn, im))
 	for b := range im.Brokers() {
 		host, port, ok := env.advertisedEndpoint(call.Conn, b)
 		if !ok || b.Fenced && !req.IncludeFencedBrokers {
@@ -213,10 +213,10 @@ func (e *HandlerEnv) liveBrokers(c *Conn, im *controller.Image) []*controller.Br
 	return out
 }
 
-// chooseAdminBrokerID returns the broker that responses name as the controller, so that clients send
+// controllerIDForClients returns the broker that responses name as the controller, so that clients send
 // admin requests to it. Any live broker will do, because every broker serves admin requests. Kafka
-// picks one at random. chooseAdminBrokerID prefers this broker, and returns -1 if no broker is alive.
-func (e *HandlerEnv) chooseAdminBrokerID(alive []*controller.Broker) int32 {
+// picks one at random. controllerIDForClients prefers this broker, and returns -1 if no broker is alive.
+func (e *HandlerEnv) controllerIDForClients(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {
 			return b.ID
@@ -269,7 +269,7 @@ func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *RawRequest,
 		return resp, nil
 	}
 	resp.ErrorMessage = kmsg.StringPtr("")
-	if !requestsOnlyMetadataPartition(req) {
+	if !isMetadataPartitionOnlyRequest(req) {
 		unknown := kerr.UnknownTopicOrPartition
 		for _, t := range req.Topics {
 			rt := kmsg.NewDescribeQuorumResponseTopic()
@@ -334,8 +334,8 @@ func toQuorumResponseNodes(voters []QuorumReplica) []kmsg.DescribeQuorumResponse
 	return out
 }
 
-// requestsOnlyMetadataPartition reports whether a request names only the partition of the metadata log.
-func requestsOnlyMetadataPartition(req *kmsg.DescribeQuorumRequest) bool {
+// isMetadataPartitionOnlyRequest reports whether a request names only the partition of the metadata log.
+func isMetadataPartitionOnlyRequest(req *kmsg.DescribeQuorumRequest) bool {
 	return len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopic &&
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 }
@@ -347,7 +347,7 @@ func serveElectLeaders(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newElectLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.Request{Body: req})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newElectLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -380,7 +380,7 @@ func serveAlterReassignments(ctx context.Context, env *HandlerEnv, call *RawRequ
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newAlterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.Request{Body: req})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newAlterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -411,7 +411,7 @@ func serveListReassignments(ctx context.Context, env *HandlerEnv, call *RawReque
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		return newListReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.Request{Body: req})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newListReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -457,7 +457,7 @@ func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *RawRequest,
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
-	out, err := env.Control(ctx, controller.Request{Body: req})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		resp.ErrorCode = controllerErrorCode(err)
 		return resp, ctx.Err()

@@ -128,7 +128,7 @@ func TestPlacementRefused(t *testing.T) {
 			t.Run(name+"/"+tc.what, func(t *testing.T) {
 				n := newNode(t, 1)
 				n.Authorizer = authorizeFunc(deny(tc.denied))
-				n.Control = func(context.Context, controller.Request) (kmsg.Response, error) {
+				n.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 					if tc.control == nil {
 						t.Error("the controller was asked")
 					}

@@ -161,7 +161,7 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 			env := rightsNode(t)
 			control := env.Control
 			asked := false
-			env.Control = func(ctx context.Context, rq controller.Request) (kmsg.Response, error) {
+			env.Control = func(ctx context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 				asked = true
 				return control(ctx, rq)
 			}
@@ -170,7 +170,7 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 			}
 			a := &authorizer{asked: map[string]bool{}, grants: func(string) bool { return false }}
 			env.Authorizer = authorizeFunc(a.authorize)
-			env.Control = func(context.Context, controller.Request) (kmsg.Response, error) {
+			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 				return nil, errors.New("the controller was asked")
 			}
 			if diff := cmp.Diff([]string{lacking}, alter(t, env, older, tc)); diff != "" {

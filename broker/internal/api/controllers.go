@@ -64,7 +64,7 @@ func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func
 			*errorCode(resp) = kerr.ClusterAuthorizationFailed.Code
 			return resp, nil
 		}
-		out, err := env.Ask(ctx, controller.Request{Body: req})
+		out, err := env.Ask(ctx, controller.ClientRequest{Body: req})
 		if err != nil {
 			*errorCode(resp) = controllerErrorCode(err)
 			return resp, ctx.Err()
@@ -77,13 +77,13 @@ func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func
 // because on a controller listener Fetch reads only the metadata log.
 func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, req Q) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		return newRaftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
+		return newKRaftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
 	}
 	return sendRaftRequest[R](ctx, env, req)
 }
 
-// newRaftErrorResponse returns a response that fails a whole KRaft request with the given error code.
-func newRaftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
+// newKRaftErrorResponse returns a response that fails a whole KRaft request with the given error code.
+func newKRaftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))   // All these responses have the field.
 	if fetched, ok := resp.(*kmsg.FetchResponse); ok && req.GetVersion() < 13 { // Old versions have the error in each partition.
@@ -149,7 +149,7 @@ func unregisterNode[R kmsg.Response](ctx context.Context, env *HandlerEnv, call 
 		*errorCode = kerr.ClusterAuthorizationFailed.Code
 		return failed, nil
 	}
-	out, err := env.Control(ctx, controller.Request{Body: req})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		*errorCode = controllerErrorCode(err)
 		return failed, ctx.Err()

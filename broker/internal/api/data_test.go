@@ -51,7 +51,7 @@ func newNode(t *testing.T, brokers int) *node1 {
 	n.HandlerEnv = &HandlerEnv{
 		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
 		Image: n.image, Replicas: n.manager, Transactions: newTxns(),
-		Settings: func() config.ValueLookup { return config.LayeredSettings{}.BrokerValueLookup() },
+		Settings: func() config.SettingValueGetter { return config.LayeredSettings{}.BrokerSettingGetter() },
 		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
 		Audit: func(_ *RawRequest, resp kmsg.Response) {
 			if found := FindUnknownServerErrors(resp); found != nil {

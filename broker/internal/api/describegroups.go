@@ -88,7 +88,7 @@ func newDescribeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroups
 func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), newConsumerGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), newDescribeConsumerGroupErrorResult,
 		func(id string) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
 			return env.describeConsumerGroup(ctx, call, *req, id)
 		})
@@ -137,8 +137,8 @@ func (e *HandlerEnv) describeConsumerGroup(ctx context.Context, call *RawRequest
 		return g, err
 	}
 	g = out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
-	if !e.mayDescribeAllTopics(call.Conn, assignedTopics(g)) {
-		g = newConsumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+	if !e.mayDescribeAllTopics(call.Conn, topicsAssignedToMembers(g)) {
+		g = newDescribeConsumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 		g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
 	}
 	if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
@@ -147,15 +147,15 @@ func (e *HandlerEnv) describeConsumerGroup(ctx context.Context, call *RawRequest
 	return g, nil
 }
 
-func newConsumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
+func newDescribeConsumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
 	g := kmsg.NewConsumerGroupDescribeResponseGroup()
 	g.Group, g.ErrorCode = id, errorCode
 	return g
 }
 
-// assignedTopics lists the topics in the current and target assignments of the group's members. It
+// topicsAssignedToMembers lists the topics in the current and target assignments of the group's members. It
 // omits topics that members only subscribe to, because those need no authorization check.
-func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
+func topicsAssignedToMembers(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
 	for _, m := range g.Members {
 		for _, a := range []kmsg.Assignment{m.Assignment, m.TargetAssignment} {
 			for _, t := range a.TopicPartitions {

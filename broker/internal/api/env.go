@@ -61,15 +61,15 @@ type HandlerEnv struct {
 	// machine.
 	Misled func(conn *Conn, host string)
 	// Settings returns the current settings of this broker.
-	Settings func() config.ValueLookup
+	Settings func() config.SettingValueGetter
 	// Layers returns the settings of this broker, grouped by their source.
 	Layers func(*controller.Image) config.LayeredSettings
 	// Control sends a request to the controller and waits until the resulting metadata changes are
 	// committed. It then waits up to one more second for this broker to apply the changes.
-	Control func(ctx context.Context, req controller.Request) (kmsg.Response, error)
+	Control func(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error)
 	// Ask sends a request to the controller in this process and waits until the resulting changes are
 	// committed. It fails with NOT_CONTROLLER if the active controller is not in this process.
-	Ask func(ctx context.Context, req controller.Request) (kmsg.Response, error)
+	Ask func(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error)
 	// Active reports whether the active controller is in this process. The function is nil in a
 	// single-node cluster.
 	Active func() bool

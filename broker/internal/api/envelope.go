@@ -22,7 +22,7 @@ import (
 func (e *HandlerEnv) forwardToController(ctx context.Context, call *RawRequest) (answer EncodedResponse, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
-		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientID(call),
+		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientIDBytes(call),
 	})
 	req.RequestData = append(req.RequestData, call.Body...)
 	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal, call.Conn.ByToken)
@@ -42,9 +42,9 @@ func (e *HandlerEnv) mustForwardToController(call *RawRequest) bool {
 	return !call.Conn.Controller && e.Active != nil && !e.Active()
 }
 
-// sendToControllerAsClient sends req to the active controller on behalf of the client that sent call.
+// sendToControllerOnBehalfOfClient sends req to the active controller on behalf of the client that sent call.
 // The controller applies that client's permissions and controller_mutation_rate quota to req.
-func (e *HandlerEnv) sendToControllerAsClient(ctx context.Context, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
+func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForwardToController(call) {
 		changed := *call
 		changed.Key, changed.Version, changed.Body = req.Key(), req.GetVersion(), req.AppendTo(nil)
@@ -52,7 +52,7 @@ func (e *HandlerEnv) sendToControllerAsClient(ctx context.Context, call *RawRequ
 			return decodeForwardedResponse(&changed, answer)
 		}
 	}
-	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowTopicAutoCreation})
+	return e.Control(ctx, controller.ClientRequest{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowTopicAutoCreation})
 }
 
 func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Response, error) {
@@ -65,9 +65,9 @@ func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Res
 	return resp, resp.ReadFrom(body)
 }
 
-// throttleForwardedResponse applies the client's quotas to the response of a forwarded request. This
+// applyQuotasToForwardedResponse applies the client's quotas to the response of a forwarded request. This
 // broker must do the throttling, because the client is not connected to the controller.
-func (e *HandlerEnv) throttleForwardedResponse(call *RawRequest, answer EncodedResponse) (EncodedResponse, error) {
+func (e *HandlerEnv) applyQuotasToForwardedResponse(call *RawRequest, answer EncodedResponse) (EncodedResponse, error) {
 	if call.meter == nil {
 		return answer, nil
 	}
@@ -78,7 +78,7 @@ func (e *HandlerEnv) throttleForwardedResponse(call *RawRequest, answer EncodedR
 	return e.serializeResponse(call, call.Version, resp), nil
 }
 
-func clientID(call *RawRequest) []byte {
+func clientIDBytes(call *RawRequest) []byte {
 	if call.ClientID == nil {
 		return nil
 	}

@@ -27,7 +27,7 @@ func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
 			return true
 		}),
 		Image: newNode(t, 1).Image,
-		Control: func(_ context.Context, req controller.Request) (kmsg.Response, error) {
+		Control: func(_ context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 			resp := req.Body.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 			message := "done"
 			resp.ErrorMessage = &message
@@ -76,7 +76,7 @@ func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 
 func TestEnvelopeFailsIfControllerResignsDuringRequest(t *testing.T) {
 	there := controllerNode(t, new(true), new(""))
-	there.Control = func(context.Context, controller.Request) (kmsg.Response, error) {
+	there.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
 	}
 	var got int16
@@ -143,7 +143,7 @@ func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 // TestNodesAreToldWhoIsNoController holds that a request of a broker to a controller that is
 // not active gets NOT_CONTROLLER, so that the broker looks for the other one.
 func TestNodesAreToldWhoIsNoController(t *testing.T) {
-	env := &HandlerEnv{Ask: func(context.Context, controller.Request) (kmsg.Response, error) {
+	env := &HandlerEnv{Ask: func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
 	}}
 	for key, r := range betweenNodes {

@@ -83,7 +83,7 @@ func TestCodesOfCoordinators(t *testing.T) {
 		error(&replica.NotLeaderError{}):          {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.NotLeaderForPartition, kerr.NotLeaderForPartition},
 		error(&producer.CoordinatorFencedError{}): {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.TransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	} {
-		got := [4]int16{CoordinatorErrorCode(err), controllerErrorCode(err), groupTxnMarkerErrorCode(err), txnOffsetCommitErrorCode(err)}
+		got := [4]int16{CoordinatorErrorCode(err), controllerErrorCode(err), groupCoordinatorMarkerErrorCode(err), txnOffsetCommitErrorCode(err)}
 		if want := [4]int16{want.coordinator.Code, want.control.Code, want.mark.Code, want.commit.Code}; got != want {
 			t.Errorf("%v: %d, want %d", err, got, want)
 		}
@@ -100,17 +100,17 @@ func TestCodesByVersion(t *testing.T) {
 		"fenced before 2, in 1":       {downgradeProducerFencedCode(2, 1, fenced), epoch},
 		"fenced before 2, in 2":       {downgradeProducerFencedCode(2, 2, fenced), fenced},
 		"another before 2, in 1":      {downgradeProducerFencedCode(2, 1, kerr.InvalidTxnState.Code), kerr.InvalidTxnState.Code},
-		"loading, in 1":               {txnOffsetCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
-		"loading, in 2":               {txnOffsetCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
-		"unknown partition":           {txnOffsetCommitCodeForClient(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas":         {txnOffsetCommitCodeForClient(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas, after":  {txnOffsetCommitCodeForClient(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"timed out":                   {txnOffsetCommitCodeForClient(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not the leader":              {txnOffsetCommitCodeForClient(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
-		"the disk failed":             {txnOffsetCommitCodeForClient(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
-		"message too large":           {txnOffsetCommitCodeForClient(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"record list too large":       {txnOffsetCommitCodeForClient(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"what a coordinator says":     {txnOffsetCommitCodeForClient(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
+		"loading, in 1":               {toClientTxnOffsetCommitErrorCode(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
+		"loading, in 2":               {toClientTxnOffsetCommitErrorCode(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
+		"unknown partition":           {toClientTxnOffsetCommitErrorCode(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas":         {toClientTxnOffsetCommitErrorCode(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas, after":  {toClientTxnOffsetCommitErrorCode(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"timed out":                   {toClientTxnOffsetCommitErrorCode(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not the leader":              {toClientTxnOffsetCommitErrorCode(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
+		"the disk failed":             {toClientTxnOffsetCommitErrorCode(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
+		"message too large":           {toClientTxnOffsetCommitErrorCode(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"record list too large":       {toClientTxnOffsetCommitErrorCode(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"what a coordinator says":     {toClientTxnOffsetCommitErrorCode(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
 		"offset not available, in 4":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 4), kerr.LeaderNotAvailable.Code},
 		"offset not available, in 5":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 5), kerr.OffsetNotAvailable.Code},
 		"not the leader, in 4":        {listOffsetsErrorCode(&replica.NotLeaderError{}, 4), kerr.NotLeaderForPartition.Code},

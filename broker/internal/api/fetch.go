@@ -80,7 +80,7 @@ type partitionFetchState struct {
 	ask       session.PartitionToRead
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
-	out       fetchedPartition
+	out       fetchPartitionResult
 	span      logstore.BatchSpan
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
@@ -206,7 +206,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		return true // The response will be an error.
 	}
 	for _, a := range asks {
-		f.reads = append(f.reads, f.resolvePartition(a))
+		f.reads = append(f.reads, f.findAndAuthorizePartition(a))
 	}
 	if watch {
 		f.fetches.watchPartitions(f.poll, f.reads)
@@ -226,7 +226,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		if r.partition != nil {
 			f.readPartitionRecords(r, left, minOne, again)
 		}
-		size := r.out.size()
+		size := r.out.recordsSize()
 		minOne = minOne && size == 0
 		left = max(0, left-size)
 		bytes += size + r.span.OmittedPartialBatchBytes()
@@ -243,8 +243,8 @@ func (f *fetchOperation) topicName(id [16]byte) string {
 	return ""
 }
 
-// resolvePartition finds the replica of a partition and checks whether the client may read it.
-func (f *fetchOperation) resolvePartition(a session.PartitionToRead) partitionFetchState {
+// findAndAuthorizePartition finds the replica of a partition and checks whether the client may read it.
+func (f *fetchOperation) findAndAuthorizePartition(a session.PartitionToRead) partitionFetchState {
 	r := partitionFetchState{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {
@@ -351,7 +351,7 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) Encode
 		if r := &f.reads[i]; r.included {
 			f.addLeaderHint(r)
 			resp.parts = append(resp.parts, r.out)
-			bytes += r.out.size()
+			bytes += r.out.recordsSize()
 			f.env.Requests.CountError(f.call.Key, r.out.code)
 			if r.partition != nil {
 				r.partition.CountFetchTraffic(r.span.Len(), f.isFromFollower())

@@ -110,7 +110,7 @@ func unwatchPartition(e *session.CachedPartition) {
 func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, w := range poll.listener.waiter.TakeChangedWatches(nil) {
+	for _, w := range poll.listener.waiter.DrainChangedPartitions(nil) {
 		poll.Session.MarkPartitionChanged(w.Tag.(*session.CachedPartition))
 	}
 	if poll.HasNewerRequest() {
@@ -155,13 +155,13 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, rea
 	for i := range reads {
 		r := &reads[i]
 		r.included = poll.RecordReadResult(r.ask.CachedPartition, session.PartitionReadResult{
-			Bytes: r.out.size(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
+			Bytes: r.out.recordsSize(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
 			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, ReadAgain: r.readAgain,
 		})
 	}
 	id, err = poll.Finish(now, f.mu.rng)
 	f.unwatchClosedSessionsLocked(poll.FetchContext)
-	f.unwatchIfSessionlessLocked(poll.FetchContext)
+	f.unwatchPartitionsIfSessionlessLocked(poll.FetchContext)
 	return id, err
 }
 
@@ -169,12 +169,12 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, rea
 func (f *FetchSessions) cancelFetch(poll fetchSessionContext) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.unwatchIfSessionlessLocked(poll.FetchContext)
+	f.unwatchPartitionsIfSessionlessLocked(poll.FetchContext)
 }
 
-// unwatchIfSessionlessLocked stops the change notifications for the partitions of a fetch. It does
+// unwatchPartitionsIfSessionlessLocked stops the change notifications for the partitions of a fetch. It does
 // nothing if the fetch has a cached session, because later fetches still need the notifications.
-func (f *FetchSessions) unwatchIfSessionlessLocked(poll *session.FetchContext) {
+func (f *FetchSessions) unwatchPartitionsIfSessionlessLocked(poll *session.FetchContext) {
 	if poll.IsSessionCached() {
 		return
 	}

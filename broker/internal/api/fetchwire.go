@@ -12,7 +12,7 @@ type fetchResponse struct {
 	sessionID  int32
 	// parts lists the partitions in response order. Consecutive partitions of the same topic
 	// share one topic header.
-	parts []fetchedPartition
+	parts []fetchPartitionResult
 	nodes []brokerAddress
 }
 
@@ -22,8 +22,8 @@ type topicNameOrID struct {
 	id   [16]byte // From version 13 on.
 }
 
-// fetchedPartition holds the result for one partition in a Fetch response.
-type fetchedPartition struct {
+// fetchPartitionResult holds the result for one partition in a Fetch response.
+type fetchPartitionResult struct {
 	topic         topicNameOrID
 	index         int32
 	code          int16
@@ -44,23 +44,23 @@ type epochEndOffset struct {
 
 // newFetchErrorResult returns a partition entry for a Fetch response, with the given error code and no
 // records.
-func newFetchErrorResult(t topicNameOrID, index int32, code int16) fetchedPartition {
-	return fetchedPartition{
+func newFetchErrorResult(t topicNameOrID, index int32, code int16) fetchPartitionResult {
+	return fetchPartitionResult{
 		topic: t, index: index, code: code,
 		highWatermark: -1, stable: -1, logStart: -1, preferred: -1, currentLeader: noLeader,
 	}
 }
 
-func (p *fetchedPartition) size() int {
+func (p *fetchPartitionResult) recordsSize() int {
 	if p.records == nil {
 		return 0
 	}
 	return p.records.Len()
 }
 
-// fileRangeInsertion holds a range of a segment file and the byte offset at which that range is
+// fetchResponseFileRange holds a range of a segment file and the byte offset at which that range is
 // inserted into the encoded response.
-type fileRangeInsertion struct {
+type fetchResponseFileRange struct {
 	at   int
 	span FileRange
 }
@@ -68,7 +68,7 @@ type fileRangeInsertion struct {
 // appendTo appends the encoded response to dst, but leaves out the records. For each partition with
 // records, it adds an entry to cuts. The entry holds the file range of the records and the position
 // at which the caller must insert them.
-func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInsertion) ([]byte, []fileRangeInsertion) {
+func (f *fetchResponse) appendTo(dst []byte, cuts []fetchResponseFileRange) ([]byte, []fetchResponseFileRange) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.writeInt32(f.throttleMs)
 	if f.version >= 7 {
@@ -85,11 +85,11 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInsertion) ([]byte,
 		}
 		w.writeLength(n)
 		for i := range rest[:n] {
-			if at := rest[i].appendTo(&w, f.version); rest[i].size() > 0 {
-				cuts = append(cuts, fileRangeInsertion{at, rest[i].records})
+			if at := rest[i].appendTo(&w, f.version); rest[i].recordsSize() > 0 {
+				cuts = append(cuts, fetchResponseFileRange{at, rest[i].records})
 			}
 			if w.flex {
-				rest[i].appendTags(&w)
+				rest[i].writeTaggedFields(&w)
 			}
 		}
 		w.writeEmptyTaggedFields()
@@ -114,7 +114,7 @@ func (f *fetchResponse) topicCount() (n int) {
 
 // countPartitionsOfFirstTopic returns how many consecutive partitions at the start of parts belong
 // to the same topic.
-func countPartitionsOfFirstTopic(parts []fetchedPartition) int {
+func countPartitionsOfFirstTopic(parts []fetchPartitionResult) int {
 	n := 1
 	for n < len(parts) && parts[n].topic == parts[0].topic {
 		n++
@@ -124,7 +124,7 @@ func countPartitionsOfFirstTopic(parts []fetchedPartition) int {
 
 // appendTo writes the partition's fields that come before the records, and returns the byte
 // offset at which the records belong.
-func (p *fetchedPartition) appendTo(w *wireWriter, version int16) (at int) {
+func (p *fetchPartitionResult) appendTo(w *wireWriter, version int16) (at int) {
 	w.writeInt32(p.index)
 	w.writeInt16(p.code)
 	w.writeInt64(p.highWatermark)
@@ -145,12 +145,12 @@ func (p *fetchedPartition) appendTo(w *wireWriter, version int16) (at int) {
 	if version >= 11 {
 		w.writeInt32(p.preferred)
 	}
-	w.writeLength(p.size())
+	w.writeLength(p.recordsSize())
 	return len(w.b)
 }
 
-// appendTags writes the tagged fields of a partition.
-func (p *fetchedPartition) appendTags(w *wireWriter) {
+// writeTaggedFields writes the tagged fields of a partition.
+func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 	n := 0
 	if p.diverging != nil {
 		n++
@@ -172,7 +172,7 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 
 // insertFileRanges splits an encoded response at the positions of the records and inserts the
 // segment file ranges there. It returns the parts in sending order.
-func insertFileRanges(encoded []byte, cuts []fileRangeInsertion) []ResponsePart {
+func insertFileRanges(encoded []byte, cuts []fetchResponseFileRange) []ResponsePart {
 	parts := make([]ResponsePart, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {

@@ -15,7 +15,7 @@ import (
 type memSpan []byte
 
 func (s memSpan) Len() int { return len(s) }
-func (s memSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s memSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	return append(dst, s), true
 }
 
@@ -23,7 +23,7 @@ func (s memSpan) ReadAt(p []byte, off int64) (int, error) { return bytes.NewRead
 func (s memSpan) File() (uintptr, int64, bool)            { return 0, 0, false }
 
 // drawFetched draws a partition, and returns it as kmsg has it too.
-func drawFetched(t *rapid.T) (fetchedPartition, kmsg.FetchResponseTopicPartition) {
+func drawFetched(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicPartition) {
 	p := newFetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
 	k := kmsg.NewFetchResponseTopicPartition()
 	k.Partition, k.ErrorCode = p.index, p.code

@@ -41,7 +41,7 @@ func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 			refuseAll([]kmsg.OffsetCommitRequestTopic{t}, missing)
 		default:
 			t.TopicID = topic.ID
-			there, gone := splitPartitionsByExistence(t, int32(len(topic.Partitions)))
+			there, gone := splitExistingAndMissingPartitions(t, int32(len(topic.Partitions)))
 			if len(gone.Partitions) > 0 {
 				refuseAll([]kmsg.OffsetCommitRequestTopic{gone}, kerr.UnknownTopicOrPartition.Code)
 			}
@@ -73,8 +73,8 @@ func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 	return resp, nil
 }
 
-// splitPartitionsByExistence splits the partitions of a topic into existing and missing ones.
-func splitPartitionsByExistence(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
+// splitExistingAndMissingPartitions splits the partitions of a topic into existing and missing ones.
+func splitExistingAndMissingPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
 	there, gone = t, t
 	there.Partitions, gone.Partitions = nil, nil
 	for _, p := range t.Partitions {
@@ -202,7 +202,7 @@ func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *RawRequest, req *km
 	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: newGroupOffsetFetchRequest(req, asked)})
+	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: newSingleGroupOffsetFetchRequest(req, asked)})
 	if ctx.Err() != nil {
 		return rg, ctx.Err()
 	}
@@ -233,9 +233,9 @@ func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *RawRequest, req *km
 	return rg, nil
 }
 
-// newGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
+// newSingleGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
 // coordinator shard. The request has version 8 or later.
-func newGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
+func newSingleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
 	body := kmsg.NewPtrOffsetFetchRequest()
 	body.Version, body.RequireStable = max(req.Version, 8), req.RequireStable
 	body.Groups = []kmsg.OffsetFetchRequestGroup{g}

@@ -22,8 +22,8 @@ type GroupCoordinator interface {
 	// CallAllShards sends a request to the coordinator of each __consumer_offsets partition that this
 	// broker leads.
 	CallAllShards(ctx context.Context, newInput func() any) ([]any, error)
-	// OffsetsPartition returns the partition of __consumer_offsets for a group.
-	OffsetsPartition(groupID string) int32
+	// OffsetsTopicPartition returns the partition of __consumer_offsets for a group.
+	OffsetsTopicPartition(groupID string) int32
 	// WriteTxnMarker writes a transaction marker to a partition of __consumer_offsets and waits until
 	// the marker is committed. It returns the same errors as CallShard, or an error from the log.
 	WriteTxnMarker(ctx context.Context, partition int32, m coordinator.TxnMarker) error
@@ -313,5 +313,5 @@ func (c clusterMetadataAdapter) TopicNames() iter.Seq[string] {
 func (c clusterMetadataAdapter) GroupConfig(id string) map[string]string {
 	layers := c.env.Layers(c.im)
 	layers.Group = c.im.ResourceConfig(controller.KindGroup, id)
-	return layers.DynamicGroupValues()
+	return layers.DynamicGroupSettings()
 }

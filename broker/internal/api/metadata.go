@@ -35,7 +35,7 @@ func serveMetadata(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	resp.ClusterID = kmsg.StringPtr(im.ClusterID)
-	resp.ControllerID = env.chooseAdminBrokerID(alive)
+	resp.ControllerID = env.controllerIDForClients(alive)
 	resp.AuthorizedOperations = unasked
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
@@ -183,7 +183,7 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 		return nil, kerr.TopicAuthorizationFailed
 	}
 	err := m.env.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-		return m.env.sendToControllerAsClient(ctx, m.call, req)
+		return m.env.sendToControllerOnBehalfOfClient(ctx, m.call, req)
 	})
 	if t, ok := m.env.Image().Topic(name); ok && m.env.Settings().Bool(config.AutoCreateWait) {
 		return t, nil
@@ -287,7 +287,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 	names, err := topicNamesStartingAtCursor(im, req)
 	if err != nil {
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, newDescribeTopicResult(t.Topic, errorCodeOf(err)))
+			resp.Topics = append(resp.Topics, newDescribeTopicPartitionsResult(t.Topic, errorCodeOf(err)))
 		}
 		return resp, nil
 	}
@@ -307,7 +307,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 			if controller.CheckTopicName(name) != "" {
 				errorCode = kerr.InvalidTopicException.Code
 			}
-			rt := newDescribeTopicResult(name, errorCode)
+			rt := newDescribeTopicPartitionsResult(name, errorCode)
 			rt.IsInternal = isInternalTopic(name)
 			rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 			resp.Topics = append(resp.Topics, rt)
@@ -318,7 +318,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 			first = max(req.Cursor.Partition, 0)
 		}
 		next := first
-		rt := newDescribeTopicResult(name, 0)
+		rt := newDescribeTopicPartitionsResult(name, 0)
 		rt.TopicID, rt.IsInternal = t.ID, isInternalTopic(name)
 		rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		for ; next < int32(len(t.Partitions)) && left > 0; next++ {
@@ -337,7 +337,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 	}
 	if len(req.Topics) > 0 { // As in Kafka, every page lists the unauthorized topics at its end.
 		for _, name := range hidden {
-			resp.Topics = append(resp.Topics, newDescribeTopicResult(name, kerr.TopicAuthorizationFailed.Code))
+			resp.Topics = append(resp.Topics, newDescribeTopicPartitionsResult(name, kerr.TopicAuthorizationFailed.Code))
 		}
 	}
 	return resp, nil
@@ -380,7 +380,7 @@ func topicNamesStartingAtCursor(im *controller.Image, req *kmsg.DescribeTopicPar
 	return slices.DeleteFunc(names, func(n string) bool { return n < req.Cursor.Topic }), nil
 }
 
-func newDescribeTopicResult(name string, errorCode int16) kmsg.DescribeTopicPartitionsResponseTopic {
+func newDescribeTopicPartitionsResult(name string, errorCode int16) kmsg.DescribeTopicPartitionsResponseTopic {
 	rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	rt.Topic, rt.ErrorCode = kmsg.StringPtr(name), errorCode
 	rt.AuthorizedOperations = unasked

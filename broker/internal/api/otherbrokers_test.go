@@ -145,7 +145,7 @@ func TestContact(t *testing.T) {
 	n := otherNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
-		if got := n.chooseAdminBrokerID(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
+		if got := n.controllerIDForClients(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
 			t.Errorf("%s: broker %d, want %d", listener, got, want)
 		}
 	}

@@ -48,7 +48,7 @@ func serveProduce(ctx context.Context, env *HandlerEnv, call *RawRequest) (Encod
 		p.q.returnToPool()
 		return EncodedResponse{}, err
 	}
-	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.canSkipMemoryReservation() {
+	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.canSkipResultMemoryReservation() {
 		return EncodedResponse{Later: p.copyForDelayedResponse().waitUntilBatchesCommitted}, nil
 	}
 	return p.waitUntilBatchesCommitted(ctx), nil
@@ -96,9 +96,9 @@ func (p *produceOperation) appendBatches(ctx context.Context) error {
 			if body, err = in.Peek(in.RemainingFrameBytes()); err != nil {
 				return err
 			}
-			in.Skip(len(body)) // The body stays buffered; skipping lets the server detect a disconnect.
+			in.DiscardPeekedBytes(len(body)) // The body stays buffered; skipping lets the server detect a disconnect.
 		}
-		if err := p.checkRequest(body); err != nil {
+		if err := p.validateBeforeAppend(body); err != nil {
 			return err
 		}
 		if p.mayTxn {
@@ -130,8 +130,8 @@ func (p *produceOperation) isTransactional(in RequestBodyStream) bool {
 	return len(b) == 2 && b[0] != 0xff
 }
 
-// checkRequest checks the whole request before the first append.
-func (p *produceOperation) checkRequest(body inMemoryRequestBody) error {
+// validateBeforeAppend checks the whole request before the first append.
+func (p *produceOperation) validateBeforeAppend(body inMemoryRequestBody) error {
 	head := body
 	r := newProduceRequestReader(&head, p.call.Version)
 	r.readHeader(p.q)
@@ -294,7 +294,7 @@ func (p *produceOperation) appendToPartition(topic *controller.Topic, part *prod
 		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard,
 	})
 	if err != nil {
-		part.produceResult = newRejectedBatchResult(err, r)
+		part.produceResult = newRejectedBatchProduceResult(err, r)
 		return
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
@@ -307,9 +307,9 @@ func (p *produceOperation) appendToPartition(topic *controller.Topic, part *prod
 // internal topics.
 const adminClient = "__admin_client"
 
-// newRejectedBatchResult builds the Produce result for a rejected batch. As in Kafka, only some errors
+// newRejectedBatchProduceResult builds the Produce result for a rejected batch. As in Kafka, only some errors
 // include the log start offset, and only errors about individual records include a message.
-func newRejectedBatchResult(err error, r *replica.Partition) produceResult {
+func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResult {
 	res := newProduceErrorResult(errorCodeOf(err))
 	switch res.code {
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:

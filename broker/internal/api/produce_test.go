@@ -453,7 +453,7 @@ func TestRefusedBatch(t *testing.T) {
 		{&batch.InvalidRecordsError{Message: "bad", Records: faults}, kerr.InvalidRecord, 2, "bad", 1},
 		{&batch.InvalidRecordsError{Message: "late", Timestamp: true, Records: faults}, kerr.InvalidTimestamp, 2, "late", 1},
 	} {
-		got := newRejectedBatchResult(tc.err, p)
+		got := newRejectedBatchProduceResult(tc.err, p)
 		message := ""
 		if got.message != nil {
 			message = *got.message

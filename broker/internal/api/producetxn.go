@@ -195,7 +195,7 @@ func (e *HandlerEnv) ensurePartitionsInTxn(ctx context.Context, id string, verif
 		p := &parts[i]
 		verify.FirstSequence = p.seq
 		var err error
-		p.guard, err = p.replica.TxnVerificationGuard(now, verify)
+		p.guard, err = p.replica.StartTxnVerification(now, verify)
 		if p.code = errorCodeOf(err); p.code != 0 || p.guard == producer.NoGuard {
 			continue
 		}

@@ -39,8 +39,8 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 	return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
-func settingsOf(values map[string]string) func() config.ValueLookup {
-	return func() config.ValueLookup { return config.LayeredSettings{Static: values}.BrokerValueLookup() }
+func settingsOf(values map[string]string) func() config.SettingValueGetter {
+	return func() config.SettingValueGetter { return config.LayeredSettings{Static: values}.BrokerSettingGetter() }
 }
 
 func inTransaction(version int16) *kmsg.ProduceRequest {

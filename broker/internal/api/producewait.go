@@ -21,10 +21,10 @@ func (p *produceOperation) allBatchesCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// canSkipMemoryReservation reports whether the per-partition results of a Produce request are too
+// canSkipResultMemoryReservation reports whether the per-partition results of a Produce request are too
 // small to count towards the server's memory limit. It always returns false if a batch was rejected,
 // because the result of a rejected batch may hold a long error message or topic name.
-func (p *produceOperation) canSkipMemoryReservation() bool {
+func (p *produceOperation) canSkipResultMemoryReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {
 		bytes += produceTopicMemory + len(t.name)

@@ -88,7 +88,7 @@ func (r *produceRequestReader) readTopic() (t produceRequestTopic) {
 // The callback is not called if the request is truncated.
 func (r *produceRequestReader) readPartition(use func(index int32, records []byte)) {
 	index := r.readInt32()
-	records := r.peekBytesField()
+	records := r.peekNullableBytes()
 	if r.err == nil {
 		use(index, records)
 	}

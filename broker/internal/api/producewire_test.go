@@ -106,7 +106,7 @@ func arriving(body []byte) RequestBodyStream {
 	if _, err := r.Peek(10); err != nil {
 		panic(err)
 	}
-	r.Skip(10)
+	r.DiscardPeekedBytes(10)
 	return r
 }
 

@@ -423,7 +423,7 @@ func (obligingGroups) CallAllShards(context.Context, func() any) ([]any, error) 
 	return []any{&kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: "h"}, {Group: "g"}}}}, nil
 }
 
-func (obligingGroups) OffsetsPartition(string) int32 { return 0 }
+func (obligingGroups) OffsetsTopicPartition(string) int32 { return 0 }
 
 func (obligingGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error { return nil }
 
@@ -554,7 +554,7 @@ func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error)
 }
 
 // obligingControl is a controller.
-func obligingControl(_ context.Context, rq controller.Request) (kmsg.Response, error) {
+func obligingControl(_ context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 	switch req := rq.Body.(type) {
 	case *kmsg.CreateTopicsRequest:
 		resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)

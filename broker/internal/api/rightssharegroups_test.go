@@ -27,8 +27,8 @@ func answerShareGroupInput(in any) any {
 	case share.PartitionStateRequest:
 		return share.PartitionStateResult{}
 	case sharegroup.BeginGroupDeletionRequest:
-		return sharegroup.DeleteStateRequest{}
-	case sharegroup.InitializedPartitionsRequest:
+		return sharegroup.DeleteShareStateRequest{}
+	case sharegroup.ListInitializedPartitionsRequest:
 		return assign.PartitionSet{{1, 0xee}: {0}}
 	case *kmsg.ShareGroupHeartbeatRequest:
 		return in.ResponseKind()

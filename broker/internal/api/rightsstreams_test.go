@@ -15,7 +15,7 @@ func fillStreamsResponse(resp kmsg.Response) any {
 		resp.Status = append(resp.Status, *topology.NewHeartbeatStatus(topology.StatusMissingInternalTopics, "missing"))
 		return &streams.HeartbeatReply{StreamsGroupHeartbeatResponse: resp, MissingTopics: changelogs}
 	case *kmsg.StreamsGroupDescribeResponse:
-		g := newStreamsGroupErrorResult("g", 0)
+		g := newDescribeStreamsGroupErrorResult("g", 0)
 		g.Topology = &kmsg.StreamsGroupDescribeResponseGroupTopology{
 			Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{{SourceTopics: []string{"t"}, StateChangelogTopics: changelogs}},
 		}

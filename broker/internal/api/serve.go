@@ -78,7 +78,7 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedRespon
 	}
 	if r.forwarded && !r.checksFirst && e.mustForwardToController(call) {
 		if answer, ok := e.forwardToController(ctx, call); ok {
-			return e.throttleForwardedResponse(call, answer)
+			return e.applyQuotasToForwardedResponse(call, answer)
 		}
 	}
 	call.table = table
@@ -126,15 +126,15 @@ func (e *HandlerEnv) serializeResponse(call *RawRequest, version int16, resp kms
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
 }
 
-func (e *HandlerEnv) allocateBuffer(n int) *protocol.Buffer {
+func (e *HandlerEnv) allocateBuffer(n int) *protocol.PooledBuffer {
 	if e.Buffers == nil {
-		return &protocol.Buffer{B: make([]byte, n)}
+		return &protocol.PooledBuffer{B: make([]byte, n)}
 	}
 	return e.Buffers.Get(n)
 }
 
 // bufferReleaseFunc returns a function for EncodedResponse.Release that returns a buffer to the pool.
-func (e *HandlerEnv) bufferReleaseFunc(buf *protocol.Buffer) func() {
+func (e *HandlerEnv) bufferReleaseFunc(buf *protocol.PooledBuffer) func() {
 	if e.Buffers == nil {
 		return nil
 	}

@@ -91,13 +91,13 @@ func (c *shareFetchOperation) encodeFetchResponse() EncodedResponse {
 	w.writeErrorCodeAndMessage(nil)
 	w.writeInt32(int32(c.session.RecordLockDuration().Milliseconds()))
 	w.writeLength(len(topics))
-	var fileRanges []fileRangeInsertion
+	var fileRanges []fetchResponseFileRange
 	for _, results := range topics {
 		w.writeUUID(results[0].TopicID)
 		w.writeLength(len(results))
 		for _, r := range results {
 			if at := r.appendTo(&w); r.Records.Len() > 0 {
-				fileRanges = append(fileRanges, fileRangeInsertion{at, r.Records})
+				fileRanges = append(fileRanges, fetchResponseFileRange{at, r.Records})
 			}
 		}
 		w.writeEmptyTaggedFields()

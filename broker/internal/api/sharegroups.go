@@ -57,7 +57,7 @@ func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawReq
 func serveShareGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), newShareGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), newDescribeShareGroupErrorResult,
 		func(id string) (kmsg.ShareGroupDescribeResponseGroup, error) {
 			return env.describeShareGroup(ctx, call, req, id)
 		})
@@ -74,7 +74,7 @@ func (e *HandlerEnv) describeShareGroup(ctx context.Context, call *RawRequest, r
 	for _, m := range g.Members {
 		for _, t := range m.Assignment.TopicPartitions {
 			if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
-				g = newShareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+				g = newDescribeShareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 				g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
 				return g, nil
 			}
@@ -86,7 +86,7 @@ func (e *HandlerEnv) describeShareGroup(ctx context.Context, call *RawRequest, r
 	return g, nil
 }
 
-func newShareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {
+func newDescribeShareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {
 	return kmsg.ShareGroupDescribeResponseGroup{GroupID: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
 }
 

@@ -113,7 +113,7 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, 
 	// heartbeat in time.
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(reply.HeartbeatIntervalMillis)*time.Millisecond)
 	defer cancel()
-	resp, err := e.sendToControllerAsClient(ctx, call, req)
+	resp, err := e.sendToControllerOnBehalfOfClient(ctx, call, req)
 	if err != nil {
 		return "Creation failed: the controller did not respond"
 	}
@@ -134,7 +134,7 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, 
 func serveStreamsGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), newStreamsGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), newDescribeStreamsGroupErrorResult,
 		func(id string) (kmsg.StreamsGroupDescribeResponseGroup, error) {
 			return env.describeStreamsGroup(ctx, call, *req, id)
 		})
@@ -152,7 +152,7 @@ func (e *HandlerEnv) describeStreamsGroup(ctx context.Context, call *RawRequest,
 	}
 	for _, s := range g.Topology.Subtopologies {
 		if !e.mayDescribeAllTopics(call.Conn, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)) {
-			g = newStreamsGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+			g = newDescribeStreamsGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 			g.ErrorMessage = new("The described group uses topics that the client is not authorized to describe.")
 			return g, nil
 		}
@@ -163,7 +163,7 @@ func (e *HandlerEnv) describeStreamsGroup(ctx context.Context, call *RawRequest,
 	return g, nil
 }
 
-func newStreamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDescribeResponseGroup {
+func newDescribeStreamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDescribeResponseGroup {
 	return kmsg.StreamsGroupDescribeResponseGroup{Group: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
 }
 

@@ -47,17 +47,17 @@ func (e *HandlerEnv) startQuotaMeter(ctx context.Context, call *RawRequest, r ro
 	if call.Stream != nil {
 		call.Stream = quotaMeteredBodyStream{call.Stream, call.meter}
 	}
-	return waitDetectingContext{ctx, call.meter}
+	return waitStartRecordingContext{ctx, call.meter}
 }
 
-// waitDetectingContext detects when a request handler stops working and starts to wait. It treats the
+// waitStartRecordingContext detects when a request handler stops working and starts to wait. It treats the
 // first call to Done as the start of the wait, and records that time.
-type waitDetectingContext struct {
+type waitStartRecordingContext struct {
 	context.Context
 	meter *requestQuotaMeter
 }
 
-func (c waitDetectingContext) Done() <-chan struct{} {
+func (c waitStartRecordingContext) Done() <-chan struct{} {
 	c.meter.firstWait.CompareAndSwap(nil, new(time.Now()))
 	return c.Context.Done()
 }
@@ -94,7 +94,7 @@ func (m *requestQuotaMeter) chargeProduceRequest(bytes int, acks int16) time.Dur
 	if m != nil && acks == 0 {
 		m.timeExempt = true
 	}
-	return m.chargeTimeAndBytes(records.QuotaProducerBytes, bytes)
+	return m.chargeRequestTimeAndBytes(records.QuotaProducerBytes, bytes)
 }
 
 // remainingFetchQuotaBytes returns how many bytes of the client's consumer_byte_rate are left.
@@ -106,12 +106,12 @@ func (m *requestQuotaMeter) remainingFetchQuotaBytes() int {
 }
 
 func (m *requestQuotaMeter) chargeFetchRequest(bytes int) time.Duration {
-	return m.chargeTimeAndBytes(records.QuotaConsumerBytes, bytes)
+	return m.chargeRequestTimeAndBytes(records.QuotaConsumerBytes, bytes)
 }
 
-// chargeTimeAndBytes charges a finished request to two quotas: its bytes to the given quota, and its
+// chargeRequestTimeAndBytes charges a finished request to two quotas: its bytes to the given quota, and its
 // processing time to request_percentage. It returns the longer throttle time.
-func (m *requestQuotaMeter) chargeTimeAndBytes(quotaName string, bytes int) time.Duration {
+func (m *requestQuotaMeter) chargeRequestTimeAndBytes(quotaName string, bytes int) time.Duration {
 	if m == nil {
 		return 0
 	}

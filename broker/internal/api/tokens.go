@@ -34,31 +34,31 @@ func serveCreateDelegationToken(ctx context.Context, env *HandlerEnv, call *RawR
 	if conn.mayManageDelegationTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
 		return fail(kerr.DelegationTokenAuthorizationFailed.Code), nil
 	}
-	return env.serveDelegationTokenChange(ctx, call, req, fail)
+	return env.forwardDelegationTokenRequest(ctx, call, req, fail)
 }
 
 // serveRenewDelegationToken serves RenewDelegationToken (39), versions 0 to 2.
 func serveRenewDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
-	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
+	return env.forwardDelegationTokenRequest(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
 // serveExpireDelegationToken serves ExpireDelegationToken (40), versions 0 to 2.
 func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
-	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
+	return env.forwardDelegationTokenRequest(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
-// serveDelegationTokenChange forwards a request that creates, renews or expires a delegation token to
+// forwardDelegationTokenRequest forwards a request that creates, renews or expires a delegation token to
 // the controller. It first checks that the client may manage tokens. The broker must make this check
 // itself, because an Apache Kafka controller accepts forwarded requests even from anonymous clients.
-func (e *HandlerEnv) serveDelegationTokenChange(ctx context.Context, call *RawRequest, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
+func (e *HandlerEnv) forwardDelegationTokenRequest(ctx context.Context, call *RawRequest, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
 	if !call.Conn.mayManageDelegationTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
 	}
-	resp, err := e.sendToControllerAsClient(ctx, call, req)
+	resp, err := e.sendToControllerOnBehalfOfClient(ctx, call, req)
 	if err != nil {
 		return fail(controllerErrorCode(err)), ctx.Err()
 	}
@@ -97,7 +97,7 @@ func serveDescribeDelegationTokens(_ context.Context, env *HandlerEnv, call *Raw
 
 func toDelegationTokenDetail(t *records.DelegationTokenRecord, secret string) kmsg.DescribeDelegationTokenResponseTokenDetail {
 	d := kmsg.DescribeDelegationTokenResponseTokenDetail{
-		TokenID: t.TokenID, HMAC: scram.TokenHMAC(secret, t.TokenID),
+		TokenID: t.TokenID, HMAC: scram.DelegationTokenHMAC(secret, t.TokenID),
 		IssueTimestamp: t.IssueTimestamp, ExpiryTimestamp: t.ExpirationTimestamp, MaxTimestamp: t.MaxTimestamp,
 	}
 	d.PrincipalType, d.PrincipalName, _ = strings.Cut(t.Owner, ":")

@@ -34,7 +34,7 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
-	out, err := env.Control(ctx, controller.Request{
+	out, err := env.Control(ctx, controller.ClientRequest{
 		Body: &body, Describable: env.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 6),
 	})
 	if err != nil {
@@ -77,7 +77,7 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 		}
 		body.Topics = append(body.Topics, t)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
 			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
@@ -218,7 +218,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *RawReques
 		rt.Topic, rt.ErrorCode = t.Topic, kerr.TopicAuthorizationFailed.Code
 		resp.Topics = append(resp.Topics, rt)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 3)})
+	out, err := env.Control(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 3)})
 	if err != nil {
 		for _, t := range body.Topics {
 			refuse(t.Topic, controllerErrorCode(err))

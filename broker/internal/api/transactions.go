@@ -251,7 +251,7 @@ func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest
 	in := kmsg.NewAddPartitionsToTxnRequestTransaction()
 	in.TransactionalID, in.ProducerID, in.ProducerEpoch = req.TransactionalID, req.ProducerID, req.ProducerEpoch
 	in.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{
-		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsPartition(req.Group)},
+		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsTopicPartition(req.Group)},
 	}}
 	out, err := env.addTxnPartitionsLocally(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
 	if err != nil {

@@ -29,7 +29,7 @@ type txns struct {
 func newTxns() *txns {
 	x := &txns{nextID: 1000}
 	x.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return txn.New(txn.DefaultConfig()) }, 1)
-	x.machine.OnEvent = func(e coordtest.ShardEvent) {
+	x.machine.OnEvent = func(e coordtest.SimulationEvent) {
 		switch m := e.Send.(type) {
 		case txn.WriteMarkersRequest:
 			x.owed = append(x.owed, m)
@@ -118,7 +118,7 @@ func TestInitProducerID(t *testing.T) {
 // groupsOf is a group coordinator that is asked for nothing but partitions.
 type groupsOf struct{ GroupCoordinator }
 
-func (groupsOf) OffsetsPartition(string) int32 { return 0 }
+func (groupsOf) OffsetsTopicPartition(string) int32 { return 0 }
 
 // TestProduceWithoutCoordinator: a partition that cannot be verified is told so in a
 // way that makes clients repeat the request at once.

@@ -65,7 +65,7 @@ func serveTxnOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest
 	case err != nil:
 		return resp, err
 	case errorCode != 0:
-		refuse(known, txnOffsetCommitCodeForClient(errorCode, req.Version))
+		refuse(known, toClientTxnOffsetCommitErrorCode(errorCode, req.Version))
 	default:
 		for _, t := range out.Topics {
 			add(t)
@@ -121,7 +121,7 @@ func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *RawRequest, req *kmsg
 // coordinator. The second result is a Kafka error code. It is not 0 if the write to the log or a call
 // to a coordinator has failed.
 func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
-	n := e.Groups.OffsetsPartition(req.Group)
+	n := e.Groups.OffsetsTopicPartition(req.Group)
 	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
 	if err != nil {
 		return nil, kerr.NotCoordinator.Code, nil
@@ -153,10 +153,10 @@ func txnOffsetCommitErrorCode(err error) int16 {
 	return CoordinatorErrorCode(err)
 }
 
-// txnOffsetCommitCodeForClient converts the error code of a failed log append to a code that clients
+// toClientTxnOffsetCommitErrorCode converts the error code of a failed log append to a code that clients
 // expect from a coordinator. For versions 0 and 1 it also replaces COORDINATOR_LOAD_IN_PROGRESS,
 // because old clients treat that code as fatal (KAFKA-7296).
-func txnOffsetCommitCodeForClient(c, version int16) int16 {
+func toClientTxnOffsetCommitErrorCode(c, version int16) int16 {
 	switch c {
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:
 		c = kerr.CoordinatorNotAvailable.Code

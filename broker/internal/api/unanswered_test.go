@@ -119,7 +119,7 @@ func TestClientIsGone(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			env := rightsNode(t)
 			env.Groups, env.Transactions = silentGroups{err: context.Canceled}, silentTxns{context.Canceled}
-			env.Control = func(context.Context, controller.Request) (kmsg.Response, error) { return nil, context.Canceled }
+			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, context.Canceled }
 			env.ProducerID = func(context.Context) (int64, error) { return 0, context.Canceled }
 			env.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeUnknown)) // Changes of ACLs need an authorizer.
 			cancel()
@@ -164,7 +164,7 @@ func TestNoController(t *testing.T) {
 		for name, want := range uncontrolled {
 			t.Run(name, func(t *testing.T) {
 				env := rightsNode(t)
-				env.Control = func(context.Context, controller.Request) (kmsg.Response, error) { return nil, err }
+				env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, err }
 				// One that may not be created, altered or deleted is refused all the same.
 				a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool {
 					return !strings.HasSuffix(right, " u") && !strings.HasSuffix(right, " b") && right != "CREATE CLUSTER "+clusterName && right != "DELETE CLUSTER "+clusterName

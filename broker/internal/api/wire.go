@@ -23,7 +23,7 @@ var errMalformed = errors.New("a length or a null that cannot be")
 // readBytes reads n bytes. They are valid until the next field is read.
 func (r *wireReader) readBytes(n int) []byte {
 	b := r.peek(n)
-	r.in.Skip(len(b))
+	r.in.DiscardPeekedBytes(len(b))
 	return b
 }
 
@@ -68,7 +68,7 @@ func (r *wireReader) readUvarint() uint32 {
 		r.markMalformed()
 		return 0
 	}
-	r.in.Skip(n)
+	r.in.DiscardPeekedBytes(n)
 	return uint32(v)
 }
 
@@ -117,9 +117,9 @@ func (r *wireReader) readNonNullString() string {
 	return *s
 }
 
-// peekBytesField returns the contents of a bytes field, or nil for null. The caller must then consume
+// peekNullableBytes returns the contents of a bytes field, or nil for null. The caller must then consume
 // the contents with skip.
-func (r *wireReader) peekBytesField() []byte {
+func (r *wireReader) peekNullableBytes() []byte {
 	n := r.readLength()
 	if r.err != nil || n == -1 {
 		return nil
@@ -131,8 +131,8 @@ func (r *wireReader) peekBytesField() []byte {
 	return b
 }
 
-// skip consumes n bytes that peek or peekBytesField has returned.
-func (r *wireReader) skip(n int) { r.in.Skip(n) }
+// skip consumes n bytes that peek or peekNullableBytes has returned.
+func (r *wireReader) skip(n int) { r.in.DiscardPeekedBytes(n) }
 
 // skipTaggedFields skips the tagged fields at the end of a structure.
 func (r *wireReader) skipTaggedFields() {
@@ -159,8 +159,8 @@ func (m *inMemoryRequestBody) Peek(n int) ([]byte, error) {
 	return (*m)[:n:n], nil
 }
 
-// Skip implements RequestBodyStream.
-func (m *inMemoryRequestBody) Skip(n int) { *m = (*m)[n:] }
+// DiscardPeekedBytes implements RequestBodyStream.
+func (m *inMemoryRequestBody) DiscardPeekedBytes(n int) { *m = (*m)[n:] }
 
 // RemainingFrameBytes implements RequestBodyStream.
 func (m *inMemoryRequestBody) RemainingFrameBytes() int { return len(*m) }

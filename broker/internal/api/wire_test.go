@@ -20,7 +20,7 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 		return nil
 	}
 	blob := func(r *wireReader) any {
-		b := r.peekBytesField()
+		b := r.peekNullableBytes()
 		if b == nil {
 			return nil
 		}
@@ -106,7 +106,7 @@ func TestWireReaderStopsAtAnError(t *testing.T) {
 		t.Errorf("read %v", s)
 	}
 	left := m.RemainingFrameBytes()
-	if r.readInt16() != 0 || r.readInt32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekBytesField() != nil || r.readUUID() != [16]byte{} {
+	if r.readInt16() != 0 || r.readInt32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekNullableBytes() != nil || r.readUUID() != [16]byte{} {
 		t.Error("something was read behind the error")
 	}
 	if !errors.Is(r.err, protocol.ErrFrameEnd) || m.RemainingFrameBytes() != left {

@@ -86,7 +86,7 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 	}
 	if topic == consumerOffsets {
 		w.marking.Go(func() {
-			*result = groupTxnMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
+			*result = groupCoordinatorMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
 				ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed,
 				CoordinatorEpoch: m.CoordinatorEpoch, Version: int16(m.TransactionVersion),
 			}))
@@ -106,10 +106,10 @@ func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic strin
 	w.appended = append(w.appended, uncommittedTxnMarker{p, a, result})
 }
 
-// groupTxnMarkerErrorCode converts an error from GroupCoordinator.WriteTxnMarker to a Kafka error
+// groupCoordinatorMarkerErrorCode converts an error from GroupCoordinator.WriteTxnMarker to a Kafka error
 // code. If the group coordinator shard is unavailable, the code is NOT_LEADER_OR_FOLLOWER, which
 // makes the transaction coordinator look up the leader again.
-func groupTxnMarkerErrorCode(err error) int16 {
+func groupCoordinatorMarkerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, coordinator.ErrLoading), errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrUnavailable),
 		errors.Is(err, coordinator.ErrNotCommitted):

@@ -40,23 +40,23 @@ type EncodedRequest struct {
 // field, it changes the value, encodes the request again and looks for the first byte that differs.
 // It restores req before it returns.
 func EncodeAndLocateFields(req kmsg.Request) EncodedRequest {
-	l := fieldLocator{req: req, frame: EncodedRequest{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
+	l := encodedFieldLocator{req: req, frame: EncodedRequest{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
 	l.locateFields(kmsg.NameForKey(req.Key()), reflect.ValueOf(req).Elem())
 	return l.frame
 }
 
-type fieldLocator struct {
+type encodedFieldLocator struct {
 	req     kmsg.Request
 	frame   EncodedRequest
 	scratch []byte
 }
 
-// stretch is the number of bytes or elements that fieldLocator adds to a string or array in order to
+// stretch is the number of bytes or elements that encodedFieldLocator adds to a string or array in order to
 // find its length prefix. The value is 257 (0x0101), because adding it changes both bytes of a 16-bit
 // length, and also the first byte of a varint.
 const stretch = 257
 
-func (l *fieldLocator) locateFields(path string, v reflect.Value) {
+func (l *encodedFieldLocator) locateFields(path string, v reflect.Value) {
 	if strings.HasSuffix(path, ".UnknownTags") || strings.HasSuffix(path, ".Version") {
 		return
 	}
@@ -86,7 +86,7 @@ func (l *fieldLocator) locateFields(path string, v reflect.Value) {
 	}
 }
 
-func (l *fieldLocator) locatePointerFields(path string, v reflect.Value) {
+func (l *encodedFieldLocator) locatePointerFields(path string, v reflect.Value) {
 	if !v.IsNil() {
 		if v.Elem().Kind() == reflect.String {
 			to := v.Elem().String() + strings.Repeat("x", stretch)
@@ -102,7 +102,7 @@ func (l *fieldLocator) locatePointerFields(path string, v reflect.Value) {
 	}
 }
 
-func (l *fieldLocator) locateSliceFields(path string, v reflect.Value) {
+func (l *encodedFieldLocator) locateSliceFields(path string, v reflect.Value) {
 	kind, n := Array, v.Len()
 	if v.IsNil() {
 		n = -1
@@ -123,7 +123,7 @@ func (l *fieldLocator) locateSliceFields(path string, v reflect.Value) {
 
 // newLengthPrefixPosition describes the length prefix of an encoded field that holds n bytes or n array
 // elements.
-func (l *fieldLocator) newLengthPrefixPosition(kind FieldKind, n int, path string) FieldPosition {
+func (l *encodedFieldLocator) newLengthPrefixPosition(kind FieldKind, n int, path string) FieldPosition {
 	f := FieldPosition{Kind: kind, Width: 4, Path: path}
 	switch {
 	case l.req.IsFlexible():
@@ -136,7 +136,7 @@ func (l *fieldLocator) newLengthPrefixPosition(kind FieldKind, n int, path strin
 
 // locateFieldByDiff finds the position of field v. It encodes the request with a different
 // value in v and records where the encoding first differs.
-func (l *fieldLocator) locateFieldByDiff(v, to reflect.Value, f FieldPosition) {
+func (l *encodedFieldLocator) locateFieldByDiff(v, to reflect.Value, f FieldPosition) {
 	was := reflect.New(v.Type()).Elem()
 	was.Set(v)
 	v.Set(to)
@@ -168,9 +168,9 @@ func padToFourBytes(b []byte) []byte {
 	return append(b[:min(len(b), 4):min(len(b), 4)], 0, 0, 0, 0)[:4]
 }
 
-// CopyBodyAndSetField returns a copy of the body in which the given field (a number, length or count) is set
+// CopyBodyReplacingField returns a copy of the body in which the given field (a number, length or count) is set
 // to n. The body can grow if the field is a varint.
-func (f EncodedRequest) CopyBodyAndSetField(at FieldPosition, n int64) []byte {
+func (f EncodedRequest) CopyBodyReplacingField(at FieldPosition, n int64) []byte {
 	if at.Compact {
 		out := append([]byte(nil), f.Body[:at.Offset]...)
 		out = binary.AppendUvarint(out, uint64(n+1)&math.MaxUint32)

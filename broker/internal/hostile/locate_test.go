@@ -23,7 +23,7 @@ func TestLocate(t *testing.T) {
 			for _, at := range frame.Fields {
 				found[at.Kind]++
 				n := frame.FieldValue(at)
-				if body := frame.CopyBodyAndSetField(at, n); at.Width <= 8 && !bytes.Equal(body, frame.Body) {
+				if body := frame.CopyBodyReplacingField(at, n); at.Width <= 8 && !bytes.Equal(body, frame.Body) {
 					t.Fatalf("%s version %d: %s is %d, and writing that changes\n%x to\n%x", kmsg.NameForKey(key), version, at.Path, n, frame.Body, body)
 				}
 				if at.Kind != Number && (n < -1 || n > int64(len(frame.Body))) {

@@ -76,7 +76,7 @@ func mutateNumberField(rng *rand.Rand, f, other EncodedRequest) []byte {
 	if rng.IntN(3) == 0 {
 		n = f.FieldValue(at) + int64(rng.IntN(5)) - 2
 	}
-	return f.CopyBodyAndSetField(at, n)
+	return f.CopyBodyReplacingField(at, n)
 }
 
 func mutateLengthPrefix(rng *rand.Rand, f, other EncodedRequest) []byte {
@@ -89,7 +89,7 @@ func mutateLengthPrefix(rng *rand.Rand, f, other EncodedRequest) []byte {
 		-1, -2, 0, 1, f.FieldValue(at) - 1, f.FieldValue(at) + 1, left, left + 1, left - 1, left / 2, 127, 128, 0x7ffe, 0x7fff, 0x8000,
 		0xffff, 1 << 20, 1<<31 - 2, 1<<31 - 1, -1 << 31, 1<<32 - 2,
 	}
-	return f.CopyBodyAndSetField(at, n[rng.IntN(len(n))])
+	return f.CopyBodyReplacingField(at, n[rng.IntN(len(n))])
 }
 
 func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
@@ -101,7 +101,7 @@ func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
 	if start, n := at.Offset+at.Width, int(f.FieldValue(at)); at.Kind != Array && n > 0 && start+n <= len(f.Body) {
 		f.Body = slices.Concat(f.Body[:start], f.Body[start+n:])
 	}
-	return f.CopyBodyAndSetField(at, -1)
+	return f.CopyBodyReplacingField(at, -1)
 }
 
 func truncateBody(rng *rand.Rand, f, _ EncodedRequest) []byte {

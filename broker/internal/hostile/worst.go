@@ -44,18 +44,18 @@ func GenerateHugeArrayRequests(f *RequestGenerator, key, version int16, limit in
 		for _, filled := range []bool{false, true} {
 			req := kmsg.RequestForKey(key)
 			req.SetVersion(version)
-			w := &hugeRequestBuilder{req: req, fill: f, filled: filled, limit: limit, yield: yield}
+			w := &hugeArrayRequestBuilder{req: req, fill: f, filled: filled, limit: limit, yield: yield}
 			root := reflect.ValueOf(req).Elem()
 			w.fillArraysWithOneElement("", root)
 			req.SetVersion(version)
-			if !w.yieldRequestPerArrayField(kmsg.NameForKey(key), root) {
+			if !w.yieldRequestForEachArray(kmsg.NameForKey(key), root) {
 				return
 			}
 		}
 	}
 }
 
-type hugeRequestBuilder struct {
+type hugeArrayRequestBuilder struct {
 	req    kmsg.Request
 	fill   *RequestGenerator
 	filled bool
@@ -65,7 +65,7 @@ type hugeRequestBuilder struct {
 
 // fillArraysWithOneElement gives each array in v one element. If w.filled is true, it also sets the
 // fields to generated values.
-func (w *hugeRequestBuilder) fillArraysWithOneElement(name string, v reflect.Value) {
+func (w *hugeArrayRequestBuilder) fillArraysWithOneElement(name string, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -90,12 +90,12 @@ func (w *hugeRequestBuilder) fillArraysWithOneElement(name string, v reflect.Val
 	}
 }
 
-func (w *hugeRequestBuilder) yieldRequestPerArrayField(path string, v reflect.Value) bool {
+func (w *hugeArrayRequestBuilder) yieldRequestForEachArray(path string, v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
-			if f.IsExported() && f.Name != "UnknownTags" && !w.yieldRequestPerArrayField(path+"."+f.Name, v.Field(i)) {
+			if f.IsExported() && f.Name != "UnknownTags" && !w.yieldRequestForEachArray(path+"."+f.Name, v.Field(i)) {
 				return false
 			}
 		}
@@ -105,7 +105,7 @@ func (w *hugeRequestBuilder) yieldRequestPerArrayField(path string, v reflect.Va
 		}
 		// Yield the requests for the arrays inside v's element first, and then the request for v
 		// itself.
-		if !w.yieldRequestPerArrayField(path, v.Index(0)) {
+		if !w.yieldRequestForEachArray(path, v.Index(0)) {
 			return false
 		}
 		return w.yieldHugeArrayRequest(path, v)
@@ -116,7 +116,7 @@ func (w *hugeRequestBuilder) yieldRequestPerArrayField(path string, v reflect.Va
 // yieldHugeArrayRequest yields the HugeArrayRequest for one array. It encodes the request with zero
 // elements and with one element, and compares the bytes to find the positions of the count and the
 // element.
-func (w *hugeRequestBuilder) yieldHugeArrayRequest(path string, v reflect.Value) bool {
+func (w *hugeArrayRequestBuilder) yieldHugeArrayRequest(path string, v reflect.Value) bool {
 	one := reflect.MakeSlice(v.Type(), 1, 1)
 	if w.filled {
 		reflect.Copy(one, v)

@@ -61,7 +61,7 @@ func TestErrorsAreCountedOnAllLevelsOfAResponse(t *testing.T) {
 	r.CountResponseErrors(&kmsg.MetadataResponse{ErrorCode: 7, Topics: []kmsg.MetadataResponseTopic{
 		{ErrorCode: 5}, {Partitions: []kmsg.MetadataResponseTopicPartition{{}, {ErrorCode: 5}}},
 	}})
-	if diff := cmp.Diff(map[APIErrorCode]int64{{3, 7}: 1, {3, 5}: 2}, r.ErrorCounts()); diff != "" {
+	if diff := cmp.Diff(map[APIKeyAndErrorCode]int64{{3, 7}: 1, {3, 5}: 2}, r.ErrorCounts()); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -72,7 +72,7 @@ func BenchmarkMeasureRequest(b *testing.B) {
 	received := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
-		timing := RequestTiming{HandlerBegan: r.TimeSince(received), HandlerEnded: r.TimeSince(received), WriteBegan: r.TimeSince(received), WaitMeasured: true}
+		timing := RequestTiming{HandlerBegan: r.TimeSinceIfEnabled(received), HandlerEnded: r.TimeSinceIfEnabled(received), WriteBegan: r.TimeSinceIfEnabled(received), WaitMeasured: true}
 		r.Observe(0, received, timing.WriteBegan, timing)
 	}
 }

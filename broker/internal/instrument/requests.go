@@ -46,7 +46,7 @@ type RequestMetrics struct {
 	mu struct {
 		sync.Mutex
 
-		errors map[APIErrorCode]int64
+		errors map[APIKeyAndErrorCode]int64
 	}
 }
 
@@ -61,8 +61,8 @@ type apiLatencyHistograms struct {
 	count int64
 }
 
-// TimeSince returns the time since a request arrived. If r is nil, it does not read the clock.
-func (r *RequestMetrics) TimeSince(received time.Time) time.Duration {
+// TimeSinceIfEnabled returns the time since a request arrived. If r is nil, it does not read the clock.
+func (r *RequestMetrics) TimeSinceIfEnabled(received time.Time) time.Duration {
 	if r == nil {
 		return 0
 	}
@@ -136,8 +136,8 @@ func (api *apiLatencyHistograms) snapshot(now time.Time, name string) RequestSta
 	return stats
 }
 
-// APIErrorCode is a pair of an API key and an error code. Response errors are counted per pair.
-type APIErrorCode struct{ Key, Code int16 }
+// APIKeyAndErrorCode is a pair of an API key and an error code. Response errors are counted per pair.
+type APIKeyAndErrorCode struct{ Key, Code int16 }
 
 // CountError counts an error code in a response, unless the code is 0.
 func (r *RequestMetrics) CountError(key, code int16) {
@@ -147,13 +147,13 @@ func (r *RequestMetrics) CountError(key, code int16) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.errors == nil {
-		r.mu.errors = map[APIErrorCode]int64{}
+		r.mu.errors = map[APIKeyAndErrorCode]int64{}
 	}
-	r.mu.errors[APIErrorCode{key, code}]++
+	r.mu.errors[APIKeyAndErrorCode{key, code}]++
 }
 
 // ErrorCounts returns how often each error code was counted.
-func (r *RequestMetrics) ErrorCounts() map[APIErrorCode]int64 {
+func (r *RequestMetrics) ErrorCounts() map[APIKeyAndErrorCode]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.mu.errors)

@@ -42,7 +42,7 @@ type GroupPartitionLag struct {
 const UnknownOffset = -1
 
 // NewGroupPartitionLag returns a GroupPartitionLag for a group's offset. Records and Seconds are NaN
-// until Meter.Measure sets them. The partition must exist in the topic.
+// until Meter.MeasureGroupLags sets them. The partition must exist in the topic.
 func NewGroupPartitionLag(topic *controller.Topic, partition int32, offset int64) GroupPartitionLag {
 	return GroupPartitionLag{Topic: topic, Partition: partition, Offset: offset, Records: math.NaN(), Seconds: math.NaN()}
 }
@@ -61,7 +61,7 @@ type Meter struct {
 }
 
 // NewGroupPartitionLags returns a GroupPartitionLag for each offset of a group, sorted by topic and
-// partition. It skips negative offsets and offsets of deleted topics. Call Meter.Measure to compute
+// partition. It skips negative offsets and offsets of deleted topics. Call Meter.MeasureGroupLags to compute
 // the lag.
 func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset) []GroupPartitionLag {
 	positions := make([]GroupPartitionLag, 0, len(offsets))
@@ -80,10 +80,10 @@ func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset
 	return positions
 }
 
-// Measure sets the fields Records and Seconds in as many elements of positions as it can before ctx
+// MeasureGroupLags sets the fields Records and Seconds in as many elements of positions as it can before ctx
 // is done. It asks all partition leaders in parallel, so a leader that does not answer does not delay
 // the results of other leaders.
-func (m Meter) Measure(ctx context.Context, positions []*GroupPartitionLag) {
+func (m Meter) MeasureGroupLags(ctx context.Context, positions []*GroupPartitionLag) {
 	byLeader := map[int32][]*GroupPartitionLag{}
 	for _, p := range positions {
 		if leader := p.Topic.Partitions[p.Partition].Leader; leader >= 0 && p.Offset != UnknownOffset {
@@ -94,12 +94,12 @@ func (m Meter) Measure(ctx context.Context, positions []*GroupPartitionLag) {
 	defer measuring.Wait()
 	for leader, led := range byLeader {
 		if leader != m.NodeID {
-			measuring.Go(func() { m.measureAtRemoteLeader(ctx, leader, led) })
+			measuring.Go(func() { m.measureFromRemoteLeader(ctx, leader, led) })
 		}
 	}
 	local := byLeader[m.NodeID]
 	for part := range slices.Chunk(local, len(local)/parallelDiskReads+1) {
-		measuring.Go(func() { m.measureLocally(ctx, part) })
+		measuring.Go(func() { m.measureFromLocalReplicas(ctx, part) })
 	}
 }
 
@@ -107,10 +107,10 @@ func (m Meter) Measure(ctx context.Context, positions []*GroupPartitionLag) {
 // goroutine, these reads would take half of the time of a metrics scrape.
 const parallelDiskReads = 4
 
-func (m Meter) measureLocally(ctx context.Context, positions []*GroupPartitionLag) {
+func (m Meter) measureFromLocalReplicas(ctx context.Context, positions []*GroupPartitionLag) {
 	now := time.Now()
 	for _, p := range positions {
-		r := FindReplica(m.Replicas, p.Topic, p.Partition)
+		r := FindLocalReplica(m.Replicas, p.Topic, p.Partition)
 		if end, ok := ReadHighWatermark(r); ok {
 			p.setLag(now, end, readNextRecordTimestamp(ctx, r, p.firstUnconsumedOffset()))
 		}
@@ -128,8 +128,8 @@ func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
 	return latest.Offset, err == nil
 }
 
-// FindReplica returns this broker's replica of a partition, or nil.
-func FindReplica(replicas ReplicaFinder, t *controller.Topic, partition int32) *replica.Partition {
+// FindLocalReplica returns this broker's replica of a partition, or nil.
+func FindLocalReplica(replicas ReplicaFinder, t *controller.Topic, partition int32) *replica.Partition {
 	if r, err := replicas.Partition(t.Name, partition); err == nil && r.TopicID() == t.ID {
 		return r
 	}
@@ -143,7 +143,7 @@ func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset i
 	if r == nil || ctx.Err() != nil {
 		return replica.UnknownRecordTime
 	}
-	return r.NextRecordTimestamp(offset)
+	return r.BatchTimestampAtOffset(offset)
 }
 
 // firstUnconsumedOffset returns the first offset that the group has not consumed. The stored start

@@ -27,7 +27,7 @@ func TestKafkaLeaderGivesLagOnlyInRecords(t *testing.T) {
 			Topic: "orders", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: highWatermark}},
 		}}}, nil
 	}
-	Meter{NodeID: 1, Send: send}.Measure(t.Context(), positions)
+	Meter{NodeID: 1, Send: send}.MeasureGroupLags(t.Context(), positions)
 	for _, p := range positions {
 		if p.Records != float64(highWatermark-p.Offset) || !math.IsNaN(p.Seconds) {
 			t.Fatalf("at offset %d the lag is %v records and %v s", p.Offset, p.Records, p.Seconds)

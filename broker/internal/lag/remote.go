@@ -18,7 +18,7 @@ import (
 // lag is known in records but not in seconds.
 //
 // In the request, the field is a list of queries: topic id, partition (int32) and offset (int64). In
-// the response, it holds the result of replica.Partition.NextRecordTimestamp (int64) for each query.
+// the response, it holds the result of replica.Partition.BatchTimestampAtOffset (int64) for each query.
 const (
 	recordTimestampsTag = 0x4d4c // A high number avoids Kafka's own tags, which start at 0.
 	queryBytes          = 16 + 4 + 8
@@ -34,7 +34,7 @@ type topicPartition struct {
 	partition int32
 }
 
-func (m Meter) measureAtRemoteLeader(ctx context.Context, leader int32, positions []*GroupPartitionLag) {
+func (m Meter) measureFromRemoteLeader(ctx context.Context, leader int32, positions []*GroupPartitionLag) {
 	for chunk := range slices.Chunk(positions, maxPositionsPerRequest) {
 		resp, err := m.Send(ctx, leader, newListOffsetsRequest(chunk))
 		if err != nil {
@@ -122,7 +122,7 @@ func AddRecordTimestampsTag(ctx context.Context, im *controller.Image, replicas 
 	for query := range slices.Chunk(findRecordTimestampsTag(&req.UnknownTags), queryBytes) {
 		var r *replica.Partition
 		if t, ok := im.TopicByID([16]byte(query)); ok {
-			r = FindReplica(replicas, t, int32(binary.BigEndian.Uint32(query[16:])))
+			r = FindLocalReplica(replicas, t, int32(binary.BigEndian.Uint32(query[16:])))
 		}
 		offset := int64(binary.BigEndian.Uint64(query[20:]))
 		answers = binary.BigEndian.AppendUint64(answers, uint64(readNextRecordTimestamp(ctx, r, offset)))

@@ -48,7 +48,7 @@ func (c *Conn) Close() error {
 		c.forget()
 	}
 	if c.in.closeReader() {
-		c.out.fail(os.NewSyscallError("read", syscall.ECONNRESET))
+		c.out.closeWithError(os.NewSyscallError("read", syscall.ECONNRESET))
 	}
 	c.out.closeWriter()
 	return nil
@@ -66,7 +66,7 @@ func (c *Conn) reset() {
 		c.forget()
 	}
 	for _, s := range []*oneWayPipe{c.in, c.out} {
-		s.fail(os.NewSyscallError("read", syscall.ECONNRESET))
+		s.closeWithError(os.NewSyscallError("read", syscall.ECONNRESET))
 	}
 }
 
@@ -201,7 +201,7 @@ func (s *oneWayPipe) markEOF() {
 	s.changed.Broadcast()
 }
 
-func (s *oneWayPipe) fail(err error) {
+func (s *oneWayPipe) closeWithError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.err = err

@@ -28,10 +28,10 @@ func perGroupPartitionMetric(value func(*lag.GroupPartitionLag) float64) metricS
 	}, "group", "partition", "topic")
 }
 
-// perGroupTopicSumMetric returns a metric with one series per group and topic, which sums a value
+// sumByGroupAndTopicMetric returns a metric with one series per group and topic, which sums a value
 // over the topic's partitions. The series is omitted if the value of any partition is unknown,
 // because a partial sum would wrongly suggest that the lag has decreased.
-func perGroupTopicSumMetric(value func(*lag.GroupPartitionLag) float64) metricSource {
+func sumByGroupAndTopicMetric(value func(*lag.GroupPartitionLag) float64) metricSource {
 	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			sum := 0.0
@@ -122,7 +122,7 @@ func emitGroupCountsByStateAndType(s *scrapeState, emit emitFunc) {
 	}
 }
 
-func emitUnavailableShardCounts(s *scrapeState, emit emitFunc) {
+func emitUnavailableCoordinatorShards(s *scrapeState, emit emitFunc) {
 	emit(float64(s.groups().unavailable), labelValues{"group"})
 	emit(float64(s.transactions().unavailable), labelValues{"transaction"})
 	emit(float64(s.shareShards().unavailable), labelValues{"share"})

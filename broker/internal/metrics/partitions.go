@@ -9,8 +9,8 @@ import (
 )
 
 // These functions select the partitions for which this broker reports a metric.
-func hasLocalReplica(p scrapedPartition) bool        { return p.replica != nil }
-func isReportedByThisBroker(p scrapedPartition) bool { return p.reported }
+func hasLocalReplica(p scrapedPartition) bool                 { return p.replica != nil }
+func isPartitionExportedByThisBroker(p scrapedPartition) bool { return p.reported }
 func isLedByThisBroker(p scrapedPartition) bool {
 	return p.reported && p.Leader >= 0 && p.replica != nil
 }
@@ -25,7 +25,7 @@ func perPartitionMetric[N number](selected func(scrapedPartition) bool, value fu
 	}, "partition", "topic")
 }
 
-func sumOverPartitionsMetric[N number](selected func(scrapedPartition) bool, value func(scrapedPartition) N) metricSource {
+func partitionSumMetric[N number](selected func(scrapedPartition) bool, value func(scrapedPartition) N) metricSource {
 	return unlabeledBrokerMetric(func(s *scrapeState) (sum N) {
 		for _, p := range s.partitions() {
 			if selected(p) {
@@ -37,7 +37,7 @@ func sumOverPartitionsMetric[N number](selected func(scrapedPartition) bool, val
 }
 
 func partitionCountMetric(selected func(scrapedPartition) bool) metricSource {
-	return sumOverPartitionsMetric(selected, func(scrapedPartition) int { return 1 })
+	return partitionSumMetric(selected, func(scrapedPartition) int { return 1 })
 }
 
 // oneIfUnderReplicated returns 1 if the partition's ISR is smaller than its replica set, and 0

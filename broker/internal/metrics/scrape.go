@@ -52,11 +52,11 @@ type scrapeState struct {
 
 	registered   func() ([]*dto.MetricFamily, error)
 	partitions   func() []scrapedPartition
-	groups       func() shardReplies[[]group.MetricsSnapshot]
+	groups       func() shardMetricsReplies[[]group.MetricsSnapshot]
 	lags         func() groupLagReport
-	transactions func() shardReplies[txn.ShardStats]
+	transactions func() shardMetricsReplies[txn.ShardStats]
 	requests     func() []instrument.RequestStats
-	shareShards  func() shardReplies[share.PartitionStateResult]
+	shareShards  func() shardMetricsReplies[share.PartitionStateResult]
 	quotaUsage   func() map[quota.Entity]quota.Usage
 }
 
@@ -68,27 +68,27 @@ func newScrapeState(ctx context.Context, n *Exporter) *scrapeState {
 			break
 		}
 	}
-	s.registered = sync.OnceValues(s.gatherRegisteredMetrics)
+	s.registered = sync.OnceValues(s.gatherFromRegistries)
 	s.partitions = sync.OnceValue(s.listPartitions)
-	s.groups = sync.OnceValue(func() shardReplies[[]group.MetricsSnapshot] {
-		return queryShards[[]group.MetricsSnapshot](ctx, n.Broker.Groups, group.MetricsSnapshotRequest{})
+	s.groups = sync.OnceValue(func() shardMetricsReplies[[]group.MetricsSnapshot] {
+		return queryCoordinatorShards[[]group.MetricsSnapshot](ctx, n.Broker.Groups, group.MetricsSnapshotRequest{})
 	})
 	s.lags = sync.OnceValue(func() groupLagReport { return s.measureGroupLags(ctx) })
-	s.transactions = sync.OnceValue(func() shardReplies[txn.ShardStats] {
-		return queryShards[txn.ShardStats](ctx, n.Broker.Transactions, txn.ShardStatsRequest{})
+	s.transactions = sync.OnceValue(func() shardMetricsReplies[txn.ShardStats] {
+		return queryCoordinatorShards[txn.ShardStats](ctx, n.Broker.Transactions, txn.ShardStatsRequest{})
 	})
-	s.shareShards = sync.OnceValue(func() shardReplies[share.PartitionStateResult] {
+	s.shareShards = sync.OnceValue(func() shardMetricsReplies[share.PartitionStateResult] {
 		// Send an empty request, only to check that each partition of the share coordinator answers.
-		return queryShards[share.PartitionStateResult](ctx, n.Broker.ShareCoordinator, share.PartitionStateRequest{Operation: share.ReadSummary})
+		return queryCoordinatorShards[share.PartitionStateResult](ctx, n.Broker.ShareCoordinator, share.PartitionStateRequest{Operation: share.ReadSummary})
 	})
 	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.StatsPerAPI(time.Now()) })
 	s.quotaUsage = sync.OnceValue(func() map[quota.Entity]quota.Usage { return n.Quotas.UsageByEntity(s.now) })
 	return s
 }
 
-// gatherRegisteredMetrics returns the metrics in the node's Prometheus registry. It adds the go_* and
+// gatherFromRegistries returns the metrics in the node's Prometheus registry. It adds the go_* and
 // process_* metrics from the default registry of the Prometheus client library.
-func (s *scrapeState) gatherRegisteredMetrics() (families []*dto.MetricFamily, err error) {
+func (s *scrapeState) gatherFromRegistries() (families []*dto.MetricFamily, err error) {
 	if s.Registry != nil {
 		families, err = s.Registry.Gather()
 	}
@@ -137,7 +137,7 @@ func (s *scrapeState) listPartitions() []scrapedPartition {
 		for _, state := range t.Partitions {
 			p := scrapedPartition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
 			if slices.Contains(state.Replicas, s.ID) {
-				p.replica = lag.FindReplica(s.Broker.Replicas, t, state.ID)
+				p.replica = lag.FindLocalReplica(s.Broker.Replicas, t, state.ID)
 			}
 			if p.reported || p.replica != nil {
 				all = append(all, p)
@@ -147,16 +147,16 @@ func (s *scrapeState) listPartitions() []scrapedPartition {
 	return all
 }
 
-type shardReplies[T any] struct {
+type shardMetricsReplies[T any] struct {
 	replies     []T
 	unavailable int // The number of shards that did not reply.
 }
 
-func queryShards[T any](ctx context.Context, rt *coordinator.Runtime, request any) shardReplies[T] {
+func queryCoordinatorShards[T any](ctx context.Context, rt *coordinator.Runtime, request any) shardMetricsReplies[T] {
 	ctx, cancel := context.WithTimeout(ctx, shardTimeout)
 	defer cancel()
 	replies, unavailable := rt.QueryAvailableShards(ctx, request)
-	result := shardReplies[T]{unavailable: unavailable}
+	result := shardMetricsReplies[T]{unavailable: unavailable}
 	for _, reply := range replies {
 		result.replies = append(result.replies, reply.(T))
 	}
@@ -178,7 +178,7 @@ const shareGroupType = "share"
 
 func (s *scrapeState) measureGroupLags(ctx context.Context) groupLagReport {
 	summaries, omitted := selectGroupsToReport(slices.Concat(s.groups().replies...))
-	sharePositions := s.readShareGroupPositions(ctx, summaries)
+	sharePositions := s.readShareGroupStartOffsets(ctx, summaries)
 	lags := groupLagReport{make([]groupLag, 0, len(summaries)), omitted}
 	var all []*lag.GroupPartitionLag
 	for _, g := range summaries {
@@ -196,13 +196,13 @@ func (s *scrapeState) measureGroupLags(ctx context.Context) groupLagReport {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	s.runUnlessClosed(ctx, func(ctx context.Context) { s.Broker.Lag.Measure(ctx, all) })
+	s.runUnlessClosed(ctx, func(ctx context.Context) { s.Broker.Lag.MeasureGroupLags(ctx, all) })
 	return lags
 }
 
-// readShareGroupPositions reads the offsets of share groups from the share coordinators. The group
+// readShareGroupStartOffsets reads the offsets of share groups from the share coordinators. The group
 // coordinator does not store them.
-func (s *scrapeState) readShareGroupPositions(ctx context.Context, groups []group.MetricsSnapshot) map[string][]lag.GroupPartitionLag {
+func (s *scrapeState) readShareGroupStartOffsets(ctx context.Context, groups []group.MetricsSnapshot) map[string][]lag.GroupPartitionLag {
 	var ids []string
 	positionsLeft := maxPositions
 	for _, g := range groups {

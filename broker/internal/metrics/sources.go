@@ -72,16 +72,16 @@ func conditionalMetric(condition func(*scrapeState) bool, src metricSource) metr
 	return src
 }
 
-func isActiveController(s *scrapeState) bool       { return s.status.Leadership != nil }
-func isClusterMetricsReporter(s *scrapeState) bool { return s.reportsCluster }
+func isActiveController(s *scrapeState) bool         { return s.status.Leadership != nil }
+func shouldExportClusterMetrics(s *scrapeState) bool { return s.reportsCluster }
 
 func activeControllerMetric(value func(*scrapeState) int) metricSource {
 	return conditionalMetric(isActiveController, unlabeledNodeMetric(value))
 }
 
-// readRegisteredMetric returns the value of a Prometheus counter or gauge, or NaN if it is missing.
+// readValueFromRegistry returns the value of a Prometheus counter or gauge, or NaN if it is missing.
 // If labelValue is not empty, it reads the series that has a label with this value.
-func (s *scrapeState) readRegisteredMetric(name, labelValue string) float64 {
+func (s *scrapeState) readValueFromRegistry(name, labelValue string) float64 {
 	families, _ := s.registered() // Even after an error, the families that were returned are valid.
 	for _, m := range findMetricFamily(families, name).GetMetric() {
 		matches := labelValue == ""
@@ -96,7 +96,7 @@ func (s *scrapeState) readRegisteredMetric(name, labelValue string) float64 {
 }
 
 func metricFromRegistry(name string) metricSource {
-	return unlabeledNodeMetric(func(s *scrapeState) float64 { return s.readRegisteredMetric(name, "") })
+	return unlabeledNodeMetric(func(s *scrapeState) float64 { return s.readValueFromRegistry(name, "") })
 }
 
 // metricFromProcFile returns a metric whose value comes from the line "key: number" of a file in

@@ -77,7 +77,7 @@ func topicMetrics() []*metricDefinition {
 		},
 		{
 			exporter: "kafka_topic_partitions", help: "Partitions of the topic.",
-			from: conditionalMetric(isClusterMetricsReporter, labeledBrokerMetric(emitPartitionCounts, "topic")),
+			from: conditionalMetric(shouldExportClusterMetrics, labeledBrokerMetric(emitPartitionCounts, "topic")),
 		},
 	}
 }
@@ -92,23 +92,23 @@ func partitionMetrics() []*metricDefinition {
 		{exporter: "kafka_topic_partition_oldest_offset", help: "Log start offset of the leader.", from: perPartitionMetric(isLedByThisBroker, logStartOffset)},
 		{
 			exporter: "kafka_topic_partition_leader", help: "Id of the leader, or -1.",
-			from: perPartitionMetric(isReportedByThisBroker, func(p scrapedPartition) int32 { return p.Leader }),
+			from: perPartitionMetric(isPartitionExportedByThisBroker, func(p scrapedPartition) int32 { return p.Leader }),
 		},
 		{
 			exporter: "kafka_topic_partition_leader_is_preferred", help: "1 if the first replica leads.",
-			from: perPartitionMetric(isReportedByThisBroker, func(p scrapedPartition) int { return boolToInt(p.Leader == p.Replicas[0]) }),
+			from: perPartitionMetric(isPartitionExportedByThisBroker, func(p scrapedPartition) int { return boolToInt(p.Leader == p.Replicas[0]) }),
 		},
 		{
 			jmx: prefix + "replicascount", exporter: "kafka_topic_partition_replicas", help: "Assigned replicas.",
-			from: perPartitionMetric(isReportedByThisBroker, func(p scrapedPartition) int { return len(p.Replicas) }),
+			from: perPartitionMetric(isPartitionExportedByThisBroker, func(p scrapedPartition) int { return len(p.Replicas) }),
 		},
 		{
 			jmx: prefix + "insyncreplicascount", exporter: "kafka_topic_partition_in_sync_replica", help: "In-sync replicas.",
-			from: perPartitionMetric(isReportedByThisBroker, func(p scrapedPartition) int { return len(p.ISR) }),
+			from: perPartitionMetric(isPartitionExportedByThisBroker, func(p scrapedPartition) int { return len(p.ISR) }),
 		},
 		{
 			jmx: prefix + "underreplicated", exporter: "kafka_topic_partition_under_replicated_partition", help: "1 if a replica is not in sync.",
-			from: perPartitionMetric(isReportedByThisBroker, oneIfUnderReplicated),
+			from: perPartitionMetric(isPartitionExportedByThisBroker, oneIfUnderReplicated),
 		},
 		{jmx: prefix + "underminisr", help: "1 if fewer replicas than min.insync.replicas are in sync.", from: perPartitionMetric(isLedByThisBroker, oneIfUnderMinISR)},
 		{jmx: prefix + "atminisr", help: "1 if exactly min.insync.replicas replicas are in sync.", from: perPartitionMetric(isLedByThisBroker, oneIfAtMinISR)},
@@ -129,16 +129,16 @@ func replicationMetrics() []*metricDefinition {
 		{
 			own: "moldau_replica_under_replicated_partitions", jmx: prefix + "underreplicatedpartitions",
 			help: "Partitions led by this broker with a replica that is not in sync.",
-			from: sumOverPartitionsMetric(isLedByThisBroker, oneIfUnderReplicated),
+			from: partitionSumMetric(isLedByThisBroker, oneIfUnderReplicated),
 		},
 		{
 			own: "moldau_replica_under_min_isr_partitions", jmx: prefix + "underminisrpartitioncount",
 			help: "Partitions led by this broker with fewer in-sync replicas than min.insync.replicas.",
-			from: sumOverPartitionsMetric(isLedByThisBroker, oneIfUnderMinISR),
+			from: partitionSumMetric(isLedByThisBroker, oneIfUnderMinISR),
 		},
 		{
 			jmx: prefix + "atminisrpartitioncount", help: "Partitions led by this broker with exactly min.insync.replicas in-sync replicas.",
-			from: sumOverPartitionsMetric(isLedByThisBroker, oneIfAtMinISR),
+			from: partitionSumMetric(isLedByThisBroker, oneIfAtMinISR),
 		},
 		{jmx: prefix + "offlinereplicacount", help: "Replicas whose log has failed.", from: metricFromRegistry("moldau_replica_offline")},
 		{
@@ -163,9 +163,9 @@ func replicationMetrics() []*metricDefinition {
 		},
 		{
 			jmx: "kafka_log_logmanager_offlinelogdirectorycount", help: "1 if a log in the data directory has failed.",
-			from: unlabeledBrokerMetric(func(s *scrapeState) float64 { return min(s.readRegisteredMetric("moldau_replica_offline", ""), 1) }),
+			from: unlabeledBrokerMetric(func(s *scrapeState) float64 { return min(s.readValueFromRegistry("moldau_replica_offline", ""), 1) }),
 		},
-		{own: "moldau_logstore_size_bytes", help: "Bytes in the logs of all replicas.", from: sumOverPartitionsMetric(hasLocalReplica, logSizeBytes)},
+		{own: "moldau_logstore_size_bytes", help: "Bytes in the logs of all replicas.", from: partitionSumMetric(hasLocalReplica, logSizeBytes)},
 		{
 			own: "moldau_logstore_disk_size_bytes", help: "Size of the volume of the data directory.",
 			from: diskSpaceMetric(func(d replica.LogDir) int64 { return d.TotalBytes }),
@@ -188,8 +188,8 @@ func lagMetrics() []*metricDefinition {
 			help: "Age of the first record that the group has not consumed.",
 			from: perGroupPartitionMetric(lagInSeconds),
 		},
-		{exporter: prefix + "current_offset_sum", help: "Sum of the committed offsets in a topic.", from: perGroupTopicSumMetric(committedOffset)},
-		{exporter: prefix + "lag_sum", help: "Records that the group has not consumed in a topic.", from: perGroupTopicSumMetric(lagInRecords)},
+		{exporter: prefix + "current_offset_sum", help: "Sum of the committed offsets in a topic.", from: sumByGroupAndTopicMetric(committedOffset)},
+		{exporter: prefix + "lag_sum", help: "Records that the group has not consumed in a topic.", from: sumByGroupAndTopicMetric(lagInRecords)},
 		{
 			own: "moldau_group_lag_records", lagExporter: prefix + "group_sum_lag", help: "Records that the group has not consumed.",
 			from: perGroupAggregateMetric(addFloats, lagInRecords),
@@ -230,7 +230,7 @@ func groupMetrics() []*metricDefinition {
 		{jmx: prefix + "numgroupscompletingrebalance", help: "Classic groups that wait for SyncGroup.", from: classicGroupCountMetric("CompletingRebalance")},
 		{
 			own: "moldau_coordinator_unavailable_shards", help: "Partitions of a coordinator that did not answer this scrape.",
-			from: labeledBrokerMetric(emitUnavailableShardCounts, "coordinator"),
+			from: labeledBrokerMetric(emitUnavailableCoordinatorShards, "coordinator"),
 		},
 	}
 }
@@ -253,7 +253,7 @@ func transactionMetrics() []*metricDefinition {
 		},
 		{
 			jmx: prefix + "partitions_total_size", help: "Bytes in the partitions of __transaction_state that this broker leads.",
-			from: sumOverPartitionsMetric(func(p scrapedPartition) bool { return isLedByThisBroker(p) && p.topic == "__transaction_state" }, logSizeBytes),
+			from: partitionSumMetric(func(p scrapedPartition) bool { return isLedByThisBroker(p) && p.topic == "__transaction_state" }, logSizeBytes),
 		},
 		{
 			jmx: prefix + "partition_load_time_avg", kafkaUnit: millis, help: "Recent mean time to load a partition.",
@@ -281,10 +281,10 @@ func controllerMetrics() []*metricDefinition {
 			own: "moldau_controller_fenced_brokers", jmx: prefix + "fencedbrokercount", help: "Fenced brokers.",
 			from: activeControllerMetric(countBrokers(true)),
 		},
-		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: conditionalMetric(isClusterMetricsReporter, unlabeledBrokerMetric(countBrokers(false)))},
+		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: conditionalMetric(shouldExportClusterMetrics, unlabeledBrokerMetric(countBrokers(false)))},
 		{
 			exporter: "kafka_broker_info", help: "1 for each unfenced broker.",
-			from: conditionalMetric(isClusterMetricsReporter, labeledBrokerMetric(emitBrokerAddresses, "address", "id")),
+			from: conditionalMetric(shouldExportClusterMetrics, labeledBrokerMetric(emitBrokerAddresses, "address", "id")),
 		},
 		{
 			own: "moldau_controller_topics", jmx: prefix + "globaltopiccount", help: "Topics in the cluster.",
@@ -311,7 +311,7 @@ func controllerMetrics() []*metricDefinition {
 		{
 			jmx: prefix + "metadataerrorcount", help: "Times that this controller dropped its state after an error.",
 			from: unlabeledNodeMetric(func(s *scrapeState) float64 {
-				return s.readRegisteredMetric("moldau_coordinator_shard_failures_total", "controller")
+				return s.readValueFromRegistry("moldau_coordinator_shard_failures_total", "controller")
 			}),
 		},
 		{

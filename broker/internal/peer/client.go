@@ -50,7 +50,7 @@ type Options struct {
 	MaxResponseBytes int
 	// FixedVersions disables ApiVersions negotiation: each request is sent with the version
 	// that the caller has set. Kafka does the same for APIs whose version is determined by
-	// metadata.version (see FollowerAPIVersion).
+	// metadata.version (see ReplicaFetcherAPIVersion).
 	FixedVersions bool
 	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
 	// response are then valid only until the next request.

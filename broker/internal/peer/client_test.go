@@ -367,7 +367,7 @@ func TestVersionAt(t *testing.T) {
 		metadata.Level42IV1:     {18, 11, 4},
 		metadata.NewestLevel:    {18, 11, 4},
 	} {
-		got := [3]int16{FollowerAPIVersion(level, kmsg.Fetch), FollowerAPIVersion(level, kmsg.ListOffsets), FollowerAPIVersion(level, kmsg.OffsetForLeaderEpoch)}
+		got := [3]int16{ReplicaFetcherAPIVersion(level, kmsg.Fetch), ReplicaFetcherAPIVersion(level, kmsg.ListOffsets), ReplicaFetcherAPIVersion(level, kmsg.OffsetForLeaderEpoch)}
 		if got != want {
 			t.Errorf("%v: %v, want %v", level, got, want)
 		}

@@ -89,9 +89,9 @@ var levelVersions = map[kmsg.Key][]struct {
 	kmsg.OffsetForLeaderEpoch: {{metadata.Level33IV3, 4}},
 }
 
-// FollowerAPIVersion returns the API version that followers use for requests to partition leaders
+// ReplicaFetcherAPIVersion returns the API version that followers use for requests to partition leaders
 // at the given metadata.version. It panics for APIs that followers do not send.
-func FollowerAPIVersion(l metadata.VersionLevel, key kmsg.Key) int16 {
+func ReplicaFetcherAPIVersion(l metadata.VersionLevel, key kmsg.Key) int16 {
 	for _, v := range levelVersions[key] {
 		if l >= v.from {
 			return v.version

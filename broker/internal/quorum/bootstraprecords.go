@@ -15,7 +15,7 @@ import (
 // from the bootstrap snapshot in dir, and from the file bootstrap.checkpoint in the parent directory,
 // where Apache Kafka before 4.4 writes them.
 func ReadBootstrapRecords(fsys vfs.FS, dir string) ([]metadata.Record, error) {
-	var records recordCollector
+	var records metadataRecordCollector
 	for _, path := range []string{filepath.Join(dir, snapshotFileName(bootstrapID)), filepath.Join(filepath.Dir(dir), "bootstrap.checkpoint")} {
 		content, err := vfs.ReadFile(fsys, path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -37,10 +37,10 @@ func ReadBootstrapRecords(fsys vfs.FS, dir string) ([]metadata.Record, error) {
 	return records, nil
 }
 
-// recordCollector is a coordinator.LogReplayer that keeps the decoded records.
-type recordCollector []metadata.Record
+// metadataRecordCollector is a coordinator.LogReplayer that keeps the decoded records.
+type metadataRecordCollector []metadata.Record
 
-func (c *recordCollector) Replay(_ coordinator.RecordMetadata, r coordinator.Record) error {
+func (c *metadataRecordCollector) Replay(_ coordinator.RecordMetadata, r coordinator.Record) error {
 	record, err := metadata.DecodeRecord(r.Value)
 	if err == nil {
 		*c = append(*c, record)
@@ -48,4 +48,4 @@ func (c *recordCollector) Replay(_ coordinator.RecordMetadata, r coordinator.Rec
 	return err
 }
 
-func (*recordCollector) ReplayTxnMarker(int64, int16, bool) {}
+func (*metadataRecordCollector) ReplayTxnMarker(int64, int16, bool) {}

@@ -17,7 +17,7 @@ import (
 
 // TestFormatPage holds docs/format/metadata-log.md to what reads and writes the log.
 func TestFormatPage(t *testing.T) {
-	for name, again := range map[string]func(in []byte, n *formattest.FieldAnnotations) ([]byte, error){
+	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
 		"topic-record.hex":     againRecord,
 		"partition-record.hex": againRecord,
 		"leader-change.hex":    againControl,
@@ -25,8 +25,8 @@ func TestFormatPage(t *testing.T) {
 		"quorum-state.hex":     againState,
 	} {
 		golden := formattest.ReadGoldenFile(t, name)
-		in, want := golden.Bytes(), golden.Annotations()
-		var got formattest.FieldAnnotations
+		in, want := golden.Bytes(), golden.FieldNamesAndValues()
+		var got formattest.FieldNameValueList
 		written, err := again(in, &got)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -43,7 +43,7 @@ func TestFormatPage(t *testing.T) {
 
 func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-func againRecord(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	r, version, err := metadata.DecodeRecordAndVersion(in)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func againRecord(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	return metadata.EncodeRecord(r, version), nil
 }
 
-func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againControl(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	typ, ok := batch.ParseControlType(in)
 	if !ok {
 		return nil, fmt.Errorf("no key")
@@ -108,7 +108,7 @@ func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	return slices.Concat(metadata.EncodeControlKey(typ), metadata.EncodeControlRecord(r)), nil
 }
 
-func againState(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+func againState(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	s, err := decodeElectionState(in)
 	n.Add("leaderId", s.LeaderID)
 	n.Add("leaderEpoch", s.Epoch)
@@ -121,7 +121,7 @@ func againState(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 // TestFormatPageSnapshot holds what the page says of a snapshot's batches to encode.
 func TestFormatPageSnapshot(t *testing.T) {
 	voters := &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1}}}
-	c := snapshotContent{
+	c := snapshotToWrite{
 		id: kraft.SnapshotID{End: 93, Epoch: 1}, kraftVersion: 1, voters: voters, lastTimestampMs: 5,
 		records: slices.Values([][]byte{metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}),
 	}

@@ -24,15 +24,15 @@ import (
 // of them.
 const conflictFile = "quorum-conflict"
 
-// writeLogConflictFile writes the text of the given error to conflictFile. It returns that error,
+// writeFatalErrorMarker writes the text of the given error to conflictFile. It returns that error,
 // joined with any write error.
-func writeLogConflictFile(fsys vfs.FS, dir string, reason error) error {
+func writeFatalErrorMarker(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
-// checkNoLogConflictFile returns an error if the file quorum-conflict exists. A node writes this
+// checkNoFatalErrorMarker returns an error if the file quorum-conflict exists. A node writes this
 // file when it stops because the leader lacks committed records.
-func checkNoLogConflictFile(fsys vfs.FS, dir string) error {
+func checkNoFatalErrorMarker(fsys vfs.FS, dir string) error {
 	path := filepath.Join(dir, conflictFile)
 	reason, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -49,10 +49,10 @@ type voterJSON struct {
 	ID int32 `json:"voterId"`
 }
 
-// checkStaticVoterChange returns an error if the static voters differ by more than one node from
+// checkAtMostOneVoterChanged returns an error if the static voters differ by more than one node from
 // the voters of the previous run. With a larger change, the new voters could elect a leader
 // without a majority of the old voters.
-func checkStaticVoterChange(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
+func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
 	path := filepath.Join(dir, stateFile)
 	var stored electionStateJSON
 	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {

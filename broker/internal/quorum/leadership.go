@@ -50,7 +50,7 @@ func (l *LeaderHandle) NewControllerLog(offset int64) coordinator.Log {
 // Resign makes this node step down as the quorum leader. The voters then elect the next leader, which
 // may be this node again.
 func (l *LeaderHandle) Resign(ctx context.Context) error {
-	return l.node.runOnEventLoop(ctx, func() { l.node.stepStateMachine(kraft.ResignRequested{Epoch: l.epoch}, leaderResponsePayload{}) })
+	return l.node.runOnEventLoop(ctx, func() { l.node.stepStateMachine(kraft.ResignRequested{Epoch: l.epoch}, fetchResponsePayload{}) })
 }
 
 // write appends a batch to the metadata log and returns its base offset. The callback receives that
@@ -84,7 +84,7 @@ func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) erro
 		return &coordinator.AppendRejectedError{Err: err}
 	}
 	n.failed = n.log.AppendAsFollower(time.Now(), b)
-	n.stepStateMachine(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, leaderResponsePayload{})
+	n.stepStateMachine(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, fetchResponsePayload{})
 	return n.failed
 }
 

@@ -134,7 +134,7 @@ func WriteBootstrapSnapshot(fsys vfs.FS, dir string, voters *metadata.VotersReco
 	if err := fsys.SyncDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	c := snapshotContent{id: bootstrapID, records: slices.Values(records)}
+	c := snapshotToWrite{id: bootstrapID, records: slices.Values(records)}
 	if voters != nil {
 		c.voters, c.kraftVersion = voters, 1
 	}

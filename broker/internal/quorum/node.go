@@ -143,7 +143,7 @@ func (e *LogOwnerMismatchError) Error() string {
 // Run is called.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
-	if err := checkNoLogConflictFile(opts.FS, opts.Log.Dir()); err != nil {
+	if err := checkNoFatalErrorMarker(opts.FS, opts.Log.Dir()); err != nil {
 		return nil, err
 	}
 	log, err := recoverLogState(opts.Log, opts.FS, opts.Logger)
@@ -151,7 +151,7 @@ func Open(opts Options) (*Node, error) {
 		return nil, err
 	}
 	if opts.Quorum.Controller && log.End > 0 && len(log.VoterSets) == 0 {
-		if err := checkStaticVoterChange(opts.FS, opts.Log.Dir(), opts.Quorum.StaticVoters); err != nil {
+		if err := checkAtMostOneVoterChanged(opts.FS, opts.Log.Dir(), opts.Quorum.StaticVoters); err != nil {
 			return nil, err
 		}
 	}
@@ -239,7 +239,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.opts.Logger.Warn("the end offset of the metadata log was not stored", slog.Any("err", err))
 		}
 	}()
-	n.failed = n.applyEffects(n.begin, leaderResponsePayload{})
+	n.failed = n.applyEffects(n.begin, fetchResponsePayload{})
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	stop := ctx.Done()
@@ -255,13 +255,13 @@ func (n *Node) Run(ctx context.Context) error {
 				return nil
 			}
 			stop, giveUp = nil, time.After(stopTimeout)
-			n.stepStateMachine(kraft.StopRequested{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.StopRequested{}, fetchResponsePayload{})
 		case <-giveUp:
 			return nil
 		case f := <-n.work:
 			f()
 		case <-tick.C:
-			n.stepStateMachine(kraft.Tick{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.Tick{}, fetchResponsePayload{})
 		}
 		if stop == nil && n.state.CanFinishShutdown() && n.failed == nil {
 			return nil
@@ -296,9 +296,9 @@ func (n *Node) postToEventLoop(f func()) {
 	}
 }
 
-// leaderResponsePayload holds the records or the snapshot chunk from a leader's response. The KRaft state
+// fetchResponsePayload holds the records or the snapshot chunk from a leader's response. The KRaft state
 // machine does not read these bytes.
-type leaderResponsePayload struct {
+type fetchResponsePayload struct {
 	records  []byte // The complete batches from a FetchResponse.
 	snapshot []byte // The snapshot chunk from a FetchSnapshotResponse.
 	position int64  // The byte position of the chunk within the snapshot.
@@ -306,7 +306,7 @@ type leaderResponsePayload struct {
 
 // stepStateMachine passes an event to the KRaft state machine and applies the resulting effects. It runs
 // on the event loop.
-func (n *Node) stepStateMachine(ev kraft.Event, in leaderResponsePayload) {
+func (n *Node) stepStateMachine(ev kraft.Event, in fetchResponsePayload) {
 	if n.failed == nil {
 		n.failed = n.applyEffects(n.state.Step(time.Now(), n.rand, ev), in)
 	}
@@ -314,7 +314,7 @@ func (n *Node) stepStateMachine(ev kraft.Event, in leaderResponsePayload) {
 
 // applyEffects performs the actions that the KRaft state machine requested. It processes the fields
 // of kraft.Effects from first to last.
-func (n *Node) applyEffects(eff kraft.Effects, in leaderResponsePayload) error {
+func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	if eff.Persist {
 		if err := writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
@@ -345,7 +345,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in leaderResponsePayload) error {
 	}
 	n.publishStatus()
 	if eff.Fatal != nil {
-		return writeLogConflictFile(n.opts.FS, n.log.Dir(), eff.Fatal)
+		return writeFatalErrorMarker(n.opts.FS, n.log.Dir(), eff.Fatal)
 	}
 	if eff.InstallSnapshot == nil {
 		return nil
@@ -354,12 +354,12 @@ func (n *Node) applyEffects(eff kraft.Effects, in leaderResponsePayload) error {
 	if err != nil {
 		return err
 	}
-	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), leaderResponsePayload{})
+	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), fetchResponsePayload{})
 }
 
 // applyWriteEffects performs the writes that the KRaft state machine has requested. It appends
 // records to the log, or a chunk to the snapshot that is being downloaded.
-func (n *Node) applyWriteEffects(eff kraft.Effects, in leaderResponsePayload) error {
+func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.EndPosition().Offset, n.state.Epoch()
 		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base}
@@ -387,7 +387,7 @@ func (n *Node) startLogSync() {
 			if err != nil && n.failed == nil {
 				n.failed = err
 			}
-			n.stepStateMachine(kraft.LogSynced{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.LogSynced{}, fetchResponsePayload{})
 		})
 	})
 }

@@ -218,7 +218,7 @@ func TestAppendsShareASync(t *testing.T) {
 	l := start(t, fs).leader(t)
 	held := make(chan struct{})
 	var syncs atomic.Int32
-	fs.SetBeforeSyncHook(func(e vfs.Call) {
+	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
 			syncs.Add(1)
 			<-held

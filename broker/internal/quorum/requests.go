@@ -69,7 +69,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 		n.recordSuccessfulFetch(resp)
 		n.postToEventLoop(func() {
 			n.checkClusterID(s.To, resp)
-			n.stepStateMachine(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
+			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
 }
@@ -79,7 +79,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 func (n *Node) recordSuccessfulFetch(resp kraft.Response) {
 	switch resp.(type) {
 	case *kraft.FetchResponse, *kraft.FetchSnapshotResponse:
-		if kraft.ResponseError(resp) == nil { // Nodes that do not lead answer with an error.
+		if kraft.ErrorFromResponse(resp) == nil { // Nodes that do not lead answer with an error.
 			n.mu.Lock()
 			n.mu.fetchedAt = time.Now()
 			n.mu.Unlock()
@@ -108,7 +108,7 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 	if resp == nil || n.foreign == nil {
 		return
 	}
-	if kraft.ResponseError(resp) != kerr.InconsistentClusterID {
+	if kraft.ErrorFromResponse(resp) != kerr.InconsistentClusterID {
 		n.foreign = nil // This controller belongs to our cluster.
 		return
 	}
@@ -123,7 +123,7 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 }
 
 // roundTrip sends a request and reads the response. resp is nil if no usable response arrived.
-func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in leaderResponsePayload, err error) {
+func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in fetchResponsePayload, err error) {
 	req := n.wire.EncodeRequest(r)
 	req.SetVersion(versions[kmsg.Key(req.Key())])
 	oldest := int16(0)
@@ -201,7 +201,7 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 		n.lastTicket++
 		ticket = n.lastTicket
 		n.tickets[ticket] = reply
-		n.stepStateMachine(kraft.RequestReceived{Ticket: ticket, Request: r}, leaderResponsePayload{})
+		n.stepStateMachine(kraft.RequestReceived{Ticket: ticket, Request: r}, fetchResponsePayload{})
 	}); err != nil {
 		return nil, err
 	}

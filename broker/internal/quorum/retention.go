@@ -20,7 +20,7 @@ import (
 //
 // The file is written on the caller's goroutine. The event loop is blocked only briefly.
 func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
-	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
+	c := snapshotToWrite{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
 	var err error
 	derr := n.runOnEventLoop(ctx, func() {
 		if offset > n.state.HighWatermark() || offset < n.log.StartOffset() {
@@ -120,11 +120,11 @@ func (n *Node) enforceRetention(now time.Time) error {
 		}
 		total -= before - n.log.Size()
 	}
-	taken := kraft.SnapshotTaken{Newest: ids[len(ids)-1]}
+	taken := kraft.SnapshotsChanged{Newest: ids[len(ids)-1]}
 	if n.log.StartOffset() > 0 {
 		taken.Oldest = ids[0]
 	}
-	n.stepStateMachine(taken, leaderResponsePayload{})
+	n.stepStateMachine(taken, fetchResponsePayload{})
 	return nil
 }
 

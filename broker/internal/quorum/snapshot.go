@@ -63,8 +63,8 @@ type decodedSnapshot struct {
 	batches []batch.Batch
 }
 
-// snapshotContent holds the data to write to a new snapshot file.
-type snapshotContent struct {
+// snapshotToWrite holds the data to write to a new snapshot file.
+type snapshotToWrite struct {
 	id              kraft.SnapshotID
 	kraftVersion    int16
 	voters          *metadata.VotersRecord // Nil with kraft.version 0.
@@ -76,7 +76,7 @@ type snapshotContent struct {
 // the header; from kraft.version 1 on, it also has the kraft.version and the voters. The
 // record batches follow, and then a footer that marks the snapshot as complete. Offsets start
 // at 0.
-func (c snapshotContent) encode(nowMs int64) []byte {
+func (c snapshotToWrite) encode(nowMs int64) []byte {
 	head := []metadata.ControlRecord{
 		&metadata.SnapshotHeaderRecord{LastContainedLogTimestamp: c.lastTimestampMs},
 	}
@@ -101,7 +101,7 @@ func (c snapshotContent) encode(nowMs int64) []byte {
 	}
 	for r := range c.records {
 		b.Append(nowMs, nil, r)
-		if b.Len() >= snapshotBatchBytes {
+		if b.UncompressedSize() >= snapshotBatchBytes {
 			flush()
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // A snapshot ends with its footer, and with nothing else.
 func TestSnapshotFooter(t *testing.T) {
-	c := snapshotContent{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
+	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	whole := c.encode(1)
 	data := batch.NewBuilder(batch.DefaultHeaderFields(9, 0))
 	data.Append(1, nil, feature(2).Value)
@@ -43,7 +43,7 @@ func TestSnapshotFooter(t *testing.T) {
 // FuzzDecodeSnapshot: any bytes whose checksums are right give a snapshot that was
 // written to its end, or an error.
 func FuzzDecodeSnapshot(f *testing.F) {
-	c := snapshotContent{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
+	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	f.Add(c.encode(1))
 	f.Add([]byte(buildControlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooterRecord{}, &metadata.KRaftVersionRecord{KRaftVersion: 1})))
 	f.Fuzz(func(t *testing.T, in []byte) {

@@ -23,7 +23,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	defer cancel()
 	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself needs the response before the commit: it fetches only afterwards.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildAddVoterRecord(time.Now(), v)
 	}))
 	return resp
@@ -32,7 +32,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildRemoveVoterRecord(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
 	}))
 	return resp
@@ -50,7 +50,7 @@ func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest
 		v.Endpoints = append(v.Endpoints, metadata.VoterEndpoint{Name: l.Name, Host: l.Host, Port: l.Port})
 	}
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	resp.ErrorCode, _ = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, _ = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildUpdateVoterRecord(req.CurrentLeaderEpoch, v)
 	}))
 	st := n.Status()
@@ -86,9 +86,9 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	return err
 }
 
-// toVoterChangeResponseError converts err to the error code and message of an AddRaftVoter or
+// toErrorCodeAndMessage converts err to the error code and message of an AddRaftVoter or
 // RemoveRaftVoter response.
-func toVoterChangeResponseError(err error) (int16, *string) {
+func toErrorCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}

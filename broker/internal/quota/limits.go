@@ -59,12 +59,12 @@ func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
 	return l
 }
 
-// find returns the client's limit for the named quota, or 0 if no limit applies. It also returns the
+// findClientLimit returns the client's limit for the named quota, or 0 if no limit applies. It also returns the
 // key under which the client's usage is counted. Clients with the same key share the limit.
 //
 // User quotas take precedence over client id quotas. Quotas for a specific name take precedence over
 // default quotas (KIP-55).
-func (l limits) find(quota string, c ClientIdentity) (limit float64, account limitKey) {
+func (l limits) findClientLimit(quota string, c ClientIdentity) (limit float64, account limitKey) {
 	user, client := entitySelector{oneName, c.User}, entitySelector{oneName, c.ID}
 	for _, u := range [...]entitySelector{user, {kind: eachName}, {}} {
 		for _, id := range [...]entitySelector{client, {kind: eachName}, {}} {

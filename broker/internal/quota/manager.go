@@ -41,9 +41,9 @@ type Manager struct {
 // usageTracker is the usage of the clients that share a quota.
 type usageTracker struct {
 	rate    sampledRate
-	bucket  tokenBucket    // Used only for the controller mutation quota.
-	expires time.Time      // After this time, no usage remains and the tracker can be deleted.
-	report  *entityMetrics // Nil if the metrics do not show this tracker.
+	bucket  tokenBucket            // Used only for the controller mutation quota.
+	expires time.Time              // After this time, no usage remains and the tracker can be deleted.
+	report  *entityThrottleMetrics // Nil if the metrics do not show this tracker.
 }
 
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which
@@ -68,14 +68,14 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // nil Manager.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// withUsageTracker calls the callback with the client's recorded usage and its limit for the given
+// withLockedUsageTracker calls the callback with the client's recorded usage and its limit for the given
 // quota. It holds m.mu during the call. It does nothing if the quota does not apply to the client.
-func (m *Manager) withUsageTracker(now time.Time, quota string, c ClientIdentity, use func(a *usageTracker, limit float64)) {
+func (m *Manager) withLockedUsageTracker(now time.Time, quota string, c ClientIdentity, use func(a *usageTracker, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
 		return
 	}
-	limit, key := l.find(quota, c)
+	limit, key := l.findClientLimit(quota, c)
 	if limit <= 0 {
 		return
 	}
@@ -111,7 +111,7 @@ func (m *Manager) withUsageTracker(now time.Time, quota string, c ClientIdentity
 // RecordUsage adds amount to the client's usage of a quota, such as producer_byte_rate. It returns
 // how long the client must be throttled.
 func (m *Manager) RecordUsage(now time.Time, quota string, c ClientIdentity, amount float64) (throttle time.Duration) {
-	m.withUsageTracker(now, quota, c, func(a *usageTracker, limit float64) {
+	m.withLockedUsageTracker(now, quota, c, func(a *usageTracker, limit float64) {
 		a.rate.add(m.window, now, amount)
 		throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit), limit)
 		if quota == metadata.QuotaRequestPercent {
@@ -134,7 +134,7 @@ func (m *Manager) RecordRequestTime(now time.Time, c ClientIdentity, busy time.D
 // because a consumer that gets neither data nor a throttle time would retry in a busy loop.
 func (m *Manager) RemainingFetchBytes(now time.Time, c ClientIdentity) int {
 	bytes := float64(math.MaxInt32)
-	m.withUsageTracker(now, metadata.QuotaConsumerBytes, c, func(a *usageTracker, limit float64) {
+	m.withLockedUsageTracker(now, metadata.QuotaConsumerBytes, c, func(a *usageTracker, limit float64) {
 		if balance := a.rate.remainingQuota(m.window, now, limit); balance < 0 {
 			bytes = 0
 		} else {
@@ -148,7 +148,7 @@ func (m *Manager) RemainingFetchBytes(now time.Time, c ClientIdentity) int {
 // the throttle time. If strict is true and the client has already exceeded its quota, it charges
 // nothing and returns a positive throttle time. The caller must then reject the change.
 func (m *Manager) RecordPartitionMutations(now time.Time, c ClientIdentity, partitions int, strict bool) (throttle time.Duration) {
-	m.withUsageTracker(now, metadata.QuotaMutations, c, func(a *usageTracker, limit float64) {
+	m.withLockedUsageTracker(now, metadata.QuotaMutations, c, func(a *usageTracker, limit float64) {
 		balance := a.bucket.availableTokens(m.mutationWindow, now, limit)
 		if !strict || balance >= 0 {
 			a.bucket.used += float64(partitions)
@@ -165,7 +165,7 @@ func (m *Manager) RecordPartitionMutations(now time.Time, c ClientIdentity, part
 // time. If the connection would exceed the quota, it is not charged and the throttle time is
 // positive. The caller must then wait for that time and close the connection.
 func (m *Manager) RecordConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
-	m.withUsageTracker(now, metadata.QuotaConnections, ClientIdentity{User: ip.String()}, func(a *usageTracker, limit float64) {
+	m.withLockedUsageTracker(now, metadata.QuotaConnections, ClientIdentity{User: ip.String()}, func(a *usageTracker, limit float64) {
 		if throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit)-1, limit); throttle == 0 {
 			a.rate.add(m.window, now, 1)
 		}

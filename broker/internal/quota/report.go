@@ -24,9 +24,9 @@ type Usage struct {
 	MeanThrottleSeconds float64 // Averaged over the requests.
 }
 
-// entityMetrics holds the request rate and throttle time of the clients that share a quota. Only
+// entityThrottleMetrics holds the request rate and throttle time of the clients that share a quota. Only
 // the metrics use it.
-type entityMetrics struct {
+type entityThrottleMetrics struct {
 	account                   Entity
 	requests, throttleSeconds sampledRate
 }
@@ -37,11 +37,11 @@ type entityMetrics struct {
 func (m *Manager) enableUsageMetricsLocked(a *usageTracker, key limitKey) {
 	if m.mu.reported < maxReportedAccounts && key.quota != metadata.QuotaConnections && key.quota != metadata.QuotaMutations {
 		m.mu.reported++
-		a.report = &entityMetrics{account: Entity{key.quota, ClientIdentity{instrument.SanitizeLabelValue(key.user.name), instrument.SanitizeLabelValue(key.client.name)}}}
+		a.report = &entityThrottleMetrics{account: Entity{key.quota, ClientIdentity{instrument.SanitizeLabelValue(key.user.name), instrument.SanitizeLabelValue(key.client.name)}}}
 	}
 }
 
-func (r *entityMetrics) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
+func (r *entityThrottleMetrics) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
 	if r != nil {
 		r.requests.add(w, now, 1)
 		r.throttleSeconds.add(w, now, throttle.Seconds())

@@ -27,7 +27,7 @@ type ProduceOptions struct {
 	Acks Acks
 	// AllowZstd is set if the request's version supports zstd (7 and later).
 	AllowZstd bool
-	// Guard is the token from Partition.TxnVerificationGuard. The first batch of a transaction needs
+	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
 	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
 }
@@ -38,7 +38,7 @@ type AppendOptions struct {
 	// Origin says who wrote the batch, such as a client or a coordinator. It decides which producer
 	// state checks apply.
 	Origin producer.AppendOrigin
-	// Guard is the token from Partition.TxnVerificationGuard. The first batch of a transaction needs
+	// Guard is the token from Partition.StartTxnVerification. The first batch of a transaction needs
 	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
 	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
@@ -71,7 +71,7 @@ type AppendResult struct {
 // The error is one of this package's errors, or comes from batch.ValidateForAppend or
 // logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
-	p.countTraffic(Produces, 1)
+	p.addToTrafficCounter(Produces, 1)
 	defer func() { p.countFailedRequest(FailedProduces, err) }()
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
@@ -87,14 +87,14 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// TxnVerificationGuard starts the verification of a transaction (KIP-890) and returns a token. The
+// StartTxnVerification starts the verification of a transaction (KIP-890) and returns a token. The
 // caller then asks the transaction coordinator whether this partition is in the transaction. If it
 // is, the caller passes the token when it appends the transaction's first batch.
 //
 // The result is producer.NoGuard if the transaction is already open in this partition. The call fails
 // if this broker is not the leader. It fails with *producer.StaleEpochError if the producer epoch is
 // old.
-func (p *Partition) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
+func (p *Partition) StartTxnVerification(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
 	}
@@ -165,13 +165,13 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	}
 	if err != nil {
 		if isDiskFailure(err) {
-			p.reportWriteFailure(err)
+			p.reportLeaderWriteFailure(err)
 		}
 		return logstore.AppendResult{}, p.handleLogErrorLocked(err)
 	}
 	if !a.Duplicate {
-		p.countTraffic(BytesIn, len(b))
-		p.countTraffic(RecordsIn, int(b.RecordCount()))
+		p.addToTrafficCounter(BytesIn, len(b))
+		p.addToTrafficCounter(RecordsIn, int(b.RecordCount()))
 	}
 	return a, nil
 }
@@ -198,17 +198,17 @@ func (p *Partition) WaitUntilCommitted(ctx context.Context, b AppendResult) erro
 		p.owner.Unlock()
 		return err
 	}
-	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.CommitWaitRequested{Ticket: t, Offset: offset} })
+	a, err := p.waitForStateMachineResult(ctx, func(t state.WaiterID) state.Event { return state.CommitWaitRequested{Ticket: t, Offset: offset} })
 	if err != nil {
 		return err
 	}
 	return a.Err
 }
 
-// submitEventAndWait passes an event to the replication state machine and waits for the result. ev
+// waitForStateMachineResult passes an event to the replication state machine and waits for the result. ev
 // builds the event from a new WaiterID, which links the result to this call. The caller must hold the
 // p.owner lock, and this method releases it.
-func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.OffsetWaitResult, error) {
+func (p *Partition) waitForStateMachineResult(ctx context.Context, ev func(state.WaiterID) state.Event) (state.OffsetWaitResult, error) {
 	p.owner.tickets++
 	t := p.owner.tickets
 	ch := make(chan state.OffsetWaitResult, 1)
@@ -231,7 +231,7 @@ func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.Waiter
 		return a, nil
 	default:
 	}
-	p.stepStateMachineLocked(time.Now(), state.WaitCanceled{Ticket: t})
+	p.stepStateMachineLocked(time.Now(), state.OffsetWaitCanceled{Ticket: t})
 	delete(p.owner.waits, t)
 	return state.OffsetWaitResult{}, ctx.Err()
 }

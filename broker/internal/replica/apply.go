@@ -105,7 +105,7 @@ func (m *Manager) WaitForBackgroundFlushes(ctx context.Context) error {
 // applyFullImage applies the whole metadata image, not only the changes since the previous image. It
 // is used at startup and when this broker has skipped an image.
 func (a *metadataImageApplier) applyFullImage() {
-	a.applyBrokerLiveness()
+	a.applyBrokerRegistrations()
 	a.unseen = true
 	a.m.table.Range(func(name, _ any) bool {
 		if t, ok := a.im.Topic(name.(string)); ok {
@@ -127,7 +127,7 @@ func (a *metadataImageApplier) applyFullImage() {
 // applyDelta applies changes in the cluster metadata to this broker's replicas.
 func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 	if len(d.Brokers) > 0 {
-		a.applyBrokerLiveness()
+		a.applyBrokerRegistrations()
 	}
 	for _, t := range d.Deleted {
 		a.removeDeletedTopic(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
@@ -176,8 +176,8 @@ func (a *metadataImageApplier) updatePartitionConfig(p *Partition) {
 	}
 }
 
-// applyBrokerLiveness tells all partitions which brokers are alive.
-func (a *metadataImageApplier) applyBrokerLiveness() {
+// applyBrokerRegistrations tells all partitions which brokers are alive.
+func (a *metadataImageApplier) applyBrokerRegistrations() {
 	var all state.RegisteredBrokers
 	for b := range a.im.Brokers() {
 		all = append(all, state.BrokerRegistration{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
@@ -238,14 +238,14 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 		if p := next.partitions[want.ID]; p != nil {
 			a.becomeLeaderOrFollower(p, want)
 		} else if offline := next.broken[want.ID]; offline != nil {
-			a.reportLeaderLogFailure(want, offline)
+			a.reportLogOpenFailureIfLeader(want, offline)
 		}
 	}
 }
 
-// reportLeaderLogFailure handles a partition whose log could not be opened. It calls Options.CannotLead
+// reportLogOpenFailureIfLeader handles a partition whose log could not be opened. It calls Options.CannotLead
 // if this broker is the partition's leader and another replica could take over.
-func (a *metadataImageApplier) reportLeaderLogFailure(p *controller.Partition, offline *OfflineError) {
+func (a *metadataImageApplier) reportLogOpenFailureIfLeader(p *controller.Partition, offline *OfflineError) {
 	if p.Leader == a.m.opt.NodeID && len(p.ISR)+len(p.ELR) > 1 && a.m.opt.CannotLead != nil {
 		a.m.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot open its log: %w", offline.Topic, p.ID, offline.Err))
 	}

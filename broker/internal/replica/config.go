@@ -29,7 +29,7 @@ func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages ==
 
 // NewTopicConfig builds a TopicConfig from a topic's settings. v must already include the broker's
 // defaults.
-func NewTopicConfig(v config.ValueLookup) TopicConfig {
+func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 	policy := config.SplitList(v(config.CleanupPolicy))
 	has := func(want string) bool { return slices.Contains(policy, want) }
 	c := TopicConfig{
@@ -39,16 +39,16 @@ func NewTopicConfig(v config.ValueLookup) TopicConfig {
 			SegmentAge:         v.DurationFromMillis(config.SegmentMs),
 			SegmentJitter:      v.DurationFromMillis(config.SegmentJitterMs),
 			SegmentIndexBytes:  v.Int(config.SegmentIndexBytes),
-			IndexIntervalBytes: toLogStoreLimit(v.Int(config.IndexIntervalBytes)),
-			RetentionBytes:     toLogStoreLimit(v.Int(config.RetentionBytes)),
-			RetentionAge:       toLogStoreLimit(v.DurationFromMillis(config.RetentionMs)),
+			IndexIntervalBytes: zeroLimitToOne(v.Int(config.IndexIntervalBytes)),
+			RetentionBytes:     zeroLimitToOne(v.Int(config.RetentionBytes)),
+			RetentionAge:       zeroLimitToOne(v.DurationFromMillis(config.RetentionMs)),
 			Delete:             has("delete"),
 			Compact:            has("compact"),
-			MinCleanableRatio:  toLogStoreRatio(v.Float(config.MinCleanableDirtyRatio)),
+			MinCleanableRatio:  zeroRatioToNegative(v.Float(config.MinCleanableDirtyRatio)),
 			MinCompactionLag:   v.DurationFromMillis(config.MinCompactionLagMs),
-			DeleteRetention:    toLogStoreLimit(v.DurationFromMillis(config.DeleteRetentionMs)),
+			DeleteRetention:    zeroLimitToOne(v.DurationFromMillis(config.DeleteRetentionMs)),
 			FlushMessages:      v.Int(config.FlushMessages),
-			FileDeleteDelay:    toLogStoreLimit(v.DurationFromMillis(config.FileDeleteDelayMs)),
+			FileDeleteDelay:    zeroLimitToOne(v.DurationFromMillis(config.FileDeleteDelayMs)),
 			Preallocate:        v.Bool(config.Preallocate),
 		},
 		Rules: batch.ValidationRules{
@@ -58,12 +58,12 @@ func NewTopicConfig(v config.ValueLookup) TopicConfig {
 			Compacted:     has("compact"),
 			// max.message.bytes=0 must reject every batch, but MaxBytes=0 means "unlimited". So 0 is
 			// replaced with 1, which rejects every batch.
-			MaxBytes:       int(toLogStoreLimit(v.Int(config.MaxMessageBytes))),
-			MaxRecordBytes: toLogStoreLimit(v.Int(config.MaxDecompressedBytes)),
+			MaxBytes:       int(zeroLimitToOne(v.Int(config.MaxMessageBytes))),
+			MaxRecordBytes: zeroLimitToOne(v.Int(config.MaxDecompressedBytes)),
 		},
 	}
 	if d := v.DurationFromMillis(config.FlushMs); d < math.MaxInt64 {
-		c.Log.FlushInterval = toLogStoreLimit(d)
+		c.Log.FlushInterval = zeroLimitToOne(d)
 	}
 	if d := v.DurationFromMillis(config.MaxCompactionLagMs); d < math.MaxInt64 {
 		c.Log.MaxCompactionLag = d
@@ -72,17 +72,17 @@ func NewTopicConfig(v config.ValueLookup) TopicConfig {
 	return c
 }
 
-// toLogStoreLimit replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
+// zeroLimitToOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
 // byte or one nanosecond has the same effect as a limit of 0.
-func toLogStoreLimit[T ~int64](n T) T {
+func zeroLimitToOne[T ~int64](n T) T {
 	if n == 0 {
 		return 1
 	}
 	return n
 }
 
-// toLogStoreRatio replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
-func toLogStoreRatio(r float64) float64 {
+// zeroRatioToNegative replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
+func zeroRatioToNegative(r float64) float64 {
 	if r == 0 {
 		return -1
 	}
@@ -91,7 +91,7 @@ func toLogStoreRatio(r float64) float64 {
 
 // compressionCodecAndLevel returns the codec and level that the topic's compression.type selects.
 // recompress is false for compression.type=producer, which keeps the producer's compression.
-func compressionCodecAndLevel(v config.ValueLookup) (recompress bool, c codec.Codec, level int) {
+func compressionCodecAndLevel(v config.SettingValueGetter) (recompress bool, c codec.Codec, level int) {
 	name := v(config.CompressionType)
 	switch strings.ToLower(name) {
 	case "producer":

@@ -127,7 +127,7 @@ func TestAfterTheEnd(t *testing.T) {
 		before := f.LeaderAndISR()
 		cfg := defaults()
 		f.setConfig(time.Now(), &cfg)
-		f.pollLogErrorAndStartOffset(time.Now())
+		f.handleBackgroundLogChanges(time.Now())
 		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.LogEndOffset() != 0 {
 			t.Error("takes records")
 		}

@@ -32,7 +32,7 @@ func flushing(t testing.TB) (*home, *Partition) {
 func TestFlushBeforeCommit(t *testing.T) {
 	h, p := flushing(t)
 	var seen []int64
-	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
+	h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
 			seen = append(seen, p.HighWatermark())
 		}
@@ -72,7 +72,7 @@ func TestFlushIsShared(t *testing.T) {
 	mustProduce(t, p, "makes the files")
 	var syncs atomic.Int32
 	entered, release := make(chan struct{}, 100), make(chan struct{})
-	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
+	h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
 			syncs.Add(1)
 			entered <- struct{}{}
@@ -160,7 +160,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	release := make(chan struct{})
-	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
+	h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
 			<-release
 		}

@@ -42,7 +42,7 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
-		p.countTraffic(ReplicationBytesIn, len(records))
+		p.addToTrafficCounter(ReplicationBytesIn, len(records))
 		flush = p.appendAsFollowerLocked(now, records)
 	}
 	p.owner.Unlock()

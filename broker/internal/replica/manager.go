@@ -253,7 +253,7 @@ func (m *Manager) Run(ctx context.Context) {
 			}
 			if now.Sub(ticked) >= m.opt.Timing.LagTime/2 {
 				ticked = now
-				m.CheckLaggingFollowers(now)
+				m.ShrinkISRsIfLagging(now)
 			}
 		}
 	}
@@ -281,7 +281,7 @@ func firstLine(s string) string {
 func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 	leaders, offline := 0, 0
 	for p := range m.Partitions() {
-		p.pollLogErrorAndStartOffset(now)
+		p.handleBackgroundLogChanges(now)
 		if p.LeaderAndISR().Role == state.Leader {
 			leaders++
 		}
@@ -294,9 +294,9 @@ func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 	m.opt.Metrics.Offline.Set(float64(offline))
 }
 
-// CheckLaggingFollowers asks the controller to remove followers from the ISR if they have lagged
+// ShrinkISRsIfLagging asks the controller to remove followers from the ISR if they have lagged
 // for too long. Manager.Run calls it periodically.
-func (m *Manager) CheckLaggingFollowers(now time.Time) {
+func (m *Manager) ShrinkISRsIfLagging(now time.Time) {
 	for p := range m.Partitions() {
 		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
 			p.stepStateMachine(now, state.ISRCheckTick{})

@@ -221,7 +221,7 @@ func gauge(t *testing.T, g prometheus.Metric) float64 {
 }
 
 func TestConfigOf(t *testing.T) {
-	c := NewTopicConfig(config.LayeredSettings{}.TopicValueLookup())
+	c := NewTopicConfig(config.LayeredSettings{}.TopicSettingGetter())
 	if c.MinISR != 1 || !c.Log.Delete || c.Log.Compact || c.Log.SegmentBytes != 1<<30 || c.Log.RetentionAge != 7*24*time.Hour ||
 		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.commitRequiresFlush() {
 		t.Errorf("defaults: %+v", c)
@@ -233,17 +233,17 @@ func TestConfigOf(t *testing.T) {
 		config.CleanupPolicy: "compact,delete", config.CompressionType: "gzip", config.CompressionGzipLevel: "3",
 		config.RetentionMs: "0", config.RetentionBytes: "0", config.FlushMessages: "1", config.FlushMs: "0",
 		config.MessageTimestampType: "LogAppendTime", config.MinInsyncReplicas: "2",
-	}}.TopicValueLookup())
+	}}.TopicSettingGetter())
 	if !c.Log.Compact || !c.Log.Delete || !c.Rules.Compacted || !c.Rules.Recompress || c.Rules.Level != 3 || !c.Rules.LogAppendTime ||
 		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.commitRequiresFlush() || c.MinISR != 2 {
 		t.Errorf("set: %+v", c)
 	}
-	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicValueLookup())
+	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicSettingGetter())
 	if c.Rules.MaxBytes != 1 || c.Rules.MaxRecordBytes != 1 { // 0 would be no limit.
 		t.Errorf("limits of 0 bytes: %+v", c.Rules)
 	}
 	for _, name := range []string{"uncompressed", "zstd", "lz4", "snappy", "producer"} {
-		c := NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.CompressionType: name}}.TopicValueLookup())
+		c := NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.CompressionType: name}}.TopicSettingGetter())
 		if c.Rules.Recompress != (name != "producer") {
 			t.Error(name, c.Rules)
 		}

@@ -112,7 +112,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWaterma
 		p.owner.Unlock()
 		return -1, err
 	}
-	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.LowWatermarkWaitRequested{Ticket: t, Offset: offset} })
+	a, err := p.waitForStateMachineResult(ctx, func(t state.WaiterID) state.Event { return state.LowWatermarkWaitRequested{Ticket: t, Offset: offset} })
 	if err != nil {
 		return -1, err
 	}

@@ -31,7 +31,7 @@ type Partition struct {
 	config   atomic.Pointer[TopicConfig]
 	offline  atomic.Pointer[OfflineError]
 	onCommit atomic.Pointer[func()]
-	watches  watchList
+	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
@@ -117,7 +117,7 @@ func (p *Partition) LastStableOffset() int64 { return p.log.LastStablePosition()
 func (p *Partition) SizeBytes() int64 { return p.log.Size() }
 
 // ProducerStates lists the known producers of the partition, ordered by producer id.
-func (p *Partition) ProducerStates() []producer.StateEntry { return p.log.ProducerStates() }
+func (p *Partition) ProducerStates() []producer.SnapshotEntry { return p.log.ProducerStates() }
 
 // FollowerProgress returns the replication progress of each follower. The list is empty if this broker is
 // not the leader.
@@ -170,7 +170,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 			what |= changedISR
 		}
 		if off := p.offline.Load(); off != nil {
-			p.reportWriteFailure(off.Err) // If the partition is idle, an offline replica can still be elected leader.
+			p.reportLeaderWriteFailure(off.Err) // If the partition is idle, an offline replica can still be elected leader.
 		}
 	}
 	if eff.AssignEpoch >= 0 {
@@ -188,7 +188,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		}
 	}
 	for _, a := range eff.Answers {
-		p.completeWaiterLocked(a)
+		p.completeOffsetWaiterLocked(a)
 	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
@@ -221,7 +221,7 @@ func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 	if what == 0 {
 		return
 	}
-	p.watches.markChanged(what)
+	p.watches.notifyPartitionChanged(what)
 	if f := p.onCommit.Load(); f != nil && what&changedWatermark != 0 {
 		(*f)()
 	}
@@ -292,20 +292,20 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
 			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
 		for t := range p.owner.waits {
-			p.completeWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})
+			p.completeOffsetWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})
 		}
-		p.watches.markChanged(changedRole)
+		p.watches.notifyPartitionChanged(changedRole)
 		if f := p.onCommit.Load(); f != nil {
 			(*f)()
 		}
-		p.reportWriteFailure(err)
+		p.reportLeaderWriteFailure(err)
 	}
 	return p.offline.Load()
 }
 
-// reportWriteFailure calls Options.CannotLead to report a failed write. It does so only if this
+// reportLeaderWriteFailure calls Options.CannotLead to report a failed write. It does so only if this
 // broker leads the partition and another in-sync replica could become the leader.
-func (p *Partition) reportWriteFailure(err error) {
+func (p *Partition) reportLeaderWriteFailure(err error) {
 	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
 		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
 	}
@@ -317,9 +317,9 @@ func isDiskFailure(err error) bool {
 	return isErrorOfType[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
-// completeWaiterLocked delivers a result to the waiting request whose id is a.Ticket. That request
+// completeOffsetWaiterLocked delivers a result to the waiting request whose id is a.Ticket. That request
 // may have ended already, because all waiting requests fail when the replica goes offline.
-func (p *Partition) completeWaiterLocked(a state.OffsetWaitResult) {
+func (p *Partition) completeOffsetWaiterLocked(a state.OffsetWaitResult) {
 	if ch, ok := p.owner.waits[a.Ticket]; ok {
 		ch <- a // Never blocks: ch is buffered and gets only one answer.
 		delete(p.owner.waits, a.Ticket)
@@ -336,7 +336,7 @@ func (p *Partition) close(now time.Time) {
 	})
 	p.owner.closed = true
 	p.owner.Unlock()
-	p.watches.notifyRemoved()
+	p.watches.notifyPartitionRemoved()
 }
 
 // setConfig applies changed settings.
@@ -351,10 +351,10 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	}
 }
 
-// pollLogErrorAndStartOffset checks for two changes that happen to the log in the background. If the
+// handleBackgroundLogChanges checks for two changes that happen to the log in the background. If the
 // log has failed, for example in a background sync, it takes the replica offline. If retention has
 // advanced the log start offset, it tells the replication state machine.
-func (p *Partition) pollLogErrorAndStartOffset(now time.Time) {
+func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.handleLogError(err)
 	}

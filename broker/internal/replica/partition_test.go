@@ -294,7 +294,7 @@ func TestISRIsProposed(t *testing.T) {
 		p := a.partition()
 		mustProduce(t, p, "x")
 		time.Sleep(31 * time.Second)
-		a.m.CheckLaggingFollowers(time.Now())
+		a.m.ShrinkISRsIfLagging(time.Now())
 		want := []state.ISRProposal{{ID: 1, PartitionEpoch: 0, ISR: []state.ISRMember{{ID: 1, BrokerEpoch: 10}}}}
 		if diff := cmp.Diff(want, a.asked); diff != "" {
 			t.Fatal(diff)

@@ -68,14 +68,14 @@ type ReadResult struct {
 // make the consumer reset a correct position.
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
-		if r, err := p.readOnce(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
+		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
 			p.countFailedRequest(FailedFetches, err)
 			return r, err
 		}
 	}
 }
 
-func (p *Partition) readOnce(now time.Time, q ReadRequest) (ReadResult, error) {
+func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, error) {
 	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
 		return ReadResult{}, err
 	}
@@ -142,7 +142,7 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 // fetched records. span may be empty, which happens if no batch fitted within the fetch size limit.
 func (p *Partition) abortedTxns(from int64, span logstore.BatchSpan, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
-		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)
+		found, err = p.log.AbortedTxnsForOversizedBatch(from, upTo)
 	} else {
 		found, err = p.log.AbortedTxnsInSpan(span)
 	}

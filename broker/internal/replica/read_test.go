@@ -40,7 +40,7 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 				t.Fatalf("before the removal: found the aborted transaction: %v, error: %v", found, err)
 			}
 
-			h.fault.SetBeforeCallHook(func(vfs.Call) {
+			h.fault.SetBeforeCallHook(func(vfs.FileSystemCall) {
 				h.fault.SetBeforeCallHook(nil)
 				if _, err := p.log.ApplyRetention(time.Now().Add(2 * time.Hour)); err != nil {
 					t.Error(err)

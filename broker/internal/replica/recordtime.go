@@ -6,23 +6,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Special results of NextRecordTimestamp.
+// Special results of BatchTimestampAtOffset.
 const (
 	UnknownRecordTime int64 = -1 // Kafka's value for a record without a timestamp.
 	NoNextRecord      int64 = math.MaxInt64
 )
 
 // maxSkippedBatches is the maximum number of transaction markers and empty batches that
-// NextRecordTimestamp skips before it gives up.
+// BatchTimestampAtOffset skips before it gives up.
 const maxSkippedBatches = 32
 
-// NextRecordTimestamp returns the timestamp of the batch that a consumer at the given offset reads
+// BatchTimestampAtOffset returns the timestamp of the batch that a consumer at the given offset reads
 // next. It reads only the batch header, so the result is normally the timestamp of the batch's first
 // record.
 //
 // It skips transaction markers, because the committed offset of a consumer that has read all records
 // often points to a marker.
-func (p *Partition) NextRecordTimestamp(offset int64) int64 {
+func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
 	offset, end := max(offset, p.LogStartOffset()), p.log.HighWatermark()
 	if offset >= end.Offset {
 		return NoNextRecord

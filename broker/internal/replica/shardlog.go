@@ -60,8 +60,8 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 	for _, r := range recs {
 		b.Append(now.UnixMilli(), r.Key, r.Value)
 	}
-	if limit := cfg.Rules.MaxBytes; limit > 0 && b.Len() > limit {
-		return 0, &coordinator.AppendRejectedError{Err: &batch.TooLargeError{Size: int64(b.Len()), Max: int64(limit)}}
+	if limit := cfg.Rules.MaxBytes; limit > 0 && b.UncompressedSize() > limit {
+		return 0, &coordinator.AppendRejectedError{Err: &batch.TooLargeError{Size: int64(b.UncompressedSize()), Max: int64(limit)}}
 	}
 	return l.append(now, b.Build(), AppendOptions{Guard: g})
 }

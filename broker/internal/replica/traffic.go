@@ -30,9 +30,9 @@ const (
 // concurrent use.
 type TrafficCounters [trafficCounterCount]atomic.Int64
 
-// countTraffic adds n to a counter of the topic and to the same counter of the broker. The broker's
+// addToTrafficCounter adds n to a counter of the topic and to the same counter of the broker. The broker's
 // total is kept separately, because a sum over all topics would decrease when a topic is deleted.
-func (p *Partition) countTraffic(counter TrafficCounterKind, n int) {
+func (p *Partition) addToTrafficCounter(counter TrafficCounterKind, n int) {
 	if n > 0 {
 		p.traffic[counter].Add(int64(n))
 		p.opt.traffic[counter].Add(int64(n))
@@ -44,7 +44,7 @@ func (p *Partition) countTraffic(counter TrafficCounterKind, n int) {
 func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
 		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) {
-		p.countTraffic(counter, 1)
+		p.addToTrafficCounter(counter, 1)
 	}
 }
 
@@ -52,11 +52,11 @@ func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
 // for each fetch response that includes this partition. Read cannot do the counting, because a
 // waiting fetch reads the same records several times.
 func (p *Partition) CountFetchTraffic(bytes int, byFollower bool) {
-	p.countTraffic(Fetches, 1)
+	p.addToTrafficCounter(Fetches, 1)
 	if byFollower {
-		p.countTraffic(ReplicationBytesOut, bytes)
+		p.addToTrafficCounter(ReplicationBytesOut, bytes)
 	} else {
-		p.countTraffic(BytesOut, bytes)
+		p.addToTrafficCounter(BytesOut, bytes)
 	}
 }
 

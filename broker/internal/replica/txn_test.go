@@ -23,7 +23,7 @@ func TestShardLogInTransactions(t *testing.T) {
 	if _, ok := errors.AsType[*producer.UnverifiedTxnError](err); !ok || !refusedOnly(err) {
 		t.Fatalf("without a guard: %v", err)
 	}
-	g, err := p.TxnVerificationGuard(time.Now(), producer.TxnVerificationRequest{ProducerID: 7, Epoch: 1, FirstSequence: -1, EpochBump: true})
+	g, err := p.StartTxnVerification(time.Now(), producer.TxnVerificationRequest{ProducerID: 7, Epoch: 1, FirstSequence: -1, EpochBump: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,12 +38,12 @@ func NewFetchWaiter() *FetchWaiter { return &FetchWaiter{wake: make(chan struct{
 // new leader. Spurious wakeups are possible.
 func (w *FetchWaiter) WakeupChan() <-chan struct{} { return w.wake }
 
-// TakeChangedWatches appends to dst the watches whose partitions changed since the last call, and
+// DrainChangedPartitions appends to dst the watches whose partitions changed since the last call, and
 // resets them to unchanged.
 //
 // The result may include changes that did not signal WakeupChan. For example, a new log start
 // offset belongs in the next fetch response, but does not wake a waiting fetch.
-func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatch {
+func (w *FetchWaiter) DrainChangedPartitions(dst []*PartitionWatch) []*PartitionWatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.changed {
@@ -55,16 +55,16 @@ func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatc
 	return dst
 }
 
-// markChanged adds c to the list of changed watches, and signals WakeupChan if wake is true. While c
+// markPartitionChanged adds c to the list of changed watches, and signals WakeupChan if wake is true. While c
 // is in the list, a repeated call returns without taking a lock. This matters for abandoned fetch
 // sessions, whose watches stay in the list and are marked again on every change.
-func (w *FetchWaiter) markChanged(c *PartitionWatch, wake bool) {
+func (w *FetchWaiter) markPartitionChanged(c *PartitionWatch, wake bool) {
 	want := marked
 	if wake {
 		want = woken
 	}
 	if c.mark.Load() >= want {
-		return // Already marked, so the next TakeChangedWatches will report this change.
+		return // Already marked, so the next DrainChangedPartitions will report this change.
 	}
 	w.mu.Lock()
 	if c.mark.Load() == unmarked {
@@ -89,8 +89,8 @@ type PartitionWatch struct {
 	isolation IsolationLevel
 	mark      atomic.Int32 // Written with waiter.mu held.
 
-	in         *watchList
-	prev, next *PartitionWatch // List links; guarded by the mutex of the watchList.
+	in         *partitionWatchList
+	prev, next *PartitionWatch // List links; guarded by the mutex of the partitionWatchList.
 }
 
 // These values of PartitionWatch.mark record whether the FetchWaiter has been notified of a change.
@@ -100,9 +100,9 @@ const (
 	woken          // Marked, and FetchWaiter.WakeupChan was also signaled.
 )
 
-// watchList is a circular linked list of a partition's watches. The field root is its sentinel
+// partitionWatchList is a circular linked list of a partition's watches. The field root is its sentinel
 // node.
-type watchList struct {
+type partitionWatchList struct {
 	sync.Mutex
 	root  PartitionWatch
 	ended bool // This broker no longer has the partition.
@@ -116,7 +116,7 @@ func (p *Partition) Watch(w *FetchWaiter, isolation IsolationLevel, tag any) *Pa
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.ended {
-		w.markChanged(c, true)
+		w.markPartitionChanged(c, true)
 		return c
 	}
 	root := &ws.root
@@ -165,7 +165,7 @@ var wakingChanges = [...]partitionChangeFlags{
 // included because a removed follower can rejoin the ISR only when its fetch reads the partition.
 const rereadChanges = changedWatermark | changedStart | changedRole | changedISR
 
-func (ws *watchList) markChanged(what partitionChangeFlags) {
+func (ws *partitionWatchList) notifyPartitionChanged(what partitionChangeFlags) {
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.root.next == nil {
@@ -173,14 +173,14 @@ func (ws *watchList) markChanged(what partitionChangeFlags) {
 	}
 	for c := ws.root.next; c != &ws.root; c = c.next {
 		if wake := what&wakingChanges[c.isolation] != 0; wake || what&rereadChanges != 0 {
-			c.waiter.markChanged(c, wake)
+			c.waiter.markPartitionChanged(c, wake)
 		}
 	}
 }
 
-// notifyRemoved tells all fetches that watch the partition that it was removed from this broker.
-func (ws *watchList) notifyRemoved() {
-	ws.markChanged(changedRole)
+// notifyPartitionRemoved tells all fetches that watch the partition that it was removed from this broker.
+func (ws *partitionWatchList) notifyPartitionRemoved() {
+	ws.notifyPartitionChanged(changedRole)
 	ws.Lock()
 	ws.ended = true
 	ws.Unlock()

@@ -16,7 +16,7 @@ func heard(w *FetchWaiter) (woken bool, tags []any) {
 		woken = true
 	default:
 	}
-	for _, c := range w.TakeChangedWatches(nil) {
+	for _, c := range w.DrainChangedPartitions(nil) {
 		tags = append(tags, c.Tag)
 	}
 	return woken, tags
@@ -146,7 +146,7 @@ func TestWatchAndRead(t *testing.T) {
 				}
 				if next += int64(len(batchesIn(t, bytesOf(t, r)))); next < total && next == p.HighWatermark() {
 					<-w.WakeupChan()
-					w.TakeChangedWatches(nil)
+					w.DrainChangedPartitions(nil)
 				}
 			}
 			done <- next
@@ -172,6 +172,6 @@ func BenchmarkMarkHundredConsumers(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		p.watches.markChanged(changedWatermark)
+		p.watches.notifyPartitionChanged(changedWatermark)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// fetchLeaderOffsetRanges asks the leader for the earliest and latest offsets of the partitions whose fetch
+// listLeaderStartAndEndOffsets asks the leader for the earliest and latest offsets of the partitions whose fetch
 // failed with OFFSET_OUT_OF_RANGE.
-func (f *fetcher) fetchLeaderOffsetRanges(ctx context.Context, parts []*replica.Partition) {
+func (f *fetcher) listLeaderStartAndEndOffsets(ctx context.Context, parts []*replica.Partition) {
 	bounds := map[*replica.Partition]*state.LeaderOffsetsReceived{}
 	for _, p := range parts {
 		bounds[p] = &state.LeaderOffsetsReceived{CurrentEpoch: p.LeaderAndISR().LeaderEpoch}
@@ -31,7 +31,7 @@ func (f *fetcher) fetchLeaderOffsetRanges(ctx context.Context, parts []*replica.
 // A partition that gets no offset is marked as failed and retries after a backoff.
 func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.LeaderOffsetsReceived, set func(*state.LeaderOffsetsReceived, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = peer.FollowerAPIVersion(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
+	req.Version, req.ReplicaID = peer.ReplicaFetcherAPIVersion(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
 	topics := map[string]int{}
 	for _, p := range parts {
 		i, ok := topics[p.Topic()]

@@ -282,7 +282,7 @@ func (f *fetcher) maxWait() time.Duration {
 func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
 	next := f.session.NextRequest()
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = peer.FollowerAPIVersion(f.opt.Level(), kmsg.Fetch)
+	req.Version = peer.ReplicaFetcherAPIVersion(f.opt.Level(), kmsg.Fetch)
 	req.ReplicaID = f.opt.NodeID
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
@@ -338,7 +338,7 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 		}
 	}
 	if len(outside) > 0 {
-		f.fetchLeaderOffsetRanges(ctx, outside)
+		f.listLeaderStartAndEndOffsets(ctx, outside)
 	}
 }
 

@@ -25,7 +25,7 @@ type interNodeCredentials struct {
 	mechanism saslclient.Mechanism
 	// credentials lets this node verify other controllers that log in with the same user and
 	// password as this node. It is set only for the controller listener.
-	credentials startupCredentialStore
+	credentials bootstrapCredentialStore
 	err         error // If not nil, this node cannot log in.
 }
 
@@ -112,17 +112,17 @@ func (n *Manager) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
 		return im
 	}
-	var own startupCredentialStore
+	var own bootstrapCredentialStore
 	for _, l := range n.logins {
 		own = append(own, l.credentials...)
 	}
 	return own
 }
 
-// startupCredentialStore implements sasl.CredentialStore for a node that has no metadata yet.
-type startupCredentialStore []*metadata.UserScramCredentialRecord
+// bootstrapCredentialStore implements sasl.CredentialStore for a node that has no metadata yet.
+type bootstrapCredentialStore []*metadata.UserScramCredentialRecord
 
-func (s startupCredentialStore) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
+func (s bootstrapCredentialStore) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
 	for _, c := range s {
 		if c.Mechanism == mechanism && c.Name == user {
 			return c, true
@@ -131,10 +131,10 @@ func (s startupCredentialStore) SCRAMCredential(mechanism int8, user string) (*m
 	return nil, false
 }
 
-func (s startupCredentialStore) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
+func (s bootstrapCredentialStore) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
 	return slices.Values(s)
 }
 
-func (startupCredentialStore) DelegationToken(string) (*metadata.DelegationTokenRecord, bool) {
+func (bootstrapCredentialStore) DelegationToken(string) (*metadata.DelegationTokenRecord, bool) {
 	return nil, false
 }

@@ -30,7 +30,7 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	if !ok {
 		names = defaultMechanisms
 	}
-	c := &sasl.Config{FailureDelay: config.ValueLookup(s.getOrDefault).DurationFromMillis("connection.failed.authentication.delay.ms")}
+	c := &sasl.Config{FailureDelay: config.SettingValueGetter(s.getOrDefault).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
 		newExchange, err := n.saslExchangeFactory(ms)
@@ -38,7 +38,7 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 			return nil, err
 		}
 		c.Mechanisms = append(c.Mechanisms, sasl.Mechanism{
-			Name: name, NewExchange: newExchange, MaxSession: config.ValueLookup(ms.getOrDefault).DurationFromMillis("connections.max.reauth.ms"),
+			Name: name, NewExchange: newExchange, MaxSession: config.SettingValueGetter(ms.getOrDefault).DurationFromMillis("connections.max.reauth.ms"),
 		})
 	}
 	if len(c.Mechanisms) == 0 {
@@ -101,7 +101,7 @@ func (n *Manager) newOAuthTokenVerifier(s listenerSettings, jaasOptions map[stri
 }
 
 func (n *Manager) newJWTValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.TokenValidator, error) {
-	get := config.ValueLookup(s.getOrDefault)
+	get := config.SettingValueGetter(s.getOrDefault)
 	v := &oauth.TokenValidator{
 		Issuer: get("sasl.oauthbearer.expected.issuer"), Audiences: config.SplitList(get("sasl.oauthbearer.expected.audience")),
 		UserClaim: get("sasl.oauthbearer.sub.claim.name"), ClockSkew: time.Duration(get.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,

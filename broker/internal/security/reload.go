@@ -88,9 +88,9 @@ func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err
 	return true, nil
 }
 
-// CheckDynamicSettings returns an error if this node cannot apply a change of its dynamic settings.
+// ValidateDynamicSettings returns an error if this node cannot apply a change of its dynamic settings.
 // The argument holds all dynamic settings of the node, including the change.
-func (n *Manager) CheckDynamicSettings(after map[string]string) error {
+func (n *Manager) ValidateDynamicSettings(after map[string]string) error {
 	before := n.dynamicSettings()
 	changes := func(setting string) bool {
 		old, wasSet := before[setting]
@@ -127,7 +127,7 @@ func (l *listenerTLSConfig) validateNewKeystores(dynamic map[string]string) erro
 	if err != nil {
 		return err
 	}
-	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.ValueLookup(l.settings.getOrDefault)
+	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.SettingValueGetter(l.settings.getOrDefault)
 	if old == nil || next == nil {
 		return nil
 	}

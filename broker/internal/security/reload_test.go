@@ -47,6 +47,6 @@ func TestCheckDynamicSettings(t *testing.T) {
 		"client authentication":   {"listener.name.in.ssl.client.auth", "required", "cannot change"},
 		"a login module":          {"listener.name.in.plain.sasl.jaas.config", "hunter2", "cannot change"},
 	} {
-		checkError(t, name, n.CheckDynamicSettings(map[string]string{tc.setting: tc.value}), tc.want)
+		checkError(t, name, n.ValidateDynamicSettings(map[string]string{tc.setting: tc.value}), tc.want)
 	}
 }

@@ -54,7 +54,7 @@ func (s listenerSettings) getOrDefault(name string) string {
 	if value, ok := s.lookup(name); ok {
 		return value
 	}
-	return config.LayeredSettings{}.BrokerValueLookup()(name)
+	return config.LayeredSettings{}.BrokerSettingGetter()(name)
 }
 
 // getOrEmpty returns the value of a setting, or "" if the setting is not set.

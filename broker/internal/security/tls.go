@@ -62,16 +62,16 @@ func (l *listenerTLSConfig) parseKeyAndTrustStores(source keystore.UnparsedStore
 	if out.server, err = stores.ServerTLSConfig(s.getOrDefault); err != nil || stores.Certificate != nil {
 		return out, err
 	}
-	if !config.ValueLookup(s.getOrDefault).Bool(config.GenerateTLS) {
+	if !config.SettingValueGetter(s.getOrDefault).Bool(config.GenerateTLS) {
 		return nil, errors.New("there is no certificate; set ssl.keystore.location or, on a single node, " + config.GenerateTLS + "=true")
 	}
 	out.server.GetCertificate = l.generated.getOrRenew
 	return out, nil
 }
 
-// TLSHandshake returns the function that runs the TLS handshake on a listener's connections. It
+// TLSHandshakeFunc returns the function that runs the TLS handshake on a listener's connections. It
 // returns nil if the listener does not use TLS.
-func (n *Manager) TLSHandshake(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
+func (n *Manager) TLSHandshakeFunc(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
 	if l := n.tls[listener]; l != nil {
 		return l.handshake
 	}

@@ -173,7 +173,7 @@ func TestGeneratedCertificateIsRenewed(t *testing.T) {
 			accepted, err := listener.Accept()
 			stopOnError(t, err)
 			go func() {
-				_, _, err := n.TLSHandshake("SSL")(t.Context(), accepted)
+				_, _, err := n.TLSHandshakeFunc("SSL")(t.Context(), accepted)
 				checkError(t, "handshake", err, nil)
 			}()
 			checkEqual(t, "remaining lifetime", time.Until(c.serverCertificate().NotAfter), quartersLeft*certs.Lifetime/4)

@@ -32,7 +32,7 @@ var faults = []fault{
 	},
 	{
 		"huge arrays", "decoding takes no memory from the budget",
-		serverDir + "/request.go", "h := c.chooseMemoryBudget(int64(size)", "if FAULT { return nil }; CODE",
+		serverDir + "/request.go", "h := c.chooseMemoryReservation(int64(size)", "if FAULT { return nil }; CODE",
 		serverDir, "TestWorstArraysStayInTheBudget",
 	},
 	{

@@ -29,7 +29,7 @@ func TestTokenActsForItsOwnerUntilRevoked(t *testing.T) {
 		holder := bed.connect(saslAddress, nil).mustLogIn(tokenLogin(token))
 		holder.checkUser("alice")
 		bed.runWorkload(saslAddress, nil, tokenLogin(token))
-		forged := &kmsg.CreateDelegationTokenResponse{TokenID: token.TokenID, HMAC: scram.TokenHMAC("", token.TokenID)}
+		forged := &kmsg.CreateDelegationTokenResponse{TokenID: token.TokenID, HMAC: scram.DelegationTokenHMAC("", token.TokenID)}
 		checkError(t, "login with a forged token", bed.connect(saslAddress, nil).logIn(tokenLogin(forged)), kerr.SaslAuthenticationFailed)
 
 		renew := &kmsg.RenewDelegationTokenRequest{Version: 2, HMAC: token.HMAC}

@@ -36,8 +36,8 @@ type connCounter struct {
 
 func (u *connCounter) isAtLimit(limit int) bool { return u.open >= cmp.Or(limit, unlimited) }
 
-// computeAcceptDelay counts accepted connections, and returns how long the next connection must wait.
-func (u *connCounter) computeAcceptDelay(now time.Time, accepted, perSecond int) time.Duration {
+// updateRateAndGetDelay counts accepted connections, and returns how long the next connection must wait.
+func (u *connCounter) updateRateAndGetDelay(now time.Time, accepted, perSecond int) time.Duration {
 	rate := float64(cmp.Or(perSecond, unlimited))
 	if now.After(u.updatedAt) {
 		u.recent, u.updatedAt = max(0, u.recent-rate*now.Sub(u.updatedAt).Seconds()), now
@@ -105,18 +105,18 @@ func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan
 		a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
 		return a.mu.changed, 0
 	}
-	return nil, a.computeAcceptDelayLocked(l, now, 0)
+	return nil, a.updateRatesAndGetDelayLocked(l, now, 0)
 }
 
-// computeAcceptDelayLocked counts newly accepted connections toward the rate limits of the listener and
+// updateRatesAndGetDelayLocked counts newly accepted connections toward the rate limits of the listener and
 // of the server. An inter-broker listener is exempt from the server's limit. The result is how long
 // the listener's next connection must wait.
-func (a *connLimiter) computeAcceptDelayLocked(l Listener, now time.Time, accepted int) time.Duration {
-	pause := a.mu.listeners[l.Name].computeAcceptDelay(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
+func (a *connLimiter) updateRatesAndGetDelayLocked(l Listener, now time.Time, accepted int) time.Duration {
+	pause := a.mu.listeners[l.Name].updateRateAndGetDelay(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
 	if l.InterBroker {
 		return pause
 	}
-	return max(pause, a.mu.total.computeAcceptDelay(now, accepted, a.mu.limits.AcceptRate))
+	return max(pause, a.mu.total.updateRateAndGetDelay(now, accepted, a.mu.limits.AcceptRate))
 }
 
 // tryAddConn counts an accepted connection. It returns false if the client address has too
@@ -124,7 +124,7 @@ func (a *connLimiter) computeAcceptDelayLocked(l Listener, now time.Time, accept
 func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.computeAcceptDelayLocked(l, now, 1)
+	a.updateRatesAndGetDelayLocked(l, now, 1)
 	most, ok := a.mu.limits.PerIPOverrides[ip]
 	if !ok {
 		most = cmp.Or(a.mu.limits.MaxConnectionsPerIP, unlimited)

@@ -8,8 +8,8 @@ import (
 func TestLoweredAcceptRateDoesNotBlockForLong(t *testing.T) {
 	var usage connCounter
 	now := time.Now()
-	usage.computeAcceptDelay(now, 1000, 1000)
-	if pause := usage.computeAcceptDelay(now, 0, 5); pause != 200*time.Millisecond {
+	usage.updateRateAndGetDelay(now, 1000, 1000)
+	if pause := usage.updateRateAndGetDelay(now, 0, 5); pause != 200*time.Millisecond {
 		t.Errorf("the next connection waits %v at five connections a second", pause)
 	}
 }

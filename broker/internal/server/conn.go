@@ -39,8 +39,8 @@ type conn struct {
 	call     api.RawRequest          // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
 	reserved int                     // Bytes reserved in Server.frames for the read buffer.
-	made     reservedMemory          // Memory reserved for decoding the current request.
-	small    reservedMemory          // Memory reserved in the decoding budget for small requests.
+	made     memoryReservation       // Memory reserved for decoding the current request.
+	small    memoryReservation       // Memory reserved in the decoding budget for small requests.
 	room     func(bytes int64) error // Caches c.reserveResponseMemory to avoid one allocation per request.
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
@@ -111,8 +111,8 @@ func (c *conn) serveNextRequest() error {
 	if answer.Later != nil {
 		err = c.respondAsync(answer.Later, answer.Timing.HandlerBegan)
 	} else {
-		answer.Timing.WriteBegan = c.server.cfg.Metrics.Requests.TimeSince(c.call.Received)
-		err = c.finishRequest(answer, c.in.HasCompleteFrame())
+		answer.Timing.WriteBegan = c.server.cfg.Metrics.Requests.TimeSinceIfEnabled(c.call.Received)
+		err = c.writeOrBufferResponse(answer, c.in.HasCompleteFrame())
 		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, c.call.Received, answer.Timing)
 	}
 	c.in.ReleaseBuffer()
@@ -167,9 +167,9 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 	}
 	defer c.updateClientSoftwareCounts(c.clientSoftware())
 	requests := c.server.cfg.Metrics.Requests
-	began := requests.TimeSince(c.call.Received)
+	began := requests.TimeSinceIfEnabled(c.call.Received)
 	answer, err := c.server.cfg.Handler.Serve(c.ctx, &c.call)
-	answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = began, requests.TimeSince(c.call.Received)
+	answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = began, requests.TimeSinceIfEnabled(c.call.Received)
 	if c.info.Controller && c.call.Key == int16(kmsg.Fetch) {
 		answer.Timing.FromFollower = true // Only nodes fetch the metadata log.
 	}
@@ -182,9 +182,9 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 	return answer, err
 }
 
-// finishRequest writes the response. If the next request has already arrived, the response may be
+// writeOrBufferResponse writes the response. If the next request has already arrived, the response may be
 // buffered for a combined write.
-func (c *conn) finishRequest(a api.EncodedResponse, nextArrived bool) error {
+func (c *conn) writeOrBufferResponse(a api.EncodedResponse, nextArrived bool) error {
 	var err error
 	if !a.None {
 		more := nextArrived && a.Throttle == 0 && !a.Close

@@ -46,9 +46,9 @@ type tlsHandshakePermit struct {
 	entered  bool // The handshake has passed limiter.entry.
 }
 
-// releaseDuringIO runs a network read or write. It releases the handshake semaphore first, so that
+// doIOWithoutPermit runs a network read or write. It releases the handshake semaphore first, so that
 // another handshake can use the CPU, and acquires it again if the call succeeds.
-func (h *tlsHandshakePermit) releaseDuringIO(transfer func([]byte) (int, error), p []byte) (int, error) {
+func (h *tlsHandshakePermit) doIOWithoutPermit(transfer func([]byte) (int, error), p []byte) (int, error) {
 	h.release()
 	began := time.Now()
 	h.timer.Reset(h.timeLeft)

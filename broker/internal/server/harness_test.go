@@ -39,7 +39,7 @@ func bodyOf(call *api.RawRequest) ([]byte, error) {
 	}
 	body, err := call.Stream.Peek(call.Stream.RemainingFrameBytes())
 	if err == nil {
-		call.Stream.Skip(len(body))
+		call.Stream.DiscardPeekedBytes(len(body))
 	}
 	return body, err
 }

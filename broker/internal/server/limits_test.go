@@ -375,9 +375,9 @@ func TestFatalAt(t *testing.T) {
 		module + "broker/internal/quorum.(*Node).ready": true,
 		module + "logstorex.Open":                       false,
 		module + "broker/internal/api.serveFetch":       false,
-		"main.main":                                     false,
+		"main.main": false,
 	} {
-		if got := isInFatalPackage(function); got != want {
+		if got := isPanicFatalInFunction(function); got != want {
 			t.Errorf("%s: %v", function, got)
 		}
 	}

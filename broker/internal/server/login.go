@@ -54,12 +54,12 @@ func (c *conn) yieldCPUIfUnauthenticated() {
 // serveRawSASLMessage serves a SASL message that has a size but no request header. Clients send
 // these after version 0 of SaslHandshake.
 func (c *conn) serveRawSASLMessage() error {
-	message, err := c.in.ReadRawFrame(c.server.cfg.Limits.Unauthenticated)
+	message, err := c.in.ReadHeaderlessFrame(c.server.cfg.Limits.Unauthenticated)
 	if err != nil {
 		return err
 	}
 	c.yieldCPUIfUnauthenticated()
-	return c.finishRequest(api.ServeRawSASLMessage(c.life, &c.info, message), false)
+	return c.writeOrBufferResponse(api.ServeRawSASLMessage(c.life, &c.info, message), false)
 }
 
 // checkConnectionRate returns an error if the client's IP address has exceeded its quota for new

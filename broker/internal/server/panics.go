@@ -24,7 +24,7 @@ func isFatalPanic() bool {
 		case f.Function == "runtime.gopanic":
 			panicking = true
 		case panicking && !strings.HasPrefix(f.Function, "runtime."):
-			return isInFatalPackage(f.Function)
+			return isPanicFatalInFunction(f.Function)
 		}
 		if !more {
 			return false
@@ -32,9 +32,9 @@ func isFatalPanic() bool {
 	}
 }
 
-// isInFatalPackage reports whether the named function belongs to a package in which a panic must
+// isPanicFatalInFunction reports whether the named function belongs to a package in which a panic must
 // stop the broker (see fatalPackages).
-func isInFatalPackage(function string) bool {
+func isPanicFatalInFunction(function string) bool {
 	for _, name := range fatalPackages {
 		if rest, ok := strings.CutPrefix(function, name); ok && (rest[0] == '.' || rest[0] == '/') {
 			return true

@@ -44,11 +44,11 @@ func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, 
 		defer c.recoverAsyncResponsePanic()
 		answer := complete(c.life)
 		requests := c.server.cfg.Metrics.Requests
-		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.TimeSince(received)
+		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.TimeSinceIfEnabled(received)
 		awaitTurn()
-		answer.Timing.WriteBegan = requests.TimeSince(received)
+		answer.Timing.WriteBegan = requests.TimeSinceIfEnabled(received)
 		answer.None = answer.None || c.life.Err() != nil
-		if err := c.finishRequest(answer, false); err != nil {
+		if err := c.writeOrBufferResponse(answer, false); err != nil {
 			c.abort(err)
 		}
 		c.server.cfg.Metrics.observeRequestDuration(key, received, answer.Timing)

@@ -50,10 +50,10 @@ func (c *conn) readRequest() (size int, err error) {
 		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
 	if streams {
-		c.in.Skip(len(frame) - len(body))
+		c.in.DiscardPeekedBytes(len(frame) - len(body))
 		c.call.Stream = requestStream{c}
 	} else {
-		c.in.Skip(size)
+		c.in.DiscardPeekedBytes(size)
 		c.call.Body = body
 	}
 	return size, nil
@@ -66,8 +66,8 @@ type requestStream struct{ c *conn }
 
 func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
 func (a requestStream) RemainingFrameBytes() int   { return a.c.in.RemainingFrameBytes() }
-func (a requestStream) Skip(n int) {
-	if a.c.in.Skip(n); a.c.in.RemainingFrameBytes() == 0 {
+func (a requestStream) DiscardPeekedBytes(n int) {
+	if a.c.in.DiscardPeekedBytes(n); a.c.in.RemainingFrameBytes() == 0 {
 		a.c.watch.onRequestFullyRead()
 	}
 }
@@ -154,24 +154,24 @@ const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
 // requests are smaller than 11 KiB.
 const smallDecodeBytes = 1 << 20
 
-// reservedMemory records how many bytes a request has reserved, and from which memoryBudget.
-type reservedMemory struct {
+// memoryReservation records how many bytes a request has reserved, and from which memoryBudget.
+type memoryReservation struct {
 	of    *memoryBudget
 	bytes int64
 }
 
 // release returns the reserved memory to its budget after the request has been handled.
-func (h *reservedMemory) release() {
+func (h *memoryReservation) release() {
 	if h.bytes > 0 {
 		h.of.releaseAfterGC(h.bytes)
 		h.bytes = 0
 	}
 }
 
-// chooseMemoryBudget chooses the budget from which the current request will reserve n more bytes.
+// chooseMemoryReservation chooses the budget from which the current request will reserve n more bytes.
 // Small requests have their own budget; all other requests share the decoding budget. It returns the
 // record of what the request has already reserved from the chosen budget.
-func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
+func (c *conn) chooseMemoryReservation(n int64) *memoryReservation {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
 		return &c.small
@@ -183,7 +183,7 @@ func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
 // reserveDecodingMemory reserves the memory that decoding a request of this size may need. The
 // handler releases the unused part by calling api.RawRequest.Retain.
 func (c *conn) reserveDecodingMemory(size int) error {
-	h := c.chooseMemoryBudget(int64(size) * protocol.DecodeFactor)
+	h := c.chooseMemoryReservation(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
 	if err != nil {
 		return c.wrapMemoryBudgetError(err)
@@ -220,7 +220,7 @@ func (c *conn) reserveReadBuffer(n int) error {
 
 // reserveResponseMemory implements api.RawRequest.Reserve. It reserves memory for a large response.
 func (c *conn) reserveResponseMemory(bytes int64) error {
-	h := c.chooseMemoryBudget(bytes)
+	h := c.chooseMemoryReservation(bytes)
 	if h.bytes+bytes > h.of.total {
 		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}

@@ -28,7 +28,7 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 				if _, err := call.Stream.Peek(n); err != nil {
 					return api.EncodedResponse{}, err
 				}
-				call.Stream.Skip(n)
+				call.Stream.DiscardPeekedBytes(n)
 				seen += n
 			}
 			select { // Waits, and would see the client leave.

@@ -32,7 +32,7 @@ type bufferedTLSTransport struct {
 	handshake *tlsHandshakePermit // Nil after the handshake.
 
 	expectedIn int // The bytes of the current request that the server still waits for.
-	in         *protocol.Buffer
+	in         *protocol.PooledBuffer
 	unread     []byte // A slice of in.
 
 	// expectedOut is the number of response bytes that Write still expects. It starts as the
@@ -40,13 +40,13 @@ type bufferedTLSTransport struct {
 	// the result is zero or less. Encryption adds bytes, so this happens no later than at the last
 	// record.
 	expectedOut atomic.Int64
-	out         *protocol.Buffer
+	out         *protocol.PooledBuffer
 	unsent      int // The number of bytes in out.
 }
 
 func (s *bufferedTLSTransport) Read(p []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.releaseDuringIO(s.Conn.Read, p)
+		return s.handshake.doIOWithoutPermit(s.Conn.Read, p)
 	}
 	if s.in == nil {
 		if s.expectedIn <= max(len(p), 2*tlsRecordBytes) || !s.tryAcquireBuffer(&s.in) {
@@ -69,7 +69,7 @@ func (s *bufferedTLSTransport) Read(p []byte) (int, error) {
 
 func (s *bufferedTLSTransport) Write(record []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.releaseDuringIO(s.Conn.Write, record)
+		return s.handshake.doIOWithoutPermit(s.Conn.Write, record)
 	}
 	more := s.expectedOut.Add(-int64(len(record))) > 0
 	if s.unsent+len(record) > tlsBufferBytes {
@@ -111,7 +111,7 @@ func (s *bufferedTLSTransport) writeAll(p []byte) (int, error) {
 }
 
 // tryAcquireBuffer stores a buffer in *b. It returns false if maxTLSBuffers are in use.
-func (s *bufferedTLSTransport) tryAcquireBuffer(b **protocol.Buffer) bool {
+func (s *bufferedTLSTransport) tryAcquireBuffer(b **protocol.PooledBuffer) bool {
 	select {
 	case s.server.tlsBuffers <- struct{}{}:
 		*b = s.server.cfg.Buffers.Get(tlsBufferBytes)
@@ -122,7 +122,7 @@ func (s *bufferedTLSTransport) tryAcquireBuffer(b **protocol.Buffer) bool {
 }
 
 // releaseBuffer releases the buffer in *b, if there is one.
-func (s *bufferedTLSTransport) releaseBuffer(b **protocol.Buffer) {
+func (s *bufferedTLSTransport) releaseBuffer(b **protocol.PooledBuffer) {
 	if *b != nil {
 		s.server.cfg.Buffers.Put(*b)
 		*b = nil

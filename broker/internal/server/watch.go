@@ -81,18 +81,18 @@ func (w *disconnectWatcher) startLocked() {
 	w.mu.done = done
 	go func() {
 		defer close(done)
-		w.flushResponsesAndWatch()
+		w.flushAndWatchSocket()
 	}()
 }
 
-// flushResponsesAndWatch sends the buffered responses, so that a slow request does not delay them. It then
+// flushAndWatchSocket sends the buffered responses, so that a slow request does not delay them. It then
 // reads from the socket to detect a disconnect, unless the client has already sent more data.
-func (w *disconnectWatcher) flushResponsesAndWatch() {
+func (w *disconnectWatcher) flushAndWatchSocket() {
 	if err := w.c.flush(); err != nil {
 		w.cancelConnContext(err)
 		return
 	}
-	if w.c.in.Buffered() > 0 || !w.clearDeadline() {
+	if w.c.in.Buffered() > 0 || !w.clearReadDeadline() {
 		return
 	}
 	var b [1]byte
@@ -108,9 +108,9 @@ func (w *disconnectWatcher) flushResponsesAndWatch() {
 	}
 }
 
-// clearDeadline removes the connection's read deadline, because the watcher must keep reading for
+// clearReadDeadline removes the connection's read deadline, because the watcher must keep reading for
 // as long as the request handler runs. It returns false if the handler has already returned.
-func (w *disconnectWatcher) clearDeadline() bool {
+func (w *disconnectWatcher) clearReadDeadline() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.serving {

@@ -33,8 +33,8 @@ const maxIOV = 64
 // connection's goroutine may use it. While a request handler waits, the goroutine that watches for
 // a client disconnect uses it instead.
 type responseBuffer struct {
-	held *protocol.Buffer // Responses that are not written yet; nil if there are none.
-	n    int              // Number of bytes used in the buffer.
+	held *protocol.PooledBuffer // Responses that are not written yet; nil if there are none.
+	n    int                    // Number of bytes used in the buffer.
 }
 
 // sendResponse writes any buffered responses and then this response. The parameter "more" says that
@@ -83,7 +83,7 @@ func (c *conn) flush() error {
 
 // takeBufferedResponses removes and returns the buffered responses and their buffer. The caller must return
 // the buffer to the pool after writing.
-func (c *conn) takeBufferedResponses() ([]byte, *protocol.Buffer) {
+func (c *conn) takeBufferedResponses() ([]byte, *protocol.PooledBuffer) {
 	if c.out.held == nil {
 		return nil, nil
 	}
@@ -119,7 +119,7 @@ func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
 			continue
 		}
 		var ok bool
-		if c.iov, ok = p.Span.AppendMappedBuffers(c.iov); !ok {
+		if c.iov, ok = p.Span.AppendMmapBuffers(c.iov); !ok {
 			if err := c.writev(); err != nil {
 				return err
 			}

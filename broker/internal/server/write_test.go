@@ -28,7 +28,7 @@ type fileSpan struct {
 
 func (s fileSpan) Len() int { return s.n }
 
-func (s fileSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s fileSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.mapped == nil {
 		return dst, false
 	}

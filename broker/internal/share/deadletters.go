@@ -112,11 +112,11 @@ func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (en
 func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *batch.ValidationRules, error) {
 	im := m.cfg.Image()
 	layers := m.cfg.Layers(im)
-	if prefix := layers.BrokerValueLookup()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
+	if prefix := layers.BrokerSettingGetter()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
 		return nil, nil, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
 	}
 	if _, ok := im.Topic(name); !ok {
-		if !layers.BrokerValueLookup().Bool("errors.deadletterqueue.auto.create.topics.enable") {
+		if !layers.BrokerSettingGetter().Bool("errors.deadletterqueue.auto.create.topics.enable") {
 			return nil, nil, fmt.Errorf("the topic %s does not exist: %w", name, kerr.InvalidConfig)
 		}
 		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
@@ -133,10 +133,10 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 		return nil, nil, fmt.Errorf("this broker does not know the new topic %s yet", name)
 	}
 	layers.Topic = im.ResourceConfig(controller.KindTopic, name)
-	if !layers.TopicValueLookup().Bool(deadLetterOptInSetting) {
+	if !layers.TopicSettingGetter().Bool(deadLetterOptInSetting) {
 		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
 	}
-	return topic, new(replica.NewTopicConfig(layers.TopicValueLookup()).Rules), nil
+	return topic, new(replica.NewTopicConfig(layers.TopicSettingGetter()).Rules), nil
 }
 
 // buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset
@@ -145,14 +145,14 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 // dead-letter topic.
 func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
-	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
+	originals := logRecordReader{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
 	defer originals.close()
 	batchHasKeys := false
 	for _, l := range letters {
 		for end = l.First; end < l.End; end++ {
 			var key, value []byte
 			if copyRecords {
-				if key, value, err = originals.findRecord(end); err != nil {
+				if key, value, err = originals.readRecordAt(end); err != nil {
 					return nil, 0, err
 				}
 			}
@@ -160,7 +160,7 @@ func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, cop
 			if batch.HeaderLen+overheadBytes+len(key)+len(value) > rules.MaxBytes {
 				key, value = nil, nil
 			}
-			isFull := builder.Len()+overheadBytes+len(key)+len(value) > min(rules.MaxBytes, deadLetterBatchBytes)
+			isFull := builder.UncompressedSize()+overheadBytes+len(key)+len(value) > min(rules.MaxBytes, deadLetterBatchBytes)
 			// A compacted topic rejects a whole batch if one record has no key. So records with and
 			// without a key go into separate batches.
 			needsOtherBatch := rules.Compacted && batchHasKeys != (key != nil)
@@ -196,9 +196,9 @@ func (p *sharePartition) deadLetterHeaders(l inflight.DeadLetter, offset int64) 
 	return headers, overheadBytes
 }
 
-// recordFinder reads single records from a partition's log, in ascending offset order. It holds one
+// logRecordReader reads single records from a partition's log, in ascending offset order. It holds one
 // batch in memory.
-type recordFinder struct {
+type logRecordReader struct {
 	replica        *replica.Partition
 	maxRecordBytes int64
 
@@ -207,9 +207,9 @@ type recordFinder struct {
 	hasRecord bool // The iterator is at a record.
 }
 
-// findRecord returns the key and value at an offset, which are valid until the next call. They are nil
+// readRecordAt returns the key and value at an offset, which are valid until the next call. They are nil
 // if the log has no readable record there.
-func (f *recordFinder) findRecord(offset int64) (key, value []byte, err error) {
+func (f *logRecordReader) readRecordAt(offset int64) (key, value []byte, err error) {
 	if offset >= f.batchEnd {
 		if err := f.loadBatch(offset); err != nil {
 			return nil, nil, err
@@ -224,7 +224,7 @@ func (f *recordFinder) findRecord(offset int64) (key, value []byte, err error) {
 	return f.records.Record().Key, f.records.Record().Value, nil
 }
 
-func (f *recordFinder) loadBatch(offset int64) error {
+func (f *logRecordReader) loadBatch(offset int64) error {
 	f.close()
 	// Read up to the log end, because the high watermark of a new leader may still be below a record
 	// that was already delivered.
@@ -249,7 +249,7 @@ func (f *recordFinder) loadBatch(offset int64) error {
 	return nil
 }
 
-func (f *recordFinder) close() {
+func (f *logRecordReader) close() {
 	if f.records != nil {
 		f.records.Close()
 	}

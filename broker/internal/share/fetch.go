@@ -87,12 +87,12 @@ type partitionFetchState struct {
 // it stored them first, the member would immediately acquire the records that it has just released,
 // and would use up their delivery attempts.
 func (s *MemberSession) Fetch(ctx context.Context, req FetchRequest) ([]FetchResult, error) {
-	waitUntilStored := s.startAcknowledgements(req.Acks)
+	waitUntilStored := s.applyAcksAsync(req.Acks)
 	f := &activeFetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
 	f.Demand.Member = s.member
 	f.selectPartitionsToFetch()
 	var err error
-	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.loadPartitionsAndJoinQueue() {
+	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.loadPartitionsAndQueueFetch() {
 		for last := req.MaxWait <= 0; err == nil && !f.tryAcquireRecords(last) && !last; {
 			last, err = req.Client.WaitForRecords(f.wakeup)
 		}
@@ -136,10 +136,10 @@ func (f *activeFetch) selectPartitionsToFetch() {
 	}
 }
 
-// loadPartitionsAndJoinQueue looks up the share partitions of the fetch, and starts loading those that are
+// loadPartitionsAndQueueFetch looks up the share partitions of the fetch, and starts loading those that are
 // not in memory. It adds the fetch to the group's queue, and reports whether at least one partition
 // has no error.
-func (f *activeFetch) loadPartitionsAndJoinQueue() (usable bool) {
+func (f *activeFetch) loadPartitionsAndQueueFetch() (usable bool) {
 	g := f.session.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -166,9 +166,9 @@ func (f *activeFetch) loadPartitionsAndJoinQueue() (usable bool) {
 	return usable
 }
 
-// refreshPartitionStates updates f.sources with the errors of the partitions and with whether they
+// refreshRecordAvailability updates f.sources with the errors of the partitions and with whether they
 // have records available. It reports whether the fetch must end even if it gets no records.
-func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
+func (f *activeFetch) refreshRecordAvailability() (mustEnd bool) {
 	g, settings := f.session.group, f.session.group.settings()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -177,7 +177,7 @@ func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
 		if src.Err == nil {
 			src.Err = src.partition.evicted
 			src.hasWokenFetch = src.hasWokenFetch || src.partition == f.wokenBy
-			src.hasRoom, src.hasRecords = src.partition.checkRecordsAvailableLocked(settings)
+			src.hasRoom, src.hasRecords = src.partition.checkCapacityAndRecordsLocked(settings)
 			// The only error that ends the fetch at once is errNotLeader. After any other error the
 			// fetch keeps waiting, so that the client does not retry in a tight loop.
 			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
@@ -190,7 +190,7 @@ func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
 
 // tryAcquireRecords makes one attempt to acquire records, and reports whether the fetch is complete.
 func (f *activeFetch) tryAcquireRecords(ignoreMinBytes bool) (complete bool) {
-	complete = f.refreshPartitionStates()
+	complete = f.refreshRecordAvailability()
 	if !complete && !ignoreMinBytes && f.MinBytes > 1 && !f.hasMinBytes() {
 		return false
 	}

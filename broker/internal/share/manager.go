@@ -158,7 +158,7 @@ func (g *shareGroup) watchPartitionChanges() {
 	for {
 		select {
 		case <-g.logChanges.WakeupChan():
-			changed = g.logChanges.TakeChangedWatches(changed[:0])
+			changed = g.logChanges.DrainChangedPartitions(changed[:0])
 			g.mu.Lock()
 			for _, watch := range changed {
 				p := watch.Tag.(*sharePartition)
@@ -238,7 +238,7 @@ func (g *shareGroup) settings() *groupSettings {
 	}
 	layers := g.manager.cfg.Layers(im)
 	layers.Group = im.ResourceConfig(controller.KindGroup, g.id)
-	values := layers.GroupValueLookup()
+	values := layers.GroupSettingGetter()
 	s := &groupSettings{
 		DeliveryPolicy: inflight.DeliveryPolicy{
 			LockDuration:  values.DurationFromMillis("share.record.lock.duration.ms"),

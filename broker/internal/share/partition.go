@@ -142,14 +142,14 @@ func (p *sharePartition) releaseExpiredLocks() {
 	p.evictIfUnusedLocked() // Retention may have removed the last locked records.
 }
 
-// checkRecordsAvailableLocked reports whether a fetch could acquire a record now. hasRoom is true if
+// checkCapacityAndRecordsLocked reports whether a fetch could acquire a record now. hasRoom is true if
 // the limit on in-flight records allows another record. hasRecords is true if, in addition, the log
 // has a record to deliver. The method first skips the offsets that retention has deleted.
-func (p *sharePartition) checkRecordsAvailableLocked(s *groupSettings) (hasRoom, hasRecords bool) {
+func (p *sharePartition) checkCapacityAndRecordsLocked(s *groupSettings) (hasRoom, hasRecords bool) {
 	if p.window == nil {
 		return false, false
 	}
-	p.window.SkipDeletedOffsets(p.replica.LogStartOffset())
+	p.window.ArchiveDeletedOffsets(p.replica.LogStartOffset())
 	next, ok := p.window.NextAcquirableOffset(s.DeliveryPolicy)
 	if s.isolation == replica.Committed {
 		return ok, ok && next < p.replica.LastStableOffset()
@@ -161,7 +161,7 @@ func (p *sharePartition) checkRecordsAvailableLocked(s *groupSettings) (hasRoom,
 // fetch calls this method again when it ends, so that the next fetch can take any remaining
 // records.
 func (p *sharePartition) wakeNextFetchLocked() {
-	if _, hasRecords := p.checkRecordsAvailableLocked(p.group.settings()); !hasRecords {
+	if _, hasRecords := p.checkCapacityAndRecordsLocked(p.group.settings()); !hasRecords {
 		return
 	}
 	for _, f := range p.group.mu.fetches {
@@ -187,7 +187,7 @@ func (p *sharePartition) wakeAllFetchesLocked() {
 func (p *sharePartition) offsetsToRead(s *groupSettings, maxRecords int64) inflight.OffsetRange {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
-	if _, hasRecords := p.checkRecordsAvailableLocked(s); !hasRecords {
+	if _, hasRecords := p.checkCapacityAndRecordsLocked(s); !hasRecords {
 		return inflight.OffsetRange{}
 	}
 	return p.window.OffsetsToRead(s.DeliveryPolicy, maxRecords)
@@ -215,7 +215,7 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	var deliveries []inflight.AcquiredRange
 	p.group.mu.Lock()
 	if p.evictUnlessLeaderLocked(); p.window != nil && f.session.fetch == f {
-		p.window.SkipCompactedOffsets(inflight.OffsetRange{First: wanted.First, End: batches[0].First})
+		p.window.ArchiveCompactedOffsets(inflight.OffsetRange{First: wanted.First, End: batches[0].First})
 		deliveries = p.window.Acquire(p.group.manager.now(), settings.DeliveryPolicy, demand, batches)
 		p.scheduleLockExpiryLocked()
 	}

@@ -178,12 +178,12 @@ type PartitionAcks struct {
 // Acknowledge applies acknowledgements, waits until they are stored, and sets Err for the partitions
 // that failed. It skips the partitions for which Err is already set.
 func (s *MemberSession) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
-	s.startAcknowledgements(partitions)(ctx)
+	s.applyAcksAsync(partitions)(ctx)
 }
 
-// startAcknowledgements applies acknowledgements and starts writing them to the share coordinator.
+// applyAcksAsync applies acknowledgements and starts writing them to the share coordinator.
 // The returned function waits for these writes, and sets Err for the partitions whose write failed.
-func (s *MemberSession) startAcknowledgements(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
+func (s *MemberSession) applyAcksAsync(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
 	g, rules := s.group, s.group.settings().DeliveryPolicy
 	writes, startOffsets := make([]*pendingStateWrite, len(partitions)), make([]int64, len(partitions))
 	var changed []*sharePartition

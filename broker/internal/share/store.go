@@ -57,7 +57,7 @@ func (g *shareGroup) startStateWritesLocked(partitions ...*sharePartition) {
 		}
 		p.runningWrite, p.nextWrite = p.nextWrite, nil
 		req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
-		p.addToWriteRequestLocked(req, p.window.BeginStateWrite())
+		p.addStateUpdateToRequestLocked(req, p.window.BeginStateWrite())
 		g.manager.goroutines.Go(func() {
 			errs := g.writePartitionStates(req, []*sharePartition{p})
 			g.mu.Lock()
@@ -68,11 +68,11 @@ func (g *shareGroup) startStateWritesLocked(partitions ...*sharePartition) {
 	}
 }
 
-func sortByTopic(partitions []*sharePartition) {
+func sortPartitionsByTopicID(partitions []*sharePartition) {
 	slices.SortFunc(partitions, func(a, b *sharePartition) int { return bytes.Compare(a.id.TopicID[:], b.id.TopicID[:]) })
 }
 
-func (p *sharePartition) addToWriteRequestLocked(req *kmsg.WriteShareGroupStateRequest, u inflight.StateUpdate) {
+func (p *sharePartition) addStateUpdateToRequestLocked(req *kmsg.WriteShareGroupStateRequest, u inflight.StateUpdate) {
 	out := kmsg.WriteShareGroupStateRequestTopicPartition{
 		Partition: p.id.Partition, StateEpoch: p.stateEpoch, LeaderEpoch: p.leaderEpoch, StartOffset: u.Start, DeliveryCompleteCount: u.Finished,
 	}
@@ -158,7 +158,7 @@ func (g *shareGroup) startStateLoadLocked(partitions []*sharePartition) {
 	if len(partitions) == 0 {
 		return
 	}
-	sortByTopic(partitions)
+	sortPartitionsByTopicID(partitions)
 	req := &kmsg.ReadShareGroupStateRequest{GroupID: g.id}
 	for i, p := range partitions {
 		if i == 0 || partitions[i-1].id.TopicID != p.id.TopicID {
@@ -167,10 +167,10 @@ func (g *shareGroup) startStateLoadLocked(partitions []*sharePartition) {
 		topic := &req.Topics[len(req.Topics)-1]
 		topic.Partitions = append(topic.Partitions, kmsg.ReadShareGroupStateRequestTopicPartition{Partition: p.id.Partition, LeaderEpoch: p.leaderEpoch})
 	}
-	g.manager.goroutines.Go(func() { g.loadPartitions(req, partitions) })
+	g.manager.goroutines.Go(func() { g.loadPartitionStates(req, partitions) })
 }
 
-func (g *shareGroup) loadPartitions(req *kmsg.ReadShareGroupStateRequest, partitions []*sharePartition) {
+func (g *shareGroup) loadPartitionStates(req *kmsg.ReadShareGroupStateRequest, partitions []*sharePartition) {
 	var states []kmsg.ReadShareGroupStateResponseTopicPartition
 	for _, topic := range g.manager.cfg.Store.ReadStates(g.manager.lifetime, req).Topics {
 		states = append(states, topic.Partitions...)
@@ -189,7 +189,7 @@ func (g *shareGroup) loadPartitions(req *kmsg.ReadShareGroupStateRequest, partit
 		g.mu.Lock()
 		p.stateEpoch = states[i].StateEpoch
 		if err == nil && states[i].StartOffset < 0 && settings.offsetReset != "earliest" {
-			p.addToWriteRequestLocked(starts, window.BeginStateWrite())
+			p.addStateUpdateToRequestLocked(starts, window.BeginStateWrite())
 			unstored, windows = append(unstored, p), append(windows, window)
 		} else {
 			p.finishStateLoadLocked(window, err)

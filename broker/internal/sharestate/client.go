@@ -63,14 +63,14 @@ type Client struct {
 
 		// queues holds the unsent requests for each __share_group_state partition on another broker.
 		// A key is in the map exactly while a goroutine is sending the requests of that queue.
-		queues map[remoteShard][]*remoteCall
+		queues map[remoteCoordinatorShard][]*pendingRemoteRequest
 	}
 }
 
 // NewClient returns a Client. The Client runs goroutines only while it has requests to send.
 func NewClient(opts Options) *Client {
 	c := &Client{opts: opts}
-	c.mu.queues = map[remoteShard][]*remoteCall{}
+	c.mu.queues = map[remoteCoordinatorShard][]*pendingRemoteRequest{}
 	return c
 }
 
@@ -93,14 +93,14 @@ func (c *Client) FindCoordinator(ctx context.Context, key share.PartitionKey) (n
 // ReadStates reads states from their coordinators. The response has the partitions in the request's order.
 func (c *Client) ReadStates(ctx context.Context, req *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
 	requests := splitRequestByPartition(req)
-	return buildResponse(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
+	return mergePartitionResults(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
 }
 
 // WriteStates writes states and waits until they are committed. The response has the partitions in the
 // request's order. After an error, a write may still have taken effect.
 func (c *Client) WriteStates(ctx context.Context, req *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse {
 	requests := splitRequestByPartition(req)
-	return buildResponse(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
+	return mergePartitionResults(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
 }
 
 // HandleStateRequest answers an Initialize-, Read-, Write- or DeleteShareGroupState request, or a
@@ -113,7 +113,7 @@ func (c *Client) HandleStateRequest(ctx context.Context, req kmsg.Request) kmsg.
 	if requests[0].Operation == share.Read {
 		requests = removeRepeatedPartitions(requests) // Each repetition would add a whole state to the response.
 	}
-	return buildResponse(req, requests, runInParallel(requests, func(r share.PartitionStateRequest) share.PartitionStateResult {
+	return mergePartitionResults(req, requests, runInParallel(requests, func(r share.PartitionStateRequest) share.PartitionStateResult {
 		return c.callLocalShard(ctx, r.String(), r)
 	}))
 }
@@ -135,7 +135,7 @@ func NewErrorResponse(req kmsg.Request, code int16, message string) kmsg.Respons
 	for i := range results {
 		results[i] = share.NewErrorResult(code, message)
 	}
-	return buildResponse(req, requests, results)
+	return mergePartitionResults(req, requests, results)
 }
 
 // runInParallel executes the requests concurrently and returns their results in the same order. It
@@ -190,7 +190,7 @@ func (c *Client) sendToCoordinator(ctx context.Context, req share.PartitionState
 	default:
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
-		return c.callRemoteShard(ctx, remoteShard{nodeID, c.opts.ShardForKey(key)}, req)
+		return c.callRemoteShard(ctx, remoteCoordinatorShard{nodeID, c.opts.ShardForKey(key)}, req)
 	}
 }
 

@@ -110,7 +110,7 @@ func TestRequestsAreRetriedForALimitedTime(t *testing.T) {
 
 func TestRepeatedPartitionIsReadOnce(t *testing.T) {
 	c := NewClient(Options{Shares: shardOnNode2(func(share.PartitionStateRequest) share.PartitionStateResult { return share.PartitionStateResult{} })})
-	req := buildRequest(slices.Repeat([]share.PartitionStateRequest{{Operation: share.Read, PartitionKey: share.PartitionKey{Group: "g"}}}, 3))
+	req := mergePartitionRequests(slices.Repeat([]share.PartitionStateRequest{{Operation: share.Read, PartitionKey: share.PartitionKey{Group: "g"}}}, 3))
 	if got := c.HandleStateRequest(t.Context(), req).(*kmsg.ReadShareGroupStateResponse).Topics[0].Partitions; len(got) != 1 {
 		t.Errorf("the response has %d partitions, want 1", len(got))
 	}

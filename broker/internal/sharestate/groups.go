@@ -34,7 +34,7 @@ func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share
 // InitializeStates creates a group's partition states at the share coordinators, and then reports the
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
-func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeStateRequest) (map[[16]byte]int16, error) {
+func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
 	var requests []share.PartitionStateRequest
 	for topicID, offsets := range in.StartOffsets {
 		for partition, offset := range offsets {
@@ -45,7 +45,7 @@ func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeS
 		}
 	}
 	codes := c.sendAndCollectTopicErrors(ctx, requests)
-	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeStateResult{InitializeStateRequest: in, Errors: codes})
+	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
 		err = coordinator.ErrUnavailable
 	}
@@ -54,7 +54,7 @@ func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeS
 
 // deleteStates deletes a share group's state for the given topics, and reports the outcome to the
 // group coordinator. It returns an error code for each topic that failed.
-func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteStateRequest) (codes map[[16]byte]int16, err error) {
+func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStateRequest) (codes map[[16]byte]int16, err error) {
 	if len(in.Topics) == 0 {
 		return codes, nil
 	}
@@ -65,7 +65,7 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteStateRequ
 		}
 	}
 	codes = c.sendAndCollectTopicErrors(ctx, requests)
-	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteStateResult{DeleteStateRequest: in, Errors: codes})
+	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteShareStateResult{DeleteShareStateRequest: in, Errors: codes})
 	return codes, err
 }
 
@@ -82,7 +82,7 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 	if len(alteration.StartOffsets) == 0 {
 		return alteration.Response, nil
 	}
-	codes, err := c.InitializeStates(ctx, alteration.InitializeStateRequest)
+	codes, err := c.InitializeStates(ctx, alteration.InitializeShareStateRequest)
 	for _, topic := range alteration.Response.Topics {
 		for i := range topic.Partitions {
 			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
@@ -101,7 +101,7 @@ func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Cl
 		return nil, err
 	}
 	deletion := reply.(sharegroup.DeleteOffsetsPlan)
-	codes, err := c.deleteStates(ctx, deletion.DeleteStateRequest)
+	codes, err := c.deleteStates(ctx, deletion.DeleteShareStateRequest)
 	for i := range deletion.Response.Topics {
 		topic := &deletion.Response.Topics[i]
 		if code := codes[topic.TopicID]; code != 0 {
@@ -118,7 +118,7 @@ func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
 	if err != nil {
 		return c.opts.ErrorCode(err)
 	}
-	deletion := reply.(sharegroup.DeleteStateRequest)
+	deletion := reply.(sharegroup.DeleteShareStateRequest)
 	codes, err := c.deleteStates(ctx, deletion)
 	for _, code := range codes {
 		return code

@@ -21,7 +21,7 @@ type (
 // ListGroupTopics returns the topics and partitions for which a share group has initialized state.
 // This broker must be the group's coordinator.
 func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
-	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.InitializedPartitionsRequest{Group: groupID})
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.ListInitializedPartitionsRequest{Group: groupID})
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []
 // exist or has no state. As in Kafka, topics that do not exist come last.
 func (c *Client) DescribeOffsets(ctx context.Context, groupID string, topics []requestedTopic) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
 	im := c.opts.Image()
-	described := c.describeExistingPartitions(ctx, im, groupID, topics)
+	described := c.describeOffsetsOfKnownPartitions(ctx, im, groupID, topics)
 	var existing, missing []describedTopic
 	for _, rt := range topics {
 		result := describedTopic{Topic: rt.Topic}
@@ -64,7 +64,7 @@ type topicPartition struct {
 	partition int32
 }
 
-func (c *Client) describeExistingPartitions(ctx context.Context, im *controller.Image, groupID string, topics []requestedTopic) map[topicPartition]describedPartition {
+func (c *Client) describeOffsetsOfKnownPartitions(ctx context.Context, im *controller.Image, groupID string, topics []requestedTopic) map[topicPartition]describedPartition {
 	described := map[topicPartition]describedPartition{}
 	var partitions []topicPartition
 	var requests []share.PartitionStateRequest

@@ -20,31 +20,31 @@ const (
 
 var errMissingResult = errors.New("the share coordinator's response lacks the partition")
 
-// remoteShard identifies one partition of __share_group_state on another broker. Each remoteShard has
+// remoteCoordinatorShard identifies one partition of __share_group_state on another broker. Each remoteCoordinatorShard has
 // its own queue and connection, because a broker answers the requests of a connection in order. On a
 // shared connection, a partition that cannot commit would delay the requests for other partitions.
-type remoteShard struct{ nodeID, partition int32 }
+type remoteCoordinatorShard struct{ nodeID, partition int32 }
 
-// remoteCall is a request to the share coordinator on another broker, with a channel for the
+// pendingRemoteRequest is a request to the share coordinator on another broker, with a channel for the
 // result.
-type remoteCall struct {
+type pendingRemoteRequest struct {
 	request share.PartitionStateRequest
 	result  chan share.PartitionStateResult // Has room for the result.
 }
 
 // callRemoteShard queues a request for another broker and waits for the result. The queue is bounded
 // because it holds only requests whose callers still wait.
-func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req share.PartitionStateRequest) share.PartitionStateResult {
+func (c *Client) callRemoteShard(ctx context.Context, shard remoteCoordinatorShard, req share.PartitionStateRequest) share.PartitionStateResult {
 	if err := ctx.Err(); err != nil {
 		return c.newErrorResult(err)
 	}
-	call := &remoteCall{req, make(chan share.PartitionStateResult, 1)}
+	call := &pendingRemoteRequest{req, make(chan share.PartitionStateResult, 1)}
 	c.mu.Lock()
 	queue, sending := c.mu.queues[shard]
 	c.mu.queues[shard] = append(queue, call)
 	c.mu.Unlock()
 	if !sending {
-		go c.sendQueuedCalls(context.WithoutCancel(ctx), shard)
+		go c.sendQueuedRequests(context.WithoutCancel(ctx), shard)
 	}
 	select {
 	case result := <-call.result:
@@ -59,16 +59,16 @@ func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req sha
 	return c.newErrorResult(ctx.Err())
 }
 
-// sendQueuedCalls sends the queued calls for a shard in batches, one batch at a time. It returns when
+// sendQueuedRequests sends the queued calls for a shard in batches, one batch at a time. It returns when
 // the queue is empty.
-func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
-	for calls := c.takeCallBatch(shard); len(calls) > 0; calls = c.takeCallBatch(shard) {
+func (c *Client) sendQueuedRequests(ctx context.Context, shard remoteCoordinatorShard) {
+	for calls := c.dequeueRequestBatch(shard); len(calls) > 0; calls = c.dequeueRequestBatch(shard) {
 		requests := make([]share.PartitionStateRequest, len(calls))
 		for i, call := range calls {
 			requests[i] = call.request
 		}
 		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
-		resp, err := c.opts.SendToShard(sendCtx, shard.nodeID, shard.partition, buildRequest(requests))
+		resp, err := c.opts.SendToShard(sendCtx, shard.nodeID, shard.partition, mergePartitionRequests(requests))
 		cancel()
 		var results map[share.PartitionKey]share.PartitionStateResult
 		if err == nil {
@@ -84,10 +84,10 @@ func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
 	}
 }
 
-// takeCallBatch removes calls from a shard's queue and returns them. It takes the oldest call, and
+// dequeueRequestBatch removes calls from a shard's queue and returns them. It takes the oldest call, and
 // all later calls that can go into the same Kafka request. Such calls must have the same operation
 // and group, and different partitions.
-func (c *Client) takeCallBatch(shard remoteShard) (batch []*remoteCall) {
+func (c *Client) dequeueRequestBatch(shard remoteCoordinatorShard) (batch []*pendingRemoteRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	queue := c.mu.queues[shard]
@@ -95,7 +95,7 @@ func (c *Client) takeCallBatch(shard remoteShard) (batch []*remoteCall) {
 		delete(c.mu.queues, shard)
 		return nil
 	}
-	var rest []*remoteCall
+	var rest []*pendingRemoteRequest
 	first, seen := queue[0].request, map[share.PartitionKey]bool{}
 	for _, call := range queue {
 		r := call.request

@@ -50,9 +50,9 @@ func forEachPartition[T ~topicWithPartitions[P], P any](topics []T, visit func(t
 	}
 }
 
-// appendPartition adds a partition to the last topic in the list if that topic has the given id.
+// appendPartitionToTopics adds a partition to the last topic in the list if that topic has the given id.
 // Otherwise it appends a new topic with the partition.
-func appendPartition[T ~topicWithPartitions[P], P any](topics []T, topicID [16]byte, partition P) []T {
+func appendPartitionToTopics[T ~topicWithPartitions[P], P any](topics []T, topicID [16]byte, partition P) []T {
 	topic := topicWithPartitions[P]{TopicID: topicID}
 	if last := len(topics) - 1; last >= 0 && topicWithPartitions[P](topics[last]).TopicID == topicID {
 		topic, topics = topicWithPartitions[P](topics[last]), topics[:last]
@@ -94,14 +94,14 @@ func splitRequestByPartition(message kmsg.Request) (requests []share.PartitionSt
 	return requests
 }
 
-// buildRequest combines requests for single partitions into one Kafka request. They must all have
+// mergePartitionRequests combines requests for single partitions into one Kafka request. They must all have
 // the same operation and group.
-func buildRequest(requests []share.PartitionStateRequest) kmsg.Request {
+func mergePartitionRequests(requests []share.PartitionStateRequest) kmsg.Request {
 	switch group := requests[0].Group; requests[0].Operation {
 	case share.Initialize:
 		m := &kmsg.InitializeShareGroupStateRequest{GroupID: group}
 		for _, r := range requests {
-			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.InitializeShareGroupStateRequestTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, r.TopicID, kmsg.InitializeShareGroupStateRequestTopicPartition{
 				Partition: r.Partition, StateEpoch: r.StateEpoch, StartOffset: r.StartOffset,
 			})
 		}
@@ -109,13 +109,13 @@ func buildRequest(requests []share.PartitionStateRequest) kmsg.Request {
 	case share.Read:
 		m := &kmsg.ReadShareGroupStateRequest{GroupID: group}
 		for _, r := range requests {
-			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.ReadShareGroupStateRequestTopicPartition{Partition: r.Partition, LeaderEpoch: r.LeaderEpoch})
+			m.Topics = appendPartitionToTopics(m.Topics, r.TopicID, kmsg.ReadShareGroupStateRequestTopicPartition{Partition: r.Partition, LeaderEpoch: r.LeaderEpoch})
 		}
 		return m
 	case share.Write:
 		m := &kmsg.WriteShareGroupStateRequest{Version: 1, GroupID: group}
 		for _, r := range requests {
-			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.WriteShareGroupStateRequestTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, r.TopicID, kmsg.WriteShareGroupStateRequestTopicPartition{
 				Partition: r.Partition, StateEpoch: r.StateEpoch, LeaderEpoch: r.LeaderEpoch,
 				StartOffset: r.StartOffset, DeliveryCompleteCount: r.DeliveryCompleteCount, StateBatches: encodeStateBatches[writtenBatch](r.Batches),
 			})
@@ -124,45 +124,45 @@ func buildRequest(requests []share.PartitionStateRequest) kmsg.Request {
 	case share.Delete:
 		m := &kmsg.DeleteShareGroupStateRequest{GroupID: group}
 		for _, r := range requests {
-			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.DeleteShareGroupStateRequestTopicPartition{Partition: r.Partition})
+			m.Topics = appendPartitionToTopics(m.Topics, r.TopicID, kmsg.DeleteShareGroupStateRequestTopicPartition{Partition: r.Partition})
 		}
 		return m
 	case share.ReadSummary:
 		m := &kmsg.ReadShareGroupStateSummaryRequest{Version: 1, GroupID: group}
 		for _, r := range requests {
-			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.ReadShareGroupStateSummaryRequestTopicPartition{Partition: r.Partition})
+			m.Topics = appendPartitionToTopics(m.Topics, r.TopicID, kmsg.ReadShareGroupStateSummaryRequestTopicPartition{Partition: r.Partition})
 		}
 		return m
 	}
 	panic(fmt.Sprintf("BUG: share state operation %d", requests[0].Operation))
 }
 
-// buildResponse combines the results for single partitions into the response to one Kafka request.
+// mergePartitionResults combines the results for single partitions into the response to one Kafka request.
 // results[i] belongs to requests[i].
-func buildResponse(message kmsg.Request, requests []share.PartitionStateRequest, results []share.PartitionStateResult) kmsg.Response {
+func mergePartitionResults(message kmsg.Request, requests []share.PartitionStateRequest, results []share.PartitionStateResult) kmsg.Response {
 	resp := message.ResponseKind()
 	for i, r := range results {
 		k := requests[i].PartitionKey
 		switch m := resp.(type) {
 		case *kmsg.InitializeShareGroupStateResponse:
-			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.InitializeShareGroupStateResponseTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, k.TopicID, kmsg.InitializeShareGroupStateResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
 			})
 		case *kmsg.ReadShareGroupStateResponse:
-			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.ReadShareGroupStateResponseTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, k.TopicID, kmsg.ReadShareGroupStateResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
 				StateEpoch: r.StateEpoch, StartOffset: r.StartOffset, StateBatches: encodeStateBatches[readBatch](r.Batches),
 			})
 		case *kmsg.WriteShareGroupStateResponse:
-			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.WriteShareGroupStateResponseTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, k.TopicID, kmsg.WriteShareGroupStateResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
 			})
 		case *kmsg.DeleteShareGroupStateResponse:
-			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.DeleteShareGroupStateResponseTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, k.TopicID, kmsg.DeleteShareGroupStateResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
 			})
 		case *kmsg.ReadShareGroupStateSummaryResponse:
-			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.ReadShareGroupStateSummaryResponseTopicPartition{
+			m.Topics = appendPartitionToTopics(m.Topics, k.TopicID, kmsg.ReadShareGroupStateSummaryResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
 				StateEpoch: r.StateEpoch, LeaderEpoch: r.LeaderEpoch, StartOffset: r.StartOffset,
 				DeliveryCompleteCount: r.DeliveryCompleteCount,

@@ -52,7 +52,7 @@ var faults = []fault{
 			"s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1",
 			"s.isr, s.pending, s.epochStart = nil, nil, -1; if !FAULT { s.followers = nil }",
 		},
-		{stateDir + "leader.go", "s.resetFollowers(now, anew)", "s.resetFollowers(now, anew && !FAULT)"},
+		{stateDir + "leader.go", "s.resetFollowerProgress(now, anew)", "s.resetFollowerProgress(now, anew && !FAULT)"},
 	}},
 	{"a follower takes a response from an earlier leader epoch", []edit{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},

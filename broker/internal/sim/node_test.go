@@ -116,7 +116,7 @@ func (w *world) start(n *node) {
 	})
 	must(err)
 	if _, formatted := store.MetaProperties(); !formatted {
-		must(store.Format(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
+		must(store.WriteMetaProperties(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
 	}
 	p := &process{node: n, w: w, store: store}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -214,7 +214,7 @@ func (p *process) applyImage() {
 
 func (p *process) maintain() {
 	must(p.store.RunMaintenance(time.Now()))
-	p.replicas.CheckLaggingFollowers(time.Now())
+	p.replicas.ShrinkISRsIfLagging(time.Now())
 	p.after(lagTime/2, p.maintain)
 }
 

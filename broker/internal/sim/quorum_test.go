@@ -112,7 +112,7 @@ func (p *process) sendToVoter(s kraft.OutboundRequest) {
 		at.quorum.replies[ticket] = reply
 		at.stepQuorum(kraft.RequestReceived{Ticket: ticket, Request: s.Request}, nil)
 	}, func(r quorumResponse) {
-		p.stepQuorum(kraft.RequestCompleted{ID: s.ID, Response: r.body}, r.records)
+		p.stepQuorum(kraft.OutboundRequestCompleted{ID: s.ID, Response: r.body}, r.records)
 	})
 }
 
@@ -156,7 +156,7 @@ func (p *process) followMetadata() {
 		q.leads.committed = committed
 		q.leads.onCommit()
 	} else if q.state.Role() == kraft.Leader && q.log.EpochForOffset(committed-1) == q.state.Epoch() {
-		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.SnapshotState()}
+		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.SnapshotClusterState()}
 		p.elect(p.shards.controller, q.leads.epoch, q.leads)
 	}
 	if q.images.IsEmpty() {
@@ -211,6 +211,6 @@ func (l *controllerLog) Replay(_ context.Context, f func(batch.Batch) error) err
 // if that controller is not active.
 func (p *process) askController(id int32, kind traffic, req kmsg.Request, done func(kmsg.Response)) {
 	call(p, id, kind, func(at *process, reply func(kmsg.Response)) {
-		ask(at, at.shards.controller, controller.Request{Body: req, Local: at == p}, reply)
+		ask(at, at.shards.controller, controller.ClientRequest{Body: req, Local: at == p}, reply)
 	}, done)
 }

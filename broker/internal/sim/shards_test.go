@@ -137,7 +137,7 @@ type steppedShard struct {
 	runtime *coordinator.Runtime
 	timers  map[any]*event
 	// pending holds the timers of the last step until the log has accepted its records.
-	pending []coordinator.TimerRequest
+	pending []coordinator.TimerUpdate
 }
 
 type dueTimer struct {

@@ -118,7 +118,7 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 	if partOf(r) == offsetsPart {
 		v.FirstSequence = -1
 	}
-	guard, err := r.TxnVerificationGuard(time.Now(), v)
+	guard, err := r.StartTxnVerification(time.Now(), v)
 	if err != nil {
 		fail(outcomeOf(err))
 		return

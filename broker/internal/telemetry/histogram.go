@@ -39,9 +39,9 @@ func attributesFieldTag(kind protobufTag) protobufTag {
 // visitCountAndSum decodes the count and sum of an OpenTelemetry data point. It passes them to the
 // callback as the series NAME_count and NAME_sum.
 func (d *otlpDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
-	p.suffix, p.value = "_count", float64(d.lastFieldWithTags(encoded, distributionCount).bits)
+	p.suffix, p.value = "_count", float64(d.findLastFieldByTag(encoded, distributionCount).bits)
 	visit(p)
-	p.suffix, p.value = "_sum", math.Float64frombits(d.lastFieldWithTags(encoded, distributionSum).bits)
+	p.suffix, p.value = "_sum", math.Float64frombits(d.findLastFieldByTag(encoded, distributionSum).bits)
 	visit(p)
 }
 
@@ -71,7 +71,7 @@ func (d *otlpDecoder) visitHistogramBuckets(encoded []byte, p metricDataPoint, v
 
 // decodeRepeatedFixed64 returns the values of a repeated field, which may be packed or not.
 func (d *otlpDecoder) decodeRepeatedFixed64(message []byte, number protowire.Number) (values []uint64) {
-	for f := range d.fieldsWithTags(message, protobufTag{number, protowire.BytesType}, protobufTag{number, protowire.Fixed64Type}) {
+	for f := range d.filterFieldsByTag(message, protobufTag{number, protowire.BytesType}, protobufTag{number, protowire.Fixed64Type}) {
 		if f.tag.kind == protowire.Fixed64Type {
 			values = append(values, f.bits)
 		}

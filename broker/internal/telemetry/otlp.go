@@ -56,11 +56,11 @@ type metricAttribute struct{ key, value string }
 // The attributes of a point are valid only during the call.
 func decodeOTLP(data []byte, wanted func(name string) bool, visit func(metricDataPoint)) error {
 	var d otlpDecoder
-	for resource := range d.fieldsWithTags(data, dataResourceMetrics) {
-		shared := d.appendAttributes(nil, d.lastFieldWithTags(resource.bytes, resourceDescription).bytes, resourceAttributes)
-		for scope := range d.fieldsWithTags(resource.bytes, resourceScopeMetrics) {
-			for metric := range d.fieldsWithTags(scope.bytes, scopeMetrics) {
-				if name := string(d.lastFieldWithTags(metric.bytes, metricName).bytes); wanted(name) {
+	for resource := range d.filterFieldsByTag(data, dataResourceMetrics) {
+		shared := d.appendAttributes(nil, d.findLastFieldByTag(resource.bytes, resourceDescription).bytes, resourceAttributes)
+		for scope := range d.filterFieldsByTag(resource.bytes, resourceScopeMetrics) {
+			for metric := range d.filterFieldsByTag(scope.bytes, scopeMetrics) {
+				if name := string(d.findLastFieldByTag(metric.bytes, metricName).bytes); wanted(name) {
 					d.visitDataPoints(metric.bytes, metricDataPoint{name: name, attributes: shared}, visit)
 				}
 			}
@@ -76,9 +76,9 @@ type otlpDecoder struct{ err error }
 // visitDataPoints calls visit for each data point of the metric. The argument p supplies the name and
 // the attributes that all these points share.
 func (d *otlpDecoder) visitDataPoints(metric []byte, p metricDataPoint, visit func(metricDataPoint)) {
-	data, shared := d.lastFieldWithTags(metric, metricGauge, metricSum, metricHistogram, metricExponentialHistogram, metricSummary), len(p.attributes)
-	p.delta = data.tag != metricGauge && d.lastFieldWithTags(data.bytes, dataTemporality).bits == temporalityDelta
-	for encoded := range d.fieldsWithTags(data.bytes, dataPoints) {
+	data, shared := d.findLastFieldByTag(metric, metricGauge, metricSum, metricHistogram, metricExponentialHistogram, metricSummary), len(p.attributes)
+	p.delta = data.tag != metricGauge && d.findLastFieldByTag(data.bytes, dataTemporality).bits == temporalityDelta
+	for encoded := range d.filterFieldsByTag(data.bytes, dataPoints) {
 		p.attributes = d.appendAttributes(p.attributes[:shared], encoded.bytes, attributesFieldTag(data.tag))
 		switch data.tag {
 		case metricGauge, metricSum:
@@ -94,7 +94,7 @@ func (d *otlpDecoder) visitDataPoints(metric []byte, p metricDataPoint, visit fu
 
 // visitNumberDataPoint visits the point of a gauge or a sum, if it has a value.
 func (d *otlpDecoder) visitNumberDataPoint(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
-	switch value := d.lastFieldWithTags(encoded, pointDouble, pointInt); value.tag {
+	switch value := d.findLastFieldByTag(encoded, pointDouble, pointInt); value.tag {
 	case pointDouble:
 		p.value = math.Float64frombits(value.bits)
 	case pointInt:
@@ -108,12 +108,12 @@ func (d *otlpDecoder) visitNumberDataPoint(encoded []byte, p metricDataPoint, vi
 // appendAttributes appends the attributes that have scalar values. It stops as soon as the list is
 // longer than maxAttributes.
 func (d *otlpDecoder) appendAttributes(list []metricAttribute, message []byte, t protobufTag) []metricAttribute {
-	for pair := range d.fieldsWithTags(message, t) {
+	for pair := range d.filterFieldsByTag(message, t) {
 		if len(list) > maxAttributes {
 			break
 		}
 		var text string
-		switch value := d.lastFieldWithTags(d.lastFieldWithTags(pair.bytes, attributeValue).bytes, valueString, valueBool, valueInt, valueDouble); value.tag {
+		switch value := d.findLastFieldByTag(d.findLastFieldByTag(pair.bytes, attributeValue).bytes, valueString, valueBool, valueInt, valueDouble); value.tag {
 		case valueString:
 			text = string(value.bytes)
 		case valueBool:
@@ -124,7 +124,7 @@ func (d *otlpDecoder) appendAttributes(list []metricAttribute, message []byte, t
 			text = strconv.FormatFloat(math.Float64frombits(value.bits), 'g', -1, 64)
 		}
 		if text != "" { // Prometheus treats an empty label as an absent one.
-			list = append(list, metricAttribute{string(d.lastFieldWithTags(pair.bytes, attributeKey).bytes), text})
+			list = append(list, metricAttribute{string(d.findLastFieldByTag(pair.bytes, attributeKey).bytes), text})
 		}
 	}
 	return list
@@ -138,8 +138,8 @@ type protobufField struct {
 	bits  uint64
 }
 
-// fieldsWithTags returns the fields of the message that have one of the tags.
-func (d *otlpDecoder) fieldsWithTags(message []byte, tags ...protobufTag) iter.Seq[protobufField] {
+// filterFieldsByTag returns the fields of the message that have one of the tags.
+func (d *otlpDecoder) filterFieldsByTag(message []byte, tags ...protobufTag) iter.Seq[protobufField] {
 	return func(yield func(protobufField) bool) {
 		for rest := message; len(rest) > 0 && d.err == nil; {
 			f, n := consumeProtobufField(rest)
@@ -151,9 +151,9 @@ func (d *otlpDecoder) fieldsWithTags(message []byte, tags ...protobufTag) iter.S
 	}
 }
 
-// lastFieldWithTags returns the last field that has one of the tags, or the zero field.
-func (d *otlpDecoder) lastFieldWithTags(message []byte, tags ...protobufTag) (last protobufField) {
-	for f := range d.fieldsWithTags(message, tags...) {
+// findLastFieldByTag returns the last field that has one of the tags, or the zero field.
+func (d *otlpDecoder) findLastFieldByTag(message []byte, tags ...protobufTag) (last protobufField) {
+	for f := range d.filterFieldsByTag(message, tags...) {
 		last = f
 	}
 	return last

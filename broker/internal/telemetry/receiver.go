@@ -194,10 +194,10 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 	return invalid
 }
 
-// WrapGatherer returns a Prometheus gatherer that reports the broker's metrics and then the clients'
+// NewCombinedGatherer returns a Prometheus gatherer that reports the broker's metrics and then the clients'
 // metrics. The clients' metrics do not go through a Prometheus registry. A registry fails the whole
 // scrape if two series have the same xxHash, and a client could cause such a collision on purpose.
-func (r *Receiver) WrapGatherer(broker prometheus.Gatherer) prometheus.Gatherer {
+func (r *Receiver) NewCombinedGatherer(broker prometheus.Gatherer) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		r.series.Lock()
 		values := r.series.store.snapshot(time.Now())

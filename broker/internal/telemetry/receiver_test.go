@@ -61,7 +61,7 @@ func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) 
 func scrape(t *testing.T, r *Receiver) []string {
 	t.Helper()
 	w := httptest.NewRecorder()
-	handler := promhttp.HandlerFor(prometheus.Gatherers{r.WrapGatherer(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
+	handler := promhttp.HandlerFor(prometheus.Gatherers{r.NewCombinedGatherer(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
 	if handler.ServeHTTP(w, &http.Request{}); w.Code != http.StatusOK {
 		t.Fatal(w.Body)
 	}

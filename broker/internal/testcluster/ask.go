@@ -40,7 +40,7 @@ func sendTypedRequest[R kmsg.Response](ctx context.Context, c *Cluster, node int
 
 // chooseNodeForRequest returns the node that is most likely able to answer a request.
 func (c *Cluster) chooseNodeForRequest() int {
-	ids := c.availableNodeIDsOrDefault()
+	ids := c.availableNodeIDsOrNode1()
 	return ids[max(0, slices.IndexFunc(ids, c.links.canReachController))]
 }
 
@@ -65,21 +65,21 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 	if limitVersions {
 		handler = dynamicVersionLimiter{handler, c}
 	}
-	resp, err := c.callRequestHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
+	resp, err := c.sendToBrokerHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		if k.ApiKey == req.Key() {
 			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
-			return c.callRequestHandler(ctx, handler, req)
+			return c.sendToBrokerHandler(ctx, handler, req)
 		}
 	}
 	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
 }
 
-// callRequestHandler passes a request to the broker's handler.
-func (c *Cluster) callRequestHandler(ctx context.Context, handler server.Handler, req kmsg.Request) (kmsg.Response, error) {
+// sendToBrokerHandler passes a request to the broker's handler.
+func (c *Cluster) sendToBrokerHandler(ctx context.Context, handler server.Handler, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
 	call := &api.RawRequest{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),

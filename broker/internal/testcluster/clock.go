@@ -52,7 +52,7 @@ func (s *clockJumpHistory) timeSkippedSince(t time.Time) (skipped time.Duration)
 // AdvanceClock immediately moves forward the clock that the brokers use for groups, transactions and
 // retention. The cluster behaves as if all clients were idle during the skipped time.
 func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
-	return c.withNodesLocked(nil, func(nodes []*node) (err error) {
+	return c.lockAndUpdateNodes(nil, func(nodes []*node) (err error) {
 		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.timeSkippedSince(time.Time{})
 		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
 			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)

@@ -77,9 +77,9 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 // midnight of 2000-01-01.
 func inSynctestBubble() bool { return time.Now().Year() < 2020 }
 
-// withNodesLocked takes the lock c.nodesLock and calls change with the given nodes, or with all nodes if ids is
+// lockAndUpdateNodes takes the lock c.nodesLock and calls change with the given nodes, or with all nodes if ids is
 // empty.
-func (c *Cluster) withNodesLocked(ids []int, change func([]*node) error) error {
+func (c *Cluster) lockAndUpdateNodes(ids []int, change func([]*node) error) error {
 	if err := c.cfg.checkNodeIDs(ids...); err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (c *Cluster) CACertificate() []byte {
 // does, it returns node 1's most recent handler, which reports "not ready". Config.ShareAdmin must
 // be set.
 func (c *Cluster) AdminHandler() http.Handler {
-	id := c.availableNodeIDsOrDefault()[0]
+	id := c.availableNodeIDsOrNode1()[0]
 	return *c.nodes[id-1].admin.Load()
 }
 
@@ -148,7 +148,7 @@ func (c *Cluster) Close() error {
 	}
 	defer close(c.nodesLock)
 	for _, n := range c.nodes {
-		n.forEachPort(clientNetwork.blockConnections) // So that the broker does not wait for its clients.
+		n.forEachClientListener(clientNetwork.blockConnections) // So that the broker does not wait for its clients.
 	}
 	var cause error
 	if len(c.nodes) > 1 && c.cfg.Dir == "" {
@@ -156,7 +156,7 @@ func (c *Cluster) Close() error {
 	}
 	err := c.stopNodes(c.nodes, cause)
 	for _, n := range c.nodes {
-		n.forEachPort(clientNetwork.close)
+		n.forEachClientListener(clientNetwork.close)
 	}
 	return errors.Join(err, os.RemoveAll(c.tempDir))
 }

@@ -27,7 +27,7 @@ type Config struct {
 	Nodes        int
 	Settings     map[string]string
 	NodeSettings map[int]map[string]string // They override Settings.
-	// Listeners are the client listeners of node 1. The other nodes get higher ports; see nodePortStride.
+	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portIncrementPerNode.
 	// Default: one listener on a free port of 127.0.0.1.
 	Listeners []broker.ClientListener
 	// Advertise holds one HOST:PORT for each node: the advertised address of its first listener. It
@@ -113,9 +113,9 @@ func (cfg *Config) checkNodeIDs(ids ...int) error {
 	return nil
 }
 
-// nodePortStride returns the difference between a listener's port number on one node and on the next
+// portIncrementPerNode returns the difference between a listener's port number on one node and on the next
 // node. It chooses the smallest difference that gives every listener in the cluster its own port.
-func (cfg *Config) nodePortStride() int {
+func (cfg *Config) portIncrementPerNode() int {
 	for step := 1; ; step++ {
 		collides := false
 		for _, a := range cfg.Listeners {
@@ -130,7 +130,7 @@ func (cfg *Config) nodePortStride() int {
 	}
 }
 
-func (cfg *Config) upgradeListenerSecurity(upgrade func(security.Protocol) security.Protocol) {
+func (cfg *Config) upgradeListenerProtocols(upgrade func(security.Protocol) security.Protocol) {
 	for i, l := range cfg.Listeners {
 		cfg.Listeners[i].Protocol = string(upgrade(security.Protocol(cmp.Or(l.Protocol, "PLAINTEXT"))))
 	}
@@ -155,7 +155,7 @@ func (cfg *Config) addUserAndACLSettings() error {
 		users = append(users, entry)
 	}
 	cfg.Settings[config.FirstUsers] = strings.Join(users, ",")
-	cfg.upgradeListenerSecurity(security.Protocol.WithSASL)
+	cfg.upgradeListenerProtocols(security.Protocol.WithSASL)
 	if cfg.ACLs {
 		// Make the anonymous principal a super user, because the brokers and Cluster.SendToAnyNode use it. This is
 		// safe, because all other clients must log in.
@@ -174,7 +174,7 @@ func (cfg *Config) addTLSSettings() error {
 	if !cfg.TLS {
 		return nil
 	}
-	cfg.upgradeListenerSecurity(security.Protocol.WithTLS)
+	cfg.upgradeListenerProtocols(security.Protocol.WithTLS)
 	authority, err := certs.NewAuthority(time.Now())
 	if err != nil {
 		return err

@@ -46,15 +46,15 @@ func (h *requestInterceptor) Serve(ctx context.Context, call *api.RawRequest) (a
 	}
 	x := &interceptedCall{next: h.next, call: call, list: list}
 	x.req = Request{Body: body, ClientID: call.ClientIDOrEmpty(), Peer: call.Conn.Peer, Node: h.node, x: x}
-	if refusal := x.preventFetchSession(); refusal != nil {
+	if refusal := x.disableFetchSession(); refusal != nil {
 		return x.buildEncodedResponse(refusal), nil
 	}
 	return x.runNextHookOrBroker(ctx, 0)
 }
 
-// cancelOnShutdown returns a context that is also canceled when the broker starts shutting down,
+// contextUntilShutdown returns a context that is also canceled when the broker starts shutting down,
 // so that shutdown does not wait for hooks.
-func cancelOnShutdown(ctx context.Context, draining <-chan struct{}) (context.Context, context.CancelFunc) {
+func contextUntilShutdown(ctx context.Context, draining <-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -84,7 +84,7 @@ type responseOrError struct {
 	err    error
 }
 
-func (x *interceptedCall) requestForHook(rest int) *Request {
+func (x *interceptedCall) newHookRequest(rest int) *Request {
 	x.req.rest = rest
 	return &x.req
 }
@@ -99,12 +99,12 @@ func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (ap
 	return x.next.Serve(ctx, x.call)
 }
 
-// callHookHandler passes the request to a Handler that a test installed to intercept requests. It
+// runHook passes the request to a Handler that a test installed to intercept requests. It
 // returns the encoded response.
-func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
-	hctx, cancel := cancelOnShutdown(ctx, x.call.Conn.Draining)
+func (x *interceptedCall) runHook(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
+	hctx, cancel := contextUntilShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()
-	r := *x.requestForHook(rest)
+	r := *x.newHookRequest(rest)
 	r.handled = true
 	outer := x.passed
 	x.passed = nil
@@ -191,7 +191,7 @@ func readRequestBody(call *api.RawRequest) (*api.RawRequest, error) {
 			return nil, err
 		}
 		whole.Body = append(whole.Body, piece...)
-		call.Stream.Skip(len(piece))
+		call.Stream.DiscardPeekedBytes(len(piece))
 	}
 	return &whole, nil
 }
@@ -237,7 +237,7 @@ func decodeResponse(call *api.RawRequest, a api.EncodedResponse) (kmsg.Response,
 	resp := kmsg.ResponseForKey(call.Key)
 	version := call.Version
 	header := len(protocol.AppendResponseHeader(make([]byte, 4), call.Key, version, call.Correlation))
-	if call.Key == int16(kmsg.ApiVersions) && isUnsupportedVersion(frame[header:]) {
+	if call.Key == int16(kmsg.ApiVersions) && isUnsupportedVersionResponse(frame[header:]) {
 		version = 0 // The response to an unknown version of ApiVersions has version 0.
 	}
 	resp.SetVersion(version)
@@ -247,8 +247,8 @@ func decodeResponse(call *api.RawRequest, a api.EncodedResponse) (kmsg.Response,
 	return resp, frame, nil
 }
 
-// isUnsupportedVersion reports whether an ApiVersions response says that the version is unknown.
-func isUnsupportedVersion(body []byte) bool {
+// isUnsupportedVersionResponse reports whether an ApiVersions response says that the version is unknown.
+func isUnsupportedVersionResponse(body []byte) bool {
 	return len(body) >= 2 && binary.BigEndian.Uint16(body) == 35
 }
 

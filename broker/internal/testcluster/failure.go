@@ -46,7 +46,7 @@ var unknowns = map[string]bool{
 // ids from src. src is the corresponding part of the request: a struct, or a single name or number.
 func fillErrorResponseEntry(src, dst reflect.Value, code int16) {
 	if src.Kind() != reflect.Struct {
-		copyNameOrIDField(src, dst)
+		copyToIdentifierField(src, dst)
 	}
 	for i := range dst.NumField() {
 		name, field := dst.Type().Field(i).Name, dst.Field(i)
@@ -88,9 +88,9 @@ func fillErrorResponseList(src, dst reflect.Value, name string, code int16) {
 	}
 }
 
-// copyNameOrIDField copies the value src into the first name or id field of the struct dst that has
+// copyToIdentifierField copies the value src into the first name or id field of the struct dst that has
 // a matching type.
-func copyNameOrIDField(src, dst reflect.Value) {
+func copyToIdentifierField(src, dst reflect.Value) {
 	for i := range dst.NumField() {
 		if identities[dst.Type().Field(i).Name] && copyReflectValue(dst.Field(i), src) {
 			return
@@ -118,9 +118,11 @@ func copyReflectValue(dst, src reflect.Value) bool {
 }
 
 // responseHasError reports whether a response has an error code anywhere.
-func responseHasError(resp kmsg.Response) bool { return hasErrorCode(reflect.ValueOf(resp).Elem()) }
+func responseHasError(resp kmsg.Response) bool {
+	return hasNonZeroErrorCode(reflect.ValueOf(resp).Elem())
+}
 
-func hasErrorCode(v reflect.Value) bool {
+func hasNonZeroErrorCode(v reflect.Value) bool {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch {
@@ -128,7 +130,7 @@ func hasErrorCode(v reflect.Value) bool {
 			return true
 		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct:
 			for j := range f.Len() {
-				if hasErrorCode(f.Index(j)) {
+				if hasNonZeroErrorCode(f.Index(j)) {
 					return true
 				}
 			}

@@ -29,7 +29,7 @@ func (c *Cluster) isInMemory() bool { return !c.cfg.Disk && c.cfg.Dir == "" }
 // crash. It breaks the connections first, so that a node cannot acknowledge data that is
 // missing from the copy.
 func (c *Cluster) crashNodes(ids []int, mode vfs.CrashMode) error {
-	return c.withNodesLocked(ids, func(nodes []*node) error {
+	return c.lockAndUpdateNodes(ids, func(nodes []*node) error {
 		for _, n := range nodes {
 			c.isolateNode(n)
 		}
@@ -43,12 +43,12 @@ func (c *Cluster) crashNodes(ids []int, mode vfs.CrashMode) error {
 
 // Stop shuts nodes down as SIGTERM would.
 func (c *Cluster) Stop(ids ...int) error {
-	return c.withNodesLocked(ids, func(nodes []*node) error { return c.stopNodes(nodes, nil) })
+	return c.lockAndUpdateNodes(ids, func(nodes []*node) error { return c.stopNodes(nodes, nil) })
 }
 
 // Restart starts nodes with their data. It first shuts down those that are running.
 func (c *Cluster) Restart(ids ...int) error {
-	return c.withNodesLocked(ids, func(nodes []*node) error {
+	return c.lockAndUpdateNodes(ids, func(nodes []*node) error {
 		if err := c.stopNodes(nodes, nil); err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (c *Cluster) PartitionNetwork(ids ...int) error {
 		// Take the nodes lock, so that a restart or reset in progress finishes first. If the links
 		// broke during a restart, the restart would keep the lock while it waits for a node that can
 		// no longer start.
-		return c.withNodesLocked(ids, func([]*node) error {
+		return c.lockAndUpdateNodes(ids, func([]*node) error {
 			for _, other := range c.selectNodes(ids[1:]) {
 				if other.id != ids[0] {
 					c.links.disconnectNodePair(ids[0], other.id)
@@ -78,7 +78,7 @@ func (c *Cluster) PartitionNetwork(ids ...int) error {
 	defer c.mu.Unlock()
 	c.mu.cut = true
 	for _, n := range c.nodes {
-		n.forEachPort(clientNetwork.blockConnections)
+		n.forEachClientListener(clientNetwork.blockConnections)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (c *Cluster) HealNetwork() {
 	defer c.mu.Unlock()
 	c.mu.cut = false
 	for id := range c.mu.running {
-		c.nodes[id-1].forEachPort(clientNetwork.allowConnections)
+		c.nodes[id-1].forEachClientListener(clientNetwork.allowConnections)
 	}
 }
 

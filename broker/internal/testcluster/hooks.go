@@ -114,7 +114,7 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 func (r Rule) Fail(code int16) *Hook {
 	if r.topic != "" {
 		return r.Handle(func(ctx context.Context, req *Request) (kmsg.Response, error) {
-			return r.lookUpTopic(ctx).respondWithTopicError(ctx, req, code)
+			return r.resolveTopicFilter(ctx).respondWithTopicError(ctx, req, code)
 		})
 	}
 	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (api.EncodedResponse, error) {
@@ -150,7 +150,7 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 		return resp, err
 	}
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
-		a, err := x.callHookHandler(ctx, setThrottleTime, rest)
+		a, err := x.runHook(ctx, setThrottleTime, rest)
 		a.Throttle = d
 		return a, err
 	})
@@ -191,7 +191,7 @@ func (r Rule) CloseAfter() *Hook {
 // of the connection, so data that it shares with the test needs synchronization.
 func (r Rule) Observe(fn func(*Request)) *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
-		fn(x.requestForHook(rest))
+		fn(x.newHookRequest(rest))
 		return x.runNextHookOrBroker(ctx, rest)
 	})
 }
@@ -199,7 +199,7 @@ func (r Rule) Observe(fn func(*Request)) *Hook {
 // Handle adds a hook that passes matching requests to h.
 func (r Rule) Handle(h Handler) *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
-		return x.callHookHandler(ctx, h, rest)
+		return x.runHook(ctx, h, rest)
 	})
 }
 
@@ -252,10 +252,10 @@ func (h *Hook) IsRemoved() bool {
 	return !slices.Contains(h.hooks.mu.list, h)
 }
 
-// appliesToSender reports whether the request's client id and node match the hook's rule. It returns
+// matchesClientAndNode reports whether the request's client id and node match the hook's rule. It returns
 // false if the hook has reached its Times limit. Requests from the web console and the health check
 // match only if the rule names their client id.
-func (h *Hook) appliesToSender(r *Request) bool {
+func (h *Hook) matchesClientAndNode(r *Request) bool {
 	if h.rule.client == "" && (r.ClientID == broker.ConsoleClientID || r.ClientID == broker.HealthCheckClientID) {
 		return false
 	}
@@ -267,7 +267,7 @@ func (h *Hook) appliesToSender(r *Request) bool {
 // matches reports whether the hook matches a request. A match increments the hook's request
 // count.
 func (h *Hook) matches(ctx context.Context, r *Request) bool {
-	if !h.appliesToSender(r) || h.rule.topic != "" && !h.rule.lookUpTopic(ctx).matchesMessage(reflect.ValueOf(r.Body).Elem()) {
+	if !h.matchesClientAndNode(r) || h.rule.topic != "" && !h.rule.resolveTopicFilter(ctx).matchesMessage(reflect.ValueOf(r.Body).Elem()) {
 		return false
 	}
 	h.mu.Lock()

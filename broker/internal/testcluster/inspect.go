@@ -82,7 +82,7 @@ func (c *Cluster) DescribeNodes() []NodeState {
 		switch p := c.findRunningBroker(n.id); {
 		case p == nil || isChannelClosed(p.done):
 			s.State = "down"
-		case n.pause.isClosed():
+		case n.pause.isPaused():
 			s.State = "paused"
 		case !p.isReady():
 			s.State = "starting"
@@ -116,7 +116,7 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 	}
 	state := TopicState{Name: topic, Partitions: make([]PartitionState, len(t.Partitions))}
 	for _, p := range t.Partitions {
-		leader := c.nodeNumberForBrokerID(p.Leader)
+		leader := c.brokerIDToNodeNumber(p.Leader)
 		start, end, err := c.listOffsetRange(ctx, leader, topic, p.Partition)
 		if err != nil || !slices.Contains(c.availableNodeIDs(), leader) {
 			start, end = -1, -1
@@ -130,7 +130,7 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 // request would create the topic __consumer_offsets.
 func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, error) {
 	var failure error
-	for _, node := range c.availableNodeIDsOrDefault() {
+	for _, node := range c.availableNodeIDsOrNode1() {
 		resp, err := sendTypedRequest[*kmsg.ListGroupsResponse](ctx, c, node, kmsg.NewPtrListGroupsRequest())
 		if err != nil || resp.ErrorCode != 0 {
 			if failure = err; err == nil {
@@ -221,7 +221,7 @@ func (c *Cluster) readShareGroupOffsets(ctx context.Context, node int, g *GroupS
 // DescribeTransaction describes the newest transaction of a transactional id.
 func (c *Cluster) DescribeTransaction(ctx context.Context, id string) (TransactionState, error) {
 	var failure error = NotFoundError("no node knows the transactional id " + id)
-	for _, node := range c.availableNodeIDsOrDefault() {
+	for _, node := range c.availableNodeIDsOrNode1() {
 		resp, err := sendTypedRequest[*kmsg.DescribeTransactionsResponse](ctx, c, node, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}})
 		if err != nil {
 			failure = err

@@ -30,9 +30,9 @@ func (c *Cluster) availableNodeIDs() []int {
 	return all
 }
 
-// availableNodeIDsOrDefault is like availableNodeIDs, but returns node 1 if all nodes are down. A request to that node
+// availableNodeIDsOrNode1 is like availableNodeIDs, but returns node 1 if all nodes are down. A request to that node
 // then fails with errDown.
-func (c *Cluster) availableNodeIDsOrDefault() []int {
+func (c *Cluster) availableNodeIDsOrNode1() []int {
 	if ids := c.availableNodeIDs(); len(ids) > 0 {
 		return ids
 	}
@@ -83,10 +83,10 @@ func (c *Cluster) findLatestLeader(ctx context.Context, topic string, partition 
 	return int(newest.Leader), nil
 }
 
-// nodeNumberForBrokerID converts a Kafka node.id to the node's number in the test cluster. The two
+// brokerIDToNodeNumber converts a Kafka node.id to the node's number in the test cluster. The two
 // are equal, except in a single-node cluster: that node has the number 1, but its settings may give
 // it any node.id.
-func (c *Cluster) nodeNumberForBrokerID(id int32) int {
+func (c *Cluster) brokerIDToNodeNumber(id int32) int {
 	if len(c.nodes) == 1 && id >= 0 {
 		return 1
 	}
@@ -107,7 +107,7 @@ func (c *Cluster) WaitForController(ctx context.Context, timeout time.Duration) 
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				id = c.nodeNumberForBrokerID(p.LeaderID)
+				id = c.brokerIDToNodeNumber(p.LeaderID)
 				return kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
@@ -144,7 +144,7 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		leaders, err := stablePartitionLeaders(resp, alive)
+		leaders, err := leadersIfClusterStable(resp, alive)
 		if err != nil {
 			return fmt.Errorf("node %d says: %w", id, err)
 		}
@@ -156,9 +156,9 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	return nil
 }
 
-// stablePartitionLeaders returns the leader of each partition. It returns an error if the broker
+// leadersIfClusterStable returns the leader of each partition. It returns an error if the broker
 // list or an ISR in the metadata does not match the live nodes.
-func stablePartitionLeaders(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
+func leadersIfClusterStable(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
 	sorted := func(ids []int32) []int32 { return slices.Sorted(slices.Values(ids)) }
 	var brokers []int32
 	for _, b := range m.Brokers {

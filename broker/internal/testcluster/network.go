@@ -33,9 +33,9 @@ type clientNetwork interface {
 	close()
 }
 
-// openClientPort binds a listener. It adds portOffset to the listener's ports, unless they are 0.
-func openClientPort(l broker.ClientListener, portOffset int, inMemory bool) (clientPort, error) {
-	p := clientPort{ClientListener: l}
+// bindClientListener binds a listener. It adds portOffset to the listener's ports, unless they are 0.
+func bindClientListener(l broker.ClientListener, portOffset int, inMemory bool) (boundClientListener, error) {
+	p := boundClientListener{ClientListener: l}
 	if inMemory || p.Port != 0 {
 		p.Port = cmp.Or(p.Port, 9092) + portOffset
 	}
@@ -143,7 +143,7 @@ func (s *tcpNetwork) acceptLoop() {
 			time.Sleep(10 * time.Millisecond) //nolint:forbidigo // Nothing signals the end of the error.
 			continue
 		}
-		s.accepting.wait(context.Background(), nil)
+		s.accepting.waitUntilResumed(context.Background(), nil)
 		s.mu.Lock()
 		d := s.mu.broker
 		if s.mu.severed || d == nil {
@@ -201,9 +201,9 @@ func (s *tcpNetwork) allowConnections() {
 	s.mu.severed = false
 }
 
-func (s *tcpNetwork) pauseAccepting() { s.accepting.close() }
+func (s *tcpNetwork) pauseAccepting() { s.accepting.pause() }
 
-func (s *tcpNetwork) resumeAccepting() { s.accepting.open() }
+func (s *tcpNetwork) resumeAccepting() { s.accepting.resume() }
 
 func (s *tcpNetwork) close() {
 	s.listener.Close() //nolint:errcheck // The port is released in any case.

@@ -24,21 +24,23 @@ import (
 // node is one machine of the cluster. It exists as long as the cluster.
 type node struct {
 	id      int
-	ports   []clientPort // One for each of Config.Listeners.
-	storage nodeStorage  // Guarded by Cluster.nodesLock.
+	ports   []boundClientListener // One for each of Config.Listeners.
+	storage nodeStorage           // Guarded by Cluster.nodesLock.
 	admin   atomic.Pointer[http.Handler]
 	pause   pauseGate // Closed while the node is paused.
 }
 
-// clientPort is a client listener of one node. Its ports are already chosen, so none of them is 0.
-type clientPort struct {
+// boundClientListener is a client listener of one node. Its ports are already chosen, so none of them is 0.
+type boundClientListener struct {
 	clientNetwork
 	broker.ClientListener
 }
 
-func (p clientPort) bindAddress() string { return net.JoinHostPort(p.Host, strconv.Itoa(p.Port)) }
+func (p boundClientListener) bindAddress() string {
+	return net.JoinHostPort(p.Host, strconv.Itoa(p.Port))
+}
 
-func (n *node) forEachPort(do func(clientNetwork)) {
+func (n *node) forEachClientListener(do func(clientNetwork)) {
 	for _, p := range n.ports {
 		do(p.clientNetwork)
 	}
@@ -50,7 +52,7 @@ func (c *Cluster) createNodes() error {
 		n := &node{id: i + 1}
 		c.nodes = append(c.nodes, n)
 		for _, l := range c.cfg.Listeners {
-			port, err := openClientPort(l, i*c.cfg.nodePortStride(), c.cfg.MemoryNetwork || inSynctestBubble())
+			port, err := bindClientListener(l, i*c.cfg.portIncrementPerNode(), c.cfg.MemoryNetwork || inSynctestBubble())
 			if err != nil {
 				return fmt.Errorf("listener %s of node %d: %w", l.Name, n.id, err)
 			}
@@ -233,7 +235,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	defer c.mu.Unlock()
 	c.mu.running[n.id] = p
 	if !c.mu.cut {
-		n.forEachPort(clientNetwork.allowConnections)
+		n.forEachClientListener(clientNetwork.allowConnections)
 	}
 	return nil
 }
@@ -274,7 +276,7 @@ func (c *Cluster) stopNodes(nodes []*node, cause error) error {
 
 // isolateNode separates a node from clients and from the other nodes until it starts again.
 func (c *Cluster) isolateNode(n *node) {
-	n.forEachPort(clientNetwork.blockConnections)
+	n.forEachClientListener(clientNetwork.blockConnections)
 	c.links.disconnectNode(n.id)
-	n.pause.open()
+	n.pause.resume()
 }

@@ -15,18 +15,18 @@ type pauseGate struct {
 	opened atomic.Pointer[chan struct{}] // Nil while the gate is open.
 }
 
-func (g *pauseGate) close() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
+func (g *pauseGate) pause() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
 
-func (g *pauseGate) isClosed() bool { return g.opened.Load() != nil }
+func (g *pauseGate) isPaused() bool { return g.opened.Load() != nil }
 
-func (g *pauseGate) open() {
+func (g *pauseGate) resume() {
 	if opened := g.opened.Swap(nil); opened != nil {
 		close(*opened)
 	}
 }
 
-// wait returns true when the gate is open, or false if ctx ends or abort is closed first.
-func (g *pauseGate) wait(ctx context.Context, abort <-chan struct{}) bool {
+// waitUntilResumed returns true when the gate is open, or false if ctx ends or abort is closed first.
+func (g *pauseGate) waitUntilResumed(ctx context.Context, abort <-chan struct{}) bool {
 	opened := g.opened.Load()
 	if opened == nil {
 		return true
@@ -48,18 +48,18 @@ type pausableHandler struct {
 
 // Serve implements server.Handler.
 func (h pausableHandler) Serve(ctx context.Context, call *api.RawRequest) (response api.EncodedResponse, err error) {
-	if h.pause.isClosed() {
+	if h.pause.isPaused() {
 		// Read the whole request before waiting. Only then can the server notice that the client closes
 		// the connection.
 		if call, err = readRequestBody(call); err != nil {
 			return response, err
 		}
-		if !h.pause.wait(ctx, call.Conn.Draining) {
+		if !h.pause.waitUntilResumed(ctx, call.Conn.Draining) {
 			return response, errors.New("the connection was closed while the node was paused")
 		}
 	}
 	if response, err = h.next.Serve(ctx, call); err == nil {
-		h.pause.wait(ctx, call.Conn.Draining)
+		h.pause.waitUntilResumed(ctx, call.Conn.Draining)
 	}
 	return response, err
 }
@@ -68,7 +68,7 @@ func (h pausableHandler) Serve(ctx context.Context, call *api.RawRequest) (respo
 // the other nodes cannot reach a paused node. Its timers keep running.
 func (c *Cluster) Pause(ids ...int) error {
 	return c.forEachRunningNode(ids, func(n *node) {
-		n.pause.close()
+		n.pause.pause()
 		c.links.disconnectNode(n.id)
 	})
 }
@@ -77,12 +77,12 @@ func (c *Cluster) Pause(ids ...int) error {
 func (c *Cluster) Resume(ids ...int) error {
 	return c.forEachRunningNode(ids, func(n *node) {
 		c.links.connectNode(n.id)
-		n.pause.open()
+		n.pause.resume()
 	})
 }
 
 func (c *Cluster) forEachRunningNode(ids []int, change func(*node)) error {
-	return c.withNodesLocked(ids, func(nodes []*node) error {
+	return c.lockAndUpdateNodes(ids, func(nodes []*node) error {
 		for _, n := range nodes {
 			if c.findRunningBroker(n.id) != nil {
 				change(n)

@@ -153,7 +153,7 @@ func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topi
 		return err
 	}
 	for from := max(start, q.FromOffset); from < end && !into.isFull(); {
-		p, err := c.fetch(ctx, leader, q, topicID, partition, from)
+		p, err := c.fetchPartition(ctx, leader, q, topicID, partition, from)
 		if err != nil || q.CommittedOnly && from >= p.LastStableOffset {
 			return err
 		}
@@ -210,8 +210,8 @@ func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partit
 	}
 }
 
-// fetch sends a Fetch request for one partition.
-func (c *Cluster) fetch(ctx context.Context, node int, q RecordQuery, id [16]byte, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
+// fetchPartition sends a Fetch request for one partition.
+func (c *Cluster) fetchPartition(ctx context.Context, node int, q RecordQuery, id [16]byte, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.SessionEpoch = 16<<20, -1
 	if q.CommittedOnly {

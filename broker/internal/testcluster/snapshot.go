@@ -31,7 +31,7 @@ func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 	if !c.isInMemory() {
 		return nil, errors.New("snapshots need a cluster with data in memory")
 	}
-	err = c.withNodesLocked(nil, func(nodes []*node) error {
+	err = c.lockAndUpdateNodes(nil, func(nodes []*node) error {
 		var disks []*vfs.MemFS
 		for _, n := range nodes {
 			disks = append(disks, n.storage.mem)
@@ -76,7 +76,7 @@ func (c *Cluster) Reset(advertise ...string) error {
 	if err := c.setAdvertisedAddresses(advertise); err != nil {
 		return err
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.startNodesFromSnapshot(nil) })
+	return c.lockAndUpdateNodes(nil, func([]*node) error { return c.startNodesFromSnapshot(nil) })
 }
 
 // Restore is like Reset, but the nodes get the data of a snapshot.
@@ -84,7 +84,7 @@ func (c *Cluster) Restore(s *Snapshot) error {
 	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
 		return errors.New("the snapshot is from another cluster; fork it instead")
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.startNodesFromSnapshot(s) })
+	return c.lockAndUpdateNodes(nil, func([]*node) error { return c.startNodesFromSnapshot(s) })
 }
 
 // startNodesFromSnapshot replaces the running brokers with new ones. They start with the snapshot's data, or
@@ -92,9 +92,9 @@ func (c *Cluster) Restore(s *Snapshot) error {
 // clients do not back off and do not see missing topics.
 func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
 	for _, n := range c.nodes {
-		n.forEachPort(clientNetwork.pauseAccepting)
-		defer n.forEachPort(clientNetwork.resumeAccepting)
-		n.forEachPort(clientNetwork.blockConnections)
+		n.forEachClientListener(clientNetwork.pauseAccepting)
+		defer n.forEachClientListener(clientNetwork.resumeAccepting)
+		n.forEachClientListener(clientNetwork.blockConnections)
 	}
 	if err := c.stopNodes(c.nodes, broker.ErrAbort); err != nil {
 		return err

@@ -16,7 +16,7 @@ type topicFilter struct {
 	id   [16]byte // Zero if the topic does not exist.
 }
 
-func (r Rule) lookUpTopic(ctx context.Context) topicFilter {
+func (r Rule) resolveTopicFilter(ctx context.Context) topicFilter {
 	t, _ := r.c.readTopicMetadata(ctx, r.topic) // A request can name a topic that does not exist.
 	return topicFilter{r.topic, t.TopicID}
 }
@@ -77,12 +77,12 @@ func (f topicFilter) respondWithTopicError(ctx context.Context, r *Request, code
 	return resp, nil
 }
 
-// preventFetchSession disables fetch sessions (KIP-227) while a test hook filters Fetch requests by
+// disableFetchSession disables fetch sessions (KIP-227) while a test hook filters Fetch requests by
 // topic. The filter would miss incremental fetches, because they omit most topics. For an
 // incremental fetch it returns an error response, which makes the client send a full request.
-func (x *interceptedCall) preventFetchSession() kmsg.Response {
+func (x *interceptedCall) disableFetchSession() kmsg.Response {
 	fetch, ok := x.req.Body.(*kmsg.FetchRequest)
-	if !ok || !slices.ContainsFunc(x.list, func(h *Hook) bool { return h.rule.topic != "" && h.appliesToSender(&x.req) }) {
+	if !ok || !slices.ContainsFunc(x.list, func(h *Hook) bool { return h.rule.topic != "" && h.matchesClientAndNode(&x.req) }) {
 		return nil
 	}
 	if fetch.SessionEpoch > 0 {

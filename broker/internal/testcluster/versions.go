@@ -29,8 +29,8 @@ func (c *Cluster) SetMaxVersions(limits VersionLimits) {
 	defer c.mu.Unlock()
 	c.mu.maxVersions = limits
 	for id := range c.mu.running {
-		if c.nodes[id-1].forEachPort(clientNetwork.blockConnections); !c.mu.cut {
-			c.nodes[id-1].forEachPort(clientNetwork.allowConnections)
+		if c.nodes[id-1].forEachClientListener(clientNetwork.blockConnections); !c.mu.cut {
+			c.nodes[id-1].forEachClientListener(clientNetwork.allowConnections)
 		}
 	}
 }
@@ -94,14 +94,14 @@ func (l apiVersionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsRespo
 	// Hide the feature transaction.version if Produce v12, TxnOffsetCommit v5 or EndTxn v5 is
 	// disabled (KIP-890, Kafka 4.0). A client that sees the feature expects the broker to add
 	// partitions to its transactions. The broker does that only for these newer request versions.
-	if !l.allows(kmsg.Produce, 12) || !l.allows(kmsg.TxnOffsetCommit, 5) || !l.allows(kmsg.EndTxn, 5) {
+	if !l.allowsVersion(kmsg.Produce, 12) || !l.allowsVersion(kmsg.TxnOffsetCommit, 5) || !l.allowsVersion(kmsg.EndTxn, 5) {
 		const name = "transaction.version"
 		resp.SupportedFeatures = slices.DeleteFunc(resp.SupportedFeatures, func(f kmsg.ApiVersionsResponseSupportedFeature) bool { return f.Name == name })
 		resp.FinalizedFeatures = slices.DeleteFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool { return f.Name == name })
 	}
 }
 
-func (l apiVersionLimiter) allows(key kmsg.Key, version int16) bool {
+func (l apiVersionLimiter) allowsVersion(key kmsg.Key, version int16) bool {
 	top, ok := l.highest(key.Int16())
 	return ok && top >= version
 }

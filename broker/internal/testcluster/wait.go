@@ -77,7 +77,7 @@ func (c *Cluster) WaitForTopic(ctx context.Context, timeout time.Duration, topic
 				return fmt.Errorf("node %d does not know all partitions of topic %s", node, topic)
 			}
 			for _, p := range known.Partitions {
-				if s := t.Partitions[p.Partition]; s.EndOffset < 0 || s.Leader != c.nodeNumberForBrokerID(p.Leader) {
+				if s := t.Partitions[p.Partition]; s.EndOffset < 0 || s.Leader != c.brokerIDToNodeNumber(p.Leader) {
 					return fmt.Errorf("node %d knows no working leader of %s-%d", node, topic, p.Partition)
 				}
 			}

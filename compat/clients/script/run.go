@@ -96,7 +96,7 @@ func (r *TestRun) CheckOptionalStep(what string, err error) bool {
 // compares against a wrong value, to prove that the script can fail.
 func (r *TestRun) RequireEqual(what string, got, want any) {
 	if r.corrupt {
-		want = differentValueOfSameType(want)
+		want = corruptExpectedValue(want)
 	}
 	if !reflect.DeepEqual(got, want) {
 		r.Fail("%s: got %s, want %s", what, formatTruncatedValue(got), formatTruncatedValue(want))
@@ -114,8 +114,8 @@ func (r *TestRun) WaitUntil(what string, within time.Duration, done func() bool)
 	}
 }
 
-// differentValueOfSameType returns a different value of the same type.
-func differentValueOfSameType(value any) any {
+// corruptExpectedValue returns a different value of the same type.
+func corruptExpectedValue(value any) any {
 	switch v := value.(type) {
 	case bool:
 		return !v

@@ -27,7 +27,7 @@ func testTransactions(c Client, r *TestRun) {
 
 	committed := recordValues(makeNumberedRecords(10, "committed", 1))
 	everything := append(slices.Clone(committed), recordValues(makeNumberedRecords(10, "aborted", 1))...)
-	out := checkTransactionalOffsets(c, r, p, send, source, name)
+	out := checkTxnOffsetCommit(c, r, p, send, source, name)
 	committed = append(committed, out...)
 	everything = append(append(everything, out...), "aborted-too-0")
 	r.RequireEqual("read committed", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
@@ -60,10 +60,10 @@ func testTransactions(c Client, r *TestRun) {
 	r.RequireEqual("read committed at last", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
 }
 
-// checkTransactionalOffsets checks that a transaction can commit a consumer group's offsets. It
+// checkTxnOffsetCommit checks that a transaction can commit a consumer group's offsets. It
 // commits one transaction and aborts a second one. It returns the values of the records that the
 // committed transaction produced.
-func checkTransactionalOffsets(c Client, r *TestRun, p Producer, send func(Producer, []Record), source, name string) []string {
+func checkTxnOffsetCommit(c Client, r *TestRun, p Producer, send func(Producer, []Record), source, name string) []string {
 	at := func() int64 {
 		offset, err := c.CommittedOffset(name, source, 0)
 		r.RequireNoError(err)

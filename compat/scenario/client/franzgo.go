@@ -16,7 +16,7 @@ import (
 // The client is closed at the end of the scenario.
 func NewFranzClient(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.ClientID("moldau-compat"),
+		kgo.SeedBrokers(t.CurrentBrokerAddr()), kgo.Dialer(t.DialContext), kgo.ClientID("moldau-compat"),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}, opts...)...)

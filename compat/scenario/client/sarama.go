@@ -55,7 +55,7 @@ func (s *SaramaFixture) RequireNoError(what string, err error) {
 func (s *SaramaFixture) CloseOnCleanup(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
 
 // BootstrapAddrs returns the bootstrap address.
-func (s *SaramaFixture) BootstrapAddrs() []string { return []string{s.T.Addr()} }
+func (s *SaramaFixture) BootstrapAddrs() []string { return []string{s.T.CurrentBrokerAddr()} }
 
 // NewProducer returns a producer that is closed at the end of the scenario.
 func (s *SaramaFixture) NewProducer(c *sarama.Config) sarama.SyncProducer {
@@ -169,7 +169,7 @@ func (m *SaramaGroupMember) setSession(session sarama.ConsumerGroupSession) erro
 	return nil
 }
 
-// ConsumeClaim implements sarama.ConsumerGroupHandler. It passes the records to ReadMemberRecords.
+// ConsumeClaim implements sarama.ConsumerGroupHandler. It passes the records to ReadRecordsFromGroupMember.
 func (m *SaramaGroupMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for record := range claim.Messages() {
 		select {
@@ -220,8 +220,8 @@ func (s *SaramaFixture) failOnMemberError(m *SaramaGroupMember) {
 	}
 }
 
-// ReadMemberRecords returns the next n records that the group member consumes.
-func (s *SaramaFixture) ReadMemberRecords(m *SaramaGroupMember, n int) (got []*sarama.ConsumerMessage) {
+// ReadRecordsFromGroupMember returns the next n records that the group member consumes.
+func (s *SaramaFixture) ReadRecordsFromGroupMember(m *SaramaGroupMember, n int) (got []*sarama.ConsumerMessage) {
 	for len(got) < n {
 		select {
 		case r := <-m.got:

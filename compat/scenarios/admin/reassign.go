@@ -54,7 +54,7 @@ func testNoReassignmentInProgress(t *scenario.T) {
 
 func testReassignErrors(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	node := t.NodeID()
+	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("unknown broker", reassignPartition(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("no replicas", reassignPartition(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
@@ -117,7 +117,7 @@ func testReassignResponses(t *scenario.T) {
 		refused := func(n int32, e *kerr.Error, says string) kmsg.AlterPartitionAssignmentsResponseTopicPartition {
 			return kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		want := scenario.BuildKafkaStructPtr(func(r *kmsg.AlterPartitionAssignmentsResponse) {
+		want := scenario.BuildPtrWithDefaults(func(r *kmsg.AlterPartitionAssignmentsResponse) {
 			r.AllowReplicationFactorChange = true
 			r.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{
 				{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsResponseTopicPartition{

@@ -59,7 +59,7 @@ func testListConfigResources(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		here := map[kmsg.ConfigResourceType]string{
 			kmsg.ConfigResourceTypeTopic: topic, kmsg.ConfigResourceTypeClientMetrics: metrics,
-			kmsg.ConfigResourceTypeBroker: t.NodeIDString(), kmsg.ConfigResourceTypeBrokerLogger: t.NodeIDString(),
+			kmsg.ConfigResourceTypeBroker: t.CurrentBrokerIDString(), kmsg.ConfigResourceTypeBrokerLogger: t.CurrentBrokerIDString(),
 		}
 		for kind, name := range here {
 			t.WaitUntil("the created topic", func() bool { return slices.Contains(listed(v)[kind], name) })
@@ -122,17 +122,17 @@ func testAlterClientMetricsConfigs(t *scenario.T) {
 func testAlterBrokerLoggerConfigs(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeBrokerLogger
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		got := t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("kafka.no.such.logger", "DEBUG"))
-		t.RequireErrorCode("append", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpAppend, Name: "root", Value: new("INFO")}).ErrorCode, kerr.InvalidRequest)
+		got := t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("kafka.no.such.logger", "DEBUG"))
+		t.RequireErrorCode("append", t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpAppend, Name: "root", Value: new("INFO")}).ErrorCode, kerr.InvalidRequest)
 		t.RequireErrorCode("another broker", t.AlterConfigs(v, kind, "4711", scenario.NewSetConfigChange("root", "INFO")).ErrorCode, kerr.InvalidRequest)
 		if got.ErrorCode == kerr.InvalidRequest.Code {
 			t.ReportKnownDeviation("one-logger", "the log has a single level, which is set at the start")
 			return
 		}
 		t.RequireErrorCode("no such logger", got.ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
-		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, t.NodeIDString(), []string{"root"}, nil).Configs)["root"]
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("root", scenario.ValueOrDefault(root.Value, "INFO"))).ErrorCode)
+		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
+		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, t.CurrentBrokerIDString(), []string{"root"}, nil).Configs)["root"]
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.CurrentBrokerIDString(), scenario.NewSetConfigChange("root", scenario.ValueOrDefault(root.Value, "INFO"))).ErrorCode)
 	})
 }
 
@@ -149,7 +149,7 @@ func testListConfigResourcesResponse(t *scenario.T) {
 			return got
 		}
 		of := func(kind kmsg.ConfigResourceType, name string) kmsg.ListConfigResourcesResponseConfigResource {
-			return scenario.BuildKafkaStruct(func(r *kmsg.ListConfigResourcesResponseConfigResource) { r.Type, r.Name = int8(kind), name })
+			return scenario.BuildWithDefaults(func(r *kmsg.ListConfigResourcesResponseConfigResource) { r.Type, r.Name = int8(kind), name })
 		}
 		answer := func(all ...kmsg.ListConfigResourcesResponseConfigResource) *kmsg.ListConfigResourcesResponse {
 			return &kmsg.ListConfigResourcesResponse{ConfigResources: all}

@@ -190,7 +190,7 @@ func testFranzExactlyOnce(t *scenario.T) {
 	copied := 0
 	for session, lives := range []int{4, 6, 1 << 30} { // The first two sessions close in the middle of a transaction.
 		s, err := kgo.NewGroupTransactSession(
-			kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.MetadataMinAge(50*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
+			kgo.SeedBrokers(t.CurrentBrokerAddr()), kgo.Dialer(t.DialContext), kgo.MetadataMinAge(50*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
 			kgo.TransactionalID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.HeartbeatInterval(200*time.Millisecond),
 		)

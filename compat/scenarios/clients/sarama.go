@@ -16,22 +16,22 @@ import (
 // saramaScenarios test the sarama client. sarama is configured with a Kafka release, which
 // determines the request versions that it uses.
 var saramaScenarios = []scenario.Scenario{
-	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: forAllKafkaReleases(testSaramaCompressionCodecs)},
-	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: forAllKafkaReleases(testSaramaSurvivesBrokenConnections)},
-	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: forAllKafkaReleases(testSaramaConsumerGroup)},
-	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: forAllKafkaReleases(testSaramaOffsetManager)},
-	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: forAllKafkaReleases(testSaramaOffsetOutOfRange)},
-	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: forAllKafkaReleases(testSaramaTransactions)},
-	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: forKafkaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
+	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: repeatForAllKafkaReleases(testSaramaCompressionCodecs)},
+	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaSurvivesBrokenConnections)},
+	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: repeatForAllKafkaReleases(testSaramaConsumerGroup)},
+	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: repeatForAllKafkaReleases(testSaramaOffsetManager)},
+	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: repeatForAllKafkaReleases(testSaramaOffsetOutOfRange)},
+	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: repeatForAllKafkaReleases(testSaramaTransactions)},
+	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: repeatForKafkaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
 }
 
-// forAllKafkaReleases returns a scenario function that calls run once for each Kafka release in
+// repeatForAllKafkaReleases returns a scenario function that calls run once for each Kafka release in
 // client.SaramaReleases.
-func forAllKafkaReleases(run func(s *client.SaramaFixture)) func(t *scenario.T) {
-	return forKafkaReleases(client.SaramaReleases, run)
+func repeatForAllKafkaReleases(run func(s *client.SaramaFixture)) func(t *scenario.T) {
+	return repeatForKafkaReleases(client.SaramaReleases, run)
 }
 
-func forKafkaReleases(releases []sarama.KafkaVersion, run func(s *client.SaramaFixture)) func(t *scenario.T) {
+func repeatForKafkaReleases(releases []sarama.KafkaVersion, run func(s *client.SaramaFixture)) func(t *scenario.T) {
 	return func(t *scenario.T) {
 		for _, release := range releases {
 			t.SetFailurePrefix("as " + release.String())
@@ -116,17 +116,17 @@ func testSaramaConsumerGroup(s *client.SaramaFixture) {
 	s.WaitForAssignments([]*client.SaramaGroupMember{a, b}, 2, 2)
 	p := s.NewProducer(s.NewConfig())
 	s.ProduceNumberedRecords(p, topic, partitions, 0, 40)
-	ofA, ofB := s.ReadMemberRecords(a, 20), s.ReadMemberRecords(b, 20)
+	ofA, ofB := s.ReadRecordsFromGroupMember(a, 20), s.ReadRecordsFromGroupMember(b, 20)
 	checkSameElements(s.T, "records of two members", client.SaramaRecordValues(append(ofA, ofB...)), client.ConsecutiveNumberStrings(0, 40))
 	a.Commit(ofA)
 	b.Commit(ofB)
 	b.Leave()
 	s.WaitForAssignments([]*client.SaramaGroupMember{a}, partitions)
 	s.ProduceNumberedRecords(p, topic, partitions, 40, 40)
-	checkSameElements(s.T, "records of the remaining member", client.SaramaRecordValues(s.ReadMemberRecords(a, 40)), client.ConsecutiveNumberStrings(40, 40))
+	checkSameElements(s.T, "records of the remaining member", client.SaramaRecordValues(s.ReadRecordsFromGroupMember(a, 40)), client.ConsecutiveNumberStrings(40, 40))
 	a.Leave() // This member leaves without committing its offsets.
 	again := s.NewGroupMember(group, topic)
-	checkSameElements(s.T, "records after the commit", client.SaramaRecordValues(s.ReadMemberRecords(again, 40)), client.ConsecutiveNumberStrings(40, 40))
+	checkSameElements(s.T, "records after the commit", client.SaramaRecordValues(s.ReadRecordsFromGroupMember(again, 40)), client.ConsecutiveNumberStrings(40, 40))
 	again.Leave()
 }
 

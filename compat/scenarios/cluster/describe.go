@@ -43,7 +43,7 @@ func testDescribeCluster(t *scenario.T) {
 				t.Fatalf("broker %d at host %q port %d", b.NodeID, b.Host, b.Port)
 			}
 		}
-		scenario.RequireEqual(t, "this broker is in the response", ids[t.NodeID()], true)
+		scenario.RequireEqual(t, "this broker is in the response", ids[t.CurrentBrokerID()], true)
 		scenario.RequireEqual(t, "the controller is a broker", ids[resp.ControllerID], true)
 		scenario.RequireEqual(t, "operations not asked for", resp.ClusterAuthorizedOperations, math.MinInt32)
 	})
@@ -114,10 +114,10 @@ func testDescribeClusterResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
-		want := scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeClusterResponse) {
+		want := scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeClusterResponse) {
 			r.EndpointType, r.ClusterID, r.ClusterAuthorizedOperations = 1, *id, scenario.NotAsked
 			for _, b := range t.Brokers() {
-				r.Brokers = append(r.Brokers, scenario.BuildKafkaStruct(func(rb *kmsg.DescribeClusterResponseBroker) {
+				r.Brokers = append(r.Brokers, scenario.BuildWithDefaults(func(rb *kmsg.DescribeClusterResponseBroker) {
 					rb.NodeID, rb.Host, rb.Port, rb.Rack = b.NodeID, b.Host, b.Port, b.Rack
 				}))
 			}
@@ -140,7 +140,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 		}
 		for endpoint, says := range map[int8]string{2: "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER", 3: "Unsupported endpoint type 3", 0: "Unsupported endpoint type 0"} {
 			req.EndpointType = endpoint
-			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeClusterResponse) {
+			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeClusterResponse) {
 				r.ErrorCode, r.ErrorMessage = kerr.UnsupportedEndpointType.Code, &says
 				if endpoint == 2 {
 					r.ErrorCode = kerr.MismatchedEndpointType.Code
@@ -156,7 +156,7 @@ func testDescribeACLsResponse(t *scenario.T) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeACLsResponse) {
+		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeACLsResponse) {
 			r.ErrorCode, r.ErrorMessage = kerr.SecurityDisabled.Code, new("No Authorizer is configured on the broker")
 		}))
 	})

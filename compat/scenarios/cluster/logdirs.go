@@ -15,7 +15,7 @@ var logdirsScenarios = []scenario.Scenario{
 	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: testDescribeLogDirsOfNamedPartitions},
 	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirsResponse},
 	{ID: "cluster.log-dirs.cordoned", Says: "A broker whose directories are cordoned gets no new replicas, and still serves its old ones.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirs},
-	{ID: "cluster.log-dirs.cordoned-list", Says: "After APPEND or SUBTRACT on cordoned.log.dirs, the broker validates the resulting list.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirsAreValidatedAsList},
+	{ID: "cluster.log-dirs.cordoned-list", Says: "After APPEND or SUBTRACT on cordoned.log.dirs, the broker validates the resulting list.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testAppendAndSubtractCordonedLogDirs},
 }
 
 func testDescribeLogDirs(t *scenario.T) {
@@ -86,10 +86,10 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 		if d.Dir == "" || v >= 4 && (d.UsableBytes <= 0 || d.TotalBytes < d.UsableBytes) {
 			t.Fatalf("directory %q, %d of %d bytes", d.Dir, d.UsableBytes, d.TotalBytes)
 		}
-		scenario.RequireEqualFields(t, "DescribeLogDirs", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeLogDirsResponse) {
-			r.Dirs = []kmsg.DescribeLogDirsResponseDir{scenario.BuildKafkaStruct(func(rd *kmsg.DescribeLogDirsResponseDir) {
+		scenario.RequireEqualFields(t, "DescribeLogDirs", got, scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeLogDirsResponse) {
+			r.Dirs = []kmsg.DescribeLogDirsResponseDir{scenario.BuildWithDefaults(func(rd *kmsg.DescribeLogDirsResponseDir) {
 				rd.Dir, rd.TotalBytes, rd.UsableBytes = d.Dir, d.TotalBytes, d.UsableBytes
-				rd.Topics = []kmsg.DescribeLogDirsResponseDirTopic{scenario.BuildKafkaStruct(func(rt *kmsg.DescribeLogDirsResponseDirTopic) {
+				rd.Topics = []kmsg.DescribeLogDirsResponseDirTopic{scenario.BuildWithDefaults(func(rt *kmsg.DescribeLogDirsResponseDirTopic) {
 					rt.Topic = topic
 					for n, size := range []int64{size, 0} {
 						rt.Partitions = append(rt.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: int32(n), Size: size})
@@ -100,7 +100,7 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 	})
 }
 
-func testCordonedLogDirsAreValidatedAsList(t *scenario.T) {
+func testAppendAndSubtractCordonedLogDirs(t *scenario.T) {
 	if !t.HasAPIVersion(kmsg.DescribeLogDirs, 5) {
 		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
 	}
@@ -108,13 +108,13 @@ func testCordonedLogDirsAreValidatedAsList(t *scenario.T) {
 	dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0].Dir
 	validate := func(op kmsg.IncrementalAlterConfigOp, item string) int16 {
 		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: true, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.NodeIDString(),
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.CurrentBrokerIDString(),
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: setting, Op: op, Value: &item}},
 		}}}
 		return scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources).ErrorCode
 	}
-	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting)
-	t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting+"="+dir)
+	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting)
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting+"="+dir)
 	t.RequireErrorCode("appending * to a directory", validate(kmsg.IncrementalAlterConfigOpAppend, "*"), kerr.InvalidRequest)
 	t.RequireNoErrorCode("subtracting an unknown directory", validate(kmsg.IncrementalAlterConfigOpSubtract, "/unknown"))
 }
@@ -129,14 +129,14 @@ func testCordonedLogDirs(t *scenario.T) {
 	create.ValidateOnly = true
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{
 		Topic: t.UniqueName("t"), NumPartitions: -1, ReplicationFactor: -1,
-		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{t.NodeID()}}},
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{t.CurrentBrokerID()}}},
 	}}
-	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting)
+	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting)
 	for _, step := range []struct {
 		value string
 		code  int16
 	}{{"*", kerr.InvalidReplicaAssignment.Code}, {"", 0}} {
-		t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting+"="+step.value)
+		t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting+"="+step.value)
 		t.WaitUntil("the effect on new topics", func() bool { return t.TryCreateTopic(7, create).ErrorCode == step.code })
 		dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0]
 		scenario.RequireEqual(t, "cordoned", dir.IsCordoned, step.value != "")

@@ -42,7 +42,7 @@ func testDescribePartitionsPaging(t *scenario.T) {
 		scenario.RequireEqual(t, "id", rt.TopicID, t.TopicID(topic))
 		for _, p := range rt.Partitions {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
-			scenario.RequireEqual(t, "leader", p.LeaderID, t.NodeID())
+			scenario.RequireEqual(t, "leader", p.LeaderID, t.CurrentBrokerID())
 			scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
 			seen = append(seen, p.Partition)
 		}
@@ -148,11 +148,11 @@ func testDescribeTopicPartitionsResponse(t *scenario.T) {
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 3)
 	topic := func(name string, first, behind int32) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.BuildKafkaStruct(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildWithDefaults(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.TopicOperations
 			for p := first; p < behind; p++ {
-				rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
-					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.NodeID(), 0
+				rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
+					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.CurrentBrokerID(), 0
 					rp.Replicas, rp.ISR = t.DefaultReplicaIDs(), t.DefaultReplicaIDs()
 					rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{}
 				}))
@@ -160,15 +160,15 @@ func testDescribeTopicPartitionsResponse(t *scenario.T) {
 		})
 	}
 	unknown := func(name string, e *kerr.Error) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.BuildKafkaStruct(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildWithDefaults(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.TopicOperations
 		})
 	}
 	cursor := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
-		return scenario.BuildKafkaStructPtr(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildPtrWithDefaults(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
 	}
 	answer := func(next *kmsg.DescribeTopicPartitionsResponseNextCursor, topics ...kmsg.DescribeTopicPartitionsResponseTopic) *kmsg.DescribeTopicPartitionsResponse {
-		return scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
+		return scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
 	}
 	bad := unknown("a b", kerr.InvalidTopicException)
 	scenario.RequireEqualFields(t, "all", describeTopicPartitions(t, 100, nil, b, missing, a, "a b"),
@@ -177,7 +177,7 @@ func testDescribeTopicPartitionsResponse(t *scenario.T) {
 	scenario.RequireEqualFields(t, "one fewer", describeTopicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
 	scenario.RequireEqualFields(t, "all partitions of the first topic", describeTopicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
 	from := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsRequestCursor {
-		return scenario.BuildKafkaStructPtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildPtrWithDefaults(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
 	}
 	scenario.RequireEqualFields(t, "from a partition of the cursor", describeTopicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
 	scenario.RequireEqualFields(t, "the last", describeTopicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))

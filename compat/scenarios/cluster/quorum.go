@@ -93,7 +93,7 @@ func testDescribeQuorumResponse(t *scenario.T) {
 			}
 			// Copy the directory id from the response, because it depends on the cluster's setup. It
 			// is zero if the voters are configured with controller.quorum.voters.
-			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildKafkaStruct(func(s *replicaState) {
+			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildWithDefaults(func(s *replicaState) {
 				s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = b.NodeID, voter.ReplicaDirectoryID, voter.LogEndOffset
 				s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp
 			}))
@@ -120,12 +120,12 @@ func testDescribeQuorumErrorResponses(t *scenario.T) {
 		two.Topics[0].Partitions = append(two.Topics[0].Partitions, kmsg.DescribeQuorumRequestTopicPartition{Partition: 1})
 		also.Topics = append(also.Topics, newDescribeQuorumRequest("other", 0).Topics...)
 		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest("__cluster_metadata", 1), newDescribeQuorumRequest("other", 0), two, also} {
-			want := scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
+			want := scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
 			for _, topic := range req.Topics {
 				rt := kmsg.NewDescribeQuorumResponseTopic()
 				rt.Topic = topic.Topic
 				for _, n := range topic.Partitions {
-					rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 						rp.Partition, rp.ErrorCode, rp.ErrorMessage = n.Partition, kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description
 					}))
 				}

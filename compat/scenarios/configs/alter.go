@@ -108,7 +108,7 @@ func testRejectsConfigsRemovedInKafka4(t *scenario.T) {
 }
 
 func testAlterConfigsResponses(t *scenario.T) {
-	topic, missing, other := t.CreateUniqueTopic(1), t.UniqueName("missing"), strconv.Itoa(int(t.NodeID()+1))
+	topic, missing, other := t.CreateUniqueTopic(1), t.UniqueName("missing"), strconv.Itoa(int(t.CurrentBrokerID()+1))
 	names := []string{topic, missing, other, "many"}
 	kind := func(name string) kmsg.ConfigResourceType {
 		if name == topic || name == missing {
@@ -123,7 +123,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 	want := map[string]told{
 		topic:   {0, nil},
 		missing: {kerr.UnknownTopicOrPartition.Code, new("The topic '" + missing + "' does not exist.")},
-		other:   {kerr.InvalidRequest.Code, new("Unexpected broker id, expected " + t.NodeIDString() + ", but received " + other)},
+		other:   {kerr.InvalidRequest.Code, new("Unexpected broker id, expected " + t.CurrentBrokerIDString() + ", but received " + other)},
 		"many":  {kerr.InvalidRequest.Code, new("Node id must be an integer, but it is: many")},
 	}
 	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {

@@ -30,7 +30,7 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: testDescribeConfigsErrorResponses},
 	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.4", Run: testDescribeNonTopicResources},
 	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: testUnknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testDoubleConfigsUseJavaFormat},               // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testFloatConfigsUseJavaFormat},                // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func testDescribeAllTopicConfigs(t *scenario.T) {
@@ -143,7 +143,7 @@ func testDescribeConfigDocumentation(t *scenario.T) {
 
 func testDescribeBrokerConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
-		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), nil, nil)
+		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		m := scenario.ConfigsByName(got.Configs)
 		for name, readOnly := range map[string]bool{
@@ -157,7 +157,7 @@ func testDescribeBrokerConfigs(t *scenario.T) {
 			}
 			scenario.RequireEqual(t, name+" is read only", c.ReadOnly, readOnly)
 		}
-		t.RequireStringEqual("node.id", m["node.id"].Value, t.NodeIDString())
+		t.RequireStringEqual("node.id", m["node.id"].Value, t.CurrentBrokerIDString())
 		if v >= 1 {
 			scenario.RequireEqual(t, "source of the session timeout", m["group.max.session.timeout.ms"].Source, kmsg.ConfigSourceDefaultConfig)
 		}
@@ -208,7 +208,7 @@ func testDescribeInvalidResourceType(t *scenario.T) {
 
 func testDescribeBrokerLogLevels(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
-		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.NodeIDString(), nil, nil)
+		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.CurrentBrokerIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		if !slices.ContainsFunc(got.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == "root" }) {
 			t.Fatalf("the logger root is missing: %s", scenario.FormatValue(got.Configs))
@@ -237,21 +237,21 @@ func testDescribeConfigsResponse(t *scenario.T) {
 			synonym := func(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
 				return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 			}
-			own := scenario.BuildKafkaStruct(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			own := scenario.BuildWithDefaults(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.Source, c.ConfigType = "retention.ms", new("12345"), kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 					synonym("retention.ms", "12345", kmsg.ConfigSourceDynamicTopicConfig),
 				}
 			})
-			byDefault := scenario.BuildKafkaStruct(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			byDefault := scenario.BuildWithDefaults(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = "delete.retention.ms", new("86400000"), true, kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym("log.cleaner.delete.retention.ms", "86400000", kmsg.ConfigSourceDefaultConfig)}
 			})
 			if !synonyms {
 				own.ConfigSynonyms, byDefault.ConfigSynonyms = nil, nil
 			}
-			scenario.RequireEqualFields(t, "DescribeConfigs", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildKafkaStruct(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs", got, scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildWithDefaults(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ErrorMessage, rr.ResourceType, rr.ResourceName = new(""), kmsg.ConfigResourceTypeTopic, topic
 					rr.Configs = []kmsg.DescribeConfigsResponseResourceConfig{own, byDefault}
 				})}
@@ -286,12 +286,12 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 		refused := func(e *kerr.Error, says string) kmsg.DescribeConfigsResponseResource {
 			return kmsg.DescribeConfigsResponseResource{ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		other := strconv.Itoa(int(t.NodeID() + 1))
+		other := strconv.Itoa(int(t.CurrentBrokerID() + 1))
 		describe("some partitions do not exist", map[string]kmsg.DescribeConfigsResponseResource{
 			topic:     {ErrorMessage: new("")},
 			"missing": refused(kerr.UnknownTopicOrPartition, ""),
 			"a b":     refused(kerr.InvalidTopicException, "Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"),
-			other:     refused(kerr.InvalidRequest, "Unexpected broker id, expected "+t.NodeIDString()+" or empty string, but received "+other),
+			other:     refused(kerr.InvalidRequest, "Unexpected broker id, expected "+t.CurrentBrokerIDString()+" or empty string, but received "+other),
 			"many":    refused(kerr.InvalidRequest, "Broker id must be an integer, but it is: many"),
 		}, of(kmsg.ConfigResourceTypeTopic, topic), of(kmsg.ConfigResourceTypeTopic, "missing"), of(kmsg.ConfigResourceTypeTopic, "a b"),
 			of(kmsg.ConfigResourceTypeBroker, other), of(kmsg.ConfigResourceTypeBroker, "many"))
@@ -311,9 +311,9 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 	})
 }
 
-// alterGroupAndMetricsConfigs sets or deletes one group config and one client metrics config. The
+// alterGroupAndClientMetricsConfigs sets or deletes one group config and one client metrics config. The
 // group and the metrics subscription both have the given name.
-func alterGroupAndMetricsConfigs(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
+func alterGroupAndClientMetricsConfigs(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
 	set := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	add := func(kind kmsg.ConfigResourceType, key, value string) {
 		set.Resources = append(set.Resources, kmsg.IncrementalAlterConfigsRequestResource{
@@ -330,14 +330,14 @@ func alterGroupAndMetricsConfigs(t *scenario.T, name string, op kmsg.Incremental
 
 func testDescribeNonTopicResources(t *scenario.T) {
 	group := t.UniqueName("g")
-	alterGroupAndMetricsConfigs(t, group, 0)
-	t.Cleanup(func() { alterGroupAndMetricsConfigs(t, group, 1) })
+	alterGroupAndClientMetricsConfigs(t, group, 0)
+	t.Cleanup(func() { alterGroupAndClientMetricsConfigs(t, group, 1) })
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
 	synonym := func(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
 		return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 	}
 	plainSetting := func(name, value string, kind kmsg.ConfigType) setting {
-		return scenario.BuildKafkaStruct(func(c *setting) {
+		return scenario.BuildWithDefaults(func(c *setting) {
 			c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = name, &value, true, kmsg.ConfigSourceDefaultConfig, kind
 			c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym(name, value, kmsg.ConfigSourceDefaultConfig)}
 		})
@@ -367,8 +367,8 @@ func testDescribeNonTopicResources(t *scenario.T) {
 			e    *kerr.Error
 			says string
 		}{
-			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: readOnly},
-			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: plainSetting("log.cleaner.threads", "1", kmsg.ConfigTypeInt)},
+			{kind: kmsg.ConfigResourceTypeBroker, name: t.CurrentBrokerIDString(), want: readOnly},
+			{kind: kmsg.ConfigResourceTypeBroker, name: t.CurrentBrokerIDString(), want: plainSetting("log.cleaner.threads", "1", kmsg.ConfigTypeInt)},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: own},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: inherited},
 			{kind: kmsg.ConfigResourceTypeClientMetrics, name: "m", want: unset},
@@ -377,15 +377,15 @@ func testDescribeNonTopicResources(t *scenario.T) {
 			{kind: kmsg.ConfigResourceTypeClientMetrics, e: kerr.InvalidRequest, says: "Client metrics subscription name must not be empty"},
 			{kind: kmsg.ConfigResourceTypeBrokerLogger, e: kerr.InvalidRequest, says: "Broker id must not be empty"},
 			{
-				kind: kmsg.ConfigResourceTypeBrokerLogger, name: strconv.Itoa(int(t.NodeID() + 1)), e: kerr.InvalidRequest,
-				says: "Unexpected broker id, expected " + t.NodeIDString() + " but received " + strconv.Itoa(int(t.NodeID()+1)),
+				kind: kmsg.ConfigResourceTypeBrokerLogger, name: strconv.Itoa(int(t.CurrentBrokerID() + 1)), e: kerr.InvalidRequest,
+				says: "Unexpected broker id, expected " + t.CurrentBrokerIDString() + " but received " + strconv.Itoa(int(t.CurrentBrokerID()+1)),
 			},
 		} {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			req.IncludeSynonyms = true
 			req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: c.kind, ResourceName: c.name, ConfigNames: []string{c.want.Name}}}
-			scenario.RequireEqualFields(t, "DescribeConfigs of "+c.name, scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildKafkaStruct(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs of "+c.name, scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildWithDefaults(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ResourceType, rr.ResourceName, rr.ErrorMessage = c.kind, c.name, &c.says
 					if c.e != nil {
 						rr.ErrorCode = c.e.Code
@@ -416,7 +416,7 @@ func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 	})
 }
 
-func testDoubleConfigsUseJavaFormat(t *scenario.T) {
+func testFloatConfigsUseJavaFormat(t *scenario.T) {
 	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
 		topic := t.CreateUniqueTopic(1, "min.cleanable.dirty.ratio="+given)
 		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)

@@ -125,7 +125,7 @@ func testIncrementalAlterIsAtomic(t *scenario.T) {
 func testIncrementalAlterBrokerConfig(t *scenario.T) {
 	const key = "message.max.bytes"
 	topic := t.CreateUniqueTopic(1)
-	before := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key)
+	before := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), key)
 	t.ResetConfigsOnCleanup(t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeBroker, "", key)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange(key, "54321")).ErrorCode)
@@ -136,7 +136,9 @@ func testIncrementalAlterBrokerConfig(t *scenario.T) {
 			return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchOfSize(60000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
 		})
 		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.NewDeleteConfigChange(key)).ErrorCode)
-		t.WaitUntil("the old value", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == before })
+		t.WaitUntil("the old value", func() bool {
+			return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), key) == before
+		})
 	})
 }
 

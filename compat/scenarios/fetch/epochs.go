@@ -72,7 +72,7 @@ func testDivergingEpochResponse(t *scenario.T) {
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
 		want := kmsg.NewPtrFetchResponse()
 		want.Topics = []kmsg.FetchResponseTopic{{Topic: topic, TopicID: t.TopicID(topic), Partitions: []kmsg.FetchResponseTopicPartition{
-			scenario.BuildKafkaStruct(func(p *kmsg.FetchResponseTopicPartition) {
+			scenario.BuildWithDefaults(func(p *kmsg.FetchResponseTopicPartition) {
 				p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = 3, 3, 0, []byte{}
 				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 0, 3
 			}),

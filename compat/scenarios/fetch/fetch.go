@@ -19,7 +19,7 @@ var fetchScenarios = []scenario.Scenario{
 	{ID: "fetch.waits", Says: "A fetch of an empty partition returns after max_wait, or as soon as there are records.", Refs: []string{"nisshi#668", "case F03"}, Run: testFetchWaitsForData},
 	{ID: "fetch.unknown-partition", Says: "A fetch returns an error for a partition that does not exist, with its index.", Refs: []string{"redpanda#126", "case F07"}, Run: testFetchUnknownPartition},
 	{ID: "fetch.unknown-topic", Says: "An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION, an unknown topic id UNKNOWN_TOPIC_ID.", Refs: []string{"KIP-516"}, Run: testFetchUnknownTopic},
-	{ID: "fetch.error-does-not-wait", Says: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Run: testFetchErrorDoesNotWait},
+	{ID: "fetch.error-does-not-wait", Says: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Run: testFetchReturnsErrorImmediately},
 	{ID: "fetch.never-times-out", Says: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Refs: []string{"kop#604", "redpanda#8688", "case F19"}, Run: testIdleFetchReturnsNoError},
 	{ID: "fetch.truncated-to-end", Says: "A fetch from the start of a partition whose records are all deleted returns no records.", Refs: []string{"redpanda#7758", "case F21"}, Run: testFetchAfterAllRecordsDeleted},
 	{ID: "fetch.aborted-list", Says: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Refs: []string{"redpanda PR 18852", "case F05"}, Run: testFetchAbortedTransactionsList},
@@ -155,7 +155,7 @@ func testFetchUnknownTopic(t *scenario.T) {
 	})
 }
 
-func testFetchErrorDoesNotWait(t *scenario.T) {
+func testFetchReturnsErrorImmediately(t *scenario.T) {
 	topic := t.CreateUniqueTopic(2)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	took := func(wait int32, parts ...scenario.PartitionToFetch) time.Duration {

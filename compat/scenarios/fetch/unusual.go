@@ -18,8 +18,8 @@ var unusualScenarios = []scenario.Scenario{
 	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: testFetchZstdWithOldVersions},
 	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: testFetchDuplicatePartition},
 	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: testFetchWithoutTopics},
-	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: testFetchAsReplica},
-	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: testFetchAsDebuggingConsumer},
+	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: testFetchWithUnknownReplicaID},
+	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: testFetchWithDebugReplicaID},
 	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: testFetchWithRackID},
 	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testFetchResponse},
 }
@@ -64,7 +64,7 @@ func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 	}
 }
 
-func testFetchAsReplica(t *scenario.T) {
+func testFetchWithUnknownReplicaID(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
@@ -81,7 +81,7 @@ func testFetchAsReplica(t *scenario.T) {
 	})
 }
 
-func testFetchAsDebuggingConsumer(t *scenario.T) {
+func testFetchWithDebugReplicaID(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
@@ -142,7 +142,7 @@ func testFetchResponse(t *scenario.T) {
 			req.Topics = append(req.Topics, gone, t.NewFetchRequestTopic(v, other, scenario.PartitionToFetch{}, scenario.PartitionToFetch{Partition: 1}))
 			got := normalizeFetchResponse(scenario.RoundTrip[*kmsg.FetchResponse](t, v, req))
 			partition := func(n int32, e *kerr.Error, high, start int64, records []byte) kmsg.FetchResponseTopicPartition {
-				return scenario.BuildKafkaStruct(func(p *kmsg.FetchResponseTopicPartition) {
+				return scenario.BuildWithDefaults(func(p *kmsg.FetchResponseTopicPartition) {
 					p.Partition, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = n, high, high, start, records
 					if e != nil {
 						p.ErrorCode = e.Code

@@ -17,11 +17,11 @@ import (
 var commitScenarios = []scenario.Scenario{
 	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitInAllAPIVersions},
 	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testOffsetCommitMetadata},
-	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommitLowerOffset},
+	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommittedOffsetCanGoBackwards},
 	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: testCommitMetadataTooLarge},
 	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: testCommitUnknownTopic},
 	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: testCommitWithGenerationToUnknownGroup},
-	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: testCommitAsMember},
+	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: testCommitChecksMemberAndGeneration},
 	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: testCommitWhileCompletingRebalance},
 	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: testCommitWhilePreparingRebalance},
 	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: testCommitWithEmptyGroupID},
@@ -63,7 +63,7 @@ func testOffsetCommitMetadata(t *scenario.T) {
 	})
 }
 
-func testCommitLowerOffset(t *scenario.T) {
+func testCommittedOffsetCanGoBackwards(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	for _, offset := range []int64{10, 4, 1 << 40, 0} {
@@ -118,7 +118,7 @@ func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
 	})
 }
 
-func testCommitAsMember(t *scenario.T) {
+func testCommitChecksMemberAndGeneration(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {

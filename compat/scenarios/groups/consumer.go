@@ -30,7 +30,7 @@ var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.classic-requests", Says: "A consumer group rejects classic members of another protocol type than consumer, and classic requests with the ids of its own members.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicRequestsToConsumerGroup},
 	{ID: "groups.consumer.upgrade", Says: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicToConsumerGroupUpgrade},
 	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupResponses},
-	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testDescribeEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testDescribeRejectsEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
 	{ID: "groups.consumer.commit-old-epoch", Says: "A member can commit with an old epoch, but only for partitions that it has owned since that epoch.", Refs: []string{"KIP-1251"}, Since: "4.4", Run: testCommitWithOldMemberEpoch},
 	{ID: "groups.consumer.assignment-interval", Says: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Refs: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentIntervalConfig},
 }
@@ -442,13 +442,13 @@ func testConsumerGroupResponses(t *scenario.T) {
 			}
 			req.MemberID = *got.MemberID
 		}
-		interval := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.consumer.heartbeat.interval.ms")
+		interval := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "group.consumer.heartbeat.interval.ms")
 		scenario.RequireEqual(t, "heartbeat interval", strconv.Itoa(int(got.HeartbeatIntervalMillis)), interval)
 		epoch := got.MemberEpoch
 		if epoch < 1 {
 			t.Fatalf("member epoch: got %d", epoch)
 		}
-		want := scenario.BuildKafkaStructPtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
+		want := scenario.BuildPtrWithDefaults(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch, r.HeartbeatIntervalMillis = &req.MemberID, epoch, got.HeartbeatIntervalMillis
 			r.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
 				{TopicID: t.TopicID(topic), Partitions: []int32{0, 1}},
@@ -470,7 +470,7 @@ func testConsumerGroupResponses(t *scenario.T) {
 		want.Assignment = nil
 		scenario.RequireEqualFields(t, "the second", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, beat), want)
 		t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
-		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildKafkaStructPtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
+		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildPtrWithDefaults(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch = &req.MemberID, -1
 		}))
 		left = true
@@ -488,17 +488,17 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 	host := scenario.RequireOneElement(t, "members", got.Groups[0].Members).ClientHost
 	assigned := kmsg.Assignment{TopicPartitions: []kmsg.AssignmentTopicPartition{{TopicID: t.TopicID(topic), Topic: topic, Partitions: []int32{0, 1}}}}
 	want := &kmsg.ConsumerGroupDescribeResponse{Groups: []kmsg.ConsumerGroupDescribeResponseGroup{
-		scenario.BuildKafkaStruct(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
+		scenario.BuildWithDefaults(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
 			g.Group, g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName = joined.Group, "Stable", epoch, epoch, "range"
 			g.AuthorizedOperations = groupOperations
-			g.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{scenario.BuildKafkaStruct(func(m *kmsg.ConsumerGroupDescribeResponseGroupMember) {
+			g.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{scenario.BuildWithDefaults(func(m *kmsg.ConsumerGroupDescribeResponseGroupMember) {
 				m.MemberID, m.InstanceID, m.RackID, m.MemberEpoch = joined.MemberID, joined.InstanceID, joined.RackID, epoch
 				m.ClientID, m.ClientHost, m.SubscribedTopics = "moldau-compat", host, []string{topic}
 				m.SubscribedTopicRegex = new("")
 				m.Assignment, m.TargetAssignment, m.MemberType = assigned, assigned, 1
 			})}
 		}),
-		scenario.BuildKafkaStruct(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
+		scenario.BuildWithDefaults(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
 			g.Group, g.ErrorCode, g.ErrorMessage = missing, kerr.GroupIDNotFound.Code, new("Group "+missing+" not found.")
 			g.AuthorizedOperations = math.MinInt32
 		}),
@@ -506,7 +506,7 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 	scenario.RequireEqualFields(t, "ConsumerGroupDescribe", got, want)
 }
 
-func testDescribeEmptyGroupID(t *scenario.T) {
+func testDescribeRejectsEmptyGroupID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Groups = []string{""}

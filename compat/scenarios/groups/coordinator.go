@@ -24,7 +24,7 @@ func testFindCoordinator(t *scenario.T) {
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		if v < 4 {
 			t.RequireNoErrorCode("find", resp.ErrorCode)
-			scenario.RequireEqual(t, "node", resp.NodeID, t.NodeID())
+			scenario.RequireEqual(t, "node", resp.NodeID, t.CurrentBrokerID())
 			if resp.Host == "" || resp.Port <= 0 {
 				t.Fatalf("host %q port %d", resp.Host, resp.Port)
 			}
@@ -34,7 +34,7 @@ func testFindCoordinator(t *scenario.T) {
 		for i, c := range resp.Coordinators {
 			t.RequireNoErrorCode("find", c.ErrorCode)
 			scenario.RequireEqual(t, "key", c.Key, req.CoordinatorKeys[i])
-			scenario.RequireEqual(t, "node", c.NodeID, t.NodeID())
+			scenario.RequireEqual(t, "node", c.NodeID, t.CurrentBrokerID())
 			if c.Host == "" || c.Port <= 0 {
 				t.Fatalf("host %q port %d", c.Host, c.Port)
 			}
@@ -88,7 +88,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 			c := scenario.RequireOneElement(t, "coordinators", resp.Coordinators)
 			return c.ErrorCode, c.NodeID
 		}
-		t.WaitUntil("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.NodeID() })
+		t.WaitUntil("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.CurrentBrokerID() })
 		code, _ := find("")
 		t.RequireNoErrorCode("an empty id", code)
 	})
@@ -106,7 +106,7 @@ func testFindCoordinatorResponse(t *scenario.T) {
 			want := kmsg.NewPtrFindCoordinatorResponse()
 			want.ErrorMessage, want.NodeID, want.Host, want.Port = new("NONE"), b.NodeID, b.Host, b.Port
 			for _, k := range req.CoordinatorKeys {
-				want.Coordinators = append(want.Coordinators, scenario.BuildKafkaStruct(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+				want.Coordinators = append(want.Coordinators, scenario.BuildWithDefaults(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 					c.Key, c.NodeID, c.Host, c.Port, c.ErrorMessage = k, b.NodeID, b.Host, b.Port, new("")
 				}))
 			}
@@ -117,7 +117,7 @@ func testFindCoordinatorResponse(t *scenario.T) {
 			req.CoordinatorType, req.CoordinatorKeys = 9, []string{key}
 			refused := kmsg.NewPtrFindCoordinatorResponse()
 			refused.ErrorCode, refused.ErrorMessage, refused.NodeID, refused.Port = kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
-			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.BuildKafkaStruct(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.BuildWithDefaults(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 				c.Key, c.ErrorCode, c.ErrorMessage, c.NodeID, c.Port = key, kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
 			})}
 			scenario.RequireEqualFields(t, "an unknown resource type", scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req), refused)

@@ -176,15 +176,15 @@ func testDescribeGroupsResponse(t *scenario.T) {
 		if !strings.HasPrefix(host, "/") || len(host) < 2 {
 			t.Fatalf("host of a member: %q", host)
 		}
-		stable := scenario.BuildKafkaStruct(func(g *kmsg.DescribeGroupsResponseGroup) {
+		stable := scenario.BuildWithDefaults(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.ProtocolType, g.Protocol = m.Group, "Stable", m.Kind, "range"
-			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.BuildKafkaStruct(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
+			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.BuildWithDefaults(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
 				gm.MemberID, gm.InstanceID, gm.ClientID, gm.ClientHost = m.ID, m.Instance, "moldau-compat", host
 				gm.ProtocolMetadata, gm.MemberAssignment = []byte("metadata of range"), []byte("assigned to "+m.ID)
 			})}
 			g.AuthorizedOperations = math.MinInt32
 		})
-		dead := scenario.BuildKafkaStruct(func(g *kmsg.DescribeGroupsResponseGroup) {
+		dead := scenario.BuildWithDefaults(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.AuthorizedOperations = missing, "Dead", math.MinInt32
 			if v >= 6 {
 				g.ErrorCode, g.ErrorMessage = kerr.GroupIDNotFound.Code, new("Group "+missing+" not found.")
@@ -223,10 +223,10 @@ func testListGroupsResponse(t *scenario.T) {
 			}
 			scenario.RequireEqualFields(t, what, got, resp)
 		}
-		stable := scenario.BuildKafkaStruct(func(g *kmsg.ListGroupsResponseGroup) {
+		stable := scenario.BuildWithDefaults(func(g *kmsg.ListGroupsResponseGroup) {
 			g.Group, g.ProtocolType, g.GroupState, g.GroupType = m.Group, m.Kind, "Stable", "classic"
 		})
-		simple := scenario.BuildKafkaStruct(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
+		simple := scenario.BuildWithDefaults(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
 		list("all", nil, nil, stable, simple)
 		if v >= 4 {
 			list("stable ones", []string{"stable"}, nil, stable)

@@ -334,8 +334,8 @@ func testJoinGroupResponse(t *scenario.T) {
 			first := t.NewClassicGroupMember(t.NewGroupID())
 			resp := first.TryJoin(v)
 			checkMemberIDFormat(t, resp.MemberID)
-			scenario.RequireEqualFields(t, "the first JoinGroup", resp, scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
-				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, expectedProtocolOnJoinError(v)
+			scenario.RequireEqualFields(t, "the first JoinGroup", resp, scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {
+				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, protocolNameInFailedJoin(v)
 			}))
 		}
 		switch {
@@ -347,9 +347,9 @@ func testJoinGroupResponse(t *scenario.T) {
 		resp := m.TryJoin(v)
 		checkMemberIDFormat(t, resp.MemberID)
 		m.ID, m.Generation = resp.MemberID, 1
-		want := scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
+		want := scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 1, &m.Kind, new("range"), m.ID, m.ID
-			r.Members = []kmsg.JoinGroupResponseMember{scenario.BuildKafkaStruct(func(jm *kmsg.JoinGroupResponseMember) {
+			r.Members = []kmsg.JoinGroupResponseMember{scenario.BuildWithDefaults(func(jm *kmsg.JoinGroupResponseMember) {
 				jm.MemberID, jm.InstanceID, jm.ProtocolMetadata = m.ID, m.Instance, []byte("metadata of range")
 			})}
 		})
@@ -365,27 +365,27 @@ func testJoinGroupResponse(t *scenario.T) {
 		other.ID, other.Generation, m.Generation = follower.MemberID, 2, 2
 		checkMemberIDFormat(t, other.ID)
 		want.Generation = 2
-		want.Members = append(want.Members, scenario.BuildKafkaStruct(func(jm *kmsg.JoinGroupResponseMember) {
+		want.Members = append(want.Members, scenario.BuildWithDefaults(func(jm *kmsg.JoinGroupResponseMember) {
 			jm.MemberID, jm.ProtocolMetadata = other.ID, []byte("metadata of range")
 		}))
 		for _, r := range []*kmsg.JoinGroupResponse{leader, want} {
 			slices.SortFunc(r.Members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 		}
 		scenario.RequireEqualFields(t, "the leader of two", leader, want)
-		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
+		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 2, &m.Kind, new("range"), m.ID, other.ID
 		}))
 		stranger := t.NewClassicGroupMember(m.Group, "range")
 		stranger.ID = "nobody"
-		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
-			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", expectedProtocolOnJoinError(v)
+		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildPtrWithDefaults(func(r *kmsg.JoinGroupResponse) {
+			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", protocolNameInFailedJoin(v)
 		}))
 	})
 }
 
-// expectedProtocolOnJoinError returns the protocol name expected in the response to a rejected
+// protocolNameInFailedJoin returns the protocol name expected in the response to a rejected
 // JoinGroup: null in version 7 and later, and an empty string in older versions.
-func expectedProtocolOnJoinError(v int16) *string {
+func protocolNameInFailedJoin(v int16) *string {
 	if v >= 7 {
 		return nil
 	}

@@ -40,7 +40,7 @@ func testHeartbeatErrors(t *scenario.T) {
 }
 
 func testHeartbeatInEachGroupState(t *scenario.T) {
-	leader, follower := t.JoinTwoMembers(t.NewGroupID())
+	leader, follower := t.JoinTwoMembersWithoutSync(t.NewGroupID())
 	t.RequireNoErrorCode("completing", follower.HeartbeatAtNewestVersion())
 	t.RequireNoErrorCode("leader's sync", leader.Sync(nil).ErrorCode)
 	t.RequireNoErrorCode("stable", follower.HeartbeatAtNewestVersion())
@@ -159,7 +159,7 @@ func testLeaveGroupResponse(t *scenario.T) {
 			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.LeaveGroupResponse](t, m.Conn, v, req), want)
 		}
 		left := func(id string, code int16) kmsg.LeaveGroupResponseMember {
-			return scenario.BuildKafkaStruct(func(lm *kmsg.LeaveGroupResponseMember) { lm.MemberID, lm.ErrorCode = id, code })
+			return scenario.BuildWithDefaults(func(lm *kmsg.LeaveGroupResponseMember) { lm.MemberID, lm.ErrorCode = id, code })
 		}
 		unknown := kerr.UnknownMemberID.Code
 		if v < 3 {

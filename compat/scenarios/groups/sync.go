@@ -21,7 +21,7 @@ var syncScenarios = []scenario.Scenario{
 }
 
 func testSyncFollowerWaitsForLeader(t *scenario.T) {
-	leader, follower := t.JoinTwoMembers(t.NewGroupID())
+	leader, follower := t.JoinTwoMembersWithoutSync(t.NewGroupID())
 	p := t.SendRequest(follower.Conn, t.NewestAPIVersion(kmsg.SyncGroup, 4), follower.NewSyncGroupRequest(nil))
 	t.Sleep(50 * time.Millisecond)
 	assignment := "\x00\xffbytes of the leader's"
@@ -34,7 +34,7 @@ func testSyncFollowerWaitsForLeader(t *scenario.T) {
 }
 
 func testSyncGroupWithoutAssignment(t *scenario.T) {
-	leader, follower := t.JoinTwoMembers(t.NewGroupID())
+	leader, follower := t.JoinTwoMembersWithoutSync(t.NewGroupID())
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "mine"}).ErrorCode)
 	resp := follower.Sync(nil)
 	t.RequireNoErrorCode("follower's sync", resp.ErrorCode)
@@ -110,7 +110,7 @@ func testSyncGroupResponse(t *scenario.T) {
 			if change != nil {
 				change(req)
 			}
-			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req), scenario.BuildKafkaStructPtr(want))
+			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req), scenario.BuildPtrWithDefaults(want))
 		}
 		refused := func(e *kerr.Error) func(r *kmsg.SyncGroupResponse) {
 			return func(r *kmsg.SyncGroupResponse) { r.ErrorCode, r.MemberAssignment = e.Code, []byte{} }

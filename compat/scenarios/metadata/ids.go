@@ -68,7 +68,7 @@ func testMetadataByIDResponseFields(t *scenario.T) {
 			req.Topics = append(req.Topics, rt)
 		}
 		got := requestMetadataAndSortTopics(t, v, req)
-		unknown := scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
+		unknown := scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
 			rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = [16]byte{6, 6}, kerr.UnknownTopicID.Code, scenario.NotAsked
 		})
 		scenario.RequireEqualFields(t, "by id", got, expectedMetadataResponse(t, v, got, unknown, expectedTopicMetadata(t, topic, 2)))
@@ -87,11 +87,11 @@ func testMetadataWithMixedIDsAndNames(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		got := mixed(v)
 		refused := func(name string, id [16]byte) kmsg.MetadataResponseTopic {
-			return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
 				rt.ErrorCode, rt.Topic, rt.TopicID, rt.AuthorizedOperations = kerr.InvalidRequest.Code, &name, id, scenario.NotAsked
 			})
 		}
-		want := scenario.BuildKafkaStructPtr(func(r *kmsg.MetadataResponse) {
+		want := scenario.BuildPtrWithDefaults(func(r *kmsg.MetadataResponse) {
 			r.Brokers, r.ClusterID, r.ControllerID, r.AuthorizedOperations = got.Brokers, got.ClusterID, got.ControllerID, scenario.NotAsked
 			r.Topics = []kmsg.MetadataResponseTopic{refused("", t.TopicID(topic)), refused(other, [16]byte{})}
 		})

@@ -48,7 +48,7 @@ func testMetadataForAllTopics(t *scenario.T) {
 
 func testMetadataReturnsPartitions(t *scenario.T) {
 	topic := t.CreateUniqueTopic(3)
-	node := t.NodeID()
+	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		rt := t.TopicMetadata(v, topic)
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
@@ -101,7 +101,7 @@ func testMetadataInvalidTopicName(t *scenario.T) {
 }
 
 func testMetadataAutoCreatesTopic(t *scenario.T) {
-	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "auto.create.topics.enable") != "true" {
+	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "auto.create.topics.enable") != "true" {
 		t.SkipNotApplicable("auto.create.topics.enable is not true")
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
@@ -133,11 +133,11 @@ func testMetadataMarksInternalTopics(t *scenario.T) {
 // expectedTopicMetadata returns the expected metadata of a new topic whose partitions are all led by
 // the current broker.
 func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
-	return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
+	return scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
 		rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.NotAsked
 		for p := range partitions {
-			rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.MetadataResponseTopicPartition) {
-				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.NodeID(), 0
+			rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.MetadataResponseTopicPartition) {
+				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.CurrentBrokerID(), 0
 				rp.Replicas, rp.ISR = t.DefaultReplicaIDs(), t.DefaultReplicaIDs()
 			}))
 		}
@@ -152,7 +152,7 @@ func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse
 		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	}
 	scenario.SortBrokers(got.Brokers)
-	return scenario.BuildKafkaStructPtr(func(r *kmsg.MetadataResponse) {
+	return scenario.BuildPtrWithDefaults(func(r *kmsg.MetadataResponse) {
 		r.ClusterID, r.ControllerID, r.AuthorizedOperations, r.Topics = got.ClusterID, got.ControllerID, scenario.NotAsked, topics
 		r.Brokers = t.Brokers()
 	})
@@ -169,7 +169,7 @@ func testMetadataResponseFields(t *scenario.T) {
 			return // This version would auto-create the unknown topic.
 		}
 		unknown := func(name string, e *kerr.Error) kmsg.MetadataResponseTopic {
-			return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildWithDefaults(func(rt *kmsg.MetadataResponseTopic) {
 				rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.NotAsked
 			})
 		}

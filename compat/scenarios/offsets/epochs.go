@@ -68,7 +68,7 @@ func testOffsetForLeaderEpochResponse(t *scenario.T) {
 		}
 		got := scenario.RoundTrip[*kmsg.OffsetForLeaderEpochResponse](t, v, req)
 		told := func(n int32, e *kerr.Error, epoch int32, end int64) kmsg.OffsetForLeaderEpochResponseTopicPartition {
-			return scenario.BuildKafkaStruct(func(p *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
+			return scenario.BuildWithDefaults(func(p *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 				p.Partition, p.LeaderEpoch, p.EndOffset = n, epoch, end
 				if e != nil {
 					p.ErrorCode = e.Code

@@ -20,7 +20,7 @@ var listScenarios = []scenario.Scenario{
 	{ID: "offsets.list.compressed", Says: "ListOffsets finds the exact record also in compressed batches, by timestamp and for the highest timestamp.", Refs: []string{"KAFKA-16342", "redpanda#6657", "case F13"}, Run: testListOffsetsInCompressedBatch},
 	{ID: "offsets.list.max-timestamp", Says: "For timestamp -3 ListOffsets returns the record with the highest timestamp; of several the first.", Refs: []string{"KIP-734"}, Run: testListOffsetsMaxTimestamp},
 	{ID: "offsets.list.specials", Says: "Without tiered storage the earliest local offset is the earliest offset, and the latest tiered and the earliest pending upload offset are unknown.", Refs: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Run: testListTieredStorageOffsets},
-	{ID: "offsets.list.specials-too-early", Says: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Run: testSpecialTimestampsInOldVersions},
+	{ID: "offsets.list.specials-too-early", Says: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Run: testListOffsetsUnsupportedTimestamps},
 	{ID: "offsets.list.twice", Says: "ListOffsets returns INVALID_REQUEST once for a partition that the request names twice.", Run: testListOffsetsDuplicatePartition},
 	{ID: "offsets.list.topic-twice", Says: "ListOffsets returns a topic once that the request names twice with different partitions, and omits topics without partitions.", Run: testListOffsetsDuplicateTopic},
 	{ID: "offsets.list.unknown", Says: "ListOffsets returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic or partition.", Run: testListOffsetsUnknownPartition},
@@ -118,7 +118,7 @@ func testListTieredStorageOffsets(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ListOffsets, 11, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -6, -1, -1) })
 }
 
-func testSpecialTimestampsInOldVersions(t *scenario.T) {
+func testListOffsetsUnsupportedTimestamps(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	since := map[int64]int16{-3: 7, -4: 8, -5: 9, -6: 11, -7: 12, -100: 12}
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
@@ -208,7 +208,7 @@ func testListOffsetsResponseFields(t *scenario.T) {
 		add(missing, at(0, -1, -1))
 		got := scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req)
 		told := func(n int32, e *kerr.Error, offset, ms int64, epoch int32) kmsg.ListOffsetsResponseTopicPartition {
-			return scenario.BuildKafkaStruct(func(p *kmsg.ListOffsetsResponseTopicPartition) {
+			return scenario.BuildWithDefaults(func(p *kmsg.ListOffsetsResponseTopicPartition) {
 				p.Partition, p.Offset, p.Timestamp, p.LeaderEpoch = n, offset, ms, epoch
 				if e != nil {
 					p.ErrorCode = e.Code

@@ -47,27 +47,27 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 	for i := range min(len(got.Topics), len(want.Topics)) {
 		for j := range min(len(got.Topics[i].Partitions), len(want.Topics[i].Partitions)) {
 			g, w := &got.Topics[i].Partitions[j], &want.Topics[i].Partitions[j]
-			w.ErrorMessage = expectedErrorMessage(g.ErrorMessage, w.ErrorMessage)
+			w.ErrorMessage = ignoreErrorMessageWording(g.ErrorMessage, w.ErrorMessage)
 			for k := range min(len(g.ErrorRecords), len(w.ErrorRecords)) {
-				w.ErrorRecords[k].ErrorMessage = expectedErrorMessage(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
+				w.ErrorRecords[k].ErrorMessage = ignoreErrorMessageWording(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
 			}
 		}
 	}
 	scenario.RequireEqualFields(t, what, got, want)
 }
 
-// expectedErrorMessage makes a comparison ignore the wording of an error message. If a message is
+// ignoreErrorMessageWording makes a comparison ignore the wording of an error message. If a message is
 // expected and got is not empty, it returns got, so that the two messages are equal. Otherwise it
 // returns want.
-func expectedErrorMessage(got, want *string) *string {
+func ignoreErrorMessageWording(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got
 	}
 	return want
 }
 
-func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
-	return scenario.BuildKafkaStruct(func(p *kmsg.ProduceResponseTopicPartition) {
+func newProducePartitionError(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
+	return scenario.BuildWithDefaults(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, e.Code, -1, -1, -1
 	})
 }
@@ -91,16 +91,16 @@ func testProduceResponseFields(t *scenario.T) {
 				t.RequireRecentTimestamp("append time", at)
 			}
 		}
-		appended := scenario.ExpectedProduceSuccess(0, 0, 0)
+		appended := scenario.NewProducePartitionSuccess(0, 0, 0)
 		appended.LogAppendTime = at
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {partitionErrorResponse(-1, unknown), scenario.ExpectedProduceSuccess(0, 3, 2), scenario.ExpectedProduceSuccess(1, 0, 0), partitionErrorResponse(2, unknown)},
-			stamped: {appended, partitionErrorResponse(1, unknown)},
-			missing: {partitionErrorResponse(0, unknown)},
+			topic:   {newProducePartitionError(-1, unknown), scenario.NewProducePartitionSuccess(0, 3, 2), scenario.NewProducePartitionSuccess(1, 0, 0), newProducePartitionError(2, unknown)},
+			stamped: {appended, newProducePartitionError(1, unknown)},
+			missing: {newProducePartitionError(0, unknown)},
 		}
 		if v >= 13 {
-			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
+			want[missing] = []kmsg.ProduceResponseTopicPartition{newProducePartitionError(0, kerr.UnknownTopicID)}
 		}
 		scenario.RequireEqualFields(t, "Produce", got, t.ExpectedProduceResponse(want, missing))
 		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 3)), []string{"x"})
@@ -122,27 +122,27 @@ func testProduceErrorResponses(t *scenario.T) {
 			checkProduceResponsesEqual(t, what, got, t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
 		}
 		refused := func(e *kerr.Error, start int64) kmsg.ProduceResponseTopicPartition {
-			p := partitionErrorResponse(0, e)
+			p := newProducePartitionError(0, e)
 			p.LogStartOffset = start
 			return p
 		}
 		try("a gap", topic, scenario.NewIdempotentBatch(id, epoch+1, 4, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
 		try("the previous epoch", topic, scenario.NewIdempotentBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
 		try("a new epoch that does not start at sequence 0", topic, scenario.NewIdempotentBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
-		again := scenario.ExpectedProduceSuccess(0, 0, 2)
+		again := scenario.NewProducePartitionSuccess(0, 0, 2)
 		again.LogAppendTime = first.Records[2].At // For a duplicate batch, Kafka returns the record timestamp in this field.
 		try("the last batch again", topic, first, again)
-		try("the next", topic, scenario.NewIdempotentBatch(id, epoch+1, 3, 1), scenario.ExpectedProduceSuccess(0, 3, 2))
+		try("the next", topic, scenario.NewIdempotentBatch(id, epoch+1, 3, 1), scenario.NewProducePartitionSuccess(0, 3, 2))
 		keyless := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: []byte("v")}, {Value: []byte("v")}, {Value: []byte("w")}}}
 		at := refused(kerr.InvalidRecord, 0)
 		at.ErrorMessage = new("why")
 		for _, i := range []int32{1, 2} {
-			at.ErrorRecords = append(at.ErrorRecords, scenario.BuildKafkaStruct(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
+			at.ErrorRecords = append(at.ErrorRecords, scenario.BuildWithDefaults(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
 				e.RelativeOffset, e.ErrorMessage = i, new("why")
 			}))
 		}
 		try("records without keys", compacted, keyless, at)
-		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.NewBatchFromValues("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
+		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.NewBatchFromValues("a").Records, CRC: new(uint32(1))}, newProducePartitionError(0, kerr.CorruptMessage))
 	})
 }
 
@@ -180,7 +180,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 				}
 			}
 			scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{
-				topic: {scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0)}, other: {scenario.ExpectedProduceSuccess(0, 0, 0)},
+				topic: {scenario.NewProducePartitionSuccess(0, 0, 0), scenario.NewProducePartitionSuccess(1, 0, 0)}, other: {scenario.NewProducePartitionSuccess(0, 0, 0)},
 			}, ""))
 			if transactional {
 				p.EndTransaction(true, topic, other)
@@ -204,12 +204,12 @@ func testTransactionalProduceResponse(t *scenario.T) {
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {partitionErrorResponse(-1, unknown), scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0), partitionErrorResponse(2, unknown)},
-			other:   {scenario.ExpectedProduceSuccess(0, 0, 0), partitionErrorResponse(1, unknown)},
-			missing: {partitionErrorResponse(0, unknown)},
+			topic:   {newProducePartitionError(-1, unknown), scenario.NewProducePartitionSuccess(0, 0, 0), scenario.NewProducePartitionSuccess(1, 0, 0), newProducePartitionError(2, unknown)},
+			other:   {scenario.NewProducePartitionSuccess(0, 0, 0), newProducePartitionError(1, unknown)},
+			missing: {newProducePartitionError(0, unknown)},
 		}
 		if v >= 13 {
-			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
+			want[missing] = []kmsg.ProduceResponseTopicPartition{newProducePartitionError(0, kerr.UnknownTopicID)}
 		}
 		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(want, missing))
 		describe := kmsg.NewPtrDescribeTransactionsRequest()
@@ -242,7 +242,7 @@ func testTransactionalProduceErrors(t *scenario.T) {
 		}
 		fenced := kerr.InvalidProducerEpoch
 		mapping := func(n int32) kmsg.ProduceResponseTopicPartition {
-			p := partitionErrorResponse(n, kerr.InvalidProducerIDMapping)
+			p := newProducePartitionError(n, kerr.InvalidProducerIDMapping)
 			p.ErrorMessage = new("why")
 			return p
 		}
@@ -252,8 +252,8 @@ func testTransactionalProduceErrors(t *scenario.T) {
 		try("two epochs", p.NextBatch(0, 1), stale, mapping(0), mapping(1))
 		both := p.NextBatch(0, 1)
 		both.Epoch--
-		try("the previous epoch", both, stale, partitionErrorResponse(0, fenced), partitionErrorResponse(1, fenced))
-		try("a valid request", p.NextBatch(0, 1), p.NextBatch(1, 1), scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0))
+		try("the previous epoch", both, stale, newProducePartitionError(0, fenced), newProducePartitionError(1, fenced))
+		try("a valid request", p.NextBatch(0, 1), p.NextBatch(1, 1), scenario.NewProducePartitionSuccess(0, 0, 0), scenario.NewProducePartitionSuccess(1, 0, 0))
 		p.EndTransaction(true, topic)
 	})
 }
@@ -265,12 +265,12 @@ func testProduceToPartitionNotInTransaction(t *scenario.T) {
 		p.AddPartitions(topic, 0)
 		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		not := partitionErrorResponse(1, kerr.TransactionAbortable)
+		not := newProducePartitionError(1, kerr.TransactionAbortable)
 		if v < 11 {
-			not = partitionErrorResponse(1, kerr.InvalidTxnState)
+			not = newProducePartitionError(1, kerr.InvalidTxnState)
 			not.ErrorMessage = new("why")
 		}
-		checkProduceResponsesEqual(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0), not}}, ""))
+		checkProduceResponsesEqual(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.NewProducePartitionSuccess(0, 0, 0), not}}, ""))
 		p.EndTransaction(false, topic)
 	})
 }

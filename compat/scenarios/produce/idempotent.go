@@ -11,7 +11,7 @@ import (
 
 // idempotentScenarios test idempotent producers (KIP-98).
 var idempotentScenarios = []scenario.Scenario{
-	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testRecentBatchIsDeduplicated},
+	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testDeduplicatesLastFiveBatches},
 	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: testRejectsTooOldDuplicateBatch},
 	{ID: "produce.idempotent.gap", Says: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Run: testRejectsSequenceGap},
 	{ID: "produce.idempotent.unknown-producer", Says: "A partition without state of a producer accepts any sequence.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: testNewProducerMayUseAnySequence},
@@ -20,10 +20,10 @@ var idempotentScenarios = []scenario.Scenario{
 	{ID: "produce.idempotent.per-partition", Says: "Each partition has its own sequence.", Run: testSequencePerPartition},
 	{ID: "produce.idempotent.init-producer-id", Says: "InitProducerId without a transactional id returns a new producer id and epoch 0.", Refs: []string{"case P17"}, Run: testInitProducerID},
 	{ID: "produce.idempotent.describe-producers", Says: "DescribeProducers returns an idempotent producer with its last sequence and timestamp.", Refs: []string{"KIP-664", "redpanda#11947", "case T15"}, Run: testDescribeProducers},
-	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: testDuplicateNeedsSameRecordCount},
+	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: testResizedBatchIsNotDuplicate},
 }
 
-func testRecentBatchIsDeduplicated(t *scenario.T) {
+func testDeduplicatesLastFiveBatches(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	for s := range int32(5) {
@@ -149,7 +149,7 @@ func testDescribeProducers(t *scenario.T) {
 	t.RequireErrorCode("unknown topic", describe(t.UniqueName("missing"), 0).ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-func testDuplicateNeedsSameRecordCount(t *scenario.T) {
+func testResizedBatchIsNotDuplicate(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 2).ErrorCode)

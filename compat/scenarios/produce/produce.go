@@ -192,7 +192,7 @@ func testProducePreservesHeadersAndNulls(t *scenario.T) {
 	t.MustProduce(topic, scenario.Batch{Records: []scenario.Record{
 		{Key: nil, Value: nil},
 		{Key: []byte{}, Value: []byte{}},
-		{Key: []byte("k"), Value: []byte("v"), Headers: []scenario.Header{{Key: "h", Value: []byte("1")}, {Key: "h", Value: nil}, {Key: "", Value: []byte{}}}},
+		{Key: []byte("k"), Value: []byte("v"), Headers: []scenario.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "h", Value: nil}, {Key: "", Value: []byte{}}}},
 	}})
 	rs := t.ReadRecords(topic, 0)
 	scenario.RequireEqual(t, "records", len(rs), 3)

@@ -34,15 +34,15 @@ var refuseScenarios = []scenario.Scenario{
 	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: testCompactedTopicRejectsNullKey},
 	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: testRejectsOutOfRangeTimestamps},
 	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: testRejectsFutureTimestamp},
-	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorTakesPrecedence},
+	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorPrecedesKeyError},
 	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: testRejectsLogAppendTimeFlag},
-	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: testRejectsInternalTopic},
+	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: testRejectsProduceToInternalTopic},
 	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: testRejectsBatchOverSegmentSize},
 	{ID: "produce.min-isr-above-replicas", Says: "A min.insync.replicas above the number of replicas counts as the number of replicas.", Run: testMinISRAboveReplicaCount},
 	{ID: "produce.refuse.transactional-without-id", Says: "A transactional batch in a request without a transactional id is rejected.", Run: testRejectsMissingTransactionalID},
-	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testBatchIsValidatedBeforeTransaction}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: testRejectsTruncatedTransactionalBatch},                                     // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: testBatchIsValidatedBeforeAcks},                                                                                             // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testBatchErrorPrecedesTxnError}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: testRejectsTruncatedTransactionalBatch},                              // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: testBatchErrorPrecedesAcksError},                                                                                     // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func testProduceMaxMessageBytes(t *scenario.T) {
@@ -240,7 +240,7 @@ func testRejectsFutureTimestamp(t *scenario.T) {
 	t.RequireNoErrorCode("a minute ahead", t.Produce(version, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
 }
 
-func testTimestampErrorTakesPrecedence(t *scenario.T) {
+func testTimestampErrorPrecedesKeyError(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), At: time.Now().UnixMilli() + 3600_000}}}
 	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
@@ -253,7 +253,7 @@ func testTimestampErrorTakesPrecedence(t *scenario.T) {
 	scenario.RequireEqualLists(t, "refused records", which, []int32{0, 1})
 }
 
-func testRejectsInternalTopic(t *scenario.T) {
+func testRejectsProduceToInternalTopic(t *scenario.T) {
 	t.NewGroupID() // This creates __consumer_offsets.
 	const topic = "__consumer_offsets"
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
@@ -292,7 +292,7 @@ func testRejectsMissingTransactionalID(t *scenario.T) {
 // legacyMessageChecksum returns the checksum for message formats 0 and 1.
 func legacyMessageChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
-func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
+func testBatchErrorPrecedesTxnError(t *scenario.T) {
 	topic, id := t.CreateUniqueTopic(1), t.UniqueName("x")
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
@@ -335,7 +335,7 @@ func testRejectsTruncatedTransactionalBatch(t *scenario.T) {
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func testBatchIsValidatedBeforeAcks(t *scenario.T) {
+func testBatchErrorPrecedesAcksError(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	zstd := scenario.NewBatchFromValues("a")
 	zstd.Codec = scenario.CodecZstd

@@ -16,7 +16,7 @@ var apiversionsScenarios = []scenario.Scenario{
 	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: testAPIVersionsHeaderHasNoTags},
 	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: testValidatesClientNameAndVersion},
 	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: testAPIVersionsReturnsFeatures},
-	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: testAllVersionsListSameAPIs},
+	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: testAPIListIsSameInAllVersions},
 	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
 	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
 	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
@@ -113,7 +113,7 @@ func testAPIVersionsReturnsFeatures(t *scenario.T) {
 	})
 }
 
-func testAllVersionsListSameAPIs(t *scenario.T) {
+func testAPIListIsSameInAllVersions(t *scenario.T) {
 	want := requestAPIVersions(t, t.Conn(), 0).ApiKeys
 	t.ForEachAPIVersion(kmsg.ApiVersions, 1, 5, func(v int16) {
 		got := map[int16][2]int16{}
@@ -146,7 +146,7 @@ func testAPIVersionsErrorResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "-", "1"
-		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.ApiVersionsResponse) {
+		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildPtrWithDefaults(func(r *kmsg.ApiVersionsResponse) {
 			r.ErrorCode = kerr.InvalidRequest.Code
 		}))
 	})
@@ -159,10 +159,10 @@ func testAPIVersionsChecksClusterAndNodeID(t *scenario.T) {
 			req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "moldau-compat", ClientSoftwareVersion: "1", ClusterID: cluster, NodeID: node}
 			return scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req).ErrorCode
 		}
-		t.RequireNoErrorCode("this node", expect(&cluster, t.NodeID()))
-		t.RequireErrorCode("another node", expect(&cluster, t.NodeID()+1), kerr.RebootstrapRequired)
-		t.RequireErrorCode("another cluster", expect(new("other"), t.NodeID()), kerr.RebootstrapRequired)
+		t.RequireNoErrorCode("this node", expect(&cluster, t.CurrentBrokerID()))
+		t.RequireErrorCode("another node", expect(&cluster, t.CurrentBrokerID()+1), kerr.RebootstrapRequired)
+		t.RequireErrorCode("another cluster", expect(new("other"), t.CurrentBrokerID()), kerr.RebootstrapRequired)
 		t.RequireErrorCode("only the cluster", expect(&cluster, -1), kerr.InvalidRequest)
-		t.RequireErrorCode("only the node", expect(nil, t.NodeID()), kerr.InvalidRequest)
+		t.RequireErrorCode("only the node", expect(nil, t.CurrentBrokerID()), kerr.InvalidRequest)
 	})
 }

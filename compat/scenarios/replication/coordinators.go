@@ -57,7 +57,7 @@ func testNotCoordinatorErrorForTxn(t *scenario.T) {
 func tryProduceInTransaction(p *scenario.TxnProducer, topic string) int16 {
 	req := p.T.NewProduceRequest(8, -1, topic, scenario.PartitionToProduce{Records: p.NextBatch(0, 1).Bytes()})
 	req.TransactionID = &p.TxnID
-	return requireOneProducePartition(p.T, p.T.ProduceWithRetries(8, req)).ErrorCode
+	return onlyPartitionOfProduceResponse(p.T, p.T.ProduceWithRetries(8, req)).ErrorCode
 }
 
 func testRejectsPartitionNotInTransaction(t *scenario.T) {

@@ -15,8 +15,8 @@ var followerScenarios = []scenario.Scenario{
 	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
 	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: makeScenarioRequireThreeBrokers(testAcksAllReplicatesToISR)},
 	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(testFollowersApplyDeleteRecords)},
-	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceReturnsLeaderHint},
-	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchReturnsLeaderHint},
+	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceErrorIncludesCurrentLeader},
+	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchErrorIncludesCurrentLeader},
 }
 
 // createTopicLedBySecondBroker creates a topic with one record. Of the three brokers that
@@ -82,7 +82,7 @@ func startLongPollFetch(t *scenario.T, version int16, topic string, offset int64
 	req.MaxWaitMillis = 600_000
 	sent := t.SendRequest(conn, version, req)
 	return func() kmsg.FetchResponseTopicPartition {
-		return requireOneFetchPartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
+		return onlyPartitionOfFetchResponse(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
 	}
 }
 
@@ -106,8 +106,8 @@ func testAcksAllReplicatesToISR(t *scenario.T) {
 		for _, node := range t.DefaultReplicaIDs() {
 			t.RunOnBroker(node, func() {
 				got := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, 4, req).Topics).Partitions)
-				t.RequireNoErrorCode("ListOffsets on broker "+t.NodeIDString(), got.ErrorCode)
-				scenario.RequireEqual(t, "log end on broker "+t.NodeIDString(), got.Offset, end)
+				t.RequireNoErrorCode("ListOffsets on broker "+t.CurrentBrokerIDString(), got.ErrorCode)
+				scenario.RequireEqual(t, "log end on broker "+t.CurrentBrokerIDString(), got.Offset, end)
 			})
 		}
 	}
@@ -121,12 +121,12 @@ func testFollowersApplyDeleteRecords(t *scenario.T) {
 	scenario.RequireEqual(t, "low watermark", got.LowWatermark, 2)
 	for _, node := range t.DefaultReplicaIDs() {
 		t.SetCurrentBroker(node)
-		t.RequireErrorCode("fetch from broker "+t.NodeIDString(), t.Fetch(11, topic, 1).ErrorCode, kerr.OffsetOutOfRange)
-		scenario.RequireEqual(t, "log start on broker "+t.NodeIDString(), t.Fetch(11, topic, 2).LogStartOffset, 2)
+		t.RequireErrorCode("fetch from broker "+t.CurrentBrokerIDString(), t.Fetch(11, topic, 1).ErrorCode, kerr.OffsetOutOfRange)
+		scenario.RequireEqual(t, "log start on broker "+t.CurrentBrokerIDString(), t.Fetch(11, topic, 2).LogStartOffset, 2)
 	}
 }
 
-func testProduceReturnsLeaderHint(t *scenario.T) {
+func testProduceErrorIncludesCurrentLeader(t *scenario.T) {
 	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
 	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
@@ -134,14 +134,14 @@ func testProduceReturnsLeaderHint(t *scenario.T) {
 		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Produce, 10, 13, func(v int16) {
 			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, -1, topic, "b"))
-			hint := requireOneProducePartition(t, resp).CurrentLeader
+			hint := onlyPartitionOfProduceResponse(t, resp).CurrentLeader
 			scenario.RequireEqual(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
 			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireOneElement(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
 	}
 }
 
-func testFetchReturnsLeaderHint(t *scenario.T) {
+func testFetchErrorIncludesCurrentLeader(t *scenario.T) {
 	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
 	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
@@ -151,8 +151,8 @@ func testFetchReturnsLeaderHint(t *scenario.T) {
 			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch - 1
 			resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
-			got := requireOneFetchPartition(t, resp)
-			t.RequireErrorCode("fetch from broker "+t.NodeIDString(), got.ErrorCode, want)
+			got := onlyPartitionOfFetchResponse(t, resp)
+			t.RequireErrorCode("fetch from broker "+t.CurrentBrokerIDString(), got.ErrorCode, want)
 			scenario.RequireEqual(t, "leader and epoch", [2]int32{got.CurrentLeader.LeaderID, got.CurrentLeader.LeaderEpoch}, [2]int32{b, epoch})
 			scenario.RequireEqual(t, "address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireOneElement(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})

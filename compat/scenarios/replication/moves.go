@@ -37,7 +37,7 @@ func testNewLeaderKeepsEpochHistory(t *scenario.T) {
 	scenario.RequireEqual(t, "epoch of the log end", t.OffsetForTimestamp(topic, -1).LeaderEpoch, 3)
 	t.RequireErrorCode("an old epoch", t.ListPartitionOffset(5, topic, 0, -1, 2).ErrorCode, kerr.FencedLeaderEpoch)
 	t.RequireErrorCode("a future epoch", t.ListPartitionOffset(5, topic, 0, -1, 4).ErrorCode, kerr.UnknownLeaderEpoch)
-	got := requireOneFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 12, t.NewFetchRequest(12, topic, scenario.PartitionToFetch{Offset: 5, LastEpoch: 1})))
+	got := onlyPartitionOfFetchResponse(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 12, t.NewFetchRequest(12, topic, scenario.PartitionToFetch{Offset: 5, LastEpoch: 1})))
 	scenario.RequireEqual(t, "diverging epoch", got.DivergingEpoch.Epoch, 1)
 	scenario.RequireEqual(t, "end of the diverging epoch", got.DivergingEpoch.EndOffset, 4)
 }

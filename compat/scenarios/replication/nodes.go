@@ -48,17 +48,17 @@ func checkSameNodeIDs(t *scenario.T, what string, got []int32, want ...int32) {
 // waitForHighWatermark waits until the current broker reports the high watermark hw for partition 0
 // of the topic.
 func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
-	t.WaitUntil(fmt.Sprintf("high watermark %d on broker %d", hw, t.NodeID()), func() bool {
+	t.WaitUntil(fmt.Sprintf("high watermark %d on broker %d", hw, t.CurrentBrokerID()), func() bool {
 		got := t.Fetch(11, topic, hw)
 		return got.ErrorCode == 0 && got.HighWatermark == hw
 	})
 }
 
-func requireOneFetchPartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
+func onlyPartitionOfFetchResponse(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
 	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
-func requireOneProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
+func onlyPartitionOfProduceResponse(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
 	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 

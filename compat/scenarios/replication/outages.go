@@ -63,10 +63,10 @@ func testPartitionBelowMinISR(t *scenario.T) {
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.NewBatchFromValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.RequireNoErrorCode("acks=1", requireOneProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		t.RequireNoErrorCode("acks=1", onlyPartitionOfProduceResponse(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
 		req := t.NewFetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
 		req.MaxWaitMillis = 500
-		scenario.RequireEqual(t, "visible bytes", len(requireOneFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
+		scenario.RequireEqual(t, "visible bytes", len(onlyPartitionOfFetchResponse(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
 	})
 	waitForHighWatermark(t, topic, 2)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})

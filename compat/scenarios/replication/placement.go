@@ -76,11 +76,11 @@ func testBrokerConfigsOnEveryBroker(t *scenario.T) {
 			req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.NewSetConfigChange("log.retention.ms", "777777777"))
 			req.ValidateOnly = true
 			want := kerr.InvalidRequest
-			if b.NodeID == t.NodeID() {
+			if b.NodeID == t.CurrentBrokerID() {
 				want = nil
 			}
 			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources)
-			t.RequireErrorCode(fmt.Sprintf("alter broker %d at broker %d", b.NodeID, t.NodeID()), got.ErrorCode, want)
+			t.RequireErrorCode(fmt.Sprintf("alter broker %d at broker %d", b.NodeID, t.CurrentBrokerID()), got.ErrorCode, want)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func testAllBrokersDescribeSameCluster(t *scenario.T) {
 		return facts
 	}
 	want := view()
-	t.RunOnEachBroker(func() { scenario.RequireEqualLists(t, "the view of broker "+t.NodeIDString(), view(), want) })
+	t.RunOnEachBroker(func() { scenario.RequireEqualLists(t, "the view of broker "+t.CurrentBrokerIDString(), view(), want) })
 }
 
 func testProducerIDsAreUnique(t *scenario.T) {
@@ -127,8 +127,8 @@ func testReassignmentCopiesRecords(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	var want []string
 	for _, node := range []int32{b, c, a} {
-		want = append(want, t.NodeIDString())
-		t.MustProduce(topic, scenario.NewBatchFromValues(t.NodeIDString()))
+		want = append(want, t.CurrentBrokerIDString())
+		t.MustProduce(topic, scenario.NewBatchFromValues(t.CurrentBrokerIDString()))
 		scenario.RequireEqual(t, "the leader has a log", brokerHasPartitionLog(t, topic), true)
 		t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {node}})
 		t.WaitUntil("the deletion of the old log", func() bool { return !brokerHasPartitionLog(t, topic) })

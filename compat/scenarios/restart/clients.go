@@ -16,7 +16,7 @@ import (
 
 // clientsScenarios test that clients keep producing and consuming across a broker restart.
 var clientsScenarios = []scenario.Scenario{
-	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testFranzGoSurvivesBrokerRestart},
+	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testFranzSurvivesBrokerRestart},
 	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testSaramaSurvivesBrokerRestart},
 }
 
@@ -77,7 +77,7 @@ func readAllRecordValues(t *scenario.T, topic string) (all []string) {
 	return all
 }
 
-func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
+func testFranzSurvivesBrokerRestart(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	producer := client.NewFranzClient(t)
 	reader := client.NewFranzClient(t, new(client.AssignmentTracker).ClientOptions(group, topic)...)
@@ -124,7 +124,7 @@ func testSaramaSurvivesBrokerRestart(t *scenario.T) {
 	})
 	w.waitForMoreRecords(100)
 	reader := s.NewGroupMember(group, topic)
-	before := s.ReadMemberRecords(reader, 50)
+	before := s.ReadRecordsFromGroupMember(reader, 50)
 	reader.Commit(before)
 	reader.Leave()
 	t.RestartBroker()
@@ -133,6 +133,6 @@ func testSaramaSurvivesBrokerRestart(t *scenario.T) {
 	n := w.stop()
 	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumberStrings(0, n))
 	reader = s.NewGroupMember(group, topic)
-	scenario.RequireEqualLists(t, "what was read after the commit", client.SaramaRecordValues(s.ReadMemberRecords(reader, n-50)), client.ConsecutiveNumberStrings(50, n-50))
+	scenario.RequireEqualLists(t, "what was read after the commit", client.SaramaRecordValues(s.ReadRecordsFromGroupMember(reader, n-50)), client.ConsecutiveNumberStrings(50, n-50))
 	reader.Leave()
 }

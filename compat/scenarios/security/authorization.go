@@ -17,17 +17,17 @@ var authorizationScenarios = []scenario.Scenario{
 	{ID: "security.authorization.cluster", Says: "A user without rights on the cluster cannot read ACLs, or change ACLs, users or quotas.", Run: testClusterAuthorization},
 }
 
-// requireDeniedThenCreateACL checks that the broker denies a user's request with the given error. It
+// requireDeniedThenGrantAccess checks that the broker denies a user's request with the given error. It
 // then creates the ACL that the user needs for this request.
-func requireDeniedThenCreateACL(t *scenario.T, u user, a acl, want *kerr.Error, request func() int16) {
-	t.RunOnConn(u.conn, func() {
+func requireDeniedThenGrantAccess(t *scenario.T, u user, a acl, want *kerr.Error, request func() int16) {
+	t.WithDefaultConn(u.conn, func() {
 		t.RequireErrorCode(fmt.Sprintf("without %v on the %v", a.Operation, a.ResourceType), request(), want)
 	})
 	createACLs(t, a)
 }
 
 func requireRequestAuthorized(t *scenario.T, u user, request func() int16) {
-	t.RunOnConn(u.conn, func() { t.RequireNoErrorCode("with all ACLs", request()) })
+	t.WithDefaultConn(u.conn, func() { t.RequireNoErrorCode("with all ACLs", request()) })
 }
 
 func testUnauthorizedTopicsAreHidden(t *scenario.T) {
@@ -54,10 +54,10 @@ func testProduceAndFetchAuthorization(t *scenario.T) {
 		return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchFromValues("v").Bytes()).ErrorCode
 	}
 	fetch := func() int16 { return t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 12), topic, 0).ErrorCode }
-	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), kerr.TopicAuthorizationFailed, produce)
+	requireDeniedThenGrantAccess(t, u, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), kerr.TopicAuthorizationFailed, produce)
 	requireRequestAuthorized(t, u, produce)
 	scenario.RequireEqual(t, "end offset", t.EndOffset(topic), 1)
-	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, fetch)
+	requireDeniedThenGrantAccess(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, fetch)
 	requireRequestAuthorized(t, u, fetch)
 }
 
@@ -66,8 +66,8 @@ func testOffsetCommitAuthorization(t *scenario.T) {
 	commit := func() int16 {
 		return scenario.RequireOneElement(t, "partitions", t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{}))
 	}
-	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
-	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
+	requireDeniedThenGrantAccess(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
+	requireDeniedThenGrantAccess(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
 	requireRequestAuthorized(t, u, commit)
 }
 
@@ -83,17 +83,17 @@ func testTransactionAuthorization(t *scenario.T) {
 		})
 		return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 	}
-	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, find)
+	requireDeniedThenGrantAccess(t, u, u.newAllowACL(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, find)
 	requireRequestAuthorized(t, u, find)
-	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, commit)
-	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
-	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
+	requireDeniedThenGrantAccess(t, u, u.newAllowACL(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, commit)
+	requireDeniedThenGrantAccess(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
+	requireDeniedThenGrantAccess(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
 }
 
 func testClusterAuthorization(t *scenario.T) {
 	u := newUserWithoutACLs(t)
 	a := u.newAllowTopicACL(kmsg.ACLOperationAll, t.UniqueName("t"))
-	t.RunOnConn(u.conn, func() {
+	t.WithDefaultConn(u.conn, func() {
 		denied := kerr.ClusterAuthorizationFailed
 		t.RequireErrorCode("DescribeAcls", describeACLs(t, a).ErrorCode, denied)
 		t.RequireErrorCode("CreateAcls", tryCreateACL(t, a).ErrorCode, denied)

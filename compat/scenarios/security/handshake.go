@@ -17,9 +17,9 @@ var handshakeScenarios = []scenario.Scenario{
 	{ID: "security.sasl.request-before-handshake", Says: "Metadata or SaslAuthenticate before SaslHandshake closes the connection.", Refs: []string{"case S17"}, Run: testRejectsRequestBeforeHandshake},
 	{ID: "security.sasl.request-during-login", Says: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsRequestDuringLogin},
 	{ID: "security.sasl.unknown-mechanism", Says: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Run: testRejectsUnknownSASLMechanism},
-	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsSecondHandshake},
+	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsSecondSASLHandshake},
 	{ID: "security.sasl.message-after-login", Says: "SaslAuthenticate after the login gets ILLEGAL_SASL_STATE, and the connection stays open.", Run: testSASLAuthenticateAfterLogin},
-	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testSASLWithoutKafkaHeaders},
+	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testSASLHandshakeV0Login},
 	{ID: "security.sasl.oversize", Says: "Before the login, the announcement of a request of 16 MiB closes the connection.", Since: "3.3", Refs: []string{"CVE-2022-34917"}, Run: testOversizedRequestBeforeLogin},
 }
 
@@ -67,7 +67,7 @@ func testRejectsUnknownSASLMechanism(t *scenario.T) {
 	}
 }
 
-func testRejectsSecondHandshake(t *scenario.T) {
+func testRejectsSecondSASLHandshake(t *scenario.T) {
 	mechanism := t.AdminLogin().Mechanism
 	c := dialAndHandshake(t, mechanism)
 	t.RequireErrorCode("the second handshake", sendSASLHandshake(t, c, mechanism).ErrorCode, kerr.IllegalSaslState)
@@ -79,7 +79,7 @@ func testSASLAuthenticateAfterLogin(t *scenario.T) {
 	requireMetadataResponse(t, t.Conn())
 }
 
-func testSASLWithoutKafkaHeaders(t *scenario.T) {
+func testSASLHandshakeV0Login(t *scenario.T) {
 	t.NewestAPIVersion(kmsg.SASLHandshake, 0) // Skips the scenario if the broker does not support version 0.
 	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
 		t.SetFailurePrefix(l.Mechanism)

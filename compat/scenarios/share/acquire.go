@@ -12,7 +12,7 @@ import (
 
 var acquireScenarios = []scenario.Scenario{
 	{ID: "share.acquire.versions", Says: "Every version of ShareFetch returns the records, their delivery count and the duration of the lock.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireInAllVersions},
-	{ID: "share.acquire.exclusive", Says: "No member gets a record while that record is acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquisitionIsExclusive},
+	{ID: "share.acquire.exclusive", Says: "No member gets a record while that record is acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecordIsAcquiredByOneMember},
 	{ID: "share.acquire.groups-are-independent", Says: "Each share group gets every record of a topic.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testGroupsAreIndependent},
 	{ID: "share.acquire.whole-batches", Says: "By default, MaxRecords is rounded up to the end of a batch, and the response has only acquired batches.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireWholeBatches},
 	{ID: "share.acquire.record-limit", Says: "In the mode record-limit, a member acquires at most MaxRecords, but receives whole batches.", Since: "4.2", Refs: []string{"KIP-1206"}, Run: testAcquireWithRecordLimit},
@@ -26,7 +26,7 @@ var acquireScenarios = []scenario.Scenario{
 	{ID: "share.acquire.unknown-partition", Says: "An unknown topic id or partition gets an error for that partition.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcquireFromUnknownPartition},
 	{ID: "share.delivery.default-limit", Says: "A record that is released five times is not delivered again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDefaultDeliveryLimit},
 	{ID: "share.delivery.group-limit", Says: "A group can lower the delivery limit, and a closed session uses up a delivery.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testPerGroupDeliveryLimit},
-	{ID: "share.delivery.smaller-groups-of-records", Says: "Records that have failed often are delivered in smaller groups, and alone in the last attempt.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRedeliveryShrinksBatches},
+	{ID: "share.delivery.smaller-groups-of-records", Says: "Records that have failed often are delivered in smaller groups, and alone in the last attempt.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRedeliveryAcquiresFewerRecords},
 }
 
 func testAcquireInAllVersions(t *scenario.T) {
@@ -40,7 +40,7 @@ func testAcquireInAllVersions(t *scenario.T) {
 	})
 }
 
-func testAcquisitionIsExclusive(t *scenario.T) {
+func testRecordIsAcquiredByOneMember(t *scenario.T) {
 	first := newMemberWithAcquiredRecords(t, 2)
 	second := first.joinNewMember()
 	second.requireNothingToAcquire()
@@ -112,9 +112,9 @@ func requireMinElapsedTime(t *scenario.T, since time.Time, want time.Duration) {
 	}
 }
 
-// requireEventWakesFetch sends a fetch with a very long maximum wait and then calls event(). It
+// requireLongPollReturnsAfter sends a fetch with a very long maximum wait and then calls event(). It
 // requires that the fetch returns with the expected records.
-func (m *member) requireEventWakesFetch(want string, event func()) {
+func (m *member) requireLongPollReturnsAfter(want string, event func()) {
 	pending := m.t.SendRequest(m.conn, m.version, m.newFetchRequest(func(r *kmsg.ShareFetchRequest) { r.MaxWaitMillis = 600_000 }))
 	m.sessionEpoch++
 	m.t.Sleep(30 * time.Millisecond) // The result is the same if the event happens before the fetch arrives.
@@ -125,7 +125,7 @@ func (m *member) requireEventWakesFetch(want string, event func()) {
 
 func testProduceWakesFetch(t *scenario.T) {
 	m := newMemberWithAcquiredRecords(t, 1)
-	m.requireEventWakesFetch("1#1", func() { m.produce(1) })
+	m.requireLongPollReturnsAfter("1#1", func() { m.produce(1) })
 }
 
 func testInFlightRecordLimit(t *scenario.T) {
@@ -135,7 +135,7 @@ func testInFlightRecordLimit(t *scenario.T) {
 	m.requireNothingToAcquire()
 	m.acknowledge(newAcknowledgement(0, 0, release))
 	m.requireAcquiredRanges("0#2")
-	m.newMember().requireEventWakesFetch("100-149#1", func() { m.acknowledge(newAcknowledgement(0, 0, accept)) })
+	m.newMember().requireLongPollReturnsAfter("100-149#1", func() { m.acknowledge(newAcknowledgement(0, 0, accept)) })
 }
 
 func testAcquireFromSeveralPartitions(t *scenario.T) {
@@ -186,7 +186,7 @@ func testPerGroupDeliveryLimit(t *scenario.T) {
 	m.requireNothingToAcquire()
 }
 
-func testRedeliveryShrinksBatches(t *scenario.T) {
+func testRedeliveryAcquiresFewerRecords(t *scenario.T) {
 	m := newGroupFixture(t, 1).produce(8).joinNewMember()
 	for _, want := range []string{"0-7#1", "0-7#2", "0-7#3", "0-3#4", "0#5", "1#5"} {
 		ranges := m.requireAcquiredRanges(want).AcquiredRecords

@@ -21,11 +21,11 @@ var lockScenarios = []scenario.Scenario{
 	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testLockRenewalDisabled},
 }
 
-// shortLockDurationAndConfig returns a short record lock duration that the broker allows. It also
+// chooseShortLockDuration returns a short record lock duration that the broker allows. It also
 // returns the group config, as NAME=VALUE, that sets this duration. The duration is at least 4 s, so
 // that a slow machine can answer a request before the lock expires.
-func shortLockDurationAndConfig(t *scenario.T) (time.Duration, string) {
-	millis, err := strconv.Atoi(t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.share.min.record.lock.duration.ms"))
+func chooseShortLockDuration(t *scenario.T) (time.Duration, string) {
+	millis, err := strconv.Atoi(t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "group.share.min.record.lock.duration.ms"))
 	if err != nil {
 		millis = 15_000 // Kafka's default.
 	}
@@ -34,19 +34,19 @@ func shortLockDurationAndConfig(t *scenario.T) (time.Duration, string) {
 }
 
 func testLockExpires(t *scenario.T) {
-	duration, setting := shortLockDurationAndConfig(t)
+	duration, setting := chooseShortLockDuration(t)
 	first := newGroupFixture(t, 1, setting).produce(3).joinNewMember()
 	began, second := time.Now(), first.newMember()
 	first.requireAcquiredRanges("0-2#1")
 	first.acknowledge(newAcknowledgement(0, 0, accept), newAcknowledgement(2, 2, reject))
-	second.requireEventWakesFetch("1#2", func() {})
+	second.requireLongPollReturnsAfter("1#2", func() {})
 	requireMinElapsedTime(t, began, duration)
 	first.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(1, 1, accept))
 	second.acknowledge(newAcknowledgement(1, 1, accept))
 }
 
 func testLockExpiryAtDeliveryLimit(t *scenario.T) {
-	_, setting := shortLockDurationAndConfig(t)
+	_, setting := chooseShortLockDuration(t)
 	m := newMemberWithAcquiredRecords(t, 1, setting, "share.delivery.count.limit=2")
 	m.acknowledge(newAcknowledgement(0, 0, release))
 	m.requireAcquiredRanges("0#2")
@@ -55,7 +55,7 @@ func testLockExpiryAtDeliveryLimit(t *scenario.T) {
 }
 
 func testLockRenewalDelaysExpiry(t *scenario.T) {
-	duration, setting := shortLockDurationAndConfig(t)
+	duration, setting := chooseShortLockDuration(t)
 	m := newMemberWithAcquiredRecords(t, 1, setting)
 	t.Sleep(500 * time.Millisecond)
 	renewed := time.Now()

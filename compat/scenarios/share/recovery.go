@@ -67,7 +67,7 @@ func findFollowerOrSkipTest(t *scenario.T) int32 {
 }
 
 func testShareFetchFromFollower(t *scenario.T) {
-	leader, follower := t.NodeID(), findFollowerOrSkipTest(t)
+	leader, follower := t.CurrentBrokerID(), findFollowerOrSkipTest(t)
 	q := newGroupFixture(t, 1).joinNewMember().groupFixture
 	t.SetCurrentBroker(follower)
 	m := q.newMember()
@@ -88,6 +88,6 @@ func testRecordStatesSurviveLeaderMove(t *scenario.T) {
 		other.acknowledge(newAcknowledgement(1, 1, accept), newAcknowledgement(3, 3, accept), newAcknowledgement(5, 5, release))
 	})
 	t.WaitUntil("the old leader to know the new one", func() bool { return t.PartitionMetadata(m.topic)[0].Leader == follower })
-	t.MovePartitionLeaders(m.topic, t.NodeID())
+	t.MovePartitionLeaders(m.topic, t.CurrentBrokerID())
 	m.requireAcquiredRanges("5#2")
 }

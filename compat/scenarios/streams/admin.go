@@ -26,7 +26,7 @@ func testDescribeResponse(t *scenario.T) {
 	m.RackID, m.UserEndpoint = new("rack"), &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "host", Port: 80}
 	m.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
 	m.TaskOffsets, m.TaskEndOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Offset: 4}}, []kmsg.TaskOffset{{SubtopologyID: "1", Offset: 6}}
-	t.RunOnConn(t.DialWithClientID("thread-1"), func() { m.heartbeat() })
+	t.WithDefaultConn(t.DialWithClientID("thread-1"), func() { m.heartbeat() })
 	tasks := kmsg.StreamsAssignment{ActiveTasks: append(newTaskList("0", 0, 1), newTaskList("1", 0)...)}
 	want := kmsg.StreamsGroupDescribeResponseGroup{
 		Group: app.group, State: "Stable", Epoch: m.MemberEpoch, AssignmentEpoch: m.MemberEpoch,
@@ -76,7 +76,7 @@ func testTopologyDescription(t *scenario.T) {
 		}
 		return scenario.RoundTrip[*kmsg.StreamsGroupTopologyDescriptionUpdateResponse](t, 0, req).ErrorCode
 	}
-	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.streams.topology.description.plugin.class") == "" {
+	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "group.streams.topology.description.plugin.class") == "" {
 		scenario.RequireEqual(t, "the member is asked without a plugin", required, false)
 		t.RequireErrorCode("upload without a plugin", upload("a", 0, 1), kerr.UnsupportedVersion)
 		return

@@ -120,7 +120,7 @@ func (a *applicationFixture) newMember(id string) *member {
 		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: slices.Clone(a.subtopologies)},
 	}}
 	m.resetEpochAndTasks()
-	a.t.Cleanup(func() { a.t.RunOnConn(a.t.Dial(), func() { m.sendRawHeartbeat(withEpoch(-1)) }) })
+	a.t.Cleanup(func() { a.t.WithDefaultConn(a.t.Dial(), func() { m.heartbeatWithoutStateUpdate(withEpoch(-1)) }) })
 	return m
 }
 
@@ -144,8 +144,8 @@ func withEpoch(epoch int32) func(*heartbeatRequest) {
 
 func withoutTasks(r *heartbeatRequest) { r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = nil, nil, nil }
 
-// sendRawHeartbeat sends a heartbeat and returns the response, without updating the member's state.
-func (m *member) sendRawHeartbeat(changes ...func(*heartbeatRequest)) *heartbeatResponse {
+// heartbeatWithoutStateUpdate sends a heartbeat and returns the response, without updating the member's state.
+func (m *member) heartbeatWithoutStateUpdate(changes ...func(*heartbeatRequest)) *heartbeatResponse {
 	req := m.heartbeatRequest
 	if req.MemberEpoch != 0 {
 		req.Topology = nil
@@ -158,7 +158,7 @@ func (m *member) sendRawHeartbeat(changes ...func(*heartbeatRequest)) *heartbeat
 
 // heartbeat sends a heartbeat that must succeed. The member accepts the epochs and tasks in the response.
 func (m *member) heartbeat(changes ...func(*heartbeatRequest)) *heartbeatResponse {
-	resp := m.sendRawHeartbeat(changes...)
+	resp := m.heartbeatWithoutStateUpdate(changes...)
 	m.t.RequireNoErrorCode("heartbeat of "+m.MemberID, resp.ErrorCode)
 	m.MemberEpoch, m.EndpointInformationEpoch = resp.MemberEpoch, resp.EndpointInformationEpoch
 	if resp.ActiveTasks != nil {
@@ -170,7 +170,7 @@ func (m *member) heartbeat(changes ...func(*heartbeatRequest)) *heartbeatRespons
 func (m *member) leave() { m.heartbeat(withEpoch(-1)) }
 
 func (m *member) requireHeartbeatError(want *kerr.Error, message string, changes ...func(*heartbeatRequest)) {
-	resp := m.sendRawHeartbeat(changes...)
+	resp := m.heartbeatWithoutStateUpdate(changes...)
 	m.t.RequireErrorCode("heartbeat that should fail with: "+message, resp.ErrorCode, want)
 	m.t.RequireStringContains("error message", resp.ErrorMessage, message)
 }
@@ -188,17 +188,17 @@ func (m *member) waitForHeartbeatStatus(code int8, text string) {
 func (m *member) waitForActiveTasks(want ...string) {
 	m.t.WaitUntil(fmt.Sprint("the active tasks ", want), func() bool {
 		m.heartbeat()
-		return slices.Equal(taskNames(m.ActiveTasks), want)
+		return slices.Equal(sortedTaskIDStrings(m.ActiveTasks), want)
 	})
 }
 
 func (m *member) requireTaskCounts(active, standby int) {
 	scenario.RequireEqualLists(m.t, "numbers of active, standby and warm-up tasks of "+m.MemberID,
-		[]int{len(taskNames(m.ActiveTasks)), len(taskNames(m.StandbyTasks)), len(m.WarmupTasks)}, []int{active, standby, 0})
+		[]int{len(sortedTaskIDStrings(m.ActiveTasks)), len(sortedTaskIDStrings(m.StandbyTasks)), len(m.WarmupTasks)}, []int{active, standby, 0})
 }
 
-// taskNames returns sorted names such as 0_3, for partition 3 of subtopology 0.
-func taskNames(lists ...[]kmsg.TaskIDs) (names []string) {
+// sortedTaskIDStrings returns sorted names such as 0_3, for partition 3 of subtopology 0.
+func sortedTaskIDStrings(lists ...[]kmsg.TaskIDs) (names []string) {
 	for _, ids := range slices.Concat(lists...) {
 		for _, n := range ids.Partitions {
 			names = append(names, fmt.Sprint(ids.SubtopologyID, "_", n))

@@ -16,13 +16,13 @@ var assignmentScenarios = []scenario.Scenario{
 	{ID: "streams.assign.spread", Says: "Each member gets tasks of each subtopology.", Refs: refs, Since: "4.2", Run: testSubtopologiesSpreadAcrossMembers},
 	{ID: "streams.assign.initial-delay", Says: "During the initial delay a member has epoch 1, no tasks and the status ASSIGNMENT_DELAYED.", Refs: refs, Since: "4.2", Run: testInitialRebalanceDelay},
 	{ID: "streams.assign.interval", Says: "A new assignment waits until streams.assignment.interval.ms has passed since the last one.", Refs: refs, Since: "4.3", Run: testAssignmentInterval},
-	{ID: "streams.assign.state-on-disk", Says: "A task without an owner goes to the member that reports the highest offset for it.", Refs: refs, Since: "4.4", Run: testAssignorPrefersLocalState},
+	{ID: "streams.assign.state-on-disk", Says: "A task without an owner goes to the member that reports the highest offset for it.", Refs: refs, Since: "4.4", Run: testAssignorPrefersHighestTaskOffset},
 	{ID: "streams.assign.no-warm-up", Says: "A stateful task moves without a warm-up task, even if the new owner is far behind.", Refs: refs, Since: "4.4", Run: testNoWarmupTasks},
 	{ID: "streams.assign.client-tags", Says: "From version 1 on, a member without the tags in streams.rack.aware.assignment.tags gets the status MISSING_CLIENT_TAGS.", Refs: refs, Since: "4.4", Run: testMissingClientTags},
 	{ID: "streams.standby.stateful-only", Says: "Only tasks with a changelog get a standby copy.", Refs: refs, Since: "4.2", Run: testOnlyStatefulTasksGetStandbys},
-	{ID: "streams.standby.other-process", Says: "A standby task is never in the process of its active task.", Refs: refs, Since: "4.2", Run: testStandbyNeedsAnotherProcess},
-	{ID: "streams.standby.promotion", Says: "When the owner of a task leaves, the standby copy becomes active in one step.", Refs: refs, Since: "4.4", Run: testStandbyIsPromoted},
-	{ID: "streams.standby.demotion", Says: "A member that gives up an active task gets its standby copy in the same response.", Refs: refs, Since: "4.4", Run: testActiveTaskIsDemoted},
+	{ID: "streams.standby.other-process", Says: "A standby task is never in the process of its active task.", Refs: refs, Since: "4.2", Run: testStandbyNotInSameProcessAsActive},
+	{ID: "streams.standby.promotion", Says: "When the owner of a task leaves, the standby copy becomes active in one step.", Refs: refs, Since: "4.4", Run: testStandbyTaskBecomesActive},
+	{ID: "streams.standby.demotion", Says: "A member that gives up an active task gets its standby copy in the same response.", Refs: refs, Since: "4.4", Run: testActiveTaskBecomesStandby},
 	{ID: "streams.standby.config-change", Says: "A change of streams.num.standby.replicas gives a running group a new assignment.", Refs: refs, Since: "4.2", Run: testStandbyConfigChange},
 	{ID: "streams.endpoints.partitions", Says: "When a member sets an endpoint, each other member learns once which active and standby partitions it serves.", Refs: refs, Since: "4.4", Run: testPartitionsByUserEndpoint},
 	{ID: "streams.endpoints.follow-tasks", Says: "The members get the endpoints again when the tasks of a member with an endpoint change.", Refs: refs, Since: "4.4", Run: testTaskMoveUpdatesEndpoints},
@@ -43,24 +43,24 @@ func testTaskIsRevokedBeforeReassignment(t *scenario.T) {
 	app.requireGroupState("Reconciling")
 	scenario.RequireEqual(t, "epoch after the report", a.heartbeat().MemberEpoch, epoch+1)
 	b.heartbeat()
-	scenario.RequireEqualLists(t, "all tasks", taskNames(a.ActiveTasks, b.ActiveTasks), []string{"0_0", "0_1"})
+	scenario.RequireEqualLists(t, "all tasks", sortedTaskIDStrings(a.ActiveTasks, b.ActiveTasks), []string{"0_0", "0_1"})
 }
 
 func testStickyAssignment(t *scenario.T) {
 	app := newApplicationFixture(t, 6)
 	a := app.startMember("a")
 	b := app.startMember("b", a)
-	before := map[*member][]string{a: taskNames(a.ActiveTasks), b: taskNames(b.ActiveTasks)}
+	before := map[*member][]string{a: sortedTaskIDStrings(a.ActiveTasks), b: sortedTaskIDStrings(b.ActiveTasks)}
 	app.startMember("c", a, b).requireTaskCounts(2, 0)
 	for m, tasks := range before {
-		scenario.RequireEqualLists(t, "tasks of "+m.MemberID, taskNames(m.ActiveTasks), tasks[:2])
+		scenario.RequireEqualLists(t, "tasks of "+m.MemberID, sortedTaskIDStrings(m.ActiveTasks), tasks[:2])
 	}
 }
 
 func testSubtopologiesSpreadAcrossMembers(t *scenario.T) {
 	app := newApplicationFixture(t, 2)
 	app.addRepartitionSubtopology(0)
-	scenario.RequireEqualLists(t, "tasks of the second member", taskNames(app.startMember("b", app.startMember("a")).ActiveTasks), []string{"0_1", "1_1"})
+	scenario.RequireEqualLists(t, "tasks of the second member", sortedTaskIDStrings(app.startMember("b", app.startMember("a")).ActiveTasks), []string{"0_1", "1_1"})
 }
 
 func testInitialRebalanceDelay(t *scenario.T) {
@@ -83,7 +83,7 @@ func testAssignmentInterval(t *scenario.T) {
 	b.requireTaskCounts(1, 0)
 }
 
-func testAssignorPrefersLocalState(t *scenario.T) {
+func testAssignorPrefersHighestTaskOffset(t *scenario.T) {
 	app := newApplicationFixture(t, 1)
 	app.addChangelog()
 	a := app.startMember("a")
@@ -122,10 +122,10 @@ func testOnlyStatefulTasksGetStandbys(t *scenario.T) {
 	app.addChangelog()
 	a := app.startMember("a")
 	b := app.startMember("b", a)
-	scenario.RequireEqualLists(t, "standby tasks", taskNames(a.StandbyTasks, b.StandbyTasks), []string{"1_0", "1_1"})
+	scenario.RequireEqualLists(t, "standby tasks", sortedTaskIDStrings(a.StandbyTasks, b.StandbyTasks), []string{"1_0", "1_1"})
 }
 
-func testStandbyNeedsAnotherProcess(t *scenario.T) {
+func testStandbyNotInSameProcessAsActive(t *scenario.T) {
 	app := newApplicationFixture(t, 1, "streams.num.standby.replicas=2")
 	app.addChangelog()
 	a, sibling := app.startMember("a"), app.newMember("b")
@@ -134,7 +134,7 @@ func testStandbyNeedsAnotherProcess(t *scenario.T) {
 	sibling.requireTaskCounts(0, 0)
 }
 
-func testStandbyIsPromoted(t *scenario.T) {
+func testStandbyTaskBecomesActive(t *scenario.T) {
 	app := newApplicationFixture(t, 1, oneStandby)
 	app.addChangelog()
 	a := app.startMember("a")
@@ -145,7 +145,7 @@ func testStandbyIsPromoted(t *scenario.T) {
 	standby.requireTaskCounts(1, 0)
 }
 
-func testActiveTaskIsDemoted(t *scenario.T) {
+func testActiveTaskBecomesStandby(t *scenario.T) {
 	app := newApplicationFixture(t, 2, oneStandby)
 	app.addChangelog()
 	a, b := app.startMember("a"), app.newMember("b")

@@ -25,7 +25,7 @@ var membershipScenarios = []scenario.Scenario{
 	{ID: "streams.shutdown.request", Says: "After a member asks for a shutdown, all members get the status SHUTDOWN_APPLICATION until the group is empty.", Refs: refs, Since: "4.2", Run: testShutdownRequest},
 	{ID: "streams.shutdown.while-leaving", Says: "A member can ask for a shutdown in the heartbeat with which it leaves.", Refs: refs, Since: "4.2", Run: testLeavingMemberRequestsShutdown},
 	{ID: "streams.static.rejoin", Says: "A static member that leaves with epoch -2 keeps its tasks for its successor, and the group keeps its epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberRejoins},
-	{ID: "streams.static.new-process", Says: "A static member that comes back in another process raises the group's epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberInNewProcess},
+	{ID: "streams.static.new-process", Says: "A static member that comes back in another process raises the group's epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberWithNewProcessID},
 	{ID: "streams.static.unreleased", Says: "While a static member is in the group, no other member can join or leave with its instance id.", Refs: refs, Since: "4.4", Run: testInstanceIDInUse},
 	{ID: "streams.static.leave", Says: "A static member that leaves with epoch -1 is removed, and its instance id becomes unknown.", Refs: refs, Since: "4.4", Run: testStaticMemberLeaves},
 }
@@ -48,10 +48,10 @@ func testHeartbeatResponses(t *scenario.T) {
 		want.ActiveTasks, want.StandbyTasks, want.WarmupTasks = newTaskList("0", 0, 1), []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 		check("join", m.heartbeat())
 		want = &heartbeatResponse{MemberID: "a", MemberEpoch: -1, Status: noStatus, AcceptableRecoveryLag: -1}
-		check("leave", m.sendRawHeartbeat(withEpoch(-1)))
+		check("leave", m.heartbeatWithoutStateUpdate(withEpoch(-1)))
 		want.MemberID, want.MemberEpoch = "", 0
 		want.ErrorCode, want.ErrorMessage = kerr.UnknownMemberID.Code, new("Member a is not a member of group "+m.Group+".")
-		check("error", m.sendRawHeartbeat())
+		check("error", m.heartbeatWithoutStateUpdate())
 	})
 }
 
@@ -114,7 +114,7 @@ func testEpochFencing(t *scenario.T) {
 	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", withEpoch(1))
 	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", previous, withoutTasks)
 	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", previous, func(r *heartbeatRequest) { r.ActiveTasks = newTaskList("0", 0, 1) })
-	scenario.RequireEqual(t, "epoch in the response", a.sendRawHeartbeat(previous).MemberEpoch, a.MemberEpoch)
+	scenario.RequireEqual(t, "epoch in the response", a.heartbeatWithoutStateUpdate(previous).MemberEpoch, a.MemberEpoch)
 }
 
 func testMemberMetadataChange(t *scenario.T) {
@@ -194,11 +194,11 @@ func testStaticMemberRejoins(t *scenario.T) {
 	other.requireTaskCounts(2, 0)
 	successor.RebalanceTimeoutMillis++
 	scenario.RequireEqual(t, "epoch of the successor", successor.heartbeat().MemberEpoch, other.MemberEpoch)
-	scenario.RequireEqualLists(t, "tasks of the successor", taskNames(successor.ActiveTasks), taskNames(old.ActiveTasks))
+	scenario.RequireEqualLists(t, "tasks of the successor", sortedTaskIDStrings(successor.ActiveTasks), sortedTaskIDStrings(old.ActiveTasks))
 	old.requireHeartbeatError(kerr.FencedInstanceID, "was fenced by member new", withEpoch(other.MemberEpoch))
 }
 
-func testStaticMemberInNewProcess(t *scenario.T) {
+func testStaticMemberWithNewProcessID(t *scenario.T) {
 	old, successor := startStaticMember(newApplicationFixture(t, 1))
 	epoch := old.MemberEpoch
 	old.heartbeat(withEpoch(-2))

@@ -13,13 +13,13 @@ import (
 var topologyScenarios = []scenario.Scenario{
 	{ID: "streams.topology.topic-names", Says: "A topology with an internal topic of Kafka or an invalid topic name returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testInvalidTopicNames},
 	{ID: "streams.topology.pattern", Says: "A topology with a pattern for source topics returns INVALID_REQUEST.", Refs: refs, Since: "4.2", Run: testSourceTopicRegexIsRejected},
-	{ID: "streams.topology.sized-changelog", Says: "A changelog topic with a partition count returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testChangelogWithPartitionCount},
+	{ID: "streams.topology.sized-changelog", Says: "A changelog topic with a partition count returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testChangelogPartitionCountIsRejected},
 	{ID: "streams.topology.unresolvable", Says: "A subtopology without input, or whose only input nobody else writes, returns STREAMS_INVALID_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testUnresolvableTopology},
 	{ID: "streams.topology.update", Says: "A join with another topology or a newer topology epoch returns INVALID_REQUEST, even if the group is empty.", Refs: refs, Since: "4.2", Run: testTopologyUpdate},
 	{ID: "streams.topology.order", Says: "Members may list the same subtopologies in different orders.", Refs: refs, Since: "4.2", Run: testSubtopologyOrderIsIgnored},
 	{ID: "streams.topology.stale", Says: "A member with an older topology epoch can join and gets the status STALE_TOPOLOGY.", Refs: refs, Since: "4.2", Run: testStaleTopology},
 	{ID: "streams.topics.missing-source", Says: "A group assigns no tasks and creates no topics until all source topics exist.", Refs: refs, Since: "4.2", Run: testMissingSourceTopic},
-	{ID: "streams.topics.many-missing", Says: "The status MISSING_SOURCE_TOPICS names three topics and counts the others.", Refs: refs, Since: "4.2", Run: testManyMissingTopics},
+	{ID: "streams.topics.many-missing", Says: "The status MISSING_SOURCE_TOPICS names three topics and counts the others.", Refs: refs, Since: "4.2", Run: testMissingTopicListIsTruncated},
 	{ID: "streams.topics.source-deleted", Says: "When a source topic is deleted, the members lose all tasks.", Refs: refs, Since: "4.2", Run: testSourceTopicDeleted},
 	{ID: "streams.topics.source-grows", Says: "New partitions of a source topic become new tasks of a stateless subtopology.", Refs: refs, Since: "4.2", Run: testSourceTopicGetsMorePartitions},
 	{ID: "streams.topics.changelog", Says: "The broker creates a changelog topic with one partition for each task, and with the configs and replication factor in the topology.", Refs: refs, Since: "4.2", Run: testChangelogIsCreated},
@@ -27,7 +27,7 @@ var topologyScenarios = []scenario.Scenario{
 	{ID: "streams.topics.creation-fails", Says: "If the broker cannot create an internal topic, the status MISSING_INTERNAL_TOPICS gives the reason.", Refs: refs, Since: "4.2", Run: testTopicCreationFails},
 	{ID: "streams.topics.wrong-size", Says: "An existing internal topic with another partition count gives the status INCORRECTLY_PARTITIONED_TOPICS.", Refs: refs, Since: "4.2", Run: testInternalTopicPartitionMismatch},
 	{ID: "streams.copartition.sources", Says: "Copartitioned source topics with different partition counts give the status INCORRECTLY_PARTITIONED_TOPICS until they are equal.", Refs: refs, Since: "4.2", Run: testCopartitionedSources},
-	{ID: "streams.copartition.follows-source", Says: "A repartition topic gets the partition count of the source topic with which it is copartitioned.", Refs: refs, Since: "4.2", Run: testRepartitionCountMatchesSource},
+	{ID: "streams.copartition.follows-source", Says: "A repartition topic gets the partition count of the source topic with which it is copartitioned.", Refs: refs, Since: "4.2", Run: testRepartitionTopicSizedLikeSource},
 	{ID: "streams.copartition.fixed-size", Says: "A repartition topic whose fixed partition count differs from a copartitioned source gives the status INCORRECTLY_PARTITIONED_TOPICS.", Refs: refs, Since: "4.2", Run: testRepartitionCountMismatch},
 	{ID: "streams.copartition.largest", Says: "Repartition topics that are copartitioned only with each other get the largest of their partition counts.", Refs: refs, Since: "4.2", Run: testCopartitionedRepartitionTopics},
 }
@@ -46,7 +46,7 @@ func testSourceTopicRegexIsRejected(t *scenario.T) {
 	app.newMember("a").requireHeartbeatError(kerr.InvalidRequest, "Regular expressions for source topics are not supported yet.")
 }
 
-func testChangelogWithPartitionCount(t *scenario.T) {
+func testChangelogPartitionCountIsRejected(t *scenario.T) {
 	app := newApplicationFixture(t, 1)
 	app.addChangelog().NumPartitions = 3
 	app.newMember("a").requireHeartbeatError(kerr.StreamsInvalidTopology, "must have an undefined partition count, but it is set to 3.")
@@ -103,7 +103,7 @@ func testMissingSourceTopic(t *scenario.T) {
 	m.waitForActiveTasks("0_0", "0_1")
 }
 
-func testManyMissingTopics(t *scenario.T) {
+func testMissingTopicListIsTruncated(t *scenario.T) {
 	app := newApplicationFixture(t, 1)
 	p := app.input
 	app.subtopologies[0].SourceTopics = []string{p + "e", p + "d", p + "c", p + "b", p + "a"}
@@ -181,7 +181,7 @@ func newStreamJoinFixture(t *scenario.T, repartitionCount int32) *applicationFix
 	return app
 }
 
-func testRepartitionCountMatchesSource(t *scenario.T) {
+func testRepartitionTopicSizedLikeSource(t *scenario.T) {
 	newStreamJoinFixture(t, 0).newMember("a").waitForActiveTasks("0_0", "0_1", "1_0")
 }
 

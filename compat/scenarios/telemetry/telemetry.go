@@ -16,7 +16,7 @@ import (
 
 // All lists all scenarios of this package.
 var All = []scenario.Scenario{
-	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewInstanceID},
+	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewClientGetsUniqueInstanceID},
 	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testClientChosenInstanceID},
 	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testEarlyGetSubscriptionIsThrottled},
 	{ID: "telemetry.push.throttled", Says: "The first push may come at any time, but a second one within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooEarly},
@@ -25,9 +25,9 @@ var All = []scenario.Scenario{
 	{ID: "telemetry.push.unknown-subscription", Says: "After a push with a wrong subscription id, the client may ask for its subscription at once.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithUnknownSubscription},
 	{ID: "telemetry.push.compressed", Says: "The broker accepts metrics in each compression type that it offers.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testCompressedPush},
 	{ID: "telemetry.push.bad-compression", Says: "The broker rejects an unknown compression type, and data that it cannot decompress.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithBadCompression},
-	{ID: "telemetry.push.too-large", Says: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooLarge},
+	{ID: "telemetry.push.too-large", Says: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushExceedsMaxBytes},
 	{ID: "telemetry.subscription.match", Says: "A pattern must match the whole client id. Other clients push nothing, and ask again after five minutes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionMatchesWholeClientID},
-	{ID: "telemetry.subscription.union", Says: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testUnionOfSubscriptions},
+	{ID: "telemetry.subscription.union", Says: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testMatchingSubscriptionsAreMerged},
 	{ID: "telemetry.subscription.change", Says: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionChanges},
 	{ID: "telemetry.subscription.interval", Says: "A client can push again after the interval, to any broker.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushAfterInterval},
 }
@@ -53,7 +53,7 @@ func newClientInstance(t *scenario.T, conn *scenario.Conn) *clientInstance {
 	return in
 }
 
-func (in *clientInstance) getSubscriptionAgain() *kmsg.GetTelemetrySubscriptionsResponse {
+func (in *clientInstance) refetchSubscription() *kmsg.GetTelemetrySubscriptionsResponse {
 	return getSubscription(in.t, in.conn, in.subscription.ClientInstanceID)
 }
 
@@ -83,7 +83,7 @@ func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string)
 	return in
 }
 
-func testNewInstanceID(t *scenario.T) {
+func testNewClientGetsUniqueInstanceID(t *scenario.T) {
 	first, second := newClientInstance(t, t.Conn()).subscription, newClientInstance(t, t.Dial()).subscription
 	scenario.RequireEqual(t, "two clients have the same id", first.ClientInstanceID == second.ClientInstanceID, false)
 	scenario.RequireEqual(t, "delta temporality", first.DeltaTemporality, true)
@@ -98,7 +98,7 @@ func testClientChosenInstanceID(t *scenario.T) {
 }
 
 func testEarlyGetSubscriptionIsThrottled(t *scenario.T) {
-	t.RequireErrorCode("the second request", newClientInstance(t, t.Conn()).getSubscriptionAgain().ErrorCode, kerr.ThrottlingQuotaExceeded)
+	t.RequireErrorCode("the second request", newClientInstance(t, t.Conn()).refetchSubscription().ErrorCode, kerr.ThrottlingQuotaExceeded)
 }
 
 func testPushTooEarly(t *scenario.T) {
@@ -121,7 +121,7 @@ func testPushWithoutInstanceID(t *scenario.T) {
 func testPushWithUnknownSubscription(t *scenario.T) {
 	in := newClientInstance(t, t.Conn())
 	t.RequireErrorCode("push", in.pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.SubscriptionID++ }), kerr.UnknownSubscriptionID)
-	scenario.RequireEqual(t, "subscription id", in.getSubscriptionAgain().SubscriptionID, in.subscription.SubscriptionID)
+	scenario.RequireEqual(t, "subscription id", in.refetchSubscription().SubscriptionID, in.subscription.SubscriptionID)
 }
 
 func testCompressedPush(t *scenario.T) {
@@ -142,7 +142,7 @@ func testPushWithBadCompression(t *scenario.T) {
 	}
 }
 
-func testPushTooLarge(t *scenario.T) {
+func testPushExceedsMaxBytes(t *scenario.T) {
 	in := newClientInstance(t, t.Conn())
 	t.RequireErrorCode("push", in.pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.Metrics = make([]byte, in.subscription.TelemetryMaxBytes+1) }), kerr.TelemetryTooLarge)
 }
@@ -154,7 +154,7 @@ func testSubscriptionMatchesWholeClientID(t *scenario.T) {
 	scenario.RequireEqual(t, "interval of another client", waitForRequestedMetrics(t, prefix+"-12").subscription.PushIntervalMillis, 300_000)
 }
 
-func testUnionOfSubscriptions(t *scenario.T) {
+func testMatchingSubscriptionsAreMerged(t *scenario.T) {
 	client := t.UniqueName("client")
 	addSubscription(t, client, "metrics=a.,b.", "interval.ms=60000")
 	addSubscription(t, client, "metrics=b.,c.", "interval.ms=90000")
@@ -169,7 +169,7 @@ func testSubscriptionChanges(t *scenario.T) {
 	addSubscription(t, client, "metrics=a.")
 	waitForRequestedMetrics(t, client, "a.")
 	t.RequireErrorCode("push", in.pushMetrics(), kerr.UnknownSubscriptionID)
-	scenario.RequireEqualLists(t, "metrics", in.getSubscriptionAgain().RequestedMetrics, []string{"a."})
+	scenario.RequireEqualLists(t, "metrics", in.refetchSubscription().RequestedMetrics, []string{"a."})
 }
 
 func testPushAfterInterval(t *scenario.T) {
@@ -180,6 +180,6 @@ func testPushAfterInterval(t *scenario.T) {
 	t.Sleep(110 * time.Millisecond)
 	t.RunOnEachBroker(func() {
 		in.conn = waitForRequestedMetrics(t, client, "a.").conn
-		t.RequireNoErrorCode("push to broker "+t.NodeIDString(), in.pushMetrics())
+		t.RequireNoErrorCode("push to broker "+t.CurrentBrokerIDString(), in.pushMetrics())
 	})
 }

@@ -85,7 +85,7 @@ func testCreateUsesBrokerDefaults(t *scenario.T) {
 		got := t.TryCreateTopic(v, req)
 		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
-		want := t.ConfigValue(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.NodeID())), "num.partitions")
+		want := t.ConfigValue(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.CurrentBrokerID())), "num.partitions")
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
 		scenario.RequireEqual(t, "partitions", strconv.Itoa(len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), name).Partitions)), want)
 		if v >= 5 {
@@ -110,7 +110,7 @@ func newManualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.C
 }
 
 func testCreateWithManualAssignment(t *scenario.T) {
-	node := t.NodeID()
+	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, newManualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
@@ -125,7 +125,7 @@ func testCreateWithManualAssignment(t *scenario.T) {
 }
 
 func testCreateWithInvalidAssignment(t *scenario.T) {
-	node := t.NodeID()
+	node := t.CurrentBrokerID()
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for what, a := range map[string]map[int32][]int32{
 			"a hole": {0: {node}, 2: {node}},
@@ -144,10 +144,10 @@ func testCreateWithInvalidAssignment(t *scenario.T) {
 
 func testCreateRejectsAssignmentWithCounts(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		req := newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
+		req := newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.CurrentBrokerID()}})
 		req.Topics[0].NumPartitions = 1
 		t.RequireErrorCode("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
-		req = newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
+		req = newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.CurrentBrokerID()}})
 		req.Topics[0].ReplicationFactor = 1
 		t.RequireErrorCode("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
 	})
@@ -188,20 +188,20 @@ func testCreateTopicsResponseFields(t *scenario.T) {
 		t.WaitForPartitions(name, 2)
 		slices.SortFunc(got.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
 		described := scenario.ConfigsByName(t.DescribeConfigs(version, kmsg.ConfigResourceTypeTopic, name, nil, nil).Configs)
-		made := scenario.BuildKafkaStruct(func(rt *kmsg.CreateTopicsResponseTopic) {
+		made := scenario.BuildWithDefaults(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.NumPartitions, rt.ReplicationFactor = name, t.TopicID(name), 2, 1
 			for _, c := range described {
 				rt.Configs = append(rt.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source), IsSensitive: c.IsSensitive})
 			}
 		})
-		refused := scenario.BuildKafkaStruct(func(rt *kmsg.CreateTopicsResponseTopic) {
+		refused := scenario.BuildWithDefaults(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.ErrorMessage = twice, kerr.InvalidPartitions.Code, new("Number of partitions was set to an invalid non-positive value.")
 			rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		})
 		for _, rt := range []*kmsg.CreateTopicsResponseTopic{&made, &got.Topics[0]} {
 			slices.SortFunc(rt.Configs, func(a, b kmsg.CreateTopicsResponseTopicConfig) int { return strings.Compare(a.Name, b.Name) })
 		}
-		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildKafkaStructPtr(func(r *kmsg.CreateTopicsResponse) {
+		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildPtrWithDefaults(func(r *kmsg.CreateTopicsResponse) {
 			r.Topics = []kmsg.CreateTopicsResponseTopic{made, refused}
 			slices.SortFunc(r.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
 		}))

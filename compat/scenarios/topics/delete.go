@@ -130,7 +130,7 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 			return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
 		})
 		answered := func(name *string, id [16]byte, e *kerr.Error) kmsg.DeleteTopicsResponseTopic {
-			return scenario.BuildKafkaStruct(func(rt *kmsg.DeleteTopicsResponseTopic) {
+			return scenario.BuildWithDefaults(func(rt *kmsg.DeleteTopicsResponseTopic) {
 				if rt.Topic, rt.TopicID = name, id; e != nil {
 					rt.ErrorCode, rt.ErrorMessage = e.Code, &e.Description
 				}
@@ -140,6 +140,6 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 		if v >= 6 {
 			want = slices.Insert(want, 0, answered(nil, [16]byte{8}, kerr.UnknownTopicID))
 		}
-		scenario.RequireEqualFields(t, "DeleteTopics", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
+		scenario.RequireEqualFields(t, "DeleteTopics", got, scenario.BuildPtrWithDefaults(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
 	})
 }

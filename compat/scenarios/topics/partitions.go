@@ -13,7 +13,7 @@ import (
 
 // partitionsScenarios test CreatePartitions and DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "topics.partitions.sets", Says: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Refs: []string{"redpanda#2393", "case A01"}, Run: testCreatePartitionsSetsCount},
+	{ID: "topics.partitions.sets", Says: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Refs: []string{"redpanda#2393", "case A01"}, Run: testCreatePartitionsIncreasesCount},
 	{ID: "topics.partitions.ids", Says: "New partitions get the next indexes and can be used.", Refs: []string{"franz-go kfake@7cc5185c", "case A03"}, Run: testNewPartitionsGetNextIDs},
 	{ID: "topics.partitions.validate-only", Says: "CreatePartitions with validate_only creates no partition.", Run: testCreatePartitionsValidateOnly},
 	{ID: "topics.partitions.errors", Says: "CreatePartitions rejects unknown topics, topics that the request names twice, and invalid assignments.", Run: testCreatePartitionsErrors},
@@ -21,7 +21,7 @@ var partitionsScenarios = []scenario.Scenario{
 	{ID: "topics.describe-partitions.limit-before-unknown", Says: "When DescribeTopicPartitions reaches its limit, the cursor names the next requested topic even if that topic does not exist.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeCursorAtUnknownTopic}, // Found by differential testing against Kafka.
 }
 
-func testCreatePartitionsSetsCount(t *scenario.T) {
+func testCreatePartitionsIncreasesCount(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		topic := t.CreateUniqueTopic(3)
 		t.RequireNoErrorCode("3 to 5", t.CreatePartitions(v, topic, 5, nil).ErrorCode)
@@ -63,7 +63,7 @@ func testCreatePartitionsValidateOnly(t *scenario.T) {
 
 func testCreatePartitionsErrors(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
-	node := t.NodeID()
+	node := t.CurrentBrokerID()
 	assign := func(replicas ...[]int32) func(*kmsg.CreatePartitionsRequest) {
 		return func(r *kmsg.CreatePartitionsRequest) {
 			for _, rs := range replicas {

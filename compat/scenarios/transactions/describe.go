@@ -88,12 +88,12 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 	t.RequireRecentTimestamp("start", state.StartTimestamp)
 	want := kmsg.NewPtrDescribeTransactionsResponse()
 	want.TransactionStates = []kmsg.DescribeTransactionsResponseTransactionState{
-		scenario.BuildKafkaStruct(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildWithDefaults(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.State, s.TimeoutMillis, s.StartTimestamp = p.TxnID, "Ongoing", 60000, state.StartTimestamp
 			s.ProducerID, s.ProducerEpoch = p.ID, p.Epoch
 			s.Topics = []kmsg.DescribeTransactionsResponseTransactionStateTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 		}),
-		scenario.BuildKafkaStruct(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildWithDefaults(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ErrorCode = unknownID, kerr.TransactionalIDNotFound.Code
 		}),
 	}
@@ -117,9 +117,9 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 	rt.Topic = topic
 	for i := range int32(2) {
 		at := found.Topics[0].Partitions[i].ActiveProducers[0].LastTimestamp
-		rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition = i
-			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.BuildKafkaStruct(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
+			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.BuildWithDefaults(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
 				a.ProducerID, a.ProducerEpoch, a.LastSequence, a.LastTimestamp = p.ID, int32(p.Epoch), 2, at
 				a.CoordinatorEpoch, a.CurrentTxnStartOffset = -1, 0
 			})}
@@ -127,7 +127,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 		t.RequireRecentTimestamp("last timestamp", at)
 	}
 	refused := func(n int32, e *kerr.Error, message *string) kmsg.DescribeProducersResponseTopicPartition {
-		return scenario.BuildKafkaStruct(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		return scenario.BuildWithDefaults(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, e.Code, message
 		})
 	}
@@ -148,7 +148,7 @@ func checkListTransactions(p *scenario.TxnProducer) {
 		list.StateFilters, list.ProducerIDFilters, list.DurationFilterMillis = []string{"Ongoing", "NoSuchState"}, []int64{p.ID}, -1
 		wanted := kmsg.NewPtrListTransactionsResponse()
 		wanted.UnknownStateFilters = []string{"NoSuchState"}
-		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.BuildKafkaStruct(func(s *kmsg.ListTransactionsResponseTransactionState) {
+		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.BuildWithDefaults(func(s *kmsg.ListTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ProducerID, s.TransactionState = p.TxnID, p.ID, "Ongoing"
 		})}
 		scenario.RequireEqualFields(t, "ListTransactions", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), wanted)

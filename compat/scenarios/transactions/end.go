@@ -110,7 +110,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 			p.Produce(topic, 2, 0, 1)
 			q.Produce(other, 1, 0)
 			marker := func(of *scenario.TxnProducer, topics ...kmsg.WriteTxnMarkersRequestMarkerTopic) kmsg.WriteTxnMarkersRequestMarker {
-				return scenario.BuildKafkaStruct(func(m *kmsg.WriteTxnMarkersRequestMarker) {
+				return scenario.BuildWithDefaults(func(m *kmsg.WriteTxnMarkersRequestMarker) {
 					m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.Topics = of.ID, of.Epoch, commit, 7, topics
 				})
 			}
@@ -118,7 +118,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 				return kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions}
 			}
 			answer := func(of *scenario.TxnProducer, entries ...topicErrorCodes) kmsg.WriteTxnMarkersResponseMarker {
-				return scenario.BuildKafkaStruct(func(m *kmsg.WriteTxnMarkersResponseMarker) {
+				return scenario.BuildWithDefaults(func(m *kmsg.WriteTxnMarkersResponseMarker) {
 					m.ProducerID = of.ID
 					for _, e := range entries {
 						rt := kmsg.NewWriteTxnMarkersResponseMarkerTopic()

@@ -16,7 +16,7 @@ var initScenarios = []scenario.Scenario{
 
 func testInvalidTransactionTimeout(t *scenario.T) {
 	limit := int64(900000)
-	if s := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "transaction.max.timeout.ms"); s != "900000" {
+	if s := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "transaction.max.timeout.ms"); s != "900000" {
 		t.SkipNotApplicable("transaction.max.timeout.ms is %s", s)
 	}
 	txnID := t.NewTransactionalID()

@@ -119,7 +119,7 @@ func newTxnOffsetCommitRequest(p *scenario.TxnProducer, group, topic string, par
 	rt := kmsg.NewTxnOffsetCommitRequestTopic()
 	rt.Topic = topic
 	for _, n := range partitions {
-		rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.TxnOffsetCommitRequestTopicPartition) {
+		rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.TxnOffsetCommitRequestTopicPartition) {
 			rp.Partition, rp.Offset, rp.LeaderEpoch = n, 10+int64(n), 0
 			if n > 0 {
 				rp.Metadata = new("of " + strconv.Itoa(int(n)))

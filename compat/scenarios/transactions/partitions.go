@@ -16,7 +16,7 @@ var partitionsScenarios = []scenario.Scenario{
 	{ID: "transactions.sequence-restarts", Says: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Refs: []string{"redpanda#4261", "case T09"}, Run: scenario.ForEachTxnProtocol(testInitProducerIDResetsSequences)},
 	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ForEachTxnProtocol(testNonTxnBatchDuringTransaction)},
 	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: testAddPartitionsResponseFields},
-	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: testAddPartitionsBatched},
+	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: testAddPartitionsForMultipleTxns},
 	{ID: "transactions.verification-off", Says: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Refs: []string{"KIP-890"}, Alone: true, Run: testPartitionVerificationDisabled},
 }
 
@@ -79,7 +79,7 @@ func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitio
 		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
 		rt.Topic = e.topic
 		for p, code := range e.codes {
-			rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
+			rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
 				rp.Partition, rp.ErrorCode = p, code
 			}))
 		}
@@ -152,24 +152,24 @@ func testAddPartitionsResponseFields(t *scenario.T) {
 	})
 }
 
-func testAddPartitionsBatched(t *scenario.T) {
+func testAddPartitionsForMultipleTxns(t *scenario.T) {
 	topic := t.CreateUniqueTopic(3)
 	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
 		p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
 		transaction := func(of *scenario.TxnProducer, verify bool, partitions ...int32) kmsg.AddPartitionsToTxnRequestTransaction {
-			return scenario.BuildKafkaStruct(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
+			return scenario.BuildWithDefaults(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
 				x.TransactionalID, x.ProducerID, x.ProducerEpoch, x.VerifyOnly = of.TxnID, of.ID, of.Epoch, verify
 				x.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: partitions}}
 			})
 		}
 		answered := func(of *scenario.TxnProducer, codes ...int16) kmsg.AddPartitionsToTxnResponseTransaction {
-			return scenario.BuildKafkaStruct(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
+			return scenario.BuildWithDefaults(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
 				x.TransactionalID = of.TxnID
 				rt := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 				rt.Topic = topic
 				for i, code := range codes {
-					rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildWithDefaults(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
 						rp.Partition, rp.ErrorCode = int32(i), code
 					}))
 				}
@@ -211,7 +211,7 @@ func testPartitionVerificationDisabled(t *scenario.T) {
 	set := func(c *scenario.Conn, op kmsg.IncrementalAlterConfigOp) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.NodeIDString(),
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.CurrentBrokerIDString(),
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Op: op, Value: new("false")}},
 		}}
 		resp := scenario.RoundTripOnConn[*kmsg.IncrementalAlterConfigsResponse](t, c, 1, req)
@@ -219,19 +219,21 @@ func testPartitionVerificationDisabled(t *scenario.T) {
 	}
 	set(t.Conn(), 0)
 	t.Cleanup(func() { set(t.Dial(), 1) })
-	t.WaitUntil("the setting", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == "false" })
+	t.WaitUntil("the setting", func() bool {
+		return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), key) == "false"
+	})
 	t.ForEachAPIVersion(kmsg.Produce, 3, 11, func(v int16) {
 		topic, p := t.CreateUniqueTopic(1), t.NewTxnV1Producer()
 		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.NewProducePartitionSuccess(0, 0, 0)}}, ""))
 	})
 	t.ForEachAPIVersion(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
 		topic, p := t.CreateUniqueTopic(1), &scenario.TxnProducer{T: t, Modern: true, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.NewProducePartitionSuccess(0, 0, 0)}}, ""))
 		p.EndTransaction(true, topic)
 	})
 }

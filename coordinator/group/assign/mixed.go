@@ -28,7 +28,7 @@ const nobody = -1
 // to the least loaded members, topic by topic, until the balance no longer improves.
 func assignUniformMixedSubscription(g Group) map[string]PartitionSet {
 	b := newMixedSubscriptionAssignor(g)
-	topics := b.topicsMostConstrainedFirst()
+	topics := b.topicsByPartitionsPerSubscriber()
 	for _, topic := range topics {
 		b.assignUnownedPartitions(topic)
 	}
@@ -77,9 +77,9 @@ func newMixedSubscriptionAssignor(g Group) *mixedSubscriptionAssignor {
 	return b
 }
 
-// topicsMostConstrainedFirst returns the topics sorted by partitions per subscriber, highest first.
+// topicsByPartitionsPerSubscriber returns the topics sorted by partitions per subscriber, highest first.
 // In a tie, the topic with fewer subscribers comes first.
-func (b *mixedSubscriptionAssignor) topicsMostConstrainedFirst() []TopicID {
+func (b *mixedSubscriptionAssignor) topicsByPartitionsPerSubscriber() []TopicID {
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {

@@ -26,11 +26,11 @@ func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 		}
 	}
 	if len(subscribed) > 0 && g.allSubscribeToSameTopics() {
-		assignSharedPartitions(members, subscribed, target)
+		assignShareGroupPartitions(members, subscribed, target)
 		return target
 	}
 	for topic, partitions := range subscribed {
-		assignSharedPartitions(subscribers[topic], PartitionSet{topic: partitions}, target)
+		assignShareGroupPartitions(subscribers[topic], PartitionSet{topic: partitions}, target)
 	}
 	return target
 }
@@ -51,9 +51,9 @@ type topicPartition struct {
 	number int32
 }
 
-// assignSharedPartitions distributes the partitions among the members and adds the result to the target
+// assignShareGroupPartitions distributes the partitions among the members and adds the result to the target
 // map. There must be at least one member and one partition.
-func assignSharedPartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
+func assignShareGroupPartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
 	count := partitions.Len()
 	s := shareAssignmentBuilder{
 		members: members, partitions: partitions, topics: partitions.Topics(),

@@ -44,10 +44,10 @@ func (g *shareGroup) describeMembers(c group.PluginContext) (members []kmsg.Shar
 	return members
 }
 
-// InitializedPartitionsRequest asks for the partitions whose state a share group has initialized at
+// ListInitializedPartitionsRequest asks for the partitions whose state a share group has initialized at
 // the share coordinator. The reply is an assign.PartitionSet. It is empty if the share group does not
 // exist.
-type InitializedPartitionsRequest struct{ Group string }
+type ListInitializedPartitionsRequest struct{ Group string }
 
 func (gs *Manager) listInitializedPartitions(id string) assign.PartitionSet {
 	if g := gs.groups[id]; g != nil {
@@ -72,7 +72,7 @@ func (gs *Manager) requireEmptyGroup(c group.PluginContext, id string) (int16, *
 // AlterOffsetsPlan is the reply to AlterShareGroupOffsets. The Kafka response in it is valid only
 // after the share coordinator has stored the new start offsets.
 type AlterOffsetsPlan struct {
-	InitializeStateRequest
+	InitializeShareStateRequest
 
 	Response *kmsg.AlterShareGroupOffsetsResponse
 }
@@ -86,7 +86,7 @@ func (gs *Manager) beginAlterOffsets(c group.PluginContext, req *kmsg.AlterShare
 			return AlterOffsetsPlan{Response: resp}
 		}
 	}
-	g, offsets := gs.groups[req.GroupID], StartOffsets{}
+	g, offsets := gs.groups[req.GroupID], StartOffsetsByPartition{}
 	for _, rt := range req.Topics {
 		topic, _ := c.ClusterMetadata().Topic(rt.Topic)
 		result := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rt.Topic, TopicID: topic.ID}
@@ -95,7 +95,7 @@ func (gs *Manager) beginAlterOffsets(c group.PluginContext, req *kmsg.AlterShare
 			switch {
 			case rp.Partition < 0 || rp.Partition >= topic.Partitions:
 				p.ErrorCode, p.ErrorMessage = errorCodeAndMessage(kerr.UnknownTopicOrPartition)
-			case g != nil && g.isDeleteStateInFlight(topic.ID, c.Now()):
+			case g != nil && g.isShareStateDeleteInFlight(topic.ID, c.Now()):
 				p.ErrorCode, p.ErrorMessage = kerr.CoordinatorLoadInProgress.Code, new("The offsets of this topic are being deleted. Try again.")
 			default:
 				offsets.set(topic.ID, rp.Partition, rp.StartOffset)
@@ -110,13 +110,13 @@ func (gs *Manager) beginAlterOffsets(c group.PluginContext, req *kmsg.AlterShare
 	if g == nil {
 		g = gs.createGroup(c, req.GroupID)
 	}
-	return AlterOffsetsPlan{gs.beginInitializeState(c, g, offsets), resp}
+	return AlterOffsetsPlan{gs.beginInitializeShareState(c, g, offsets), resp}
 }
 
 // DeleteOffsetsPlan is the group coordinator's reply to DeleteShareGroupOffsets. The caller must
 // delete the listed partition states before it sends the response to the client.
 type DeleteOffsetsPlan struct {
-	DeleteStateRequest
+	DeleteShareStateRequest
 
 	Response *kmsg.DeleteShareGroupOffsetsResponse
 }
@@ -144,7 +144,7 @@ func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteSha
 			deleted = append(deleted, result)
 		}
 	}
-	deletion := gs.beginDeleteState(c, g, ids)
+	deletion := gs.beginDeleteShareState(c, g, ids)
 	if resp.ErrorCode = deletion.ErrorCode; resp.ErrorCode == 0 {
 		resp.Topics = slices.Concat(deleted, failed)
 	}
@@ -152,21 +152,21 @@ func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteSha
 }
 
 // BeginGroupDeletionRequest asks which partition states must be deleted before DeleteGroups removes a
-// group. The reply is a DeleteStateRequest. If the group is a share group without members, the reply
+// group. The reply is a DeleteShareStateRequest. If the group is a share group without members, the reply
 // lists all its topics. Otherwise the reply lists no topics.
 type BeginGroupDeletionRequest struct{ Group string }
 
-func (gs *Manager) beginGroupDeletion(c group.PluginContext, id string) DeleteStateRequest {
+func (gs *Manager) beginGroupDeletion(c group.PluginContext, id string) DeleteShareStateRequest {
 	g := gs.groups[id]
 	switch {
 	case g == nil:
-		return DeleteStateRequest{}
+		return DeleteShareStateRequest{}
 	case !g.IsEmpty():
 		// The group has members, so reject the deletion now. Otherwise the last member could leave
 		// before DeleteGroups checks the group again. The group would then be deleted, but its state
 		// would remain at the share coordinator. The epochs in that state would fence a new group
 		// with the same id.
-		return DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}
+		return DeleteShareStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}
 	}
-	return gs.beginDeleteState(c, g, g.partitions.sortedTopicIDs(func(topicInitializationStatus) bool { return true }))
+	return gs.beginDeleteShareState(c, g, g.partitions.sortedTopicIDs(func(topicInitializationStatus) bool { return true }))
 }

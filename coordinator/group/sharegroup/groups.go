@@ -42,6 +42,10 @@ type Manager struct {
 // New returns a Manager without groups.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg, groups: map[string]*shareGroup{}} }
 
+// The group coordinator finds this optional interface with a type assertion, so a missing method
+// would not cause a compile error there.
+var _ group.TopicDeletionHandler = (*shareGroup)(nil)
+
 // shareGroup is one share group. It implements group.PluginGroup.
 type shareGroup struct {
 	id string
@@ -165,12 +169,12 @@ func (gs *Manager) Handle(c group.PluginContext, t coordinator.RequestID, in any
 		reply = gs.beginDeleteOffsets(c, in)
 	case BeginGroupDeletionRequest:
 		reply = gs.beginGroupDeletion(c, in.Group)
-	case InitializedPartitionsRequest:
+	case ListInitializedPartitionsRequest:
 		reply = gs.listInitializedPartitions(in.Group)
-	case InitializeStateResult:
-		reply = gs.finishInitializeState(c, in)
-	case DeleteStateResult:
-		gs.finishDeleteState(c, in)
+	case InitializeShareStateResult:
+		reply = gs.finishInitializeShareState(c, in)
+	case DeleteShareStateResult:
+		gs.finishDeleteShareState(c, in)
 	default:
 		return false
 	}

@@ -56,7 +56,7 @@ type testCoordinator struct {
 	groupID         string
 	cluster         testCluster
 	records         []coordinator.Record
-	initializations []InitializeStateRequest
+	initializations []InitializeShareStateRequest
 }
 
 func newTestCoordinator() *testCoordinator {
@@ -74,8 +74,8 @@ func newTestCoordinator() *testCoordinator {
 		return []group.ProtocolPlugin{c.groups}
 	}
 	c.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return group.New(cfg) }, 1)
-	c.OnEvent = func(e coordtest.ShardEvent) {
-		if in, ok := e.Send.(InitializeStateRequest); ok {
+	c.OnEvent = func(e coordtest.SimulationEvent) {
+		if in, ok := e.Send.(InitializeShareStateRequest); ok {
 			c.initializations = append(c.initializations, in)
 		} else if e.Record != nil {
 			c.records = append(c.records, *e.Record)
@@ -99,11 +99,11 @@ func (c *testCoordinator) heartbeat(memberID string, epoch int32, topics ...stri
 	return resp
 }
 
-func (c *testCoordinator) beginAlteration(topic string) InitializeStateRequest {
+func (c *testCoordinator) beginAlteration(topic string) InitializeShareStateRequest {
 	alteration, _ := c.submit(&kmsg.AlterShareGroupOffsetsRequest{GroupID: c.groupID, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 1}},
 	}}}).(AlterOffsetsPlan)
-	return alteration.InitializeStateRequest
+	return alteration.InitializeShareStateRequest
 }
 
 func TestRecordsEqualKafkas(t *testing.T) {
@@ -112,7 +112,7 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	c := newTestCoordinator()
 	c.groupID, c.cluster.topics = "compat-my2tsj5e-2.g2", []group.Topic{{ID: assign.TopicID(want[0].Value[3:]), Name: topic, Partitions: 1}}
 	c.ShiftWallClock(time.UnixMilli(0x01a2acaa9a0a).Sub(c.Now()))
-	c.submit(InitializeStateResult{InitializeStateRequest: c.beginAlteration(topic)})
+	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.beginAlteration(topic)})
 	c.heartbeat(memberID, c.heartbeat(memberID, epochJoins, topic).MemberEpoch)
 	c.heartbeat(memberID, epochLeaves)
 	c.submit(BeginGroupDeletionRequest{c.groupID})
@@ -152,7 +152,7 @@ func TestInitializationIsRepeated(t *testing.T) {
 		"after a failover":         func(c *testCoordinator) { c.Failover() },
 		"after the retry interval": func(c *testCoordinator) { c.AdvanceClock(testRetryInterval) },
 		"after an error": func(c *testCoordinator) {
-			c.submit(InitializeStateResult{c.initializations[0], map[assign.TopicID]int16{{1}: kerr.NotCoordinator.Code}})
+			c.submit(InitializeShareStateResult{c.initializations[0], map[assign.TopicID]int16{{1}: kerr.NotCoordinator.Code}})
 		},
 	} {
 		c := newTestCoordinator()
@@ -160,8 +160,8 @@ func TestInitializationIsRepeated(t *testing.T) {
 		c.heartbeat("a", 2)
 		interrupt(c)
 		c.heartbeat("a", 2)
-		offsets := StartOffsets{{1}: {0: share.Unknown}}
-		if diff := cmp.Diff([]InitializeStateRequest{{"g", 2, offsets}, {"g", 3, offsets}}, c.initializations); diff != "" {
+		offsets := StartOffsetsByPartition{{1}: {0: share.Unknown}}
+		if diff := cmp.Diff([]InitializeShareStateRequest{{"g", 2, offsets}, {"g", 3, offsets}}, c.initializations); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -171,8 +171,8 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t", "u")
 	c.submit(group.TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{{1}}})
-	c.submit(InitializeStateResult{InitializeStateRequest: c.initializations[0]})
-	if diff := cmp.Diff(assign.PartitionSet{{2}: {0, 1}}, c.submit(InitializedPartitionsRequest{"g"})); diff != "" {
+	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.initializations[0]})
+	if diff := cmp.Diff(assign.PartitionSet{{2}: {0, 1}}, c.submit(ListInitializedPartitionsRequest{"g"})); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -180,7 +180,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 func TestGroupDeletionEndsIfTheGroupHasMembers(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t")
-	if diff := cmp.Diff(DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(BeginGroupDeletionRequest{"g"})); diff != "" {
+	if diff := cmp.Diff(DeleteShareStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(BeginGroupDeletionRequest{"g"})); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -173,7 +173,7 @@ func (gs *Manager) updateEpochAndAssignment(c group.PluginContext, draft *shareG
 		draft.computeTargetAssignment(c)
 	}
 	if len(startOffsets) > 0 {
-		c.QueueMessage(gs.beginInitializeState(c, draft, startOffsets))
+		c.QueueMessage(gs.beginInitializeShareState(c, draft, startOffsets))
 	}
 	return !needsAssignment && !slices.ContainsFunc(topics, func(t group.Topic) bool {
 		return len(draft.partitions[t.ID].initialized) < int(t.Partitions)

@@ -64,29 +64,29 @@ func (gs *Manager) markCoordinatorCallInFlight(c group.PluginContext, g *shareGr
 	c.OnAppendRejected(func(int16) { g.calls[topic] = earlier })
 }
 
-// StartOffsets holds start offsets by topic and partition.
-type StartOffsets map[assign.TopicID]map[int32]int64
+// StartOffsetsByPartition holds start offsets by topic and partition.
+type StartOffsetsByPartition map[assign.TopicID]map[int32]int64
 
-func (s StartOffsets) set(topic assign.TopicID, partition int32, offset int64) {
+func (s StartOffsetsByPartition) set(topic assign.TopicID, partition int32, offset int64) {
 	if s[topic] == nil {
 		s[topic] = map[int32]int64{}
 	}
 	s[topic][partition] = offset
 }
 
-// InitializeStateRequest asks the broker to initialize share partitions at the share coordinator, and then
-// to send an InitializeStateResult to the group coordinator.
-type InitializeStateRequest struct {
+// InitializeShareStateRequest asks the broker to initialize share partitions at the share coordinator, and then
+// to send an InitializeShareStateResult to the group coordinator.
+type InitializeShareStateRequest struct {
 	Group        string
 	StateEpoch   int32
-	StartOffsets StartOffsets
+	StartOffsets StartOffsetsByPartition
 }
 
-// InitializeStateResult tells the group coordinator the outcome of an InitializeStateRequest. The
+// InitializeShareStateResult tells the group coordinator the outcome of an InitializeShareStateRequest. The
 // coordinator replies with a bool. The reply is false if a later initialization or deletion may have
 // overwritten the state of these partitions.
-type InitializeStateResult struct {
-	InitializeStateRequest
+type InitializeShareStateResult struct {
+	InitializeShareStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
 	Errors map[assign.TopicID]int16
@@ -95,8 +95,8 @@ type InitializeStateResult struct {
 // findPartitionsToInitialize returns the subscribed partitions that are not initialized yet. It
 // skips topics for which a call to the share coordinator is in progress. isRetry is true if an
 // earlier attempt for one of the topics has not succeeded.
-func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now time.Time) (offsets StartOffsets, isRetry bool) {
-	offsets = StartOffsets{}
+func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now time.Time) (offsets StartOffsetsByPartition, isRetry bool) {
+	offsets = StartOffsetsByPartition{}
 	for _, topic := range subscribed {
 		known := g.partitions[topic.ID]
 		if now.Before(g.calls[topic.ID].deadline) {
@@ -116,8 +116,8 @@ func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now ti
 	return offsets, isRetry
 }
 
-// beginInitializeState marks partitions of existing topics as initializing.
-func (gs *Manager) beginInitializeState(c group.PluginContext, g *shareGroup, offsets StartOffsets) InitializeStateRequest {
+// beginInitializeShareState marks partitions of existing topics as initializing.
+func (gs *Manager) beginInitializeShareState(c group.PluginContext, g *shareGroup, offsets StartOffsetsByPartition) InitializeShareStateRequest {
 	next := maps.Clone(g.partitions)
 	for id, partitions := range offsets {
 		topic, _ := c.ClusterMetadata().TopicByID(id)
@@ -127,14 +127,14 @@ func (gs *Manager) beginInitializeState(c group.PluginContext, g *shareGroup, of
 		}
 		gs.markCoordinatorCallInFlight(c, g, id)
 	}
-	c.QueueRecords(encodeStatePartitionRecord(g.id, next))
-	return InitializeStateRequest{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
+	c.QueueRecords(encodeStatePartitionMetadataRecord(g.id, next))
+	return InitializeShareStateRequest{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
 }
 
-// finishInitializeState marks partitions as initialized. If the initialization of a topic failed, its
+// finishInitializeShareState marks partitions as initialized. If the initialization of a topic failed, its
 // partitions stay marked as initializing, because some of their states may exist. The next heartbeat
 // then tries again.
-func (gs *Manager) finishInitializeState(c group.PluginContext, result InitializeStateResult) (current bool) {
+func (gs *Manager) finishInitializeShareState(c group.PluginContext, result InitializeShareStateResult) (current bool) {
 	g := gs.groups[result.Group]
 	if g == nil {
 		return false
@@ -160,40 +160,40 @@ func (gs *Manager) finishInitializeState(c group.PluginContext, result Initializ
 		}
 	}
 	if changed {
-		c.QueueRecords(encodeStatePartitionRecord(g.id, next))
+		c.QueueRecords(encodeStatePartitionMetadataRecord(g.id, next))
 	}
 	return current
 }
 
-// DeleteStateRequest asks the broker to delete a group's state for some topics at the share coordinator. The
-// broker then sends a DeleteStateResult to the group coordinator.
-type DeleteStateRequest struct {
+// DeleteShareStateRequest asks the broker to delete a group's state for some topics at the share coordinator. The
+// broker then sends a DeleteShareStateResult to the group coordinator.
+type DeleteShareStateRequest struct {
 	Group  string
 	Topics []assign.TopicID
 	// ErrorCode is set if the deletion cannot begin now. In that case Topics is empty.
 	ErrorCode int16
 }
 
-// DeleteStateResult tells the group coordinator whether the partition states of a share group were
+// DeleteShareStateResult tells the group coordinator whether the partition states of a share group were
 // deleted. The coordinator replies with nil.
-type DeleteStateResult struct {
-	DeleteStateRequest
+type DeleteShareStateResult struct {
+	DeleteShareStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
 	Errors map[assign.TopicID]int16
 }
 
-// isDeleteStateInFlight reports whether a request to delete a topic's share state may still be in
+// isShareStateDeleteInFlight reports whether a request to delete a topic's share state may still be in
 // flight. The group must not change that state meanwhile, because the request has no epoch and
 // would also delete newer state.
-func (g *shareGroup) isDeleteStateInFlight(topic assign.TopicID, now time.Time) bool {
+func (g *shareGroup) isShareStateDeleteInFlight(topic assign.TopicID, now time.Time) bool {
 	return g.partitions[topic].deleting && now.Before(g.calls[topic].deadline)
 }
 
-// beginDeleteState records that the group's state for the given topics is being deleted.
-func (gs *Manager) beginDeleteState(c group.PluginContext, g *shareGroup, topics []assign.TopicID) DeleteStateRequest {
-	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isDeleteStateInFlight(id, c.Now()) }) {
-		return DeleteStateRequest{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
+// beginDeleteShareState records that the group's state for the given topics is being deleted.
+func (gs *Manager) beginDeleteShareState(c group.PluginContext, g *shareGroup, topics []assign.TopicID) DeleteShareStateRequest {
+	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isShareStateDeleteInFlight(id, c.Now()) }) {
+		return DeleteShareStateRequest{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
 	}
 	next := maps.Clone(g.partitions)
 	for _, id := range topics {
@@ -201,24 +201,24 @@ func (gs *Manager) beginDeleteState(c group.PluginContext, g *shareGroup, topics
 		gs.markCoordinatorCallInFlight(c, g, id)
 	}
 	if len(topics) > 0 {
-		c.QueueRecords(encodeStatePartitionRecord(g.id, next))
+		c.QueueRecords(encodeStatePartitionMetadataRecord(g.id, next))
 	}
-	return DeleteStateRequest{Group: g.id, Topics: topics}
+	return DeleteShareStateRequest{Group: g.id, Topics: topics}
 }
 
-// finishDeleteState removes from the group the topics whose share state was deleted. If a deletion
+// finishDeleteShareState removes from the group the topics whose share state was deleted. If a deletion
 // failed, the client can retry only after Config.RetryInterval, because a request that timed out
 // may still take effect until then.
-func (gs *Manager) finishDeleteState(c group.PluginContext, result DeleteStateResult) {
+func (gs *Manager) finishDeleteShareState(c group.PluginContext, result DeleteShareStateResult) {
 	if g := gs.groups[result.Group]; g != nil {
-		c.QueueRecords(g.TopicRemovalRecords(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
+		c.QueueRecords(g.RecordsForDeletedTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
 			return result.Errors[id] != 0 || !g.partitions[id].deleting
 		}))...)
 	}
 }
 
-// TopicRemovalRecords implements group.TopicDeletionHandler.
-func (g *shareGroup) TopicRemovalRecords(ids []assign.TopicID) []coordinator.Record {
+// RecordsForDeletedTopics implements group.TopicDeletionHandler.
+func (g *shareGroup) RecordsForDeletedTopics(ids []assign.TopicID) []coordinator.Record {
 	next := maps.Clone(g.partitions)
 	for _, id := range ids {
 		delete(next, id)
@@ -226,5 +226,5 @@ func (g *shareGroup) TopicRemovalRecords(ids []assign.TopicID) []coordinator.Rec
 	if len(next) == len(g.partitions) {
 		return nil
 	}
-	return []coordinator.Record{encodeStatePartitionRecord(g.id, next)}
+	return []coordinator.Record{encodeStatePartitionMetadataRecord(g.id, next)}
 }

@@ -24,16 +24,16 @@ type world struct {
 	t           *testing.T
 	rand        *rand.Rand
 	stateEpochs map[share.PartitionKey]int32
-	results     []InitializeStateResult
-	deletions   []DeleteStateRequest
+	results     []InitializeShareStateResult
+	deletions   []DeleteShareStateRequest
 }
 
 func (w *world) initializedPartitions() assign.PartitionSet {
 	return w.groups.listInitializedPartitions(w.groupID)
 }
 
-func (w *world) executeInitialization(in InitializeStateRequest, isAlteration bool) InitializeStateResult {
-	result := InitializeStateResult{in, map[assign.TopicID]int16{}}
+func (w *world) executeInitialization(in InitializeShareStateRequest, isAlteration bool) InitializeShareStateResult {
+	result := InitializeShareStateResult{in, map[assign.TopicID]int16{}}
 	for topic, offsets := range in.StartOffsets {
 		for n := range offsets {
 			switch k := (share.PartitionKey{TopicID: topic, Partition: n}); {
@@ -55,7 +55,7 @@ func (w *world) executeOldestDeletion() {
 			delete(w.stateEpochs, k)
 		}
 	}
-	w.submit(DeleteStateResult{DeleteStateRequest: w.deletions[0]})
+	w.submit(DeleteShareStateResult{DeleteShareStateRequest: w.deletions[0]})
 	w.deletions = w.deletions[1:]
 }
 
@@ -100,7 +100,7 @@ func (w *world) runRandomEvent() {
 	case event >= 19:
 		req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: w.groupID, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topics[0]}}}
 		if deletion, _ := w.submit(req).(DeleteOffsetsPlan); len(deletion.Topics) > 0 {
-			w.deletions = append(w.deletions, deletion.DeleteStateRequest)
+			w.deletions = append(w.deletions, deletion.DeleteShareStateRequest)
 		}
 	}
 }

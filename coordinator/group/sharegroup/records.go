@@ -53,7 +53,7 @@ func encodeCurrentAssignmentRecord(groupID, memberID string, m member) coordinat
 	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrentAssignment, groupID, memberID), Value: flex.AppendTaggedFields(v)}
 }
 
-func encodeStatePartitionRecord(groupID string, p statePartitionMetadata) coordinator.Record {
+func encodeStatePartitionMetadataRecord(groupID string, p statePartitionMetadata) coordinator.Record {
 	v := flex.NewRecordValue()
 	appendTopics := func(wanted func(topicInitializationStatus) bool, appendRest func(topicInitializationStatus)) {
 		ids := p.sortedTopicIDs(wanted)

@@ -84,7 +84,7 @@ func (c *Coordinator) OnTimer(call group.PluginContext, key any) {
 	} else if m, ok := g.members[timer.member]; ok {
 		u.removeMember(m, string(timer.kind)+" timeout")
 	}
-	u.applyToGroup()
+	u.applyAndQueueRecords()
 }
 
 // OnLoaded implements group.ProtocolPlugin. It starts the session timer of every member.

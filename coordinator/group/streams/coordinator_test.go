@@ -45,7 +45,7 @@ func newTestShard() *testShard {
 	cfg.OffsetsRetention = time.Minute
 	cfg.RetentionCheckInterval = 20 * time.Second
 	cfg.NewTypes = func() []group.ProtocolPlugin {
-		s.streams = New(config.LayeredSettings{}.BrokerValueLookup())
+		s.streams = New(config.LayeredSettings{}.BrokerSettingGetter())
 		return []group.ProtocolPlugin{s.streams}
 	}
 	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return group.New(cfg) }, 1)

@@ -36,10 +36,10 @@ type topologyDescriptionState struct {
 	pause       time.Duration
 }
 
-// tryRequestUpload reports whether to ask a member for the topology description now. After
+// tryStartUploadRequest reports whether to ask a member for the topology description now. After
 // returning true it returns false for a while, so that other members do not upload the same
 // description.
-func (d *topologyDescriptionState) tryRequestUpload(now time.Time) bool {
+func (d *topologyDescriptionState) tryStartUploadRequest(now time.Time) bool {
 	if d.upload != nil || now.Before(d.nextRequest) {
 		return false
 	}

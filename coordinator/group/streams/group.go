@@ -50,7 +50,7 @@ type persistentGroupState struct {
 	// them, but keeps them because the group may move back to an Apache Kafka broker.
 	storedDescriptionEpoch, failedDescriptionEpoch int32
 
-	topology *indexedTopology
+	topology *topologyWithLookupMaps
 	members  map[string]member
 
 	targetEpoch  int32
@@ -95,16 +95,16 @@ type memberMetadata struct {
 	tags                 map[string]string
 }
 
-// indexedTopology is an immutable topology with lookup tables.
-type indexedTopology struct {
+// topologyWithLookupMaps is an immutable topology with lookup tables.
+type topologyWithLookupMaps struct {
 	*topology.Topology
 
 	byID          map[string]topology.Subtopology
 	readerOfTopic map[string]string // The subtopology id for each input topic.
 }
 
-func indexTopology(t *topology.Topology) *indexedTopology {
-	indexed := &indexedTopology{t, make(map[string]topology.Subtopology), make(map[string]string)}
+func buildTopologyLookupMaps(t *topology.Topology) *topologyWithLookupMaps {
+	indexed := &topologyWithLookupMaps{t, make(map[string]topology.Subtopology), make(map[string]string)}
 	for _, s := range t.Subtopologies {
 		indexed.byID[s.SubtopologyID] = s
 		for _, topic := range topology.InputTopics(s) {
@@ -114,7 +114,9 @@ func indexTopology(t *topology.Topology) *indexedTopology {
 	return indexed
 }
 
-func newEmptyTopology() *indexedTopology { return indexTopology(&topology.Topology{Epoch: unset}) }
+func newEmptyTopology() *topologyWithLookupMaps {
+	return buildTopologyLookupMaps(&topology.Topology{Epoch: unset})
+}
 
 func newStreamsGroup(id string) *streamsGroup {
 	return &streamsGroup{
@@ -161,7 +163,7 @@ func (m memberMetadata) hasInstanceID(id string) bool {
 // IsEmpty implements group.PluginGroup.
 func (g *streamsGroup) IsEmpty() bool { return len(g.members) == 0 }
 
-// MemberCount implements group.MemberCounter.
+// MemberCount implements group.MemberCountReporter.
 func (g *streamsGroup) MemberCount() int { return len(g.members) }
 
 // State implements group.PluginGroup.

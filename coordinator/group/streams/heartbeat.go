@@ -79,7 +79,7 @@ func (c *Coordinator) leaveGroup(call group.PluginContext, req *kmsg.StreamsGrou
 	} else {
 		u.removeMember(m, "leave request")
 	}
-	u.applyToGroup()
+	u.applyAndQueueRecords()
 	return nil
 }
 
@@ -134,19 +134,19 @@ func (c *Coordinator) joinOrUpdateMember(call group.PluginContext, rq group.Clie
 	if err := u.validateOrStoreTopology(req.Topology); err != nil {
 		return err
 	}
-	if err := u.refreshTopologyPlan(); err != nil {
+	if err := u.refreshExecutionPlan(); err != nil {
 		return err
 	}
 	if err := validateReportedTasks(req, u.plan); err != nil {
 		return err
 	}
-	if err := u.storeTaskOffsets(req); err != nil {
+	if err := u.storeReportedTaskOffsets(req); err != nil {
 		return err
 	}
 
 	if configs := u.settings.assignmentConfigs(); u.needsNewEpoch || !maps.Equal(configs, u.assignmentConfigs) {
 		u.assignmentConfigs = configs
-		u.writeNextGroupEpoch()
+		u.bumpGroupEpoch()
 	}
 	if delay := u.settings.getDuration("initial.rebalance.delay.ms"); g.IsEmpty() && !u.inInitialDelay && delay > 0 {
 		u.inInitialDelay = true
@@ -157,7 +157,7 @@ func (c *Coordinator) joinOrUpdateMember(call group.PluginContext, rq group.Clie
 	u.recordShutdownRequest(req)
 	u.fillHeartbeatReply(reply, req, before, m, owned)
 	reply.Status = u.buildHeartbeatStatuses(m, delayed, req.Version)
-	u.applyToGroup()
+	u.applyAndQueueRecords()
 	call.SetTimer(timerKey{sessionTimer, u.id, m.id}, u.settings.getDuration("session.timeout.ms"))
 	return nil
 }
@@ -231,16 +231,16 @@ func (u *groupUpdate) validateOrStoreTopology(t *topology.Topology) *group.APIEr
 	switch {
 	case t == nil || t.Epoch < u.topology.Epoch:
 	case u.topology.Epoch == unset:
-		u.topology = indexTopology(t)
+		u.topology = buildTopologyLookupMaps(t)
 		u.addRecords(encodeTopologyRecord(u.id, t))
-	case t.Epoch != u.topology.Epoch || !maps.EqualFunc(indexTopology(t).byID, u.topology.byID, isSame):
+	case t.Epoch != u.topology.Epoch || !maps.EqualFunc(buildTopologyLookupMaps(t).byID, u.topology.byID, isSame):
 		return group.NewAPIError(kerr.InvalidRequest, "Topology updates are not supported yet.")
 	}
 	return nil
 }
 
-// storeTaskOffsets remembers the changelog offsets in a heartbeat.
-func (u *groupUpdate) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *group.APIError) {
+// storeReportedTaskOffsets remembers the changelog offsets in a heartbeat.
+func (u *groupUpdate) storeReportedTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *group.APIError) {
 	if req.TaskOffsets == nil && req.TaskEndOffsets == nil {
 		return nil
 	}
@@ -304,7 +304,7 @@ func (u *groupUpdate) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.Stream
 		reply.PartitionsByUserEndpoint = u.listEndpoints()
 	}
 	if req.Version >= 1 && u.settings.canStoreTopologyDescription() && m.topologyEpoch == u.topology.Epoch {
-		reply.TopologyDescriptionRequired = u.description.tryRequestUpload(u.call.Now())
+		reply.TopologyDescriptionRequired = u.description.tryStartUploadRequest(u.call.Now())
 	}
 }
 

@@ -134,7 +134,7 @@ func (s *simulation) recordRun(g *streamsGroup, c *testClient, task taskWithRole
 	s.lastRuns[task] = taskRun{c, commit}
 }
 
-func (s *simulation) compactLog(e coordtest.ShardEvent) {
+func (s *simulation) compactLog(e coordtest.SimulationEvent) {
 	if e.Record != nil {
 		s.compacted = append(slices.DeleteFunc(s.compacted, func(r coordinator.Record) bool { return bytes.Equal(r.Key, e.Record.Key) }), *e.Record)
 	}

@@ -32,7 +32,7 @@ const (
 // The values of the marker byte that precedes a nullable struct.
 const structIsNull, structFollows = -1, 1
 
-func (g *streamsGroup) encodeGroupRecord() coordinator.Record {
+func (g *streamsGroup) encodeGroupMetadataRecord() coordinator.Record {
 	optionalEpoch := func(tag uint32, epoch int32) flex.TaggedField {
 		if epoch == unset {
 			return flex.TaggedField{}

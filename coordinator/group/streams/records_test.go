@@ -38,7 +38,7 @@ func TestRecordsOfApacheKafka(t *testing.T) {
 		}
 		g := c.groups[id]
 		got := map[int16]coordinator.Record{
-			keyGroup:             g.encodeGroupRecord(),
+			keyGroup:             g.encodeGroupMetadataRecord(),
 			keyMember:            encodeMemberRecord(id, g.members[memberID]),
 			keyTargetEpoch:       g.encodeAssignmentEpochRecord(),
 			keyTarget:            encodeTargetAssignmentRecord(id, memberID, g.targets[memberID]),

@@ -43,10 +43,10 @@ func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r c
 func (g *streamsGroup) replayRecordValue(recordType int16, memberID string, r *flex.Reader) {
 	switch recordType {
 	case keyGroup:
-		g.readGroupRecord(r)
+		g.readGroupMetadataRecord(r)
 	case keyMember:
 		m := g.getMemberOrDefault(memberID)
-		m.memberMetadata = readStruct(r, readMemberMetadata)
+		m.memberMetadata = readStructSkippingTags(r, readMemberMetadata)
 		g.members[memberID] = m
 	case keyTargetEpoch:
 		g.targetEpoch, g.targetTimeMs = r.Int32(), r.ReadTaggedInt64(tagTargetTime)
@@ -55,10 +55,10 @@ func (g *streamsGroup) replayRecordValue(recordType int16, memberID string, r *f
 		r.ReadTaggedFields(nil)
 	case keyCurrentAssignment:
 		m := g.getMemberOrDefault(memberID)
-		m.currentAssignment = readStruct(r, readCurrentAssignment)
+		m.currentAssignment = readStructSkippingTags(r, readCurrentAssignment)
 		g.members[memberID] = m
 	case keyTopology:
-		g.topology = indexTopology(readStruct(r, readTopology))
+		g.topology = buildTopologyLookupMaps(readStructSkippingTags(r, readTopology))
 	}
 }
 
@@ -81,7 +81,7 @@ func (g *streamsGroup) replayTombstone(recordType int16, memberID string) {
 	}
 }
 
-func (g *streamsGroup) readGroupRecord(r *flex.Reader) {
+func (g *streamsGroup) readGroupMetadataRecord(r *flex.Reader) {
 	g.epoch, g.topicsHash, g.assignmentConfigs = r.Int32(), r.Int64(), nil
 	g.validatedTopologyEpoch, g.storedDescriptionEpoch, g.failedDescriptionEpoch = unset, unset, unset
 	r.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
@@ -181,15 +181,15 @@ func readStringMap(r *flex.Reader) map[string]string {
 	return m
 }
 
-// readStruct reads the fields of a struct and skips its tagged fields.
-func readStruct[T any](r *flex.Reader, readFields func(*flex.Reader) T) T {
+// readStructSkippingTags reads the fields of a struct and skips its tagged fields.
+func readStructSkippingTags[T any](r *flex.Reader, readFields func(*flex.Reader) T) T {
 	v := readFields(r)
 	r.ReadTaggedFields(nil)
 	return v
 }
 
 func readStructArray[T any](r *flex.Reader, readFields func(*flex.Reader) T) []T {
-	return readArray(r, func() T { return readStruct(r, readFields) })
+	return readArray(r, func() T { return readStructSkippingTags(r, readFields) })
 }
 
 func readArray[T any](r *flex.Reader, readElement func() T) (list []T) {

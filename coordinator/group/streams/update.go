@@ -35,9 +35,9 @@ func (c *Coordinator) beginUpdate(call group.PluginContext, g *streamsGroup) *gr
 	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getGroupSettings(call, g.id)}
 }
 
-// applyToGroup finishes the update. It queues the update's records for writing to the log. It also
+// applyAndQueueRecords finishes the update. It queues the update's records for writing to the log. It also
 // copies transientGroupState, which has no records, from the working copy to the real group.
-func (u *groupUpdate) applyToGroup() {
+func (u *groupUpdate) applyAndQueueRecords() {
 	groups := u.coordinator.groups
 	g := groups[u.id]
 	if g == nil {
@@ -83,9 +83,9 @@ func (u *groupUpdate) writeAssignmentEpoch(timeMs int64) {
 	u.addRecords(u.encodeAssignmentEpochRecord())
 }
 
-func (u *groupUpdate) writeNextGroupEpoch() {
+func (u *groupUpdate) bumpGroupEpoch() {
 	u.epoch++
-	u.addRecords(u.encodeGroupRecord())
+	u.addRecords(u.encodeGroupMetadataRecord())
 }
 
 func (u *groupUpdate) writeMemberTombstones(id string) {
@@ -99,7 +99,7 @@ func (u *groupUpdate) writeMemberTombstones(id string) {
 func (u *groupUpdate) removeMember(m member, reason string) {
 	u.call.Logger().Info("member was removed", slog.String("group", u.id), slog.String("member", m.id), slog.String("reason", reason))
 	u.writeMemberTombstones(m.id)
-	u.writeNextGroupEpoch()
+	u.bumpGroupEpoch()
 	if u.IsEmpty() {
 		u.writeAssignmentEpoch(0)
 		u.shutdownRequester = ""
@@ -138,9 +138,9 @@ func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	return m
 }
 
-// refreshTopologyPlan recomputes the task counts and the list of missing internal topics. It does
+// refreshExecutionPlan recomputes the task counts and the list of missing internal topics. It does
 // this only if the group has no plan yet, or if a topic of the topology has changed.
-func (u *groupUpdate) refreshTopologyPlan() *group.APIError {
+func (u *groupUpdate) refreshExecutionPlan() *group.APIError {
 	cluster := u.call.ClusterMetadata()
 	if u.plan != nil && u.planVersion == cluster.Version() {
 		return nil

@@ -59,13 +59,13 @@ func judge(t *testing.T, end scenario.Result) {
 func (l *life) restart(end func(...int)) {
 	end()
 	l.mb.Restart()
-	l.Reconnect()
+	l.CloseConnections()
 }
 
 // sleep lets time pass, in which idle connections close.
 func (l *life) sleep(d time.Duration) {
 	time.Sleep(d)
-	l.Reconnect()
+	l.CloseConnections()
 }
 
 // ends are the ways in which a broker ends.
@@ -368,7 +368,7 @@ func TestRetentionSynonyms(t *testing.T) {
 func TestConnectionsLeaveNothing(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)
-		l.Reconnect()
+		l.CloseConnections()
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		for i := range 500 {
@@ -380,7 +380,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 			if err := c.SendRaw(frame); err != nil {
 				l.Fatalf("%v", err)
 			}
-			l.Reconnect()
+			l.CloseConnections()
 		}
 		l.sleep(time.Minute)
 		synctest.Wait()

@@ -130,7 +130,9 @@ func TestSettingsAreTakenBack(t *testing.T) {
 				mb := brokertest.Start(t)
 				var left string
 				s.ID, s.Alone = "a.sets", true
-				after := scenario.Scenario{ID: "b.reads", Alone: true, Run: func(t *scenario.T) { left = t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) }}
+				after := scenario.Scenario{ID: "b.reads", Alone: true, Run: func(t *scenario.T) {
+					left = t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), key)
+				}}
 				report, err := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}.Run(t.Context(), []scenario.Scenario{s, after})
 				if err != nil {
 					t.Fatal(err)

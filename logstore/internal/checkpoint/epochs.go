@@ -111,17 +111,17 @@ func (e LeaderEpochList) EpochForOffset(offset int64) int32 {
 // Clone returns a copy.
 func (e LeaderEpochList) Clone() LeaderEpochList { return slices.Clone(e) }
 
-// EncodeEpochs returns the content of a leader epoch file.
-func EncodeEpochs(epochs LeaderEpochList) []byte {
+// EncodeLeaderEpochs returns the content of a leader epoch file.
+func EncodeLeaderEpochs(epochs LeaderEpochList) []byte {
 	return encodeEntries(epochs, func(b []byte, e EpochEntry) []byte {
 		b = append(strconv.AppendInt(b, int64(e.Epoch), 10), ' ')
 		return strconv.AppendInt(b, e.Start, 10)
 	})
 }
 
-// DecodeEpochs decodes a leader epoch file. Like Kafka, it drops an entry if a later entry
+// DecodeLeaderEpochs decodes a leader epoch file. Like Kafka, it drops an entry if a later entry
 // conflicts with it.
-func DecodeEpochs(data []byte) (epochs LeaderEpochList, err error) {
+func DecodeLeaderEpochs(data []byte) (epochs LeaderEpochList, err error) {
 	err = decodeEntries(data, 2, func(f []string) string {
 		epoch, err := strconv.ParseInt(f[0], 10, 32)
 		if err != nil || epoch < 0 {
@@ -140,12 +140,12 @@ func DecodeEpochs(data []byte) (epochs LeaderEpochList, err error) {
 	return epochs, nil
 }
 
-// ReadEpochs reads a leader epoch file. A missing file has no epochs.
-func ReadEpochs(fsys vfs.FS, path string) (LeaderEpochList, error) {
-	return decodeFileIfExists(fsys, path, DecodeEpochs)
+// ReadLeaderEpochs reads a leader epoch file. A missing file has no epochs.
+func ReadLeaderEpochs(fsys vfs.FS, path string) (LeaderEpochList, error) {
+	return decodeFileIfExists(fsys, path, DecodeLeaderEpochs)
 }
 
-// WriteEpochs replaces a leader epoch file.
-func WriteEpochs(fsys vfs.FS, path string, epochs LeaderEpochList) error {
-	return vfs.WriteFileAtomic(fsys, path, EncodeEpochs(epochs))
+// WriteLeaderEpochs replaces a leader epoch file.
+func WriteLeaderEpochs(fsys vfs.FS, path string, epochs LeaderEpochList) error {
+	return vfs.WriteFileAtomic(fsys, path, EncodeLeaderEpochs(epochs))
 }

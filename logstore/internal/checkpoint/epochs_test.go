@@ -12,15 +12,15 @@ import (
 func TestEpochsGolden(t *testing.T) {
 	want := LeaderEpochList{{0, 0}, {3, 17}, {9, 1 << 40}}
 	const golden = "0\n3\n0 0\n3 17\n9 1099511627776\n"
-	if diff := cmp.Diff(golden, string(EncodeEpochs(want))); diff != "" {
+	if diff := cmp.Diff(golden, string(EncodeLeaderEpochs(want))); diff != "" {
 		t.Errorf("EncodeEpochs (-want +got):\n%s", diff)
 	}
 	m := vfs.NewMemFS()
-	if got, err := ReadEpochs(m, LeaderEpochs); got != nil || err != nil {
+	if got, err := ReadLeaderEpochs(m, LeaderEpochs); got != nil || err != nil {
 		t.Errorf("missing file: %v, %v", got, err)
 	}
-	mustDo(t, WriteEpochs(m, LeaderEpochs, want))
-	got, err := ReadEpochs(m, LeaderEpochs)
+	mustDo(t, WriteLeaderEpochs(m, LeaderEpochs, want))
+	got, err := ReadLeaderEpochs(m, LeaderEpochs)
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
@@ -43,7 +43,7 @@ func TestDecodeEpochs(t *testing.T) {
 		"-7\n1\n1 5\n":                 {nil, `damaged file, line 1 "-7": the version is not a number from 0 on`},
 		"0\n1\n1 92233720368547758070": {nil, `damaged file, line 3 "1 92233720368547758070": the start offset is not a number from 0 on`},
 	} {
-		got, err := DecodeEpochs([]byte(in))
+		got, err := DecodeLeaderEpochs([]byte(in))
 		if diff := cmp.Diff(want.epochs, got); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", in, diff)
 		}
@@ -154,7 +154,7 @@ func TestEpochsAgainstRecords(t *testing.T) {
 				e.TruncateFromStart(to)
 			},
 			"reload": func(t *rapid.T) {
-				again, err := DecodeEpochs(EncodeEpochs(e))
+				again, err := DecodeLeaderEpochs(EncodeLeaderEpochs(e))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -199,17 +199,17 @@ func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64)
 	}
 }
 
-// FuzzDecodeEpochs holds DecodeEpochs to its contract on any bytes.
+// FuzzDecodeEpochs holds DecodeLeaderEpochs to its contract on any bytes.
 func FuzzDecodeEpochs(f *testing.F) {
 	f.Add([]byte("0\n3\n0 0\n3 17\n9 1099511627776\n"))
 	f.Add([]byte("0\n2\n5 9\n1 5\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		epochs, err := DecodeEpochs(in)
+		epochs, err := DecodeLeaderEpochs(in)
 		checkNamed(t, err)
 		if err != nil {
 			return
 		}
-		again, err := DecodeEpochs(EncodeEpochs(epochs))
+		again, err := DecodeLeaderEpochs(EncodeLeaderEpochs(epochs))
 		if diff := cmp.Diff(epochs, again); diff != "" || err != nil {
 			t.Fatalf("%v (-first +again):\n%s", err, diff)
 		}

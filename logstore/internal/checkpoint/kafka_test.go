@@ -17,7 +17,7 @@ func TestKafkaFiles(t *testing.T) {
 		LogStarts:         offsetsAgain,
 		HighWatermarks:    offsetsAgain,
 		Cleaned:           offsetsAgain,
-		LeaderEpochs:      func(b []byte) ([]byte, error) { v, err := DecodeEpochs(b); return EncodeEpochs(v), err },
+		LeaderEpochs:      func(b []byte) ([]byte, error) { v, err := DecodeLeaderEpochs(b); return EncodeLeaderEpochs(v), err },
 		PartitionMetadata: func(b []byte) ([]byte, error) { v, err := DecodeTopicID(b); return EncodeTopicID(v), err },
 		CleanShutdown: func(b []byte) ([]byte, error) {
 			v, err := DecodeCleanShutdownFile(b)

@@ -12,7 +12,7 @@ import (
 // the write fails, WriteBatches truncates the file to its old size. If the truncation also fails, the
 // error is a *TornWriteError.
 func (s *Segment) WriteBatches(batches []byte) error {
-	if err := s.ensureTimestampsLoaded(); err != nil {
+	if err := s.ensureMaxTimestampsLoaded(); err != nil {
 		return err
 	}
 	f, err := s.data.Pin(false)
@@ -45,15 +45,15 @@ func (s *Segment) Preallocate(n int64) error {
 		return err
 	}
 	defer f.Unpin()
-	if err := f.Allocate(s.size.Load(), n); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err := f.Preallocate(s.size.Load(), n); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
 	return nil
 }
 
-// ensureTimestampsLoaded loads the segment's newest timestamp and the last time index entry. They are
+// ensureMaxTimestampsLoaded loads the segment's newest timestamp and the last time index entry. They are
 // initially unknown for a segment that was opened from disk.
-func (s *Segment) ensureTimestampsLoaded() error {
+func (s *Segment) ensureMaxTimestampsLoaded() error {
 	if s.lastTime.known {
 		return nil
 	}
@@ -125,7 +125,7 @@ func (s *Segment) maybeFlushIndexes() {
 // disk. It is called before the segment is closed for writing and at a clean shutdown. It may
 // be called more than once.
 func (s *Segment) FinalizeIndexes() error {
-	if err := s.ensureTimestampsLoaded(); err != nil {
+	if err := s.ensureMaxTimestampsLoaded(); err != nil {
 		return err
 	}
 	newest, off, err := s.MaxTimestampAndOffset()

@@ -5,10 +5,10 @@ import (
 	"io/fs"
 )
 
-// Rename renames the segment's files so that they end with the given extra suffix, such as ".swap".
+// RenameFilesToSuffix renames the segment's files so that they end with the given extra suffix, such as ".swap".
 // The new suffix replaces any previous extra suffix. Rename starts with the data file, and ignores
 // missing files.
-func (s *Segment) Rename(suffix string) error {
+func (s *Segment) RenameFilesToSuffix(suffix string) error {
 	old := *s.suffix.Load()
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
 		name := s.dir.Join(FileName(s.base, kind))

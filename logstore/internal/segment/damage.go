@@ -39,9 +39,9 @@ func (s *Segment) dropDamagedRangesFrom(pos int64) {
 	s.SetDamagedRanges(slices.DeleteFunc(slices.Clone(s.DamagedRanges()), func(h DamagedRange) bool { return h.From >= pos }))
 }
 
-// skipKnownDamagedRange returns the end of the damaged range that begins at pos. If there is none, it
+// endOfKnownDamagedRange returns the end of the damaged range that begins at pos. If there is none, it
 // returns pos.
-func (s *Segment) skipKnownDamagedRange(pos int64) int64 {
+func (s *Segment) endOfKnownDamagedRange(pos int64) int64 {
 	for _, h := range s.DamagedRanges() {
 		if h.From == pos {
 			return h.To
@@ -114,7 +114,7 @@ func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why er
 	if !ok {
 		return 0, why
 	}
-	if next := s.skipKnownDamagedRange(pos); next != pos {
+	if next := s.endOfKnownDamagedRange(pos); next != pos {
 		return next, nil // The recovery scan already reported this damage.
 	}
 	size := s.Size()

@@ -13,8 +13,8 @@ import (
 // TestFormatPage holds docs/format/indexes.md to what is read from indexes, and to
 // Kafka's own files, which the golden ones are.
 func TestFormatPage(t *testing.T) {
-	for name, decode := range map[string]func(in []byte, n *formattest.FieldAnnotations) []byte{
-		"index": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
+	for name, decode := range map[string]func(in []byte, n *formattest.FieldNameValueList) []byte{
+		"index": func(in []byte, n *formattest.FieldNameValueList) (again []byte) {
 			for ; len(in) > 0; in = in[offsetEntryBytes:] {
 				e := parseOffsetIndexEntry(in)
 				n.Add("relativeOffset", e.rel)
@@ -23,7 +23,7 @@ func TestFormatPage(t *testing.T) {
 			}
 			return again
 		},
-		"timeindex": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
+		"timeindex": func(in []byte, n *formattest.FieldNameValueList) (again []byte) {
 			for ; len(in) > 0; in = in[timeEntryBytes:] {
 				e := parseTimeIndexEntry(in)
 				n.Add("timestamp", e.ts)
@@ -32,7 +32,7 @@ func TestFormatPage(t *testing.T) {
 			}
 			return again
 		},
-		"txnindex": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
+		"txnindex": func(in []byte, n *formattest.FieldNameValueList) (again []byte) {
 			for ; len(in) > 0; in = in[txnEntryBytes:] {
 				a := parseAbortedTxn(in)
 				n.Add("version", 0)
@@ -46,8 +46,8 @@ func TestFormatPage(t *testing.T) {
 		},
 	} {
 		golden := formattest.ReadGoldenFile(t, name+".hex")
-		in, want := golden.Bytes(), golden.Annotations()
-		var got formattest.FieldAnnotations
+		in, want := golden.Bytes(), golden.FieldNamesAndValues()
+		var got formattest.FieldNameValueList
 		again := decode(in, &got)
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s.hex (-said +decoded)\n%s", name, diff)

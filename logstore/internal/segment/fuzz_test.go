@@ -51,7 +51,7 @@ func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex [
 		}
 		*file.size = int64(len(file.bytes))
 	}
-	return Open(NewFilePool(fs, 10, 10), NewDir("/d"), base, interval, have, epoch)
+	return Open(NewFilePool(fs, 10, 10), NewSharedDirPath("/d"), base, interval, have, epoch)
 }
 
 // FuzzRecoverSegment: whatever bytes a crash leaves, the scan ends in a segment of
@@ -89,7 +89,7 @@ func FuzzRecoverSegment(f *testing.F) {
 		}
 		for _, b := range seen {
 			for _, offset := range b {
-				p, ok, err := s.LocateBatch(offset, s.Size())
+				p, ok, err := s.FindBatchByOffset(offset, s.Size())
 				if err != nil || !ok || p.Base != b[0] || p.Next != b[1]+1 {
 					t.Fatalf("offset %d of batch %v is at %+v, %v, %v", offset, b, p, ok, err)
 				}
@@ -129,7 +129,7 @@ func FuzzIndex(f *testing.F) {
 			return // It is made anew.
 		}
 		for offset := int64(100); offset < 141; offset++ {
-			p, ok, err := s.LocateBatch(offset, s.Size())
+			p, ok, err := s.FindBatchByOffset(offset, s.Size())
 			if err != nil || ok != (offset < 140) || ok && p.Base != offset/2*2 {
 				t.Fatalf("offset %d found at %+v, %v, %v", offset, p, ok, err)
 			}

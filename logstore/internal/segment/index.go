@@ -133,7 +133,7 @@ func (x *indexFile) searchWithoutRetry(above func(entry []byte) bool) (i, n int6
 	if stored == 0 || len(tail) > 0 && !above(tail[:x.entrySize]) {
 		return stored + searchEntriesInMemory(tail, x.entrySize, above), n, nil
 	}
-	i, err = x.searchFile(stored, above)
+	i, err = x.searchEntriesOnDisk(stored, above)
 	return i, n, err
 }
 
@@ -146,9 +146,9 @@ func searchEntriesInMemory(entries []byte, size int64, above func([]byte) bool) 
 	}))
 }
 
-// searchFile does a binary search in the first n entries of the file. It reads single entries
+// searchEntriesOnDisk does a binary search in the first n entries of the file. It reads single entries
 // until the remaining range fits into one read.
-func (x *indexFile) searchFile(n int64, above func([]byte) bool) (int64, error) {
+func (x *indexFile) searchEntriesOnDisk(n int64, above func([]byte) bool) (int64, error) {
 	f, err := x.file.Pin(false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, io.ErrUnexpectedEOF

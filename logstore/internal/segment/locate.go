@@ -16,10 +16,10 @@ type BatchPosition struct {
 	SizeBytes  int64
 }
 
-// LocateBatch finds the first batch whose last offset is >= offset, or returns false. The parameter
-// limit is the file position where the search stops. LocateBatch skips damaged bytes. If no valid
+// FindBatchByOffset finds the first batch whose last offset is >= offset, or returns false. The parameter
+// limit is the file position where the search stops. FindBatchByOffset skips damaged bytes. If no valid
 // batch follows them, it returns a *CorruptBatchError.
-func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) {
+func (s *Segment) FindBatchByOffset(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	pos, err := s.findScanStartPosition(w, offset)
@@ -109,10 +109,10 @@ func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, erro
 	return s.base + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
 }
 
-// FindLastBatchBoundary returns the last batch boundary in the file range [from, limit]. A boundary is
+// FindEndOfLastWholeBatch returns the last batch boundary in the file range [from, limit]. A boundary is
 // a position where a batch starts or ends. The range must start at a boundary and must not be
 // empty.
-func (s *Segment) FindLastBatchBoundary(from, limit int64) (int64, error) {
+func (s *Segment) FindEndOfLastWholeBatch(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) > limit })
 	if err != nil {
 		return 0, err
@@ -209,7 +209,7 @@ func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.B
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
-			return nil // LocateBatch reports and skips the damage when a read begins there.
+			return nil // FindBatchByOffset reports and skips the damage when a read begins there.
 		}
 		if err != nil || !visit(h) {
 			return err
@@ -253,7 +253,7 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.s.skipKnownDamagedRange(pos) != pos {
+	if w.s.endOfKnownDamagedRange(pos) != pos {
 		return nil, &CorruptBatchError{w.s.DataFilePath(), pos, "found damaged by a scan"}
 	}
 	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {

@@ -41,22 +41,22 @@ func ParseFileName(name string) (base int64, suffix string, ok bool) {
 	return base, name[digits:], err == nil
 }
 
-// Dir holds the path of a log's directory. All segments of the log share one Dir, so that they all
+// SharedDirPath holds the path of a log's directory. All segments of the log share one Dir, so that they all
 // see the new path if the directory is renamed.
-type Dir struct{ path atomic.Pointer[string] }
+type SharedDirPath struct{ path atomic.Pointer[string] }
 
-// NewDir returns a Dir at path.
-func NewDir(path string) *Dir {
-	d := new(Dir)
+// NewSharedDirPath returns a Dir at path.
+func NewSharedDirPath(path string) *SharedDirPath {
+	d := new(SharedDirPath)
 	d.SetPath(path)
 	return d
 }
 
 // Path returns the current path.
-func (d *Dir) Path() string { return *d.path.Load() }
+func (d *SharedDirPath) Path() string { return *d.path.Load() }
 
 // SetPath sets the path after the directory was renamed.
-func (d *Dir) SetPath(path string) { d.path.Store(&path) }
+func (d *SharedDirPath) SetPath(path string) { d.path.Store(&path) }
 
 // Join returns the path of a file in the directory.
-func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), name) }
+func (d *SharedDirPath) Join(name string) string { return filepath.Join(d.Path(), name) }

@@ -49,7 +49,7 @@ func TestPoolWithoutDescriptors(t *testing.T) {
 	pool := NewFilePool(few, 5, 0)
 	files := make([]*PooledFile, 30)
 	for i := range files {
-		files[i] = &PooledFile{seg: Open(pool, NewDir("/d"), int64(i), 0, FileSizes{}, time.Time{}), kind: ".log"}
+		files[i] = &PooledFile{seg: Open(pool, NewSharedDirPath("/d"), int64(i), 0, FileSizes{}, time.Time{}), kind: ".log"}
 	}
 	var pinned []*FileHandle
 	for _, f := range files[:10] {

@@ -43,7 +43,7 @@ func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Rec
 	size := info.Size()
 	c := recoveryScanner{s: s, r: newReadAheadReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
 	defer c.r.close()
-	valid, err := c.run(past, visit)
+	valid, err := c.scanValidBatches(past, visit)
 	if err != nil {
 		return found, err
 	}
@@ -95,8 +95,8 @@ type recoveryScanner struct {
 	reason error // Why the scan ended before the end of the file.
 }
 
-// run scans the data file and returns the position after the last valid batch.
-func (c *recoveryScanner) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
+// scanValidBatches scans the data file and returns the position after the last valid batch.
+func (c *recoveryScanner) scanValidBatches(past bool, visit func(batch.Batch) error) (valid int64, err error) {
 	for pos := int64(0); pos < c.size; {
 		b, why, err := c.readBatch(pos, past)
 		if err != nil {
@@ -136,7 +136,7 @@ func (c *recoveryScanner) run(past bool, visit func(batch.Batch) error) (valid i
 // is invalid, the second result gives the reason.
 func (c *recoveryScanner) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
-		if why := c.checkOrderWithNextBatch(pos); why != nil {
+		if why := c.checkOffsetAndEpochAgainstNext(pos); why != nil {
 			return nil, why, nil
 		}
 	}
@@ -159,11 +159,11 @@ func (c *recoveryScanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) err
 	return nil
 }
 
-// checkOrderWithNextBatch returns an error if the batch at pos has a damaged offset or leader epoch.
+// checkOffsetAndEpochAgainstNext returns an error if the batch at pos has a damaged offset or leader epoch.
 // The checksum does not cover these fields, so the function compares the batch with its neighbors.
 // The batch counts as damaged if the next batch is in order with the earlier batches, but out of
 // order with the batch at pos.
-func (c *recoveryScanner) checkOrderWithNextBatch(pos int64) error {
+func (c *recoveryScanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {
 		return nil // readValidBatch will report the invalid header.

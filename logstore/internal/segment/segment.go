@@ -16,7 +16,7 @@ const NoTimestamp = -1
 // modify the segment. Any goroutine may call the read-only methods.
 type Segment struct {
 	base     int64
-	dir      *Dir
+	dir      *SharedDirPath
 	pool     *FilePool
 	interval int64 // index.interval.bytes.
 
@@ -84,7 +84,7 @@ type FileSizes struct {
 
 var noSuffix = ""
 
-func newSegment(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment {
+func newSegment(pool *FilePool, dir *SharedDirPath, base, interval int64, now time.Time) *Segment {
 	s := &Segment{base: base, dir: dir, pool: pool, interval: interval, created: now}
 	s.suffix.Store(&noSuffix)
 	file := func(f *PooledFile, kind string) { f.seg, f.kind = s, kind }
@@ -97,7 +97,7 @@ func newSegment(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *
 }
 
 // New returns an empty segment that has no files yet. Call CreateDataFile to create its data file.
-func New(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment {
+func New(pool *FilePool, dir *SharedDirPath, base, interval int64, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.lastTime = optionalInt64{NoTimestamp, true}
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, NoTimestamp, base
@@ -119,7 +119,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	}
 	defer f.Unpin()
 	if reserveBytes > 0 {
-		if err := f.Allocate(0, reserveBytes); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		if err := f.Preallocate(0, reserveBytes); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return errors.Join(err, s.data.remove())
 		}
 		s.reserved = true
@@ -128,7 +128,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 }
 
 // Open returns a Segment for files that already exist on disk. It does not read them.
-func Open(pool *FilePool, dir *Dir, base, interval int64, have FileSizes, now time.Time) *Segment {
+func Open(pool *FilePool, dir *SharedDirPath, base, interval int64, have FileSizes, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.size.Store(have.Log)
 	s.offsets.stored, s.offsets.exists = max(have.Index, 0), have.Index >= 0

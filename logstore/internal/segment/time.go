@@ -22,7 +22,7 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffs
 	if err != nil {
 		return TimestampAndOffset{}, false, err
 	}
-	return s.findRecord(start, limit, func(h batch.Batch) bool {
+	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
 	}, func(offset, recordTS int64) bool {
 		return recordTS >= ts && offset >= from
@@ -36,7 +36,7 @@ func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndO
 	if err != nil {
 		return TimestampAndOffset{}, false, err
 	}
-	return s.findRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
+	return s.findFirstMatchingRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
@@ -57,10 +57,10 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 	return s.lookupPositionByOffset(from)
 }
 
-// findRecord returns the first matching record in the byte range [start, limit). The first callback
+// findFirstMatchingRecord returns the first matching record in the byte range [start, limit). The first callback
 // selects the batches to search, by their header. The second callback decides whether a record
 // matches.
-func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampAndOffset, bool, error) {
+func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampAndOffset, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
@@ -118,7 +118,7 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 	r := newReadAheadReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
-		if pos = s.skipKnownDamagedRange(pos); pos >= limit {
+		if pos = s.endOfKnownDamagedRange(pos); pos >= limit {
 			break
 		}
 		h, err := r.bytesAt(pos, batch.HeaderLen)

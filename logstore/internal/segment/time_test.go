@@ -15,7 +15,7 @@ func TestNewestBesideAppend(t *testing.T) {
 	if err := fs.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := New(NewFilePool(fs, 10, 10), NewDir("/d"), 0, 1, epoch)
+	s := New(NewFilePool(fs, 10, 10), NewSharedDirPath("/d"), 0, 1, epoch)
 	if err := s.CreateDataFile(0); err != nil {
 		t.Fatal(err)
 	}
@@ -27,13 +27,13 @@ func TestNewestBesideAppend(t *testing.T) {
 	if err := s.FinalizeIndexes(); err != nil {
 		t.Fatal(err)
 	}
-	s = Open(NewFilePool(fs, 10, 10), NewDir("/d"), 0, 1, FileSizes{s.Size(), s.offsets.stored, s.times.stored, -1}, epoch)
+	s = Open(NewFilePool(fs, 10, 10), NewSharedDirPath("/d"), 0, 1, FileSizes{s.Size(), s.offsets.stored, s.times.stored, -1}, epoch)
 
 	b := batch.NewBuilder(batch.DefaultHeaderFields(6, 0))
 	want := epoch.UnixMilli() + 1000
 	b.Append(want, nil, nil)
 	appended := false
-	fs.SetBeforeCallHook(func(e vfs.Call) {
+	fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 		if e.Op != vfs.OpRead || appended {
 			return
 		}

@@ -10,7 +10,7 @@ import (
 // index entries of these batches. It syncs the data file, so that a power failure cannot make the
 // removed batches reappear after newer batches.
 func (s *Segment) Truncate(to int64, now time.Time) error {
-	p, ok, err := s.LocateBatch(to, s.Size())
+	p, ok, err := s.FindBatchByOffset(to, s.Size())
 	if err != nil {
 		return err
 	}

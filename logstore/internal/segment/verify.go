@@ -40,7 +40,7 @@ func (s *Segment) CheckAllIndexEntries() error {
 	if err != nil || last.rel < 0 || s.Size() == 0 {
 		return err
 	}
-	at, ok, err := s.LocateBatch(s.base+int64(last.rel), s.Size())
+	at, ok, err := s.FindBatchByOffset(s.base+int64(last.rel), s.Size())
 	if err != nil || !ok {
 		return errors.Join(err, errors.New("last time index entry leads to no batch"))
 	}

@@ -11,7 +11,7 @@
 // from another node, a response, an append or a timer tick. Each call returns Effects. The caller
 // performs them in the order of the fields of Effects, and finishes before it calls Step again. Only
 // two effects are asynchronous: sending requests and syncing the log. The caller reports their
-// completion with the events RequestCompleted and LogSynced. If any effect fails, the node must stop,
+// completion with the events OutboundRequestCompleted and LogSynced. If any effect fails, the node must stop,
 // because the StateMachine assumes that the effect succeeded.
 //
 // StateMachine.NextDeadline returns the time at which the caller must call Step with a Tick, unless

@@ -57,7 +57,7 @@ type Effects struct {
 
 // OutboundRequest is a request to another node.
 type OutboundRequest struct {
-	ID      uint64 // The caller passes this id back in the RequestCompleted event.
+	ID      uint64 // The caller passes this id back in the OutboundRequestCompleted event.
 	To      Peer
 	Request Request
 }

@@ -22,10 +22,10 @@ type RequestReceived struct {
 // RequestID is an id, chosen by the caller, that matches an incoming request with its OutboundResponse.
 type RequestID uint64
 
-// RequestCompleted tells the Raft state machine that one of its outgoing requests got a response or
+// OutboundRequestCompleted tells the Raft state machine that one of its outgoing requests got a response or
 // failed. The caller must deliver exactly one such event per request, within
 // controller.quorum.request.timeout.ms.
-type RequestCompleted struct {
+type OutboundRequestCompleted struct {
 	ID uint64 // The OutboundRequest.ID of the request.
 	// Response is nil if the connection broke, the request timed out or the response was
 	// corrupt. A response that carries an error code is not nil.
@@ -42,9 +42,9 @@ type BatchesAppended struct{ Batches []BatchSummary }
 // LogSynced reports that the log sync requested by Effects.Sync has completed.
 type LogSynced struct{}
 
-// SnapshotTaken reports that this node wrote a new snapshot, or that it deleted old snapshots
+// SnapshotsChanged reports that this node wrote a new snapshot, or that it deleted old snapshots
 // and the records below the oldest remaining snapshot.
-type SnapshotTaken struct {
+type SnapshotsChanged struct {
 	Newest SnapshotID
 	// Oldest is the snapshot at the start of the log. It is zero if the log begins at
 	// offset 0.
@@ -69,12 +69,12 @@ type ResignRequested struct{ Epoch int32 }
 // the caller when it may stop.
 type StopRequested struct{}
 
-func (Tick) isEvent()              {}
-func (RequestReceived) isEvent()   {}
-func (RequestCompleted) isEvent()  {}
-func (BatchesAppended) isEvent()   {}
-func (LogSynced) isEvent()         {}
-func (SnapshotTaken) isEvent()     {}
-func (SnapshotInstalled) isEvent() {}
-func (ResignRequested) isEvent()   {}
-func (StopRequested) isEvent()     {}
+func (Tick) isEvent()                     {}
+func (RequestReceived) isEvent()          {}
+func (OutboundRequestCompleted) isEvent() {}
+func (BatchesAppended) isEvent()          {}
+func (LogSynced) isEvent()                {}
+func (SnapshotsChanged) isEvent()         {}
+func (SnapshotInstalled) isEvent()        {}
+func (ResignRequested) isEvent()          {}
+func (StopRequested) isEvent()            {}

@@ -77,7 +77,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			c.Batches = batchesOf(s.LogEndOffset(), trigger.entries)
 			resp = &c
 		}
-		input = RequestCompleted{ID: requestID(trigger.to), Response: resp}
+		input = OutboundRequestCompleted{ID: requestID(trigger.to), Response: resp}
 	}
 	s.lastID = 100 // New requests can be told from old ones.
 	eff := s.Step(epoch0, testRand(), input)

@@ -66,7 +66,7 @@ func (st *eventHandler) becomeLeader() {
 	for _, id := range granted {
 		change.GrantingVoters = append(change.GrantingVoters, metadata.LeaderChangeVoter{ID: id})
 	}
-	records := append([]metadata.ControlRecord{change}, st.voterRecordsForNewLeader()...)
+	records := append([]metadata.ControlRecord{change}, st.buildInitialVoterSetRecords()...)
 	b := BatchSummary{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
 	for _, r := range records {
 		switch r := r.(type) {
@@ -125,15 +125,15 @@ func (st *eventHandler) onFetchRequest(t RequestID, r *FetchRequest) {
 		st.updateReplicaProgress(r)
 		resp.HighWatermark = st.leader.committed
 	}
-	if !hasUpdateForFollower(r, resp, read) && r.MaxWait > 0 {
+	if !isFetchResponseReady(r, resp, read) && r.MaxWait > 0 {
 		st.waiting = append(slices.Clip(st.waiting), delayedFetch{t, r, st.now.Add(r.MaxWait)})
 		return
 	}
 	st.eff.Answer = append(st.eff.Answer, OutboundResponse{Ticket: t, Response: resp, Read: read})
 }
 
-// hasUpdateForFollower says whether a response tells the follower anything that it does not know.
-func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read OffsetRange) bool {
+// isFetchResponseReady says whether a response tells the follower anything that it does not know.
+func isFetchResponseReady(r *FetchRequest, resp *FetchResponse, read OffsetRange) bool {
 	return read != (OffsetRange{}) || resp.Err != nil || resp.Diverging != nil || resp.Snapshot != nil ||
 		r.HighWatermark < resp.HighWatermark
 }
@@ -168,7 +168,7 @@ func (st *eventHandler) completeDelayedFetches(news bool) {
 		if st.role != Leader {
 			resp.Err = kerr.NotLeaderForPartition // Like Kafka, regardless of the current epoch.
 		}
-		if !hasUpdateForFollower(w.request, resp, read) && st.now.Before(w.until) {
+		if !isFetchResponseReady(w.request, resp, read) && st.now.Before(w.until) {
 			return false
 		}
 		st.eff.Answer = append(st.eff.Answer, OutboundResponse{Ticket: w.ticket, Response: resp, Read: read})
@@ -196,7 +196,7 @@ func (st *eventHandler) updateReplicaProgress(r *FetchRequest) {
 func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	l := &st.leader
 	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p ReplicaProgress) bool {
-		return st.now.Sub(p.heardAt) >= observerTimeout && st.Voters().find(p.Replica) == nil
+		return st.now.Sub(p.heardAt) >= observerTimeout && st.Voters().findVoter(p.Replica) == nil
 	})
 	i := slices.IndexFunc(l.progress, func(p ReplicaProgress) bool { return p.Replica == r })
 	if i < 0 {
@@ -325,7 +325,7 @@ func (s *StateMachine) DescribeQuorum(now time.Time) (voters, observers []Replic
 		voters = append(voters, p)
 	}
 	for _, p := range s.leader.progress {
-		if set.find(p.Replica) == nil && !p.FetchedAt.IsZero() && now.Sub(p.FetchedAt) < observerTimeout {
+		if set.findVoter(p.Replica) == nil && !p.FetchedAt.IsZero() && now.Sub(p.FetchedAt) < observerTimeout {
 			observers = append(observers, p)
 		}
 	}

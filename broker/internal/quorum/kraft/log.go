@@ -130,8 +130,8 @@ func (l *LogSummary) truncate(to int64) {
 	l.VoterSets = l.VoterSets[:countEntriesBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
 }
 
-// pruneEpochsAndVoterSets drops epochs and voter sets that ended below the start of the log.
-func (l *LogSummary) pruneEpochsAndVoterSets() {
+// pruneHistoryBeforeLogStart drops epochs and voter sets that ended below the start of the log.
+func (l *LogSummary) pruneHistoryBeforeLogStart() {
 	if n := countEntriesBelowOffset(l.Epochs, l.Start+1, func(e EpochStartOffset) int64 { return e.Start }); n > 0 {
 		l.Epochs = slices.Clone(l.Epochs[n-1:])
 		l.Epochs[0].Start = l.Start

@@ -118,8 +118,8 @@ type ResponseHeader struct {
 
 func (h *ResponseHeader) header() *ResponseHeader { return h }
 
-// ResponseError returns the error of a response; nil if it has none.
-func ResponseError(r Response) *kerr.Error { return r.header().Err }
+// ErrorFromResponse returns the error of a response; nil if it has none.
+func ErrorFromResponse(r Response) *kerr.Error { return r.header().Err }
 
 // VoteResponse answers a VoteRequest.
 type VoteResponse struct {

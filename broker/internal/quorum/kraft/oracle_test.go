@@ -312,7 +312,7 @@ func (p *play) next() {
 				continue
 			}
 			p.sent = slices.Delete(p.sent, i, i+1)
-			p.compare("failure", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+			p.compare("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		}
 		p.now = p.now.Add(d)
 		p.compare("time", p.state.Step(p.now, p.zero, Tick{}), nil, "time %d", d.Milliseconds())
@@ -395,7 +395,7 @@ func (p *play) request() {
 // respond draws the response to a request that both sides have sent.
 func (p *play) respond(s sentRequest) {
 	if p.rand.IntN(10) == 0 {
-		p.compare("failure", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+		p.compare("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		return
 	}
 	h := ResponseHeader{LeaderID: -1, Epoch: epochOf(s.request)}
@@ -463,6 +463,6 @@ func (p *play) respond(s sentRequest) {
 			f.Topics[0].Partitions[0].RecordBatches = append(f.Topics[0].Partitions[0].RecordBatches, b.Build()...)
 		}
 	}
-	p.compare("response", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
+	p.compare("response", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
 	p.story[max(0, len(p.story)-2)] += fmt.Sprintf(" from node %d: %T%+v", s.to, resp, resp)
 }

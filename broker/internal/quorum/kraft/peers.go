@@ -149,8 +149,8 @@ func (st *eventHandler) sendLeaderDiscoveryFetch() {
 	}
 }
 
-// onRequestCompleted handles the response to a request, unless the request is obsolete.
-func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
+// onOutboundRequestCompleted handles the response to a request, unless the request is obsolete.
+func (st *eventHandler) onOutboundRequestCompleted(ev OutboundRequestCompleted) {
 	i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.request == ev.ID })
 	if i < 0 {
 		return // The node has changed its role since it sent the request.

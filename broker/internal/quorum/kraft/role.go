@@ -25,7 +25,7 @@ func (st *eventHandler) becomeUnattached(epoch, leaderID int32) {
 	st.enterRole(Unattached)
 	st.setEpochAndLeader(epoch, leaderID, Endpoint{})
 	if left.IsZero() {
-		left = st.now.Add(st.electionTimeout())
+		left = st.now.Add(st.randomElectionTimeout())
 	}
 	st.timers[electionTimer] = left
 }
@@ -52,7 +52,7 @@ func (st *eventHandler) setEpochAndLeader(epoch, leaderID int32, at Endpoint) {
 // known leader.
 func (st *eventHandler) becomeProspective() {
 	st.enterRole(Prospective)
-	st.setTimer(electionTimer, st.electionTimeout())
+	st.setTimer(electionTimer, st.randomElectionTimeout())
 	st.votes.recordVote(st.cfg.Replica.ID, true)
 	st.countVotes()
 }
@@ -62,7 +62,7 @@ func (st *eventHandler) becomeCandidate() {
 	st.enterRole(Candidate)
 	st.setEpochAndLeader(st.election.Epoch+1, -1, Endpoint{})
 	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
-	st.setTimer(electionTimer, st.electionTimeout())
+	st.setTimer(electionTimer, st.randomElectionTimeout())
 	st.votes.recordVote(st.cfg.Replica.ID, true)
 	st.countVotes()
 }
@@ -111,7 +111,7 @@ func (st *eventHandler) resign() {
 	successors := st.preferredSuccessors()
 	st.enterRole(Resigned)
 	st.resigned.successors = successors
-	st.setTimer(electionTimer, st.electionTimeout())
+	st.setTimer(electionTimer, st.randomElectionTimeout())
 }
 
 // onEndQuorumEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping

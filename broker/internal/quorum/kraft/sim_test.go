@@ -189,7 +189,7 @@ func (c *simCluster) start(n *simNode) {
 	}
 	log := logOf(n.log)
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
-	log.pruneEpochsAndVoterSets()
+	log.pruneHistoryBeforeLogStart()
 	var eff Effects
 	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), PersistedState{n.election, log})
 	c.carryOut(n, eff, nil)
@@ -287,7 +287,7 @@ func (c *simCluster) send(n *simNode, s OutboundRequest) {
 		if f, ok := resp.(*FetchResponse); ok && len(entries) > 0 {
 			f.Batches = batchesOf(s.Request.(*FetchRequest).Offset, entries)
 		}
-		c.step(n, RequestCompleted{ID: s.ID, Response: resp}, entries)
+		c.step(n, OutboundRequestCompleted{ID: s.ID, Response: resp}, entries)
 	}
 	c.after(2*time.Second, n, func() { answer(nil, nil) })
 	copies := 1
@@ -425,7 +425,7 @@ func (c *simCluster) snapshot(n *simNode) {
 	if c.rand.IntN(2) == 0 {
 		n.oldest = n.newest
 	}
-	c.step(n, SnapshotTaken{Newest: n.newest, Oldest: n.oldest}, nil)
+	c.step(n, SnapshotsChanged{Newest: n.newest, Oldest: n.oldest}, nil)
 }
 
 // split leaves a majority of the voters connected. The other links are cut by chance, many

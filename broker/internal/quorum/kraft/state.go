@@ -167,7 +167,7 @@ func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*Sta
 	st := &eventHandler{StateMachine: s, now: now, rand: rnd}
 	before := *s
 	st.chooseInitialRole()
-	st.runTimersAndFinalizeEffects(&before)
+	st.finishStep(&before)
 	return s, st.eff
 }
 
@@ -185,7 +185,7 @@ func (st *eventHandler) chooseInitialRole() {
 		// record. So it resigns.
 		st.role = Resigned
 		st.leaderEndpoint = st.localEndpoint()
-		st.setTimer(electionTimer, st.electionTimeout())
+		st.setTimer(electionTimer, st.randomElectionTimeout())
 	case st.election.LeaderID >= 0 && st.voterEndpoint(st.election.LeaderID) != Endpoint{}:
 		st.role = Follower
 		st.leaderEndpoint = st.voterEndpoint(st.election.LeaderID)
@@ -195,7 +195,7 @@ func (st *eventHandler) chooseInitialRole() {
 		// lost records in the restart, so the votes that it received are no longer valid. It still
 		// remembers that it voted for itself.
 		st.role = Unattached
-		st.setTimer(electionTimer, st.electionTimeout())
+		st.setTimer(electionTimer, st.randomElectionTimeout())
 	}
 }
 
@@ -212,15 +212,15 @@ func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	case Tick:
 	case RequestReceived:
 		st.onRequest(ev)
-	case RequestCompleted:
-		st.onRequestCompleted(ev)
+	case OutboundRequestCompleted:
+		st.onOutboundRequestCompleted(ev)
 	case BatchesAppended:
 		st.onBatchesAppended(ev)
 	case LogSynced:
 		st.onLogSynced()
-	case SnapshotTaken:
+	case SnapshotsChanged:
 		s.log.Start, s.log.Newest, s.log.Oldest = ev.Oldest.End, ev.Newest, ev.Oldest
-		s.log.pruneEpochsAndVoterSets()
+		s.log.pruneHistoryBeforeLogStart()
 	case SnapshotInstalled:
 		st.onSnapshotInstalled(ev)
 	case ResignRequested:
@@ -235,14 +235,14 @@ func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	default:
 		panic(fmt.Sprintf("BUG: metadata quorum stepped with an unknown event %T", ev))
 	}
-	st.runTimersAndFinalizeEffects(&before)
+	st.finishStep(&before)
 	return st.eff
 }
 
-// runTimersAndFinalizeEffects runs after each event. It handles expired timers and sends the requests that
+// finishStep runs after each event. It handles expired timers and sends the requests that
 // are due. It then records in the Effects result whether the election state, the high watermark or
 // the leader has changed.
-func (st *eventHandler) runTimersAndFinalizeEffects(before *StateMachine) {
+func (st *eventHandler) finishStep(before *StateMachine) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
 		}
@@ -315,7 +315,7 @@ func (st *eventHandler) handleTimeouts() bool {
 			// Wait, so that another voter can start an election first. This node may have resigned
 			// because the other voters cannot connect to it. Its outgoing vote requests could still
 			// work, so without the wait it could be elected again.
-			st.setTimer(electionTimer, st.electionTimeout())
+			st.setTimer(electionTimer, st.randomElectionTimeout())
 			return true
 		}
 	}
@@ -369,9 +369,9 @@ func (st *eventHandler) isTimerExpired(t timerKind) bool {
 	return !st.timers[t].IsZero() && !st.now.Before(st.timers[t])
 }
 
-// electionTimeout returns a new random timeout for each election, so that two candidates do
+// randomElectionTimeout returns a new random timeout for each election, so that two candidates do
 // not split the vote repeatedly.
-func (st *eventHandler) electionTimeout() time.Duration {
+func (st *eventHandler) randomElectionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
 		// A new cluster uses a short timeout to elect its first leader quickly. If a leader already

@@ -70,7 +70,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 		}
 		// Delay this node's own election, because the candidate that just got this node's vote has at
 		// least the same chance to win.
-		st.setTimer(electionTimer, st.electionTimeout())
+		st.setTimer(electionTimer, st.randomElectionTimeout())
 	}
 	return &VoteResponse{ResponseHeader: st.responseHeader(nil), Granted: granted}
 }

@@ -13,7 +13,7 @@ func TestVotes(t *testing.T) {
 		log[i].epoch = 3
 	}
 	fetched := func(s *StateMachine) {
-		s.Step(epoch0, testRand(), RequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
+		s.Step(epoch0, testRand(), OutboundRequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
 			ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}}, HighWatermark: 5,
 		}})
 	}

@@ -39,8 +39,8 @@ func haveSameEndpointsAndVersions(a, b metadata.VoterNode) bool {
 
 func replicaKeyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.DirectoryID} }
 
-// find returns the voter that matches the replica key, or nil if there is none.
-func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
+// findVoter returns the voter that matches the replica key, or nil if there is none.
+func (v VoterSet) findVoter(r ReplicaKey) *metadata.VoterNode {
 	for i := range v.Voters {
 		if voterMatchesReplica(&v.Voters[i], r) {
 			return &v.Voters[i]
@@ -50,7 +50,7 @@ func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 }
 
 // isVoter reports whether this node is in the current voter set.
-func (s *StateMachine) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
+func (s *StateMachine) isVoter() bool { return s.Voters().findVoter(s.cfg.Replica) != nil }
 
 // isOnlyVoter reports whether this node is the only voter in the quorum.
 func (s *StateMachine) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
@@ -85,10 +85,10 @@ func (s *StateMachine) findControllerEndpoint(endpoints []metadata.VoterEndpoint
 // maxKRaftVersion is the newest kraft.version that this release supports.
 const maxKRaftVersion = 1
 
-// voterRecordsForNewLeader returns the control records that a new leader writes to store the voter
+// buildInitialVoterSetRecords returns the control records that a new leader writes to store the voter
 // set in the log. The records are needed in two cases: the voter set exists only in the bootstrap
 // snapshot, or the leader's own entry in the set is out of date. Otherwise the result is nil.
-func (s *StateMachine) voterRecordsForNewLeader() []metadata.ControlRecord {
+func (s *StateMachine) buildInitialVoterSetRecords() []metadata.ControlRecord {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {
 		return nil

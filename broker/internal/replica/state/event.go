@@ -73,8 +73,8 @@ type LowWatermarkWaitRequested struct {
 	Offset int64
 }
 
-// WaitCanceled cancels a CommitWaitRequested or LowWatermarkWaitRequested.
-type WaitCanceled struct{ Ticket WaiterID }
+// OffsetWaitCanceled cancels a CommitWaitRequested or LowWatermarkWaitRequested.
+type OffsetWaitCanceled struct{ Ticket WaiterID }
 
 // FollowerFetchServed reports that the leader served a follower's fetch. Do not report fetches
 // that were answered with an error or a diverging epoch, because their fetch offset does not
@@ -183,7 +183,7 @@ func (LogFlushed) isEvent()                     {}
 func (LogStartAdvanced) isEvent()               {}
 func (CommitWaitRequested) isEvent()            {}
 func (LowWatermarkWaitRequested) isEvent()      {}
-func (WaitCanceled) isEvent()                   {}
+func (OffsetWaitCanceled) isEvent()             {}
 func (FollowerFetchServed) isEvent()            {}
 func (ISRCheckTick) isEvent()                   {}
 func (AlterPartitionResponseReceived) isEvent() {}

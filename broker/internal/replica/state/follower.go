@@ -8,7 +8,7 @@ import (
 // followerFetchState tracks how a follower is fetching from its leader. It holds no fetch offset,
 // because the next fetch always begins at the end of the follower's log.
 type followerFetchState struct {
-	status fetchStatus
+	status followerFetchPhase
 	after  time.Time     // No fetch before this time, after a failure.
 	early  time.Duration // Last backoff after a failure of kind Early in this leader epoch.
 
@@ -28,10 +28,10 @@ type followerFetchState struct {
 // Also, producers with acks=all are blocked during the backoff.
 const firstEarlyPause = 10 * time.Millisecond
 
-type fetchStatus int8
+type followerFetchPhase int8
 
 const (
-	notFetching fetchStatus = iota // There is no leader.
+	notFetching followerFetchPhase = iota // There is no leader.
 	fetching
 	writing // A response is being appended.
 	cutting // The log is being truncated.
@@ -73,7 +73,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 
 // NextFetchRequest returns the next request to the leader, if there is one.
 func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
-	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.committableEndOffset() < s.end {
+	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
 		return FetchRequest{}, false
 	}
 	return FetchRequest{
@@ -132,7 +132,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		eff.Append = true
 		return eff
 	}
-	s.adoptLeaderOffsets(&eff)
+	s.adoptLeaderWatermarkAndLogStart(&eff)
 	return eff
 }
 
@@ -236,7 +236,7 @@ func (s *ReplicaStateMachine) onFollowerLogAppended(ev FollowerLogAppended) Effe
 	s.end = ev.End
 	s.fetch.status = fetching
 	eff.Flush = s.needsFlush()
-	s.adoptLeaderOffsets(&eff)
+	s.adoptLeaderWatermarkAndLogStart(&eff)
 	return eff
 }
 
@@ -252,9 +252,9 @@ func (s *ReplicaStateMachine) onFollowerAppendFailed(now time.Time, ev FollowerA
 	return eff
 }
 
-// adoptLeaderOffsets adopts the leader's high watermark and log start offset, but never moves
+// adoptLeaderWatermarkAndLogStart adopts the leader's high watermark and log start offset, but never moves
 // them beyond the end of the follower's log.
-func (s *ReplicaStateMachine) adoptLeaderOffsets(eff *Effects) {
+func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(eff *Effects) {
 	s.adoptLeaderHighWatermark(eff)
 	// The log start offset must not pass the high watermark, because records above the high
 	// watermark may still be truncated.
@@ -269,7 +269,7 @@ func (s *ReplicaStateMachine) adoptLeaderOffsets(eff *Effects) {
 // the value: a new leader may report a lower high watermark, but still has all committed
 // records.
 func (s *ReplicaStateMachine) adoptLeaderHighWatermark(eff *Effects) {
-	if hw := min(s.fetch.leaderHW, s.committableEndOffset()); hw > s.hw {
+	if hw := min(s.fetch.leaderHW, s.highWatermarkUpperBound()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw
 	}

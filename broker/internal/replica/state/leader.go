@@ -78,13 +78,13 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 		// applied it already or will reject it as stale.
 		s.pending = nil
 	}
-	s.setFollowers(a.Replicas)
+	s.rebuildFollowerList(a.Replicas)
 	if newEpoch || anew {
 		// Record the start of the new leader epoch now, before any record is written. The leader needs it
 		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
 		eff.AssignEpoch = a.LeaderEpoch
-		s.resetFollowers(now, anew)
+		s.resetFollowerProgress(now, anew)
 	}
 	s.advanceHighWatermark(now, &eff)
 	s.completeLowWatermarkWaiters(&eff)
@@ -94,9 +94,9 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 	return eff
 }
 
-// setFollowers rebuilds the follower list from the partition's replicas. Existing followers keep
+// rebuildFollowerList rebuilds the follower list from the partition's replicas. Existing followers keep
 // their replication progress.
-func (s *ReplicaStateMachine) setFollowers(replicas []int32) {
+func (s *ReplicaStateMachine) rebuildFollowerList(replicas []int32) {
 	old := s.followers
 	s.followers = make([]FollowerProgress, 0, len(replicas))
 	for _, id := range replicas {
@@ -111,13 +111,13 @@ func (s *ReplicaStateMachine) setFollowers(replicas []int32) {
 	}
 }
 
-// resetFollowers resets the followers' progress at the start of a leader epoch. In-sync followers
+// resetFollowerProgress resets the followers' progress at the start of a leader epoch. In-sync followers
 // then have Config.LagTime to send a fetch.
 //
 // If anew is true, this broker has just become the leader, and it discards the followers' offsets.
 // Otherwise it was also the leader in the previous epoch. It then keeps the offsets, because they are
 // still valid.
-func (s *ReplicaStateMachine) resetFollowers(now time.Time, anew bool) {
+func (s *ReplicaStateMachine) resetFollowerProgress(now time.Time, anew bool) {
 	for i := range s.followers {
 		p := &s.followers[i]
 		if anew {
@@ -199,7 +199,7 @@ func (s *ReplicaStateMachine) updateWatermarks(now time.Time) Effects {
 // (KIP-966).
 func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) {
 	if len(s.isr) >= s.minISR() {
-		hw := s.committableEndOffset()
+		hw := s.highWatermarkUpperBound()
 		for i := range s.followers {
 			p := &s.followers[i]
 			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.isISREligible(p)) {

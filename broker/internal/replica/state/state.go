@@ -128,7 +128,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		return s.onLogStartAdvanced(ev)
 	case LowWatermarkWaitRequested:
 		return s.onLowWatermarkWaitRequested(ev)
-	case WaitCanceled:
+	case OffsetWaitCanceled:
 		s.waits.remove(ev.Ticket)
 		s.lowWaits.remove(ev.Ticket)
 		return newEmptyEffects()
@@ -168,11 +168,11 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 
 // needsFlush reports whether the log has records that cannot be committed until they are
 // synced.
-func (s *ReplicaStateMachine) needsFlush() bool { return s.committableEndOffset() < s.end }
+func (s *ReplicaStateMachine) needsFlush() bool { return s.highWatermarkUpperBound() < s.end }
 
-// committableEndOffset returns the highest value that the local log allows for the high watermark.
+// highWatermarkUpperBound returns the highest value that the local log allows for the high watermark.
 // This is the synced offset if Config.FlushedOnly is set, and otherwise the log end offset.
-func (s *ReplicaStateMachine) committableEndOffset() int64 {
+func (s *ReplicaStateMachine) highWatermarkUpperBound() int64 {
 	if s.cfg.FlushedOnly {
 		return s.flushed
 	}

@@ -251,7 +251,7 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 	for ticket, offset := range map[WaiterID]int64{1: 5, 2: 3, 3: 9, 4: 4} {
 		s.Step(epoch0, CommitWaitRequested{Ticket: ticket, Offset: offset})
 	}
-	s.Step(epoch0, WaitCanceled{Ticket: 4})
+	s.Step(epoch0, OffsetWaitCanceled{Ticket: 4})
 	tickets := func(eff Effects) (ts []WaiterID) {
 		for _, a := range eff.Answers {
 			ts = append(ts, a.Ticket)

@@ -18,7 +18,7 @@ type PasswordVerifier func(ctx context.Context, user, password string) error
 // the user name by mistake.
 var errUnknownUser = errors.New("the user does not exist")
 
-func wrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
+func newWrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
 
 // NewStaticPasswordVerifier returns a PasswordVerifier that uses a fixed map of user names to passwords.
 func NewStaticPasswordVerifier(passwords map[string]string) PasswordVerifier {
@@ -33,7 +33,7 @@ func NewStaticPasswordVerifier(passwords map[string]string) PasswordVerifier {
 		case !exists:
 			return errUnknownUser
 		case !equal:
-			return wrongPasswordError(user)
+			return newWrongPasswordError(user)
 		}
 		return nil
 	}

@@ -57,7 +57,7 @@ var (
 )
 
 func tokenAuth(secret, id string) scramclient.Auth {
-	return scramclient.Auth{User: id, Pass: base64.StdEncoding.EncodeToString(scram.TokenHMAC(secret, id)), IsToken: true}
+	return scramclient.Auth{User: id, Pass: base64.StdEncoding.EncodeToString(scram.DelegationTokenHMAC(secret, id)), IsToken: true}
 }
 
 // runSCRAMClient logs in with franz-go, which also verifies the broker's signature. It returns nil if the last message fails.

@@ -62,7 +62,7 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 	case a.missing != nil:
 		return a.missing
 	case !equal:
-		return wrongPasswordError(a.identity.User)
+		return newWrongPasswordError(a.identity.User)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (u *UserAuthenticator) delegationTokenAccount(ctx context.Context, now time
 		// salts.
 		return u.newDecoyAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
 	}
-	password := base64.StdEncoding.EncodeToString(scram.TokenHMAC(u.tokenSecret, id))
+	password := base64.StdEncoding.EncodeToString(scram.DelegationTokenHMAC(u.tokenSecret, id))
 	c, err := u.hashPassword(ctx, m, password, []byte(rand.Text()), scram.MinIterations)
 	if err != nil {
 		return u.newDecoyAccount(m, id, err)

@@ -95,12 +95,12 @@ func (w *Window) Acknowledge(now time.Duration, rules DeliveryPolicy, member str
 		e.change = pendingStateChange{stage: changeQueued, target: rules.stateAfterAck(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
 		queued = true
 	})
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 	return queued, nil
 }
 
 // checkMemberHoldsLocks returns an error if the member does not hold the lock of an offset that it
-// acknowledges. Offsets that were deleted from the log and archived by SkipDeletedOffsets need no
+// acknowledges. Offsets that were deleted from the log and archived by ArchiveDeletedOffsets need no
 // lock.
 func (w *Window) checkMemberHoldsLocks(member string, a Acknowledgement) error {
 	if len(w.entries) == 0 {
@@ -111,7 +111,7 @@ func (w *Window) checkMemberHoldsLocks(member string, a Acknowledgement) error {
 	}
 	for _, e := range findOverlappingEntries(w.entries, OffsetRange{a.First, a.Last + 1}) {
 		deleted := e.state.isFinal() && min(e.End, a.Last+1) <= w.logStart
-		if !deleted && (!e.isStableInState(Acquired) || e.owner != member) {
+		if !deleted && (!e.hasStateAndNoPendingChange(Acquired) || e.owner != member) {
 			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
 		}
 	}
@@ -145,19 +145,19 @@ func (w *Window) ReleaseExpiredLocks(now time.Duration, rules DeliveryPolicy) bo
 
 func (w *Window) releaseLocks(rules DeliveryPolicy, matches func(*windowEntry) bool) (queued bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isStableInState(Acquired) && matches(e) {
+		if e := &w.entries[i]; e.hasStateAndNoPendingChange(Acquired) && matches(e) {
 			e.change = pendingStateChange{stage: changeQueued, target: rules.stateAfterAck(Release, e.deliveries)}
 			queued = true
 		}
 	}
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 	return queued
 }
 
 // NextLockExpiry returns when ReleaseExpiredLocks must be called next, or false if there are no locks.
 func (w *Window) NextLockExpiry() (earliest time.Duration, found bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isStableInState(Acquired) && (!found || e.lockExpiry < earliest) {
+		if e := &w.entries[i]; e.hasStateAndNoPendingChange(Acquired) && (!found || e.lockExpiry < earliest) {
 			earliest, found = e.lockExpiry, true
 		}
 	}

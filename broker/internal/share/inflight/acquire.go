@@ -41,12 +41,12 @@ func (w *Window) NextAcquirableOffset(rules DeliveryPolicy) (int64, bool) {
 			return w.entries[i].First, true
 		}
 	}
-	return w.end, w.remainingCapacity(rules) > 0
+	return w.end, w.remainingInFlightCapacity(rules) > 0
 }
 
-// remainingCapacity returns how many more offsets may be in flight. It is negative if the limit is
+// remainingInFlightCapacity returns how many more offsets may be in flight. It is negative if the limit is
 // already exceeded.
-func (w *Window) remainingCapacity(rules DeliveryPolicy) int64 {
+func (w *Window) remainingInFlightCapacity(rules DeliveryPolicy) int64 {
 	return rules.MaxInFlight - (w.end - w.start)
 }
 
@@ -61,7 +61,7 @@ func (w *Window) OffsetsToRead(rules DeliveryPolicy, maxRecords int64) OffsetRan
 			maxRecords -= e.Len()
 		}
 	}
-	if more := min(maxRecords, w.remainingCapacity(rules)); more > 0 {
+	if more := min(maxRecords, w.remainingInFlightCapacity(rules)); more > 0 {
 		end = w.end + more
 	}
 	return OffsetRange{first, end}
@@ -75,7 +75,7 @@ func (w *Window) OffsetsToRead(rules DeliveryPolicy, maxRecords int64) OffsetRan
 func (w *Window) Acquire(now time.Duration, rules DeliveryPolicy, demand AcquireRequest, batches []LogBatch) []AcquiredRange {
 	a := acquisitionPlan{AcquireRequest: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
 	rest := OffsetRange{max(batches[0].First, w.start), batches[len(batches)-1].End}
-	if room := w.remainingCapacity(rules); room > 0 {
+	if room := w.remainingInFlightCapacity(rules); room > 0 {
 		a.remaining = min(a.remaining, room)
 	} else {
 		rest.End = min(rest.End, w.end)
@@ -190,7 +190,7 @@ func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisitionPlan) (d
 			aborted = append(aborted, b.OffsetRange)
 		}
 	}
-	w.updateEntriesInRanges(aborted, archiveIfAvailable)
+	w.updateEntriesInRanges(aborted, archiveEntryIfAvailable)
 	w.updateEntriesInRanges(a.planned, func(_ int, e *windowEntry) {
 		if e.state == Available {
 			e.state, e.owner, e.lockExpiry = Acquired, a.Member, expiry
@@ -198,11 +198,11 @@ func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisitionPlan) (d
 			deliveries = append(deliveries, AcquiredRange{e.OffsetRange, e.deliveries})
 		}
 	})
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 	return deliveries
 }
 
-func archiveIfAvailable(_ int, e *windowEntry) {
+func archiveEntryIfAvailable(_ int, e *windowEntry) {
 	if e.state == Available {
 		e.state = Archived
 	}

@@ -91,7 +91,7 @@ func (s *simulation) acquire(t *rapid.T, demand AcquireRequest, maxBatches int) 
 		return nil
 	}
 	batches := s.log[first:min(first+maxBatches, max(first, BatchIndexForOffset(s.log, wanted.End-1))+1)]
-	s.window.SkipCompactedOffsets(OffsetRange{wanted.First, batches[0].First})
+	s.window.ArchiveCompactedOffsets(OffsetRange{wanted.First, batches[0].First})
 	deliveries := s.window.Acquire(s.now, s.rules, demand, batches)
 	for _, d := range deliveries {
 		if demand.MaxRecords -= d.Len(); demand.Exact && demand.MaxRecords < 0 || d.First < batches[0].First || d.End > batches[len(batches)-1].End {

@@ -80,8 +80,8 @@ type deliveryStatus struct {
 	change     pendingStateChange
 }
 
-// isStableInState reports whether the offsets have the given state and no change is under way.
-func (s *deliveryStatus) isStableInState(state RecordState) bool {
+// hasStateAndNoPendingChange reports whether the offsets have the given state and no change is under way.
+func (s *deliveryStatus) hasStateAndNoPendingChange(state RecordState) bool {
 	return s.state == state && s.change.stage == noChange
 }
 
@@ -119,7 +119,7 @@ func RestoreWindow(start int64, stored []StateBatch, rules DeliveryPolicy) (*Win
 		w.entries = append(w.entries, windowEntry{s.OffsetRange, deliveryStatus{chunk: s.OffsetRange, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
 		w.end = s.End
 	}
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 	return w, nil
 }
 
@@ -133,31 +133,33 @@ func (w *Window) IsIdle() bool {
 	return !slices.ContainsFunc(w.entries, func(e windowEntry) bool { return e.state == Acquired || e.state == Archiving })
 }
 
-// SkipDeletedOffsets archives the offsets before the start of the log, even if a member has
+// ArchiveDeletedOffsets archives the offsets before the start of the log, even if a member has
 // acquired them. Deleted records cannot be redelivered, so they would keep the group's start offset
 // from advancing.
-func (w *Window) SkipDeletedOffsets(logStart int64) {
+func (w *Window) ArchiveDeletedOffsets(logStart int64) {
 	w.logStart = logStart
-	w.skipOffsets(OffsetRange{0, logStart}, func(_ int, e *windowEntry) {
-		if e.state == Available || e.isStableInState(Acquired) {
+	w.archiveOffsetGap(OffsetRange{0, logStart}, func(_ int, e *windowEntry) {
+		if e.state == Available || e.hasStateAndNoPendingChange(Acquired) {
 			e.state = Archived
 		}
 	})
 }
 
-// SkipCompactedOffsets handles a range of offsets whose records were removed by log compaction. It
+// ArchiveCompactedOffsets handles a range of offsets whose records were removed by log compaction. It
 // changes the offsets in the state Available to Archived.
-func (w *Window) SkipCompactedOffsets(gap OffsetRange) { w.skipOffsets(gap, archiveIfAvailable) }
+func (w *Window) ArchiveCompactedOffsets(gap OffsetRange) {
+	w.archiveOffsetGap(gap, archiveEntryIfAvailable)
+}
 
-// skipOffsets archives a range of offsets that has no records. The change is not sent to the share
+// archiveOffsetGap archives a range of offsets that has no records. The change is not sent to the share
 // coordinator, because the next leader will see the same gap in the log.
-func (w *Window) skipOffsets(gap OffsetRange, archive func(int, *windowEntry)) {
+func (w *Window) archiveOffsetGap(gap OffsetRange, archive func(int, *windowEntry)) {
 	if gap.End <= max(gap.First, w.start) {
 		return
 	}
 	w.extendTo(gap.End)
 	w.updateEntriesInRanges([]OffsetRange{gap}, archive)
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 }
 
 // extendTo extends the window up to the given end offset. The added offsets are in the state
@@ -202,9 +204,9 @@ func (w *Window) updateEntriesInRanges(ranges []OffsetRange, modify func(int, *w
 	}
 }
 
-// trimAndMergeEntries advances the start offset past acknowledged and archived records. It also
+// advanceStartAndMergeEntries advances the start offset past acknowledged and archived records. It also
 // merges adjacent entries that have the same status.
-func (w *Window) trimAndMergeEntries() {
+func (w *Window) advanceStartAndMergeEntries() {
 	kept, next := w.entries[:0], w.start
 	for _, e := range w.entries {
 		if e.First != next || e.End <= e.First {

@@ -119,7 +119,7 @@ func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.BeginStateWrite()
-			w.SkipDeletedOffsets(15)
+			w.ArchiveDeletedOffsets(15)
 			if _, err := w.Acknowledge(0, defaultRules, "b", []Acknowledgement{c.ack}); !errors.Is(err, c.wantErr) {
 				t.Errorf("got %v, want %v", err, c.wantErr)
 			}

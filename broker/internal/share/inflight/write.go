@@ -4,16 +4,16 @@ import "math"
 
 // pendingStateChange is a change of state that is not stored yet.
 type pendingStateChange struct {
-	stage    stateChangeStage
+	stage    stateWriteProgress
 	target   RecordState
 	byMember bool // An acknowledgement asked for the change.
 	rejected bool // That acknowledgement has the type Reject.
 }
 
-type stateChangeStage int8
+type stateWriteProgress int8
 
 const (
-	noChange stateChangeStage = iota
+	noChange stateWriteProgress = iota
 	changeQueued
 	changeBeingWritten
 )
@@ -69,7 +69,7 @@ func (w *Window) FinishStateWrite(stored bool) {
 			e.change = pendingStateChange{}
 		}
 	}
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 }
 
 // DeadLetter is a range of records that must be written to the dead-letter topic.
@@ -82,7 +82,7 @@ type DeadLetter struct {
 // PendingDeadLetters returns the records that wait for the dead-letter topic, sorted by offset.
 func (w *Window) PendingDeadLetters() (letters []DeadLetter) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isStableInState(Archiving) {
+		if e := &w.entries[i]; e.hasStateAndNoPendingChange(Archiving) {
 			letters = append(letters, DeadLetter{e.OffsetRange, e.deliveries, e.rejected})
 		}
 	}
@@ -99,5 +99,5 @@ func (w *Window) ArchiveDeadLetters(letters []DeadLetter, end int64) {
 		}
 	}
 	w.updateEntriesInRanges(written, func(_ int, e *windowEntry) { e.change = pendingStateChange{stage: changeQueued, target: Archived} })
-	w.trimAndMergeEntries()
+	w.advanceStartAndMergeEntries()
 }

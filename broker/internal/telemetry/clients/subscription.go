@@ -40,8 +40,8 @@ type ClientInfo struct {
 	Address, Port                 string
 }
 
-// matchableProperties returns the values that the setting "match" can refer to.
-func (c ClientInfo) matchableProperties() map[string]string {
+// matchSelectorValues returns the values that the setting "match" can refer to.
+func (c ClientInfo) matchSelectorValues() map[string]string {
 	return map[string]string{
 		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
 		"client_software_name": c.SoftwareName, "client_software_version": c.SoftwareVersion,
@@ -99,7 +99,7 @@ type MergedSubscription struct {
 }
 
 func mergeMatchingSubscriptions(subscriptions []Subscription, c ClientInfo) MergedSubscription {
-	a, properties := MergedSubscription{Interval: maxInterval}, c.matchableProperties()
+	a, properties := MergedSubscription{Interval: maxInterval}, c.matchSelectorValues()
 	for _, s := range subscriptions {
 		if s.matches(properties) {
 			a.Prefixes, a.Interval = append(a.Prefixes, s.prefixes...), min(a.Interval, s.interval)

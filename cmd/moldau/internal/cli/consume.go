@@ -77,7 +77,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			return err
 		}
 		opts = append(opts, kgo.ConsumerGroup(f.group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(reset), kgo.DisableAutoCommit())
-		opts = append(opts, r.rebalanceCallbacks()...)
+		opts = append(opts, r.rebalanceCallbackOptions()...)
 	}
 	if f.group == "" || !f.follow {
 		starts, ends, err := a.resolveConsumeRange(cmd, topic, f)

@@ -71,9 +71,9 @@ func (r *topicReader) assignPartitions(starts map[int32]int64) {
 	r.mu.assigned = true
 }
 
-// rebalanceCallbacks returns the client options that keep the reader informed of its consumer group
+// rebalanceCallbackOptions returns the client options that keep the reader informed of its consumer group
 // assignment.
-func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
+func (r *topicReader) rebalanceCallbackOptions() []kgo.Opt {
 	given := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
 		if len(parts[r.topic]) == 0 {
 			r.assignPartitions(nil)

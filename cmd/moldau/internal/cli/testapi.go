@@ -73,7 +73,7 @@ func testAPIOperationCommand(name string, op *testapi.Operation, address *string
 	cmd := &cobra.Command{Use: name, Short: op.Summary, Long: op.Summary + ".\n"}
 	takesList := false
 	for _, field := range required {
-		f := &testAPIInputFlag{input, field, op.Input.Properties[field]}
+		f := &testAPIParameterFlag{input, field, op.Input.Properties[field]}
 		placeholder := strings.ToUpper(toFlagName(field))
 		cmd.Use, takesList = cmd.Use+" "+placeholder, f.schema.HasType("array")
 		if help := f.helpText(); help != "" {
@@ -81,7 +81,7 @@ func testAPIOperationCommand(name string, op *testapi.Operation, address *string
 		}
 	}
 	for field, property := range op.Input.Properties {
-		if f := (&testAPIInputFlag{input, field, property}); !slices.Contains(required, field) {
+		if f := (&testAPIParameterFlag{input, field, property}); !slices.Contains(required, field) {
 			if defined := cmd.Flags().VarPF(f, toFlagName(field), "", f.helpText()); property.HasType("boolean") {
 				defined.NoOptDefVal = "true"
 			}
@@ -93,7 +93,7 @@ func testAPIOperationCommand(name string, op *testapi.Operation, address *string
 		}
 		for i, arg := range args {
 			field := required[min(i, len(required)-1)]
-			if err := (&testAPIInputFlag{input, field, op.Input.Properties[field]}).Set(arg); err != nil {
+			if err := (&testAPIParameterFlag{input, field, op.Input.Properties[field]}).Set(arg); err != nil {
 				return &UsageError{err}
 			}
 		}
@@ -111,14 +111,14 @@ func toFlagName(field string) string {
 	return strings.ToLower(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "-$0"))
 }
 
-// testAPIInputFlag sets one field of an operation's input. It implements pflag.Value. The server validates the value.
-type testAPIInputFlag struct {
+// testAPIParameterFlag sets one field of an operation's input. It implements pflag.Value. The server validates the value.
+type testAPIParameterFlag struct {
 	input  map[string]any
 	name   string
 	schema *schema.Schema
 }
 
-func (f *testAPIInputFlag) helpText() string {
+func (f *testAPIParameterFlag) helpText() string {
 	const maxListedValues = 10
 	help := f.schema.Description
 	switch s := f.schema; {
@@ -138,15 +138,15 @@ func (f *testAPIInputFlag) helpText() string {
 }
 
 // Type implements pflag.Value.
-func (f *testAPIInputFlag) Type() string {
+func (f *testAPIParameterFlag) Type() string {
 	return strings.Replace(f.schema.Types[0], "boolean", "bool", 1)
 }
 
 // String returns the default value.
-func (f *testAPIInputFlag) String() string { return fmt.Sprint(cmp.Or[any](f.schema.Default, "")) }
+func (f *testAPIParameterFlag) String() string { return fmt.Sprint(cmp.Or[any](f.schema.Default, "")) }
 
 // Set implements pflag.Value.
-func (f *testAPIInputFlag) Set(text string) error {
+func (f *testAPIParameterFlag) Set(text string) error {
 	list, _ := f.input[f.name].([]any)
 	values, isMap := f.schema.Additional.(*schema.Schema)
 	switch {
@@ -176,7 +176,7 @@ func (f *testAPIInputFlag) Set(text string) error {
 func buildTestAPIRequest(ctx context.Context, address string, op *testapi.Operation, input map[string]any) (*http.Request, error) {
 	path, query, fields := op.Path, url.Values{}, map[string]any{}
 	for name, value := range input {
-		switch op.FieldLocation(name) {
+		switch op.InputFieldLocation(name) {
 		case testapi.InPath:
 			path = strings.Replace(path, "{"+name+"}", url.PathEscape(fmt.Sprint(value)), 1)
 		case testapi.InQuery:

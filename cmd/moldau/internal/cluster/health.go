@@ -63,14 +63,14 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 		return nil, err
 	}
 	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
-	nodes := nodeSet{}
+	nodes := nodeStatusByID{}
 	for _, b := range m.Brokers {
 		n := nodes.getOrCreate(b.NodeID)
 		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), stringOrEmpty(b.Rack)
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			nodes.addPartitionToCounts(p)
+			nodes.incrementReplicaCounts(p)
 			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p)
 		}
 	}
@@ -108,17 +108,17 @@ func (h *Health) addPartitionIfUnhealthy(topic string, p kmsg.MetadataResponseTo
 	h.Problems = append(h.Problems, UnhealthyPartition{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
 }
 
-// nodeSet merges the information about each node from several responses, keyed by node id.
-type nodeSet map[int32]*NodeStatus
+// nodeStatusByID merges the information about each node from several responses, keyed by node id.
+type nodeStatusByID map[int32]*NodeStatus
 
-func (s nodeSet) getOrCreate(id int32) *NodeStatus {
+func (s nodeStatusByID) getOrCreate(id int32) *NodeStatus {
 	if s[id] == nil {
 		s[id] = &NodeStatus{ID: id}
 	}
 	return s[id]
 }
 
-func (s nodeSet) addPartitionToCounts(p kmsg.MetadataResponseTopicPartition) {
+func (s nodeStatusByID) incrementReplicaCounts(p kmsg.MetadataResponseTopicPartition) {
 	for _, id := range p.Replicas {
 		n := s.getOrCreate(id)
 		n.Broker = cmp.Or(n.Broker, "down")
@@ -129,7 +129,7 @@ func (s nodeSet) addPartitionToCounts(p kmsg.MetadataResponseTopicPartition) {
 	}
 }
 
-func (s nodeSet) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPartition) {
+func (s nodeStatusByID) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPartition) {
 	for _, o := range q.Observers {
 		s.getOrCreate(o.ReplicaID).Quorum = "observer"
 	}

@@ -105,7 +105,7 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 			continue
 		}
 		user := &session{name: name, mechanism: mechanism}
-		err := user.withClient(s.node, func(cl *cluster.Client) error { return cl.Raw.Ping(ctx) })
+		err := user.runWithClient(s.node, func(cl *cluster.Client) error { return cl.Raw.Ping(ctx) })
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			return user, err
 		}
@@ -139,12 +139,12 @@ func (s *server) serveLogout(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, ui.Root, http.StatusSeeOther)
 }
 
-// cookieName returns the name of the session cookie. The name contains the node id, because browsers
+// sessionCookieName returns the name of the session cookie. The name contains the node id, because browsers
 // share cookies between all ports of a host, and several nodes may run on one host.
-func (s *server) cookieName() string { return fmt.Sprintf("moldau-console-%d", s.node.ID) }
+func (s *server) sessionCookieName() string { return fmt.Sprintf("moldau-console-%d", s.node.ID) }
 
 func (s *server) sessionToken(r *http.Request) string {
-	if cookie, err := r.Cookie(s.cookieName()); err == nil {
+	if cookie, err := r.Cookie(s.sessionCookieName()); err == nil {
 		return cookie.Value
 	}
 	return ""
@@ -152,7 +152,7 @@ func (s *server) sessionToken(r *http.Request) string {
 
 func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token string, maxAgeSeconds int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: s.cookieName(), Value: token, Path: "/console", MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Name: s.sessionCookieName(), Value: token, Path: "/console", MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: strings.HasPrefix(r.Header.Get("Origin"), "https:"), // A proxy has added TLS.
 	})
 }

@@ -43,7 +43,7 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 			all = append(all, aclRow{a, &resp.Resources[i], fmt.Sprintln(a.Principal, r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Operation, a.PermissionType, a.Host)})
 		}
 	}
-	all = searchAndSort(v, all, func(a aclRow) string { return a.searchText })
+	all = filterAndSortByName(v, all, func(a aclRow) string { return a.searchText })
 	shown, pageLinks := paginate(v, all)
 	table := ui.NewTable("ACLs", "No ACLs found.", v.addActionColumnUnlessReadOnly("Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host")...)
 	lower := func(s fmt.Stringer) string { return strings.ToLower(s.String()) }
@@ -67,10 +67,10 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 }
 
 func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
-	a := kmsg.CreateACLsRequestCreation{Principal: v.param("principal"), ResourceName: v.param("name"), Host: v.param("host")}
+	a := kmsg.CreateACLsRequestCreation{Principal: v.formValue("principal"), ResourceName: v.formValue("name"), Host: v.formValue("host")}
 	if err := cmp.Or(
-		a.PermissionType.UnmarshalText([]byte(v.param("permission"))), a.Operation.UnmarshalText([]byte(v.param("operation"))),
-		a.ResourceType.UnmarshalText([]byte(v.param("type"))), a.ResourcePatternType.UnmarshalText([]byte(v.param("pattern"))),
+		a.PermissionType.UnmarshalText([]byte(v.formValue("permission"))), a.Operation.UnmarshalText([]byte(v.formValue("operation"))),
+		a.ResourceType.UnmarshalText([]byte(v.formValue("type"))), a.ResourcePatternType.UnmarshalText([]byte(v.formValue("pattern"))),
 	); err != nil {
 		return a, newHTTPError(http.StatusBadRequest, "The ACL is not valid: %v.", err)
 	}

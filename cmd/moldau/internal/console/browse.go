@@ -31,9 +31,9 @@ func recordListPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	if !v.showsRecords {
-		return v.newTopicPageWithTabs(t, v.renderProduceDialog(t), ui.EmptyState(hiddenRecordsMessage)), nil
+		return v.newTopicDetailPage(t, v.renderProduceDialog(t), ui.EmptyState(hiddenRecordsMessage)), nil
 	}
-	sel, err := v.buildRecordSelection(t)
+	sel, err := v.buildTopicRecordsQuery(t)
 	var page records.Page
 	if err == nil {
 		v.applyPagingParams(&sel)
@@ -41,36 +41,36 @@ func recordListPage(v *userRequest) (ui.Page, error) {
 		page, err = records.Scan(v.ctx, sel.fetch, sel.Query)
 	}
 	if err != nil {
-		return v.newTopicPageWithTabs(t, nil, v.renderRecordFilterToolbar()), err
+		return v.newTopicDetailPage(t, nil, v.renderRecordFilterToolbar()), err
 	}
 	table := ui.NewTable("Records", "No records found.", "Offset", "Partition", "Time (UTC)", "Key", "Value", "Size")
 	for _, r := range page.Records {
 		table.AddRow(ui.Link(strconv.FormatInt(r.Offset, 10), v.recordURL(t.name, "record", r.Partition, r.Offset)), r.Partition, ui.Timestamp(r.TimestampMs),
-			renderRecordFieldPreview(r.Key.Truncate(listKeyBytes), sel.Filter.KeyFormat), renderRecordValueCell(r, sel.Filter.ValueFormat), ui.FormatBytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
+			renderKeyOrValuePreview(r.Key.Truncate(listKeyBytes), sel.Filter.KeyFormat), renderRecordValueCell(r, sel.Filter.ValueFormat), ui.FormatBytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
 	}
-	if v.param("tail") != "" && page.CountRemainingOffsets() > 0 {
+	if v.formValue("tail") != "" && page.CountRemainingOffsets() > 0 {
 		table.AddRow(nil, nil, nil, nil, ui.Badge(ui.Warning, "The live tail skipped "+ui.FormatCountWithNoun(page.CountRemainingOffsets(), "offset")), nil)
 	}
 	exportURL := topicURL(t.name) + "/export?" + v.request.URL.RawQuery
 	actions := g.Group{
-		g.If(sel.NewestFirst && v.param("end") == "", h.Button(h.ID("tail"), h.Class("needs-script"), h.Aria("pressed", "false"), g.Text("Live tail"))),
+		g.If(sel.NewestFirst && v.formValue("end") == "", h.Button(h.ID("tail"), h.Class("needs-script"), h.Aria("pressed", "false"), g.Text("Live tail"))),
 		ui.ButtonLink("Export JSON", setQueryParams(exportURL, "format", "jsonl")), ui.ButtonLink("Export CSV", setQueryParams(exportURL, "format", "csv")),
 		v.renderProduceDialog(t),
 	}
-	tailURL := v.currentURL("start", formatPageCursor(sel.Ranges, rangeEnd), "tail", "true")
-	return v.newTopicPageWithTabs(t, actions, v.renderRecordFilterToolbar(),
+	tailURL := v.currentURL("start", formatPageCursor(sel.Ranges, offsetRangeEnd), "tail", "true")
+	return v.newTopicDetailPage(t, actions, v.renderRecordFilterToolbar(),
 		g.If(page.OutOfBudget, ui.NoticeBox(ui.Neutral, "This page stopped reading early, to keep the load on the broker low. The next page continues from there.")),
 		h.Div(h.ID("records"), h.Data("tail", tailURL), table), v.renderRecordPagination(page, sel.NewestFirst)), nil
 }
 
 func (v *userRequest) renderRecordFilterToolbar() g.Node {
 	return ui.Toolbar("Apply",
-		ui.Input("From offset or time", "from", v.param("from"), h.Placeholder("newest"), autocompleteAttrs("starts")),
-		offsetSuggestionList("starts", "newest", "beginning"),
-		ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
-		ui.Input("Key contains", "key", v.param("key")),
-		ui.Input("Value contains", "value", v.param("value"), h.Type("search")),
-		ui.Input("Header", "header", v.param("header"), h.Placeholder("name=text")),
+		ui.Input("From offset or time", "from", v.formValue("from"), h.Placeholder("newest"), autocompleteAttrs("starts")),
+		renderOffsetDatalist("starts", "newest", "beginning"),
+		ui.Input("Partition", "partition", v.formValue("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
+		ui.Input("Key contains", "key", v.formValue("key")),
+		ui.Input("Value contains", "value", v.formValue("value"), h.Type("search")),
+		ui.Input("Header", "header", v.formValue("header"), h.Placeholder("name=text")),
 		v.renderFormatDropdowns(),
 	)
 }
@@ -79,9 +79,9 @@ func autocompleteAttrs(listID string) g.Node {
 	return g.Group{g.Attr("list", listID), h.AutoComplete("off")}
 }
 
-// offsetSuggestionList returns an HTML datalist for an input field. It suggests the given log positions
+// renderOffsetDatalist returns an HTML datalist for an input field. It suggests the given log positions
 // and some example times.
-func offsetSuggestionList(id string, positions ...string) g.Node {
+func renderOffsetDatalist(id string, positions ...string) g.Node {
 	positions = append(positions, "15m ago", "24h ago", time.Now().UTC().Format("2006-01-02 15:00"))
 	return h.DataList(h.ID(id), g.Map(positions, func(p string) g.Node { return h.Option(h.Value(p)) }))
 }
@@ -89,29 +89,29 @@ func offsetSuggestionList(id string, positions ...string) g.Node {
 func (v *userRequest) renderFormatDropdowns() g.Node {
 	formats := []records.DisplayFormat{records.Auto, records.Text, records.JSON, records.Integer, records.Float, records.Hex, records.Base64}
 	return g.Group{
-		ui.Select("Key as", "key-as", records.DisplayFormat(v.param("key-as")), formats...),
-		ui.Select("Value as", "value-as", records.DisplayFormat(v.param("value-as")), formats...),
+		ui.Select("Key as", "key-as", records.DisplayFormat(v.formValue("key-as")), formats...),
+		ui.Select("Value as", "value-as", records.DisplayFormat(v.formValue("value-as")), formats...),
 	}
 }
 
 func (v *userRequest) renderRecordPagination(page records.Page, newestFirst bool) g.Node {
-	first := g.If(v.param("start")+v.param("end") != "", ui.ButtonLink("First page", v.currentURL("start", "", "end", "")))
+	first := g.If(v.formValue("start")+v.formValue("end") != "", ui.ButtonLink("First page", v.currentURL("start", "", "end", "")))
 	switch rest := page.CountRemainingOffsets(); {
 	case rest == 0:
 		return ui.Footer("", first)
 	case newestFirst:
-		return ui.Footer(ui.FormatCountWithNoun(rest, "older offset"), first, ui.ButtonLink("Older", v.currentURL("end", formatPageCursor(page.Rest, rangeEnd))))
+		return ui.Footer(ui.FormatCountWithNoun(rest, "older offset"), first, ui.ButtonLink("Older", v.currentURL("end", formatPageCursor(page.Rest, offsetRangeEnd))))
 	default:
-		return ui.Footer(ui.FormatCountWithNoun(rest, "newer offset"), first, ui.ButtonLink("Newer", v.currentURL("start", formatPageCursor(page.Rest, rangeStart))))
+		return ui.Footer(ui.FormatCountWithNoun(rest, "newer offset"), first, ui.ButtonLink("Newer", v.currentURL("start", formatPageCursor(page.Rest, offsetRangeStart))))
 	}
 }
 
 func (v *userRequest) recordURL(topic, view string, partition int32, offset int64) string {
 	return setQueryParams(topicURL(topic)+"/"+view, "partition", strconv.Itoa(int(partition)), "offset", strconv.FormatInt(offset, 10),
-		"key-as", v.param("key-as"), "value-as", v.param("value-as"))
+		"key-as", v.formValue("key-as"), "value-as", v.formValue("value-as"))
 }
 
-func renderRecordFieldPreview(f records.Field, format records.DisplayFormat) g.Node {
+func renderKeyOrValuePreview(f records.KeyOrValue, format records.DisplayFormat) g.Node {
 	switch f.Size {
 	case -1:
 		return ui.MutedText("null")
@@ -135,7 +135,7 @@ func renderRecordValueCell(r records.Record, format records.DisplayFormat) g.Nod
 		headers = append(headers, fmt.Sprintf("%d more", more))
 	}
 	return g.Group{
-		renderRecordFieldPreview(r.Value, format), g.If(r.Outcome != records.Committed, renderStateBadge(string(r.Outcome))),
+		renderKeyOrValuePreview(r.Value, format), g.If(r.Outcome != records.Committed, renderStateBadge(string(r.Outcome))),
 		g.If(headers != nil, h.Small(ui.TruncatedText(strings.Join(headers, " · ")))),
 	}
 }
@@ -147,7 +147,7 @@ func (v *userRequest) loadRecord(keepBytes int) (t topic, r records.Record, err 
 		return t, r, err
 	}
 	offset, offsetErr := v.parseIntParam("offset", 64)
-	sel, err := v.buildRecordSelection(t)
+	sel, err := v.buildTopicRecordsQuery(t)
 	if err = cmp.Or(err, offsetErr, sel.checkPartitionsAvailable()); err != nil {
 		return t, r, err
 	}
@@ -162,7 +162,7 @@ func (v *userRequest) loadRecord(keepBytes int) (t topic, r records.Record, err 
 	return t, page.Records[0], nil
 }
 
-func (sel recordSelection) checkPartitionsAvailable() error {
+func (sel topicRecordsQuery) checkPartitionsAvailable() error {
 	if sel.unavailablePartitions > 0 {
 		return newHTTPError(http.StatusServiceUnavailable, "No leader answers for %s.", ui.FormatCountWithNoun(sel.unavailablePartitions, "partition"))
 	}
@@ -176,27 +176,27 @@ func recordDetailPage(v *userRequest) (ui.Page, error) {
 	}
 	headers := ui.NewTable("Headers", "", "Name", "Value")
 	for _, header := range r.Headers {
-		headers.AddRow(renderRecordFieldPreview(header.Key.Truncate(listFieldBytes), records.Auto), renderRecordFieldPreview(header.Value.Truncate(4*listFieldBytes), records.Auto))
+		headers.AddRow(renderKeyOrValuePreview(header.Key.Truncate(listFieldBytes), records.Auto), renderKeyOrValuePreview(header.Value.Truncate(4*listFieldBytes), records.Auto))
 	}
 	downloadURL := v.recordURL(t.name, "download", r.Partition, r.Offset)
 	return ui.Page{
 		Title: fmt.Sprintf("Offset %d", r.Offset), Badges: renderStateBadge(string(r.Outcome)),
 		Parents: []ui.NavLink{{Label: "Topics", URL: topicsURL}, {Label: t.name, URL: topicURL(t.name)}},
-		Actions: ui.ButtonLink("Read from here", setQueryParams(topicURL(t.name), "partition", v.param("partition"), "from", v.param("offset"))),
+		Actions: ui.ButtonLink("Read from here", setQueryParams(topicURL(t.name), "partition", v.formValue("partition"), "from", v.formValue("offset"))),
 		Content: g.Group{
 			g.If(r.Problem != "", ui.NoticeBox(ui.Warning, r.Problem)),
 			ui.StatCardRow(ui.StatCard("Time (UTC)", ui.Timestamp(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
-			ui.Toolbar("Apply", ui.HiddenInput("partition", v.param("partition")), ui.HiddenInput("offset", v.param("offset")), v.renderFormatDropdowns()),
-			renderKeyOrValueSection("Key", r.Key, records.DisplayFormat(v.param("key-as")), setQueryParams(downloadURL, "field", "key")),
-			renderKeyOrValueSection("Value", r.Value, records.DisplayFormat(v.param("value-as")), downloadURL),
+			ui.Toolbar("Apply", ui.HiddenInput("partition", v.formValue("partition")), ui.HiddenInput("offset", v.formValue("offset")), v.renderFormatDropdowns()),
+			renderKeyOrValueSection("Key", r.Key, records.DisplayFormat(v.formValue("key-as")), setQueryParams(downloadURL, "field", "key")),
+			renderKeyOrValueSection("Value", r.Value, records.DisplayFormat(v.formValue("value-as")), downloadURL),
 			g.If(len(r.Headers) > 0, ui.Section("Headers", headers)),
 		},
 	}, nil
 }
 
-func renderKeyOrValueSection(title string, f records.Field, format records.DisplayFormat, downloadURL string) g.Node {
+func renderKeyOrValueSection(title string, f records.KeyOrValue, format records.DisplayFormat, downloadURL string) g.Node {
 	if f.Size <= 0 {
-		return ui.Section(title, h.Pre(h.Class("card"), renderRecordFieldPreview(f, format)))
+		return ui.Section(title, h.Pre(h.Class("card"), renderKeyOrValuePreview(f, format)))
 	}
 	text, used := f.Decode(format)
 	content, size := ui.SanitizedText(text), ui.FormatBytes(f.Size)
@@ -219,7 +219,7 @@ func downloadRecordKeyOrValue(v *userRequest) (fileDownload, error) {
 		err = newHTTPError(http.StatusUnprocessableEntity, "%s", r.Problem)
 	}
 	name, field := "value", r.Value
-	if v.param("field") == "key" {
+	if v.formValue("field") == "key" {
 		name, field = "key", r.Key
 	}
 	return fileDownload{fmt.Sprintf("%s-%d-%d-%s.bin", t.name, r.Partition, r.Offset, name), func(w io.Writer) error {
@@ -233,14 +233,14 @@ func exportRecords(v *userRequest) (fileDownload, error) {
 	if err != nil {
 		return fileDownload{}, err
 	}
-	sel, err := v.buildRecordSelection(t)
+	sel, err := v.buildTopicRecordsQuery(t)
 	if err = cmp.Or(err, sel.checkPartitionsAvailable()); err != nil {
 		return fileDownload{}, err
 	}
 	// Fetch once now, because an authorization error cannot be reported after the download has begun.
 	_, err = sel.fetch(v.ctx, sel.Ranges[0].Partition, sel.Ranges[0].End, 1)
 	extension, newWriter := ".jsonl", records.NewJSONLinesWriter
-	if v.param("format") == "csv" {
+	if v.formValue("format") == "csv" {
 		extension, newWriter = ".csv", records.NewCSVWriter
 	}
 	return fileDownload{t.name + extension, func(w io.Writer) error {
@@ -257,15 +257,15 @@ func (v *userRequest) renderProduceDialog(t topic) g.Node {
 
 func produceRecord(v *userRequest) (string, error) {
 	partition, partitionErr := v.parseIntParam("partition", 32)
-	headers, err := parseNameValueLines(v.param("headers"))
+	headers, err := parseNameValueLines(v.formValue("headers"))
 	if err = cmp.Or(err, partitionErr); err != nil {
 		return "", err
 	}
-	record := &kgo.Record{Topic: v.param("topic"), Partition: int32(partition)}
+	record := &kgo.Record{Topic: v.formValue("topic"), Partition: int32(partition)}
 	// An empty form field leaves the key or value nil, which is produced as null. Browsers send line
 	// breaks as CR LF, so they are converted to LF in the value.
-	record.Key = append(record.Key, v.param("key")...)
-	record.Value = append(record.Value, strings.ReplaceAll(v.param("value"), "\r\n", "\n")...)
+	record.Key = append(record.Key, v.formValue("key")...)
+	record.Value = append(record.Value, strings.ReplaceAll(v.formValue("value"), "\r\n", "\n")...)
 	for _, pair := range headers {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: pair[0], Value: []byte(pair[1])})
 	}

@@ -24,7 +24,7 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 		return nil, err
 	}
 	resource := resp.Resources[0]
-	settings := searchAndSort(v, resource.Configs, func(s setting) string { return s.Name })
+	settings := filterAndSortByName(v, resource.Configs, func(s setting) string { return s.Name })
 	slices.SortStableFunc(settings, func(a, b setting) int { return cmp.Compare(a.Source, b.Source) })
 	columns := []string{"Setting", "Value", "Source"}
 	if kind == kmsg.ConfigResourceTypeTopic {
@@ -52,19 +52,19 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeTopic, t.name)
-	return v.newTopicPageWithTabs(t, v.renderDialogUnlessReadOnly(ui.Bad, "Delete topic", formActionURL("delete-topic", "topic", t.name),
+	return v.newTopicDetailPage(t, v.renderDialogUnlessReadOnly(ui.Bad, "Delete topic", formActionURL("delete-topic", "topic", t.name),
 		h.P(ui.TruncatedText("This deletes all records of "+t.name+". It cannot be undone.")),
 		ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))), settings), err
 }
 
 func setTopicConfig(v *userRequest) (string, error) {
-	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.param("setting")}
-	if value := v.param("value"); value != "" {
+	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.formValue("setting")}
+	if value := v.formValue("value"); value != "" {
 		change.Op, change.Value = kadm.SetConfig, &value
 	}
-	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, v.param("topic"))
+	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, v.formValue("topic"))
 	for _, r := range results {
 		err = cmp.Or(err, wrapWithBrokerMessage(r.Err, r.ErrMessage))
 	}
-	return topicURL(v.param("topic")) + "/configuration", err
+	return topicURL(v.formValue("topic")) + "/configuration", err
 }

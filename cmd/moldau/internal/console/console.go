@@ -163,7 +163,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 		if err := r.ParseForm(); err != nil {
 			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
 		}
-		return user.withClient(s.node, func(cl *cluster.Client) error {
+		return user.runWithClient(s.node, func(cl *cluster.Client) error {
 			v.kafka = cl
 			return work(v)
 		})
@@ -184,7 +184,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v := s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
-			if a, ok := formActionsByName()[v.param("done")]; ok {
+			if a, ok := formActionsByName()[v.formValue("done")]; ok {
 				v.notices = append(v.notices, ui.NoticeBox(ui.Good, a.doneMessage))
 			}
 			v.page, err = build(v)
@@ -206,7 +206,7 @@ func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
 			if err != nil {
 				return err
 			}
-			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.describeActionTarget()),
+			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
 				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
 			http.Redirect(w, r, setQueryParams(next, "done", name), http.StatusSeeOther)
 			return nil

@@ -76,7 +76,7 @@ func (v *userRequest) loadGroups() (groups []*group, _ error) {
 // because only the ListGroups response contains a group's type.
 func (v *userRequest) loadGroup() (*group, error) {
 	groups, err := v.loadGroups()
-	i := slices.IndexFunc(groups, func(gr *group) bool { return gr.id == v.param("id") })
+	i := slices.IndexFunc(groups, func(gr *group) bool { return gr.id == v.formValue("id") })
 	if i < 0 {
 		return nil, cmp.Or[error](err, kerr.GroupIDNotFound)
 	}
@@ -123,10 +123,10 @@ func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends int64ByPartitio
 		return nil, err
 	}
 	topics, topicsErr := v.loadTopics(consumed.topicNames()...)
-	ends = v.loadOffsets(onlinePartitions(topics...), cluster.Latest)
+	ends = v.loadOffsetsAtTimestamp(onlinePartitions(topics...), cluster.Latest)
 	for _, gr := range groups {
 		if !gr.isShare() {
-			gr.lags = gr.offsets.countOffsetsUntilEnd(ends)
+			gr.lags = gr.offsets.subtractFromEndOffsets(ends)
 		}
 	}
 	return ends, cmp.Or(err, topicsErr)

@@ -32,7 +32,7 @@ func groupsPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	all = searchAndSort(v, all, groupID)
+	all = filterAndSortByName(v, all, groupID)
 	shown, pageLinks := paginate(v, all)
 	_, err = v.loadOffsetsAndLags(shown...)
 	v.warnIfLoadFailed("Some offsets", err)
@@ -50,14 +50,14 @@ func topicConsumersPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	if groups = searchAndSort(v, groups, groupID); len(groups) > maxSearchedGroups {
+	if groups = filterAndSortByName(v, groups, groupID); len(groups) > maxSearchedGroups {
 		groups = groups[:maxSearchedGroups]
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "Only the first "+ui.FormatCountWithNoun(maxSearchedGroups, "group")+" were checked. Search to check others."))
 	}
 	_, err = v.loadOffsetsAndLags(groups...)
 	v.warnIfLoadFailed("Some offsets", err)
 	shown, pageLinks := paginate(v, slices.DeleteFunc(groups, func(gr *group) bool { return !slices.Contains(gr.offsets.topicNames(), t.name) }))
-	return v.newTopicPageWithTabs(t, nil, v.renderSearchBar("Group id"), renderGroupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
+	return v.newTopicDetailPage(t, nil, v.renderSearchBar("Group id"), renderGroupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
 }
 
 // renderGroupsTable shows groups with their lag in one topic, or in all topics if topic is empty.
@@ -79,7 +79,7 @@ func renderLagBar(lag *int64, largest int64) g.Node {
 	if lag == nil {
 		return nil
 	}
-	return ui.CountWithBar(*lag, largest)
+	return ui.InlineBarChart(*lag, largest)
 }
 
 func abbreviateNameList(names []string) string {
@@ -146,6 +146,6 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []cluster.Group
 }
 
 func deleteGroup(v *userRequest) (string, error) {
-	result, err := v.kafka.DeleteGroup(v.ctx, v.param("id"))
+	result, err := v.kafka.DeleteGroup(v.ctx, v.formValue("id"))
 	return groupsURL, cmp.Or(err, result.Err)
 }

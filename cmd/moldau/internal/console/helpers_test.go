@@ -34,7 +34,7 @@ func newBrowser(t *testing.T, console http.Handler) *browser {
 // openConsole returns a browser for a console of the cluster. Each setting is NAME=VALUE.
 func openConsole(t *testing.T, c *brokertest.Cluster, settings ...string) *browser {
 	return newBrowser(t, New(broker.ConsoleNode{
-		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerValueLookup(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
+		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
 		Address: func() (string, error) { return c.Addrs()[0], nil }, Traffic: func() []broker.TrafficSample { return nil },
 		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine },
 	}))

@@ -40,12 +40,12 @@ func resetOffsetsPage(v *userRequest) (ui.Page, error) {
 	page.Content = g.Group{
 		g.If(!v.mayChange, ui.NoticeBox(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.NoticeBox(ui.Warning, activeGroupMessage)),
 		ui.Toolbar("Preview", ui.HiddenInput("id", gr.id),
-			ui.Select("Topic", "topic", v.param("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
-			ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
-			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), autocompleteAttrs("targets")),
-			offsetSuggestionList("targets", "beginning", "end")),
+			ui.Select("Topic", "topic", v.formValue("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
+			ui.Input("Partition", "partition", v.formValue("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
+			ui.Input("Reset to", "to", v.formValue("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), autocompleteAttrs("targets")),
+			renderOffsetDatalist("targets", "beginning", "end")),
 	}
-	if v.param("to") == "" {
+	if v.formValue("to") == "" {
 		page.Content = append(page.Content, ui.EmptyState("Choose where the group continues. Nothing changes until you apply the preview."))
 		return page, nil
 	}
@@ -83,14 +83,14 @@ func summarizeResetPlan(plan []cluster.PartitionOffsetReset) string {
 
 func (v *userRequest) planOffsetReset(gr *group) ([]cluster.PartitionOffsetReset, error) {
 	topics := gr.offsets.topicNames()
-	if name := cmp.Or(v.param("topic"), allTopics); name != allTopics {
+	if name := cmp.Or(v.formValue("topic"), allTopics); name != allTopics {
 		topics = []string{name}
 	}
 	partition, err := v.parseIntParam("partition", 32)
 	if err != nil || len(topics) == 0 {
 		return nil, err
 	}
-	target := strings.ReplaceAll(strings.TrimSpace(v.param("to")), ",", "")
+	target := strings.ReplaceAll(strings.TrimSpace(v.formValue("to")), ",", "")
 	if at, ok := parseTime(target, time.Now()); ok {
 		target = at.Format(time.RFC3339Nano)
 	}
@@ -121,7 +121,7 @@ func resetOffsets(v *userRequest) (string, error) {
 		return "", err
 	}
 	offsets := kadm.Offsets{}
-	for line := range strings.SplitSeq(strings.TrimSpace(v.param("offsets")), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(v.formValue("offsets")), "\n") {
 		o := kadm.Offset{LeaderEpoch: -1}
 		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &o.Topic, &o.Partition, &o.At); err != nil || o.At < 0 {
 			return "", newHTTPError(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")

@@ -19,8 +19,8 @@ import (
 
 const hiddenRecordsMessage = "Records are hidden, because " + config.ConsoleRecords + " is false."
 
-// recordSelection describes which records of a topic an HTTP request asks for.
-type recordSelection struct {
+// topicRecordsQuery describes which records of a topic an HTTP request asks for.
+type topicRecordsQuery struct {
 	records.Query
 
 	fetch records.FetchFunc
@@ -29,10 +29,10 @@ type recordSelection struct {
 	unavailablePartitions int
 }
 
-// buildRecordSelection determines which records of a topic the request asks for. It fails if the
+// buildTopicRecordsQuery determines which records of a topic the request asks for. It fails if the
 // console is configured to hide records. This is the only place that must enforce that setting,
 // because every page that shows records calls this function.
-func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ error) {
+func (v *userRequest) buildTopicRecordsQuery(t topic) (sel topicRecordsQuery, _ error) {
 	if !v.showsRecords {
 		return sel, newHTTPError(http.StatusForbidden, hiddenRecordsMessage)
 	}
@@ -46,13 +46,13 @@ func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ erro
 		t.partitions = t.partitions[number : number+1]
 	}
 	partitions := onlinePartitions(t)
-	starts, ends := v.loadOffsets(partitions, cluster.Earliest), v.loadOffsets(partitions, cluster.Latest)
-	from := strings.TrimSpace(v.param("from"))
+	starts, ends := v.loadOffsetsAtTimestamp(partitions, cluster.Earliest), v.loadOffsetsAtTimestamp(partitions, cluster.Latest)
+	from := strings.TrimSpace(v.formValue("from"))
 	wanted, err := v.resolveStartOffsets(from, partitions)
 	if err != nil {
 		return sel, err
 	}
-	counts := wanted.countOffsetsUntilEnd(ends)
+	counts := wanted.subtractFromEndOffsets(ends)
 	for _, p := range partitions {
 		if starts.getOrNil(p) != nil && counts.getOrNil(p) != nil {
 			sel.Ranges = append(sel.Ranges, records.OffsetRange{Partition: p.Partition, Start: max(starts[p], ends[p]-counts[p]), End: ends[p]})
@@ -61,8 +61,8 @@ func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ erro
 	sel.unavailablePartitions = len(t.partitions) - len(sel.Ranges)
 	sel.NewestFirst, sel.BudgetBytes = from == "" || from == "newest", records.DefaultBudgetBytes
 	sel.Filter = records.Filter{
-		Key: v.param("key"), Value: v.param("value"), Header: v.param("header"),
-		KeyFormat: records.DisplayFormat(v.param("key-as")), ValueFormat: records.DisplayFormat(v.param("value-as")),
+		Key: v.formValue("key"), Value: v.formValue("value"), Header: v.formValue("header"),
+		KeyFormat: records.DisplayFormat(v.formValue("key-as")), ValueFormat: records.DisplayFormat(v.formValue("value-as")),
 	}
 	return sel, nil
 }
@@ -71,7 +71,7 @@ func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ erro
 // records start in each partition. from is an offset, a time, "newest", "beginning" or empty.
 func (v *userRequest) resolveStartOffsets(from string, partitions []cluster.TopicPartition) (int64ByPartition, error) {
 	if at, ok := parseTime(from, time.Now()); ok {
-		return v.loadOffsets(partitions, at.UnixMilli()), nil
+		return v.loadOffsetsAtTimestamp(partitions, at.UnixMilli()), nil
 	}
 	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
 	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
@@ -110,8 +110,8 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 // accept.
 const maxBrowsedPartitions = 256
 
-func rangeStart(r records.OffsetRange) int64 { return r.Start }
-func rangeEnd(r records.OffsetRange) int64   { return r.End }
+func offsetRangeStart(r records.OffsetRange) int64 { return r.Start }
+func offsetRangeEnd(r records.OffsetRange) int64   { return r.End }
 
 func formatPageCursor(ranges []records.OffsetRange, offset func(records.OffsetRange) int64) string {
 	parts := make([]string, len(ranges))
@@ -136,7 +136,7 @@ func parsePageCursor(text string) map[int32]int64 {
 
 // applyPagingParams limits the selected offsets to the request's paging parameters "start" and "end". It
 // shows a warning if the page omits partitions.
-func (v *userRequest) applyPagingParams(sel *recordSelection) {
+func (v *userRequest) applyPagingParams(sel *topicRecordsQuery) {
 	if sel.unavailablePartitions > 0 {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "This page leaves out "+ui.FormatCountWithNoun(sel.unavailablePartitions, "unavailable partition")+"."))
 	}
@@ -146,7 +146,7 @@ func (v *userRequest) applyPagingParams(sel *recordSelection) {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning,
 			fmt.Sprintf("This page reads partitions up to %d. Enter a partition to read another one.", sel.Ranges[len(sel.Ranges)-1].Partition)))
 	}
-	starts, ends := parsePageCursor(v.param("start")), parsePageCursor(v.param("end"))
+	starts, ends := parsePageCursor(v.formValue("start")), parsePageCursor(v.formValue("end"))
 	for i := range sel.Ranges {
 		r := &sel.Ranges[i]
 		r.Start = max(r.Start, starts[r.Partition])

@@ -43,10 +43,10 @@ type cachedKafkaClient struct {
 	expiresAt time.Time
 }
 
-// withClient calls work with a Kafka client that no other request uses at the same time. If the
+// runWithClient calls work with a Kafka client that no other request uses at the same time. If the
 // session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
 // because a SCRAM login to each broker costs more than building a page.
-func (s *session) withClient(node broker.ConsoleNode, work func(*cluster.Client) error) error {
+func (s *session) runWithClient(node broker.ConsoleNode, work func(*cluster.Client) error) error {
 	cl := s.idle.Swap(nil)
 	if cl == nil {
 		fresh, err := s.newClient(node)

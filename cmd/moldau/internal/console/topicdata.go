@@ -49,7 +49,7 @@ func (v *userRequest) loadTopic() (topic, error) {
 	return topics[0], topics[0].err
 }
 
-func (t topic) partition(number int32) cluster.TopicPartition {
+func (t topic) topicPartition(number int32) cluster.TopicPartition {
 	return cluster.TopicPartition{Topic: t.name, Partition: number}
 }
 
@@ -58,7 +58,7 @@ func onlinePartitions(topics ...topic) (online []cluster.TopicPartition) {
 	for _, t := range topics {
 		for _, p := range t.partitions {
 			if p.Leader >= 0 {
-				online = append(online, t.partition(p.Partition))
+				online = append(online, t.topicPartition(p.Partition))
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (values int64ByPartition) getOrNil(p cluster.TopicPartition) *int64 {
 func (values int64ByPartition) sum(t topic) *int64 {
 	var total int64
 	for _, p := range t.partitions {
-		n, ok := values[t.partition(p.Partition)]
+		n, ok := values[t.topicPartition(p.Partition)]
 		if !ok {
 			return nil
 		}
@@ -89,10 +89,10 @@ func (values int64ByPartition) sum(t topic) *int64 {
 	return &total
 }
 
-// countOffsetsUntilEnd returns ends[p] minus values[p] for each partition p that is in both maps. A
+// subtractFromEndOffsets returns ends[p] minus values[p] for each partition p that is in both maps. A
 // count is never negative. If values[p] is -1, which stands for the end of the partition, the count
 // is 0.
-func (values int64ByPartition) countOffsetsUntilEnd(ends int64ByPartition) int64ByPartition {
+func (values int64ByPartition) subtractFromEndOffsets(ends int64ByPartition) int64ByPartition {
 	counts := make(int64ByPartition, len(values))
 	for p, start := range values {
 		if end, ok := ends[p]; ok && start >= 0 {
@@ -104,9 +104,9 @@ func (values int64ByPartition) countOffsetsUntilEnd(ends int64ByPartition) int64
 	return counts
 }
 
-// loadOffsets returns each partition's offset at a timestamp, which may also be cluster.Earliest or
+// loadOffsetsAtTimestamp returns each partition's offset at a timestamp, which may also be cluster.Earliest or
 // cluster.Latest. If the request fails, the page shows a warning.
-func (v *userRequest) loadOffsets(partitions []cluster.TopicPartition, timestampMs int64) int64ByPartition {
+func (v *userRequest) loadOffsetsAtTimestamp(partitions []cluster.TopicPartition, timestampMs int64) int64ByPartition {
 	offsets := make(int64ByPartition, len(partitions))
 	if len(partitions) == 0 || v.offsetsFailed {
 		return offsets

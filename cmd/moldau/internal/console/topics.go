@@ -29,9 +29,9 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	all = slices.DeleteFunc(all, func(t topic) bool { return t.isInternal && v.param("internal") != "shown" })
-	all = searchAndSort(v, all, func(t topic) string { return t.name })
-	if v.param("sort") == "size" {
+	all = slices.DeleteFunc(all, func(t topic) bool { return t.isInternal && v.formValue("internal") != "shown" })
+	all = filterAndSortByName(v, all, func(t topic) string { return t.name })
+	if v.formValue("sort") == "size" {
 		sizes := make(map[string]int64, len(all))
 		for p, size := range v.loadPartitionSizes(all...) {
 			sizes[p.Topic] += size
@@ -39,11 +39,11 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
 	}
 	shown, pageLinks := paginate(v, all)
-	measured := topicsWithinPartitionLimit(shown)
+	measured := limitTopicsByTotalPartitions(shown)
 	partitions := onlinePartitions(measured...)
-	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadPartitionSizes(measured...)
-	counts := v.loadOffsets(partitions, cluster.Earliest).countOffsetsUntilEnd(ends)
-	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countOffsetsUntilEnd(ends)
+	ends, sizes := v.loadOffsetsAtTimestamp(partitions, cluster.Latest), v.loadPartitionSizes(measured...)
+	counts := v.loadOffsetsAtTimestamp(partitions, cluster.Earliest).subtractFromEndOffsets(ends)
+	recent := v.loadOffsetsAtTimestamp(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).subtractFromEndOffsets(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
 	for _, t := range shown {
 		var rate any
@@ -60,7 +60,7 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 			ui.Input("Partitions", "partitions", "", positiveNumber), ui.Input("Replicas", "replicas", "", positiveNumber),
 			ui.TextArea("Settings, one per line", "settings", "cleanup.policy=compact")),
 		Content: g.Group{
-			v.renderSearchBar("Name", ui.Select("Sort by", "sort", v.param("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.param("internal"), "hidden", "shown")),
+			v.renderSearchBar("Name", ui.Select("Sort by", "sort", v.formValue("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.formValue("internal"), "hidden", "shown")),
 			table, pageLinks,
 		},
 	}, nil
@@ -70,10 +70,10 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 // record counts and sizes. It limits the page's CPU time, because each partition needs three lookups.
 const maxMeasuredPartitions = 5000
 
-// topicsWithinPartitionLimit selects the topics for which the topic list page shows record counts and
+// limitTopicsByTotalPartitions selects the topics for which the topic list page shows record counts and
 // sizes. It skips a topic if adding it would bring the total number of partitions above
 // maxMeasuredPartitions.
-func topicsWithinPartitionLimit(topics []topic) (selected []topic) {
+func limitTopicsByTotalPartitions(topics []topic) (selected []topic) {
 	left := maxMeasuredPartitions
 	for _, t := range topics {
 		if len(t.partitions) <= left {
@@ -122,8 +122,8 @@ func renderReplicaBadges(replicas, inSync []int32) g.Node {
 	})
 }
 
-// newTopicPageWithTabs returns a page with the tabs of a topic.
-func (v *userRequest) newTopicPageWithTabs(t topic, actions g.Node, content ...g.Node) ui.Page {
+// newTopicDetailPage returns a page with the tabs of a topic.
+func (v *userRequest) newTopicDetailPage(t topic, actions g.Node, content ...g.Node) ui.Page {
 	tab := func(label, path string) ui.NavLink {
 		return ui.NavLink{Label: label, URL: topicURL(t.name) + path, Current: v.request.URL.Path == topicURL(t.name)+path}
 	}
@@ -139,12 +139,12 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	starts, ends := v.loadOffsets(onlinePartitions(t), cluster.Earliest), v.loadOffsets(onlinePartitions(t), cluster.Latest)
-	counts, sizes := starts.countOffsetsUntilEnd(ends), v.loadPartitionSizes(t)
+	starts, ends := v.loadOffsetsAtTimestamp(onlinePartitions(t), cluster.Earliest), v.loadOffsetsAtTimestamp(onlinePartitions(t), cluster.Latest)
+	counts, sizes := starts.subtractFromEndOffsets(ends), v.loadPartitionSizes(t)
 	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
 	shown, pageLinks := paginate(v, t.partitions)
 	for _, p := range shown {
-		id, number, leader := t.partition(p.Partition), strconv.Itoa(int(p.Partition)), g.Textf("Node %d", p.Leader)
+		id, number, leader := t.topicPartition(p.Partition), strconv.Itoa(int(p.Partition)), g.Textf("Node %d", p.Leader)
 		if p.Leader < 0 {
 			leader = renderStateBadge("offline")
 		}
@@ -158,7 +158,7 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 	add := v.renderDialogUnlessReadOnly(ui.Neutral, "Add partitions", formActionURL("add-partitions", "topic", t.name),
 		ui.MutedText("Keys then map to other partitions. Partitions cannot be removed."),
 		ui.Input("New total", "partitions", "", h.Type("number"), h.Min(strconv.Itoa(len(t.partitions)+1)), h.Required()))
-	return v.newTopicPageWithTabs(t, add,
+	return v.newTopicDetailPage(t, add,
 		ui.StatCardRow(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", formatSizeOrNil(sizes.sum(t)))),
 		chart, table, pageLinks), nil
 }
@@ -178,7 +178,7 @@ func parseNameValueLines(text string) (pairs [][2]string, _ error) {
 func createTopic(v *userRequest) (string, error) {
 	partitions, partitionsErr := v.parseIntParam("partitions", 32)
 	replicas, replicasErr := v.parseIntParam("replicas", 16)
-	pairs, settingsErr := parseNameValueLines(v.param("settings"))
+	pairs, settingsErr := parseNameValueLines(v.formValue("settings"))
 	if err := cmp.Or(partitionsErr, replicasErr, settingsErr); err != nil {
 		return "", err
 	}
@@ -186,17 +186,17 @@ func createTopic(v *userRequest) (string, error) {
 	for _, pair := range pairs {
 		settings[pair[0]] = &pair[1]
 	}
-	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.param("topic"))
+	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.formValue("topic"))
 	// Redirect to the topic list. The new topic's own page would fail until the partition leaders are
 	// ready.
-	return setQueryParams(topicsURL, "search", v.param("topic")), wrapWithBrokerMessage(err, result.ErrMessage)
+	return setQueryParams(topicsURL, "search", v.formValue("topic")), wrapWithBrokerMessage(err, result.ErrMessage)
 }
 
 func deleteTopic(v *userRequest) (string, error) {
-	if v.param("confirmation") != v.param("topic") {
+	if v.formValue("confirmation") != v.formValue("topic") {
 		return "", newHTTPError(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
 	}
-	result, err := v.kafka.DeleteTopic(v.ctx, v.param("topic"))
+	result, err := v.kafka.DeleteTopic(v.ctx, v.formValue("topic"))
 	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
 }
 
@@ -205,7 +205,7 @@ func addPartitions(v *userRequest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := v.param("topic")
+	name := v.formValue("topic")
 	results, err := v.kafka.UpdatePartitions(v.ctx, max(int(total), 0), name)
 	return topicURL(name) + "/partitions", cmp.Or(err, wrapWithBrokerMessage(results[name].Err, results[name].ErrMessage))
 }

@@ -14,14 +14,14 @@ import (
 func transactionsPage(v *userRequest) (ui.Page, error) {
 	openStates := []string{"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
 	var wantedStates []string
-	if v.param("state") == "open" {
+	if v.formValue("state") == "open" {
 		wantedStates = openStates
 	}
 	listed, err := v.kafka.ListTransactions(v.ctx, nil, wantedStates)
-	if err := v.toleratePartialFailure("Some transactions", err); err != nil {
+	if err := v.convertPartialFailureToWarning("Some transactions", err); err != nil {
 		return ui.Page{}, err
 	}
-	all := searchAndSort(v, listed.TransactionalIDs(), func(id string) string { return id })
+	all := filterAndSortByName(v, listed.TransactionalIDs(), func(id string) string { return id })
 	shown, pageLinks := paginate(v, all)
 	var described kadm.DescribedTransactions
 	if len(shown) > 0 { // Without ids, kadm describes all transactions.
@@ -42,6 +42,6 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.FormattedNumber(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
 	}
 	return ui.Page{Title: "Transactions", Badges: renderCountBadge(len(all)), Content: g.Group{
-		v.renderSearchBar("Transactional id", ui.Select("State", "state", v.param("state"), "all", "open")), ui.AutoRefreshRegion(table, pageLinks),
+		v.renderSearchBar("Transactional id", ui.Select("State", "state", v.formValue("state"), "all", "open")), ui.AutoRefreshRegion(table, pageLinks),
 	}}, nil
 }

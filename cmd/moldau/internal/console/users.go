@@ -17,7 +17,7 @@ func usersPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	all := searchAndSort(v, users.Sorted(), func(u kadm.DescribedUserSCRAM) string { return u.User })
+	all := filterAndSortByName(v, users.Sorted(), func(u kadm.DescribedUserSCRAM) string { return u.User })
 	shown, pageLinks := paginate(v, all)
 	table := ui.NewTable("Users", "No SCRAM users found.", v.addActionColumnUnlessReadOnly("User", "Mechanisms", "Rights")...)
 	for _, u := range shown {
@@ -33,14 +33,14 @@ func usersPage(v *userRequest) (ui.Page, error) {
 }
 
 func setUserPassword(v *userRequest) (string, error) {
-	if v.param("password") == "" {
+	if v.formValue("password") == "" {
 		return "", newHTTPError(http.StatusBadRequest, "The password must not be empty.")
 	}
-	return usersURL, v.kafka.SetUserPassword(v.ctx, v.param("user"), v.param("password"))
+	return usersURL, v.kafka.SetUserPassword(v.ctx, v.formValue("user"), v.formValue("password"))
 }
 
 func deleteUser(v *userRequest) (string, error) {
-	found, err := v.kafka.DeleteUser(v.ctx, v.param("user"))
+	found, err := v.kafka.DeleteUser(v.ctx, v.formValue("user"))
 	if err == nil && !found {
 		err = newHTTPError(http.StatusNotFound, "This user does not exist.")
 	}

@@ -37,29 +37,29 @@ type userRequest struct {
 	offsetsFailed bool
 }
 
-// param returns a query parameter or a form field.
-func (v *userRequest) param(name string) string { return v.request.Form.Get(name) }
+// formValue returns a query parameter or a form field.
+func (v *userRequest) formValue(name string) string { return v.request.Form.Get(name) }
 
 // parseIntParam parses a request parameter as a non-negative integer of the given bit size. It
 // returns -1 if the parameter is empty.
 func (v *userRequest) parseIntParam(name string, bits int) (int64, error) {
-	if v.param(name) == "" {
+	if v.formValue(name) == "" {
 		return -1, nil
 	}
-	n, err := strconv.ParseInt(v.param(name), 10, bits)
+	n, err := strconv.ParseInt(v.formValue(name), 10, bits)
 	if err != nil || n < 0 {
-		return 0, newHTTPError(http.StatusBadRequest, "%q is not a valid number for %s.", v.param(name), name)
+		return 0, newHTTPError(http.StatusBadRequest, "%q is not a valid number for %s.", v.formValue(name), name)
 	}
 	return n, nil
 }
 
-// describeActionTarget returns text for the log that names what a user's action changes. It leaves out
+// formatActionParamsForLog returns text for the log that names what a user's action changes. It leaves out
 // passwords, records and values of settings.
-func (v *userRequest) describeActionTarget() string {
+func (v *userRequest) formatActionParamsForLog() string {
 	var parts []string
 	for _, name := range []string{"topic", "id", "user", "setting", "principal", "permission", "operation", "type", "name"} {
-		if v.param(name) != "" {
-			parts = append(parts, fmt.Sprintf("%s=%.300q", name, v.param(name)))
+		if v.formValue(name) != "" {
+			parts = append(parts, fmt.Sprintf("%s=%.300q", name, v.formValue(name)))
 		}
 	}
 	return strings.Join(parts, " ")
@@ -110,13 +110,13 @@ func formActionURL(name string, pairs ...string) string {
 }
 
 func (v *userRequest) renderSearchBar(label string, moreFields ...g.Node) g.Node {
-	return ui.Toolbar("Search", ui.Input(label, "search", v.param("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
+	return ui.Toolbar("Search", ui.Input(label, "search", v.formValue("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
 }
 
-// searchAndSort returns the items whose name contains the request parameter "search", sorted by name.
+// filterAndSortByName returns the items whose name contains the request parameter "search", sorted by name.
 // It modifies the items slice in place.
-func searchAndSort[T any](v *userRequest, items []T, name func(T) string) []T {
-	wanted := strings.ToLower(strings.TrimSpace(v.param("search")))
+func filterAndSortByName[T any](v *userRequest, items []T, name func(T) string) []T {
+	wanted := strings.ToLower(strings.TrimSpace(v.formValue("search")))
 	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(name(item)), wanted) })
 	slices.SortFunc(items, func(a, b T) int { return strings.Compare(name(a), name(b)) })
 	return items
@@ -127,7 +127,7 @@ func paginate[T any](v *userRequest, items []T) (shown []T, links g.Node) {
 	if len(items) <= rowsPerPage {
 		return items, nil
 	}
-	page, _ := strconv.Atoi(v.param("page")) // An invalid number means the first page.
+	page, _ := strconv.Atoi(v.formValue("page")) // An invalid number means the first page.
 	page = min(max(page, 1), (len(items)-1)/rowsPerPage+1)
 	start, end := (page-1)*rowsPerPage, min(page*rowsPerPage, len(items))
 	return items[start:end], ui.Footer(fmt.Sprintf("%s–%s of %s", ui.FormatCount(start+1), ui.FormatCount(end), ui.FormatCount(len(items))),
@@ -179,9 +179,9 @@ func wrapWithBrokerMessage(err error, message string) error {
 	return err
 }
 
-// toleratePartialFailure handles the error of a request to several brokers. If only some of them failed,
+// convertPartialFailureToWarning handles the error of a request to several brokers. If only some of them failed,
 // it adds a warning to the page and returns nil. It returns any other error.
-func (v *userRequest) toleratePartialFailure(part string, err error) error {
+func (v *userRequest) convertPartialFailureToWarning(part string, err error) error {
 	shards, ok := errors.AsType[*kadm.ShardErrors](err)
 	if !ok {
 		return err

@@ -35,7 +35,7 @@ func (c securityEnvConverter) convertBitnamiVariables() error {
 		return strings.HasPrefix(name, bitnamiPrefix) || isBitnamiSecurityVariable(name)
 	})
 	if (hasVariables || c.src.FileAlone) && len(saslListeners(c.settings)) > 0 {
-		c.setUnlessOverridden(config.JAASFile, c.findBitnamiConfigFile("kafka_jaas.conf"))
+		c.setUnlessConfiguredByEnv(config.JAASFile, c.findBitnamiConfigFile("kafka_jaas.conf"))
 	}
 	if hasVariables && !c.src.FileAlone {
 		if err := cmp.Or(c.convertBitnamiTLS(), c.convertBitnamiUsers()); err != nil {
@@ -85,17 +85,17 @@ func (c securityEnvConverter) convertBitnamiTLS() error {
 		return nil
 	}
 	c.used["KAFKA_TLS_TYPE"] = true
-	c.setUnlessOverridden("ssl.client.auth", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_CLIENT_AUTH"), "required"))
+	c.setUnlessConfiguredByEnv("ssl.client.auth", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_CLIENT_AUTH"), "required"))
 	for _, l := range listeners {
-		c.setUnlessOverridden(listenerSettingPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
+		c.setUnlessConfiguredByEnv(listenerSettingPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
 	}
-	c.setUnlessOverridden("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiConfigFile("certs/kafka.truststore."+format)))
+	c.setUnlessConfiguredByEnv("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiConfigFile("certs/kafka.truststore."+format)))
 	password := c.getEnvAndMarkUsed("KAFKA_CERTIFICATE_PASSWORD")
-	c.setUnlessOverridden("ssl.key.password", password)
+	c.setUnlessConfiguredByEnv("ssl.key.password", password)
 	if format != "pem" {
-		c.setUnlessOverridden("ssl.keystore.location", keystore)
-		c.setUnlessOverridden("ssl.keystore.password", password)
-		c.setUnlessOverridden("ssl.truststore.password", password)
+		c.setUnlessConfiguredByEnv("ssl.keystore.location", keystore)
+		c.setUnlessConfiguredByEnv("ssl.keystore.password", password)
+		c.setUnlessConfiguredByEnv("ssl.truststore.password", password)
 		return nil
 	}
 	// Put the file contents into the settings, because Kafka's settings cannot name separate files
@@ -105,8 +105,8 @@ func (c securityEnvConverter) convertBitnamiTLS() error {
 	if err := cmp.Or(chainErr, keyErr); err != nil {
 		return fmt.Errorf("KAFKA_TLS_TYPE=PEM needs a certificate and its key: %w", err)
 	}
-	c.setUnlessOverridden("ssl.keystore.certificate.chain", string(chain))
-	c.setUnlessOverridden("ssl.keystore.key", string(key))
+	c.setUnlessConfiguredByEnv("ssl.keystore.certificate.chain", string(chain))
+	c.setUnlessConfiguredByEnv("ssl.keystore.key", string(key))
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 	for _, l := range listeners {
 		switch {
 		case isController(l):
-			c.setUnlessOverridden(listenerSettingPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
+			c.setUnlessConfiguredByEnv(listenerSettingPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
 			c.setJAASLoginModules(l, controllers, nil)
 		case l == interBroker:
 			c.setJAASLoginModules(l, brokers, clients)
@@ -184,14 +184,14 @@ func (c securityEnvConverter) setJAASLoginModules(listener string, own, others [
 	options := " required"
 	if len(own) > 0 {
 		options += ` username="` + escape(own[0].name) + `" password="` + escape(own[0].password) + `"`
-		c.setUnlessOverridden(listenerSettingPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
-		c.setUnlessOverridden(listenerSettingPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
 	}
 	parts := []string{jaas.PlainModule + options}
 	for _, u := range slices.Concat(others, own) {
 		parts = append(parts, `"user_`+escape(u.name)+`"="`+escape(u.password)+`"`)
 	}
-	c.setUnlessOverridden(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
+	c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
 }
 
 func (c securityEnvConverter) setInitialUsersConfig(users []userCredentials) error {
@@ -206,6 +206,6 @@ func (c securityEnvConverter) setInitialUsersConfig(users []userCredentials) err
 		}
 		entries = append(entries, u.name+":"+u.password)
 	}
-	c.setUnlessOverridden(config.FirstUsers, strings.Join(entries, ","))
+	c.setUnlessConfiguredByEnv(config.FirstUsers, strings.Join(entries, ","))
 	return nil
 }

@@ -117,10 +117,10 @@ func SingleNodeDefaults() map[string]string {
 	}
 }
 
-// ClusterDefaults returns the default settings for a node whose configuration lists the
+// MultiNodeDefaults returns the default settings for a node whose configuration lists the
 // cluster's controllers. Unlike with SingleNodeDefaults, internal topics keep three replicas, so that
 // groups and transactions survive the loss of a node.
-func ClusterDefaults() map[string]string {
+func MultiNodeDefaults() map[string]string {
 	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
 }
 

@@ -49,8 +49,8 @@ type securityEnvConverter struct {
 // own environment variable.
 func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
 	c := securityEnvConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
-	c.setUnlessOverridden(config.FirstUsers, env["MOLDAU_USERS"])
-	c.setUnlessOverridden(config.GenerateTLS, env["MOLDAU_TLS"])
+	c.setUnlessConfiguredByEnv(config.FirstUsers, env["MOLDAU_USERS"])
+	c.setUnlessConfiguredByEnv(config.GenerateTLS, env["MOLDAU_TLS"])
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
 		settings[config.AdminListener] = defaultAdminListener
 	}
@@ -65,9 +65,9 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	return warnings, nil
 }
 
-// setUnlessOverridden changes a broker setting. It does nothing if the value is empty, or if an environment
+// setUnlessConfiguredByEnv changes a broker setting. It does nothing if the value is empty, or if an environment
 // variable already configures this setting directly.
-func (c securityEnvConverter) setUnlessOverridden(name, value string) {
+func (c securityEnvConverter) setUnlessConfiguredByEnv(name, value string) {
 	if value != "" && c.named[name] == "" {
 		c.settings[name] = value
 	}
@@ -80,7 +80,7 @@ func (c securityEnvConverter) setJAASFileFromJVMOptions() error {
 			return fmt.Errorf("%s has an invalid option for the JAAS file; write -Djava.security.auth.login.config=PATH", variable)
 		}
 		for _, m := range matches {
-			c.setUnlessOverridden(config.JAASFile, m[1])
+			c.setUnlessConfiguredByEnv(config.JAASFile, m[1])
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (c securityEnvConverter) convertSecretFileVariables() (err error) {
 				return fmt.Errorf("%s must name a readable file in %s: %w", variable, secretsDir, err)
 			}
 		}
-		c.setUnlessOverridden(name, value)
+		c.setUnlessConfiguredByEnv(name, value)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (t *aclTool) run(ctx context.Context) error {
 	if err := t.o.validateValues("command-config", "bootstrap-server", "resource-pattern-type"); err != nil {
 		return err
 	}
-	acls, err := t.requestedACLs()
+	acls, err := t.aclsFromOptions()
 	if err != nil {
 		return err
 	}

@@ -96,23 +96,23 @@ func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, nil
 }
 
-// requestedACLs returns the ACLs that the command line describes. If the command line names no
+// aclsFromOptions returns the ACLs that the command line describes. If the command line names no
 // principal to allow or deny, the result has resource patterns without entries.
-func (t *aclTool) requestedACLs() (aclsByResourcePattern, error) {
+func (t *aclTool) aclsFromOptions() (aclsByResourcePattern, error) {
 	if err := t.o.validatePrincipals("principal", "allow-principal", "deny-principal"); err != nil {
 		return nil, err
 	}
-	patterns, err := t.requestedResourcePatterns()
+	patterns, err := t.resourcePatternsFromOptions()
 	if err != nil {
 		return nil, err
 	}
 	acls := aclsByResourcePattern{}
 	for _, p := range patterns {
-		operations := t.requestedOperations(p.resource)
+		operations := t.operationsFromOptions(p.resource)
 		if len(operations) == 0 {
 			continue // --producer and --consumer do not apply to this resource.
 		}
-		acls[p] = t.requestedEntries(operations)
+		acls[p] = t.aclEntriesFromOptions(operations)
 		if t.o.has("add") && len(acls[p]) == 0 {
 			return nil, t.e.exitWithUsage(aclOptions, "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
 		}
@@ -125,11 +125,11 @@ func (t *aclTool) requestedACLs() (aclsByResourcePattern, error) {
 	return acls, nil
 }
 
-func (t *aclTool) requestedResourcePatterns() ([]aclResourcePattern, error) {
+func (t *aclTool) resourcePatternsFromOptions() ([]aclResourcePattern, error) {
 	given := cmp.Or(t.o.stringValue("resource-pattern-type"), "literal")
 	patternType, err := kmsg.ParseACLResourcePatternType(given)
 	if err != nil {
-		return nil, optionError("OptionArgumentConversionException", "Cannot parse argument '%s' of option resource-pattern-type", given)
+		return nil, newOptionException("OptionArgumentConversionException", "Cannot parse argument '%s' of option resource-pattern-type", given)
 	}
 	literal := patternType == kmsg.ACLResourcePatternTypeLiteral
 	if t.o.has("add") && !literal && patternType != kmsg.ACLResourcePatternTypePrefixed {
@@ -156,7 +156,7 @@ func (t *aclTool) requestedResourcePatterns() ([]aclResourcePattern, error) {
 		"You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
 }
 
-func (t *aclTool) requestedOperations(resource kmsg.ACLResourceType) []string {
+func (t *aclTool) operationsFromOptions(resource kmsg.ACLResourceType) []string {
 	if t.o.countGivenOptions("operation", "producer", "consumer") == 0 {
 		return []string{"ALL"}
 	}
@@ -173,9 +173,9 @@ func (t *aclTool) requestedOperations(resource kmsg.ACLResourceType) []string {
 	return operations
 }
 
-// requestedEntries returns an ACL entry for each combination of principal, host and operation on
+// aclEntriesFromOptions returns an ACL entry for each combination of principal, host and operation on
 // the command line.
-func (t *aclTool) requestedEntries(operations []string) aclEntries {
+func (t *aclTool) aclEntriesFromOptions(operations []string) aclEntries {
 	entries := aclEntries{}
 	for prefix, permission := range map[string]kmsg.ACLPermissionType{"allow": kmsg.ACLPermissionTypeAllow, "deny": kmsg.ACLPermissionTypeDeny} {
 		hosts := t.o.trimmedValues(prefix + "-host")

@@ -35,7 +35,7 @@ func runKafkaGroups(ctx context.Context, e *Env, args []string) error {
 	case !o.has("list"):
 		return e.exitWithUsage(allGroupsOptions, "Command must include exactly one action: --list.")
 	case o.has("group-type") && !slices.Contains([]string{"classic", "consumer", "share", "streams"}, strings.ToLower(o.stringValue("group-type"))):
-		return e.exitWithErrorMessage(newIllegalArgumentException("--group-type must be a valid group type."))
+		return e.exitWithExceptionMessage(newIllegalArgumentException("--group-type must be a valid group type."))
 	}
 	filters := []string{"consumer", "share", "streams", "group-type", "protocol"}
 	for i, filter := range filters[:3] {

@@ -34,7 +34,7 @@ const apiVersionsClient = "admin-1"
 func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(apiVersionOptions, args)
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
 		return err
@@ -43,7 +43,7 @@ func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error
 		return err
 	}
 	if err := o.validateValues("command-config", "bootstrap-server"); err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	settings, err := loadProperties(o.stringValue("command-config"))
 	var seeds []string
@@ -51,21 +51,21 @@ func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error
 		seeds, err = e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	}
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	cl, err := e.connect(ctx, connectionConfig{
 		seeds: seeds, settings: settings, clientID: apiVersionsClient, opts: []kgo.Opt{kgo.RequestRetries(0)},
 	})
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
 	if cluster.IsLoginError(err) {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	if err != nil {
-		return e.reportMetadataFailure(seeds)
+		return e.reportMetadataRequestFailure(seeds)
 	}
 	printAPIVersions(ctx, e, cl, brokers)
 	return nil
@@ -96,8 +96,8 @@ func formatBrokerNode(id int32, addr string, rack *string) string {
 	return fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, id, stringOrDefault(rack, "null"))
 }
 
-// reportMetadataFailure prints that none of the bootstrap servers has answered.
-func (e *Env) reportMetadataFailure(seeds []string) error {
+// reportMetadataRequestFailure prints that none of the bootstrap servers has answered.
+func (e *Env) reportMetadataRequestFailure(seeds []string) error {
 	nodes := make([]string, len(seeds))
 	for i, seed := range seeds {
 		nodes[i] = formatBrokerNode(int32(-1-i), seed, nil)

@@ -50,7 +50,7 @@ func runKafkaClientMetrics(ctx context.Context, e *Env, args []string) error {
 }
 
 func (e *Env) checkClientMetricsOptions(o *parsedOptions) error {
-	reject := func(message string) error { return e.exitWithErrorMessage(newIllegalArgumentException(message)) }
+	reject := func(message string) error { return e.exitWithExceptionMessage(newIllegalArgumentException(message)) }
 	if o.countGivenOptions("alter", "delete", "describe", "list") != 1 {
 		return e.exitWithUsage(clientMetricsOptions, "Command must include exactly one action: --alter, --delete, --describe or --list.")
 	}
@@ -86,7 +86,7 @@ func (t *configTool) runClientMetricsCommand(ctx context.Context) (err error) {
 	}
 	defer t.cl.Close()
 	if t.o.has("alter") || t.o.has("delete") {
-		return t.changeMetricsSubscription(ctx)
+		return t.alterOrDeleteSubscription(ctx)
 	}
 	names, err := t.listEntityNames(ctx, subscriptionEntity)
 	switch name := t.o.stringValue("name"); {
@@ -104,9 +104,9 @@ func (t *configTool) runClientMetricsCommand(ctx context.Context) (err error) {
 	return nil
 }
 
-// changeMetricsSubscription implements --alter and --delete. It deletes a subscription by removing all of
+// alterOrDeleteSubscription implements --alter and --delete. It deletes a subscription by removing all of
 // its settings.
-func (t *configTool) changeMetricsSubscription(ctx context.Context) error {
+func (t *configTool) alterOrDeleteSubscription(ctx context.Context) error {
 	name, verb := t.o.stringValue("name"), "Altered"
 	if t.o.has("generate-name") {
 		name = randomBase64UUID()
@@ -123,7 +123,7 @@ func (t *configTool) changeMetricsSubscription(ctx context.Context) error {
 		}
 	}
 	t.types, t.names = []string{subscriptionEntity}, []string{name}
-	if err := t.alterSettings(ctx, set, remove); err != nil {
+	if err := t.alterEntityConfigs(ctx, set, remove); err != nil {
 		return err
 	}
 	fmt.Fprintf(t.e.Out, "%s client metrics config for %s.\n", verb, name)

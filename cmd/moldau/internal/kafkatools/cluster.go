@@ -48,19 +48,19 @@ func runKafkaCluster(ctx context.Context, e *Env, args []string) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithErrorMessage(err)
+	return e.exitWithExceptionMessage(err)
 }
 
 func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error {
-	sub := clusterCommand.subcommand(p.command)
+	sub := clusterCommand.findSubcommand(p.command)
 	if !p.has("--bootstrap-server") {
-		return sub.usageError(e, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
+		return sub.exitWithUsageError(e, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
 	}
 	var id int64
 	if p.has("--id") {
 		var err error
 		if id, err = strconv.ParseInt(p.stringValue("--id"), 10, 32); err != nil {
-			return sub.usageError(e, "argument --id/-i: could not convert '%s' to Integer (For input string: %[1]q)", p.stringValue("--id"))
+			return sub.exitWithUsageError(e, "argument --id/-i: could not convert '%s' to Integer (For input string: %[1]q)", p.stringValue("--id"))
 		}
 	}
 	call := "listNodes"
@@ -157,7 +157,7 @@ func unregisterBroker(ctx context.Context, e *Env, cl *cluster.Client, id int32)
 		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err != nil {
-		e.log("ERROR", "org.apache.kafka.clients.admin.KafkaAdminClient",
+		e.printLogLine("ERROR", "org.apache.kafka.clients.admin.KafkaAdminClient",
 			fmt.Sprintf("[AdminClient clientId=adminclient-1] Unregister broker request for broker ID %d failed: %s", id, toJavaException(err).message))
 		return err
 	}

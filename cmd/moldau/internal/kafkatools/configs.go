@@ -94,11 +94,11 @@ func runKafkaConfigs(ctx context.Context, e *Env, args []string) error {
 	case "java.lang.IllegalArgumentException", errorsPackage + "InvalidConfigurationException", errorsPackage + "UnsupportedVersionException",
 		errorsPackage + "InvalidTopicException":
 		if _, local := errors.AsType[*brokerError](err); !local {
-			return e.exitWithErrorMessage(err)
+			return e.exitWithExceptionMessage(err)
 		}
 	}
 	if strings.HasPrefix(f.class, "joptsimple.") {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(hideSecretArgs(args), " "))
 	if _, ok := errors.AsType[*brokerError](err); ok {
@@ -217,7 +217,7 @@ func (t *configTool) validateOptions() error {
 		return newIllegalArgumentException("At least one entity type must be specified")
 	case len(t.types) > 2, len(t.types) == 2 && (!seen["users"] || !seen["clients"]):
 		return newIllegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
-	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityOption():
+	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityShorthandOption():
 		return newIllegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
 	}
 	if err := o.validateValues("bootstrap-server", "command-config", "add-config", "add-config-file"); err != nil {
@@ -289,9 +289,9 @@ func (t *configTool) parseEntityOptions() {
 	}
 }
 
-// hasEntityOption reports whether the command line selects an entity with a shorthand option such
+// hasEntityShorthandOption reports whether the command line selects an entity with a shorthand option such
 // as --topic.
-func (t *configTool) hasEntityOption() bool {
+func (t *configTool) hasEntityShorthandOption() bool {
 	for _, k := range entityKinds {
 		if t.o.has(k.flag) || t.o.has(k.flag+"-defaults") {
 			return true
@@ -349,7 +349,7 @@ func splitOutsideBrackets(s string, at byte) []string {
 }
 
 func (t *configTool) alter(ctx context.Context, set properties) error {
-	apply := t.alterSettings
+	apply := t.alterEntityConfigs
 	if t.hasQuotaEntity() {
 		apply = t.alterQuotasOrCredentials
 	}
@@ -364,7 +364,7 @@ func (t *configTool) alter(ctx context.Context, set properties) error {
 	return nil
 }
 
-func (t *configTool) alterSettings(ctx context.Context, set properties, remove []string) error {
+func (t *configTool) alterEntityConfigs(ctx context.Context, set properties, remove []string) error {
 	kind, name := t.types[0], t.names[0]
 	type change = kmsg.IncrementalAlterConfigsRequestResourceConfig
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: entityKinds[kind].resource, ResourceName: name}

@@ -49,14 +49,14 @@ func (t *configTool) describe(ctx context.Context) error {
 		slices.SortFunc(resp.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 		for _, c := range resp.Configs {
 			if t.o.has("all") || c.Source == dynamicConfigSource(kind, name) {
-				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrDefault(c.Value, "null"), c.IsSensitive, formatSynonyms(c.ConfigSynonyms))
+				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrDefault(c.Value, "null"), c.IsSensitive, formatConfigSynonyms(c.ConfigSynonyms))
 			}
 		}
 	}
 	return nil
 }
 
-func formatSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) string {
+func formatConfigSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) string {
 	out := make([]string, len(of))
 	for i, s := range of {
 		out[i] = fmt.Sprintf("%s:%s=%s", s.Source, s.Name, stringOrDefault(s.Value, "null"))

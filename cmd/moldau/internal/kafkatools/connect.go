@@ -167,7 +167,7 @@ func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectio
 // warnBrokerUnavailable logs the same warning as Kafka's client when a bootstrap server does not
 // accept connections. Kafka gives bootstrap servers the node IDs -1, -2 and so on.
 func (e *Env) warnBrokerUnavailable(client, clientID string, node int, addr string) {
-	e.log("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s clientId=%s] Connection to node %d (%s) "+
+	e.printLogLine("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s clientId=%s] Connection to node %d (%s) "+
 		"could not be established. Node may not be available.", client, clientID, node, formatJavaSocketAddress(addr)))
 }
 
@@ -204,7 +204,7 @@ func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]stri
 			return nil, newConfigException("Invalid url in bootstrap.servers: " + server)
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, m[1]); err != nil {
-			e.log("WARN", "org.apache.kafka.clients.ClientUtils",
+			e.printLogLine("WARN", "org.apache.kafka.clients.ClientUtils",
 				fmt.Sprintf("Couldn't resolve server %s from bootstrap.servers as DNS resolution failed for %s", server, m[1]))
 			continue
 		}

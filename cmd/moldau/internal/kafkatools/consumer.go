@@ -67,7 +67,7 @@ func (c *consoleConsumerTool) reportFailure(err error) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	e.log("ERROR", c.logger, "Unknown error when running consumer: ")
+	e.printLogLine("ERROR", c.logger, "Unknown error when running consumer: ")
 	fmt.Fprintln(e.Err, toJavaException(err).String())
 	return &exitError{1}
 }
@@ -343,12 +343,12 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 				break
 			}
 			c.count++
-			err := c.format.write(c.out, r)
+			err := c.format.writeRecord(c.out, r)
 			if err != nil {
 				if c.o.countGivenOptions("skip-message-on-error", "reject-message-on-error") == 0 {
 					return errors.Join(err, c.out.Flush())
 				}
-				c.e.log("ERROR", c.logger, "Error processing message, skipping this message: ")
+				c.e.printLogLine("ERROR", c.logger, "Error processing message, skipping this message: ")
 				fmt.Fprintln(c.e.Err, toJavaException(err).String())
 			}
 			if c.acknowledgement != 0 {
@@ -367,7 +367,7 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 			ending = &javaException{class: errorsPackage + "TimeoutException"}
 		}
 		if ending != nil {
-			c.e.log("ERROR", c.logger, "Error processing message, terminating consumer process: ")
+			c.e.printLogLine("ERROR", c.logger, "Error processing message, terminating consumer process: ")
 			fmt.Fprintln(c.e.Err, ending.String())
 			return nil // Kafka's tool exits with 0, too.
 		}

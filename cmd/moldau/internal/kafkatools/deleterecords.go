@@ -21,8 +21,8 @@ var deleteRecordsOptions = []optionSpec{
 	adminConfig,
 }
 
-// deleteRecordsJSONFile is the content of --offset-json-file.
-type deleteRecordsJSONFile struct {
+// offsetJSONFileContent is the content of --offset-json-file.
+type offsetJSONFileContent struct {
 	Version    *int `json:"version"`
 	Partitions *[]struct {
 		Topic     string `json:"topic"`
@@ -37,7 +37,7 @@ func runKafkaDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithErrorMessage(err)
+	return e.exitWithExceptionMessage(err)
 }
 
 func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error {
@@ -101,7 +101,7 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	invalid := func(message string) error {
 		return &javaException{"org.apache.kafka.server.common.AdminOperationException", message}
 	}
-	var plan deleteRecordsJSONFile
+	var plan offsetJSONFileContent
 	if err := json.Unmarshal(content, &plan); err != nil {
 		return nil, invalid("The input string is not a valid JSON")
 	}

@@ -49,7 +49,7 @@ func runKafkaFeatures(ctx context.Context, e *Env, args []string) error {
 	}
 	cl, err := connectAdminClient(ctx, e, p, "describeFeatures")
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	defer cl.Close()
 	if p.command == "describe" {
@@ -68,7 +68,7 @@ func runKafkaFeatures(ctx context.Context, e *Env, args []string) error {
 func describeFeatures(ctx context.Context, e *Env, cl *cluster.Client) error {
 	resp, err := cluster.SendRequest[*kmsg.ApiVersionsResponse](ctx, cl, newAPIVersionsRequest())
 	if err != nil {
-		return e.exitWithErrorMessage(wrapInExecutionException(err))
+		return e.exitWithExceptionMessage(wrapInExecutionException(err))
 	}
 	finalized := map[string]int16{}
 	for _, f := range resp.FinalizedFeatures {

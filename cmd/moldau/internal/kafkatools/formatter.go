@@ -14,7 +14,7 @@ import (
 
 // messageFormatter prints a record, as one of Kafka's formatter classes does.
 type messageFormatter interface {
-	write(w io.Writer, r *kgo.Record) error
+	writeRecord(w io.Writer, r *kgo.Record) error
 }
 
 // formattersPackage is the Java package of Kafka's formatters.
@@ -65,7 +65,7 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 // noOpFormatter implements Kafka's NoOpMessageFormatter, which prints nothing.
 type noOpFormatter struct{}
 
-func (noOpFormatter) write(io.Writer, *kgo.Record) error { return nil }
+func (noOpFormatter) writeRecord(io.Writer, *kgo.Record) error { return nil }
 
 // loggingMessageFormatter implements Kafka's LoggingMessageFormatter.
 type loggingMessageFormatter struct {
@@ -73,10 +73,10 @@ type loggingMessageFormatter struct {
 	then messageFormatter
 }
 
-func (f loggingMessageFormatter) write(w io.Writer, r *kgo.Record) error {
+func (f loggingMessageFormatter) writeRecord(w io.Writer, r *kgo.Record) error {
 	// Kafka's formatter also logs the record, but at a log level that the tools hide. So no log line
 	// is written here.
-	return f.then.write(w, r)
+	return f.then.writeRecord(w, r)
 }
 
 // defaultMessageFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that
@@ -116,14 +116,14 @@ func newDefaultMessageFormatter(e *Env, p properties) *defaultMessageFormatter {
 		if d, ok := deserializers[strings.TrimPrefix(class, "org.apache.kafka.common.serialization.")]; ok {
 			*to = d
 		} else {
-			e.log("ERROR", formattersPackage+"DefaultMessageFormatter", "Unable to instantiate a deserializer from "+class)
+			e.printLogLine("ERROR", formattersPackage+"DefaultMessageFormatter", "Unable to instantiate a deserializer from "+class)
 			fmt.Fprintln(e.Err, "java.lang.ClassNotFoundException: "+class)
 		}
 	}
 	return f
 }
 
-func (f *defaultMessageFormatter) write(w io.Writer, r *kgo.Record) error {
+func (f *defaultMessageFormatter) writeRecord(w io.Writer, r *kgo.Record) error {
 	var shown []string
 	for _, c := range columns {
 		if f.shown[c] {

@@ -54,8 +54,8 @@ var resetScenarios = []string{
 	"to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file",
 }
 
-// groupTool holds the state of one run of kafka-consumer-groups.
-type groupTool struct {
+// consumerGroupTool holds the state of one run of kafka-consumer-groups.
+type consumerGroupTool struct {
 	e  *Env
 	o  *parsedOptions
 	cl *cluster.Client
@@ -68,7 +68,7 @@ func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithUncaughtException(err)
 	}
-	t := &groupTool{e: e, o: o}
+	t := &consumerGroupTool{e: e, o: o}
 	if err := t.validateOptions(args); err != nil {
 		return e.exitWithUncaughtException(err)
 	}
@@ -82,7 +82,7 @@ func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 // reportFailure prints err as Kafka's group tools do, and returns the error that the tool must
 // return. After a failed request it returns nil, so the tool exits with code 0. groupType, such as
 // "share", appears in the message.
-func (t *groupTool) reportFailure(groupType string, err error) error {
+func (t *consumerGroupTool) reportFailure(groupType string, err error) error {
 	e := t.e
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
@@ -100,7 +100,7 @@ func (t *groupTool) reportFailure(groupType string, err error) error {
 	return nil
 }
 
-func (t *groupTool) validateRegex() {
+func (t *consumerGroupTool) validateRegex() {
 	expr := t.o.stringValue("validate-regex")
 	if _, err := regexp.Compile(expr); err != nil {
 		fmt.Fprintf(t.e.Out, "The regular expression `%s` is invalid: %v.\n", expr, err)
@@ -111,7 +111,7 @@ func (t *groupTool) validateRegex() {
 
 // validateOptions rejects invalid combinations of options. The checks run in the same order as in
 // Kafka's tool.
-func (t *groupTool) validateOptions(args []string) error {
+func (t *consumerGroupTool) validateOptions(args []string) error {
 	e, o := t.e, t.o
 	var unavailable []string
 	for _, r := range []struct {
@@ -129,7 +129,7 @@ func (t *groupTool) validateOptions(args []string) error {
 		}
 	}
 	if len(unavailable) > 0 && !o.has("help") && !o.has("version") {
-		return optionError("UnavailableOptionException", "Option(s) [%s] are unavailable given other options on the command line",
+		return newOptionException("UnavailableOptionException", "Option(s) [%s] are unavailable given other options on the command line",
 			strings.Join(unavailable, ", "))
 	}
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to list, describe, delete and manage the offsets of consumer groups."); err != nil {
@@ -164,7 +164,7 @@ func (t *groupTool) validateOptions(args []string) error {
 	return nil
 }
 
-func (t *groupTool) validateResetOptions() error {
+func (t *consumerGroupTool) validateResetOptions() error {
 	e, o := t.e, t.o
 	if o.has("reset-offsets") {
 		if o.has("dry-run") && o.has("execute") {
@@ -192,7 +192,7 @@ func (t *groupTool) validateResetOptions() error {
 	return nil
 }
 
-func (t *groupTool) readConnectionOptions(ctx context.Context) (connectionConfig, error) {
+func (t *consumerGroupTool) readConnectionOptions(ctx context.Context) (connectionConfig, error) {
 	o := t.o
 	if err := o.validateValues("bootstrap-server", "command-config", "timeout", "to-offset", "shift-by", "to-datetime", "by-duration", "from-file", "state", "type"); err != nil {
 		return connectionConfig{}, err
@@ -211,7 +211,7 @@ func (t *groupTool) readConnectionOptions(ctx context.Context) (connectionConfig
 	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"}, nil
 }
 
-func (t *groupTool) run(ctx context.Context) error {
+func (t *consumerGroupTool) run(ctx context.Context) error {
 	o := t.o
 	connection, err := t.readConnectionOptions(ctx)
 	if err != nil {
@@ -243,7 +243,7 @@ func (t *groupTool) run(ctx context.Context) error {
 }
 
 // parseListFilters parses the values of --state and --type.
-func (t *groupTool) parseListFilters() (types, states []string, err error) {
+func (t *consumerGroupTool) parseListFilters() (types, states []string, err error) {
 	for item := range strings.SplitSeq(t.o.stringValue("state"), ",") {
 		item = strings.TrimSpace(item)
 		if t.o.stringValue("state") == "" {
@@ -276,7 +276,7 @@ var (
 
 // fetchGroupList returns the consumer groups. It includes groups without a protocol type, because
 // such a group may be used only to commit offsets.
-func (t *groupTool) fetchGroupList(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
+func (t *consumerGroupTool) fetchGroupList(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
 	all, err := t.cl.ListGroupsByType(ctx, types, states...)
 	if err != nil {
 		return nil, err
@@ -294,7 +294,7 @@ func formatGroupType(s string) string {
 	return strings.ToUpper(s[:1]) + strings.ToLower(s[1:])
 }
 
-func (t *groupTool) list(ctx context.Context, types, states []string) error {
+func (t *consumerGroupTool) list(ctx context.Context, types, states []string) error {
 	groups, err := t.fetchGroupList(ctx, types, states)
 	if err != nil {
 		return err
@@ -327,7 +327,7 @@ func (t *groupTool) list(ctx context.Context, types, states []string) error {
 }
 
 // selectedGroups returns the groups given with --group, or all groups if --all-groups is set.
-func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
+func (t *consumerGroupTool) selectedGroups(ctx context.Context) ([]string, error) {
 	if !t.o.has("all-groups") {
 		names := slices.Clone(t.o.allValues("group"))
 		slices.Sort(names)
@@ -343,11 +343,11 @@ func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
 
 // printError prints an error as kafka-consumer-groups does: on standard output, after an empty
 // line.
-func (t *groupTool) printError(format string, args ...any) {
+func (t *consumerGroupTool) printError(format string, args ...any) {
 	fmt.Fprintf(t.e.Out, "\nError: "+format+"\n", args...)
 }
 
-func (t *groupTool) delete(ctx context.Context) error {
+func (t *consumerGroupTool) delete(ctx context.Context) error {
 	names, err := t.selectedGroups(ctx)
 	if err != nil {
 		return err
@@ -357,7 +357,7 @@ func (t *groupTool) delete(ctx context.Context) error {
 
 // deleteGroupsAndPrintResults deletes the named groups and prints the results. The failed map holds
 // the groups that the caller has already rejected. Their errors are printed too.
-func (t *groupTool) deleteGroupsAndPrintResults(ctx context.Context, groupType string, names []string, failed map[string]error) error {
+func (t *consumerGroupTool) deleteGroupsAndPrintResults(ctx context.Context, groupType string, names []string, failed map[string]error) error {
 	var resps kadm.DeleteGroupResponses
 	if err := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {
 		if resps, err = t.cl.DeleteGroups(ctx, names...); err == nil && len(names) == 1 {
@@ -390,7 +390,7 @@ func (t *groupTool) deleteGroupsAndPrintResults(ctx context.Context, groupType s
 }
 
 // deleteOffsets deletes committed offsets of a group.
-func (t *groupTool) deleteOffsets(ctx context.Context) error {
+func (t *consumerGroupTool) deleteOffsets(ctx context.Context) error {
 	if err := t.o.validateValues("group"); err != nil {
 		return err
 	}
@@ -423,7 +423,7 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 }
 
 // printOffsetDeletionResults prints, for each partition, whether the group's committed offset was deleted.
-func (t *groupTool) printOffsetDeletionResults(group string, outcome map[cluster.TopicPartition]error) error {
+func (t *consumerGroupTool) printOffsetDeletionResults(group string, outcome map[cluster.TopicPartition]error) error {
 	var first error
 	width := 15
 	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b cluster.TopicPartition) int {

@@ -13,7 +13,7 @@ import (
 )
 
 // fetchGroupDescriptions describes the named groups.
-func (t *groupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]cluster.Group, error) {
+func (t *consumerGroupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]cluster.Group, error) {
 	found, err := t.cl.DescribeClassicOrConsumerGroups(ctx, names...)
 	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
 		err = wrapBrokerError(err)
@@ -21,7 +21,7 @@ func (t *groupTool) fetchGroupDescriptions(ctx context.Context, names []string) 
 	return found, err
 }
 
-func (t *groupTool) describe(ctx context.Context) error {
+func (t *consumerGroupTool) describe(ctx context.Context) error {
 	names, err := t.selectedGroups(ctx)
 	if err != nil || len(names) == 0 {
 		return err
@@ -48,7 +48,7 @@ func (t *groupTool) describe(ctx context.Context) error {
 
 // shouldPrintGroupTable reports whether the group exists and its table has at least one row. It also
 // prints a notice if the group does not exist, has no members or is rebalancing.
-func (t *groupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
+func (t *consumerGroupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
 	switch g.State {
 	case "Dead":
 		t.printError("Consumer group '%s' does not exist.", g.Name)
@@ -60,7 +60,7 @@ func (t *groupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
 	return g.State != "Dead" && rows > 0
 }
 
-func (t *groupTool) printGroupState(g cluster.Group) {
+func (t *consumerGroupTool) printGroupState(g cluster.Group) {
 	if !t.shouldPrintGroupTable(g, 1) {
 		return
 	}
@@ -85,7 +85,7 @@ func valueOrDash[T any](v *T) string {
 	return fmt.Sprint(*v)
 }
 
-func (t *groupTool) printMembers(g cluster.Group) {
+func (t *consumerGroupTool) printMembers(g cluster.Group) {
 	w := struct{ group, id, instance, host, client, current, target int }{15, 15, 17, 15, 15, 20, 20}
 	instances, classic, modern := false, false, false
 	if t.shouldPrintGroupTable(g, len(g.Members)) {
@@ -138,7 +138,7 @@ func formatAssignment(partitions []cluster.TopicPartition) string {
 	return strings.Join(out, ";")
 }
 
-func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
+func (t *consumerGroupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	rows, err := t.cl.GroupLag(ctx, g)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ import (
 // resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
 // partitions. For the form TOPIC, it asks the broker for the topic's partitions. If the broker
 // returns an error for a topic, it calls the missing callback.
-func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.TopicPartition, error) {
+func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.TopicPartition, error) {
 	var out []cluster.TopicPartition
 	var whole []string
 	for _, arg := range args {
@@ -62,20 +62,20 @@ func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, mis
 	return out, nil
 }
 
-// groupResetPlan holds the offsets to which a consumer group will be reset.
-type groupResetPlan struct {
+// offsetResetPlan holds the offsets to which a consumer group will be reset.
+type offsetResetPlan struct {
 	group string
 	to    map[cluster.TopicPartition]int64
 }
 
-func (t *groupTool) resetOffsets(ctx context.Context) error {
+func (t *consumerGroupTool) resetOffsets(ctx context.Context) error {
 	names, err := t.selectedGroups(ctx)
 	if err != nil {
 		return err
 	}
-	var moves []groupResetPlan
+	var moves []offsetResetPlan
 	for _, name := range names {
-		m := groupResetPlan{group: name}
+		m := offsetResetPlan{group: name}
 		switch state, err := t.fetchGroupState(ctx, name); {
 		case err != nil:
 			return err
@@ -101,7 +101,7 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 }
 
 // fetchGroupState returns the state of a group. A group that does not exist counts as dead.
-func (t *groupTool) fetchGroupState(ctx context.Context, name string) (string, error) {
+func (t *consumerGroupTool) fetchGroupState(ctx context.Context, name string) (string, error) {
 	groups, err := t.fetchGroupDescriptions(ctx, []string{name})
 	if err != nil {
 		if strings.HasSuffix(toJavaException(err).class, "GroupIdNotFoundException") {
@@ -112,7 +112,7 @@ func (t *groupTool) fetchGroupState(ctx context.Context, name string) (string, e
 	return groups[0].State, nil
 }
 
-func (t *groupTool) commitOffsets(ctx context.Context, m groupResetPlan) error {
+func (t *consumerGroupTool) commitOffsets(ctx context.Context, m offsetResetPlan) error {
 	offsets := kadm.Offsets{}
 	for p, at := range m.to {
 		offsets.AddOffset(p.Topic, p.Partition, at, -1)
@@ -129,7 +129,7 @@ func sortedPartitions(m map[cluster.TopicPartition]int64) []cluster.TopicPartiti
 	return slices.SortedFunc(maps.Keys(m), cluster.TopicPartition.Compare)
 }
 
-func (t *groupTool) printNewOffsets(moves []groupResetPlan) {
+func (t *consumerGroupTool) printNewOffsets(moves []offsetResetPlan) {
 	group, topic := 15, 15
 	for _, m := range moves {
 		for p := range m.to {
@@ -151,7 +151,7 @@ func (t *groupTool) printNewOffsets(moves []groupResetPlan) {
 }
 
 // exportOffsetsAsCSV prints the offsets in the CSV format that the --from-file option reads.
-func (t *groupTool) exportOffsetsAsCSV(moves []groupResetPlan) error {
+func (t *consumerGroupTool) exportOffsetsAsCSV(moves []offsetResetPlan) error {
 	w := csv.NewWriter(t.e.Out)
 	for _, m := range moves {
 		for _, p := range sortedPartitions(m.to) {
@@ -170,7 +170,7 @@ func (t *groupTool) exportOffsetsAsCSV(moves []groupResetPlan) error {
 }
 
 // computeResetOffsets returns the offsets that a group should be reset to.
-func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
+func (t *consumerGroupTool) computeResetOffsets(ctx context.Context, group string,
 	fetchCurrent func(ctx context.Context, group string) (kadm.OffsetResponses, error),
 ) (map[cluster.TopicPartition]int64, error) {
 	o := t.o
@@ -230,7 +230,7 @@ func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
 }
 
 // selectedPartitions returns the partitions that the options select.
-func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]cluster.TopicPartition, error) {
+func (t *consumerGroupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]cluster.TopicPartition, error) {
 	switch {
 	case t.o.has("all-topics"):
 		var out []cluster.TopicPartition
@@ -249,7 +249,7 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 }
 
 // checkPartitionsExist returns an error if a partition does not exist.
-func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.TopicPartition) error {
+func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.TopicPartition) error {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -286,7 +286,7 @@ func mapPartitionsToOffset(partitions []cluster.TopicPartition, at int64) map[cl
 
 // listOffsetsAtTimestamp returns the offset of each partition at a timestamp. The parameter place is
 // that timestamp: Unix milliseconds, or a special value such as cluster.Latest.
-func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.TopicPartition, place int64) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.TopicPartition, place int64) (map[cluster.TopicPartition]int64, error) {
 	out := map[cluster.TopicPartition]int64{}
 	if len(partitions) == 0 {
 		return out, nil
@@ -306,7 +306,7 @@ func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []clu
 
 // clampOffsetsToLogRange limits each offset to the range between the earliest and the latest offset of its
 // partition.
-func (t *groupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.TopicPartition]int64) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.TopicPartition]int64) (map[cluster.TopicPartition]int64, error) {
 	partitions := sortedPartitions(want)
 	first, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	if err != nil {
@@ -329,13 +329,13 @@ func (t *groupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster
 	return want, nil
 }
 
-func (t *groupTool) warnOffsetOutOfRange(format string, args ...any) {
-	t.e.log("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(format, args...))
+func (t *consumerGroupTool) warnOffsetOutOfRange(format string, args ...any) {
+	t.e.printLogLine("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(format, args...))
 }
 
 // offsetsAtTimeOrLogEnd returns, for each partition, the offset of the first record at or after the given
 // time. If there is no such record, it returns the partition's end offset.
-func (t *groupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []cluster.TopicPartition, at time.Time) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []cluster.TopicPartition, at time.Time) (map[cluster.TopicPartition]int64, error) {
 	out, err := t.listOffsetsAtTimestamp(ctx, partitions, at.UnixMilli())
 	if err != nil {
 		return nil, err
@@ -354,7 +354,7 @@ func (t *groupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []clus
 	return out, nil
 }
 
-func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.TopicPartition, committed kadm.OffsetResponses) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.TopicPartition, committed kadm.OffsetResponses) (map[cluster.TopicPartition]int64, error) {
 	var without []cluster.TopicPartition
 	out := map[cluster.TopicPartition]int64{}
 	for _, p := range partitions {
@@ -370,7 +370,7 @@ func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []clus
 }
 
 // readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
-func (t *groupTool) readOffsetsFile(group string) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) readOffsetsFile(group string) (map[cluster.TopicPartition]int64, error) {
 	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err

@@ -106,7 +106,7 @@ type exitError struct{ code int }
 
 func (x *exitError) Error() string { return fmt.Sprintf("exit code %d", x.code) }
 
-// log writes a line to standard error in the log layout of Kafka's tools.
-func (e *Env) log(level, class, message string) {
+// printLogLine writes a line to standard error in the log layout of Kafka's tools.
+func (e *Env) printLogLine(level, class, message string) {
 	fmt.Fprintf(e.Err, "[%s] %s %s (%s)\n", time.Now().Format("2006-01-02 15:04:05,000"), level, message, class)
 }

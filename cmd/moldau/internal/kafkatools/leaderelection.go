@@ -35,7 +35,7 @@ func runKafkaLeaderElection(ctx context.Context, e *Env, args []string) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithErrorMessage(err)
+	return e.exitWithExceptionMessage(err)
 }
 
 func parseArgsAndElectLeaders(ctx context.Context, e *Env, args []string) error {

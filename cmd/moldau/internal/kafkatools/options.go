@@ -69,9 +69,9 @@ var (
 	adminConfig           = optionSpec{name: "command-config", arity: argument, help: "A properties file for the admin client."}
 )
 
-// optionError returns the exception that the Java option parser joptsimple throws for an invalid
+// newOptionException returns the exception that the Java option parser joptsimple throws for an invalid
 // command line.
-func optionError(class, format string, args ...any) error {
+func newOptionException(class, format string, args ...any) error {
 	return &javaException{class: "joptsimple." + class, message: fmt.Sprintf(format, args...)}
 }
 
@@ -110,9 +110,9 @@ func (o *parsedOptions) parseLongOption(word string, words []string) ([]string, 
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
 	if !ok {
-		return nil, optionError("UnrecognizedOptionException", "%s is not a recognized option", name)
+		return nil, newOptionException("UnrecognizedOptionException", "%s is not a recognized option", name)
 	}
-	return o.consumeOption(opt, value, hasValue, words)
+	return o.consumeOptionArgument(opt, value, hasValue, words)
 }
 
 // parseShortOption parses an option of the form -name and returns the remaining arguments. If the name is
@@ -122,12 +122,12 @@ func (o *parsedOptions) parseShortOption(word string, words []string) ([]string,
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
 	if !ok {
-		return nil, optionError("UnrecognizedOptionException", "%c is not a recognized option", []rune(word)[0])
+		return nil, newOptionException("UnrecognizedOptionException", "%c is not a recognized option", []rune(word)[0])
 	}
-	return o.consumeOption(opt, value, hasValue, words)
+	return o.consumeOptionArgument(opt, value, hasValue, words)
 }
 
-func (o *parsedOptions) consumeOption(opt optionSpec, value string, hasValue bool, words []string) ([]string, error) {
+func (o *parsedOptions) consumeOptionArgument(opt optionSpec, value string, hasValue bool, words []string) ([]string, error) {
 	o.given = append(o.given, opt.name)
 	switch {
 	case opt.arity == flagOnly:
@@ -136,7 +136,7 @@ func (o *parsedOptions) consumeOption(opt optionSpec, value string, hasValue boo
 	case opt.arity == optional && (len(words) == 0 || o.looksLikeOption(words[0])):
 		return words, nil
 	case len(words) == 0:
-		return nil, optionError("OptionMissingRequiredArgumentException", "Option %s requires an argument", opt.name)
+		return nil, newOptionException("OptionMissingRequiredArgumentException", "Option %s requires an argument", opt.name)
 	default:
 		value, words = words[0], words[1:]
 	}
@@ -216,7 +216,7 @@ func (o *parsedOptions) validateValues(names ...string) error {
 		opt, _ := o.findSpec(name)
 		a := o.args[name]
 		if len(a) > 1 {
-			return optionError("MultipleArgumentsForOptionException",
+			return newOptionException("MultipleArgumentsForOptionException",
 				"Found multiple arguments for option %s, but you asked for only one", name)
 		}
 		if len(a) == 0 || opt.kind == text {
@@ -227,7 +227,7 @@ func (o *parsedOptions) validateValues(names ...string) error {
 			bits = 64
 		}
 		if _, err := strconv.ParseInt(a[0], 10, bits); err != nil {
-			return optionError("OptionArgumentConversionException", "Cannot parse argument '%s' of option %s", a[0], name)
+			return newOptionException("OptionArgumentConversionException", "Cannot parse argument '%s' of option %s", a[0], name)
 		}
 	}
 	return nil

@@ -287,7 +287,7 @@ func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
 		defer cancel()
 		err := p.cl.ProduceSync(limited, r).FirstErr()
 		if err != nil {
-			return p.toDeliveryException(err)
+			return p.toSendFailureException(err)
 		}
 		return nil
 	}
@@ -298,15 +298,15 @@ func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.e.log("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
-			r.Topic, formatByteCount(r.Key), formatByteCount(r.Value)))
-		fmt.Fprintln(p.e.Err, p.toDeliveryException(err).String())
+		p.e.printLogLine("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
+			r.Topic, formatLengthOrNull(r.Key), formatLengthOrNull(r.Value)))
+		fmt.Fprintln(p.e.Err, p.toSendFailureException(err).String())
 	})
 	return nil
 }
 
-// toDeliveryException returns the exception for a record that was not delivered.
-func (p *consoleProducerTool) toDeliveryException(err error) *javaException {
+// toSendFailureException returns the exception for a record that was not delivered.
+func (p *consoleProducerTool) toSendFailureException(err error) *javaException {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &javaException{
 			errorsPackage + "TimeoutException",
@@ -316,7 +316,7 @@ func (p *consoleProducerTool) toDeliveryException(err error) *javaException {
 	return toJavaException(err)
 }
 
-func formatByteCount(b []byte) string {
+func formatLengthOrNull(b []byte) string {
 	if b == nil {
 		return "null"
 	}

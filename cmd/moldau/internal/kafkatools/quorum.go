@@ -47,7 +47,7 @@ func runKafkaMetadataQuorum(ctx context.Context, e *Env, args []string) error {
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		return exitIfUnsupportedOption(e, r)
 	}
-	return e.exitWithErrorMessage(err)
+	return e.exitWithExceptionMessage(err)
 }
 
 func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {

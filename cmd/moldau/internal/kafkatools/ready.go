@@ -119,7 +119,7 @@ func runKafkaReadyCommand(ctx context.Context, e *Env, tool string, args []strin
 	}
 	settings, err := loadProperties(file)
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	settings["security.protocol"] = cmp.Or(settings["security.protocol"], protocol)
 	return awaitBrokers(ctx, e, servers, settings, brokers, time.Duration(seconds)*time.Second)

@@ -33,14 +33,14 @@ func runKafkaServerStart(ctx context.Context, e *Env, args []string) error {
 	}
 	o, err := parseOptions(serverOptions, args[1:])
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	if words := positionalArgs(args[1:]); len(words) > 0 {
 		return e.exitWithUsage(serverOptions, "Found non argument parameters: %s", strings.Join(words, ","))
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	overrides := properties{}.withOverrides(o.allValues("override"))
 	merged := settings.withOverrides(o.allValues("override"))

@@ -15,7 +15,7 @@ import (
 )
 
 // shareGroupTool holds the state of one run of kafka-share-groups.
-type shareGroupTool struct{ groupTool }
+type shareGroupTool struct{ consumerGroupTool }
 
 // excludeOptionSpecs returns a copy of options that omits the options with the given names.
 func excludeOptionSpecs(options []optionSpec, names ...string) []optionSpec {
@@ -26,7 +26,7 @@ func excludeOptionSpecs(options []optionSpec, names ...string) []optionSpec {
 // request fails.
 func runKafkaShareGroups(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(excludeOptionSpecs(groupOptions, "by-duration", "shift-by", "type", "validate-regex"), args)
-	t := &shareGroupTool{groupTool{e: e, o: o}}
+	t := &shareGroupTool{consumerGroupTool{e: e, o: o}}
 	if err == nil {
 		err = t.validateOptions(args)
 	}
@@ -289,9 +289,9 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	case err != nil:
 		return err
 	case t.o.has("export") || len(offsets) == 0: // If there are no offsets, print only an empty line, as the CSV export does.
-		return t.exportOffsetsAsCSV([]groupResetPlan{{group, offsets}})
+		return t.exportOffsetsAsCSV([]offsetResetPlan{{group, offsets}})
 	}
-	t.printNewOffsets([]groupResetPlan{{group, offsets}})
+	t.printNewOffsets([]offsetResetPlan{{group, offsets}})
 	return nil
 }
 

@@ -213,7 +213,7 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 	for _, arg := range p.values["--add-scram"] {
 		user, err := parseSCRAMArgument(arg)
 		if err != nil {
-			return e.exitWithErrorMessage(err)
+			return e.exitWithExceptionMessage(err)
 		}
 		users = append(users, user)
 	}

@@ -61,11 +61,11 @@ func (c *commandSpec) parseArgsInto(e *Env, p *parsedArgs, words []string) error
 		}
 		if !strings.HasPrefix(word, "-") || word == "-" {
 			if len(c.subs) == 0 {
-				return c.usageError(e, "unrecognized arguments: '%s'", word)
+				return c.exitWithUsageError(e, "unrecognized arguments: '%s'", word)
 			}
 			i := slices.IndexFunc(c.subs, func(s *commandSpec) bool { return s.name() == word })
 			if i < 0 {
-				return c.usageError(e, "invalid choice: '%s' (choose from %s)", word, "'"+strings.Join(c.subcommandNames(), "', '")+"'")
+				return c.exitWithUsageError(e, "invalid choice: '%s' (choose from %s)", word, "'"+strings.Join(c.subcommandNames(), "', '")+"'")
 			}
 			if err := c.checkRequiredArgs(e, p); err != nil {
 				return err
@@ -85,7 +85,7 @@ func (c *commandSpec) parseArgsInto(e *Env, p *parsedArgs, words []string) error
 		return err
 	}
 	if len(c.subs) > 0 {
-		return c.usageError(e, "too few arguments")
+		return c.exitWithUsageError(e, "too few arguments")
 	}
 	return nil
 }
@@ -93,9 +93,9 @@ func (c *commandSpec) parseArgsInto(e *Env, p *parsedArgs, words []string) error
 // parseArgument parses one option and its value, and returns the remaining command-line arguments.
 func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
-	fits := c.matchingArgSpecs(name)
+	fits := c.findArgSpecsByPrefix(name)
 	if len(fits) == 0 && !strings.HasPrefix(word, "--") && len(word) > 2 {
-		if fits = c.matchingArgSpecs(word[:2]); len(fits) > 0 { // A short option with an attached value, such as -tVALUE.
+		if fits = c.findArgSpecsByPrefix(word[:2]); len(fits) > 0 { // A short option with an attached value, such as -tVALUE.
 			value, hasValue = strings.TrimPrefix(word[2:], "="), true
 			if fits[0].flag { // Combined short flags, such as -gs.
 				value, hasValue, words = "", false, append([]string{"-" + word[2:]}, words...)
@@ -104,9 +104,9 @@ func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []
 	}
 	switch {
 	case len(fits) == 0:
-		return nil, c.usageError(e, "unrecognized arguments: '%s'", word)
+		return nil, c.exitWithUsageError(e, "unrecognized arguments: '%s'", word)
 	case len(fits) > 1:
-		return nil, c.usageError(e, "ambiguous option: %s could match %s, %s", name, fits[0].long, fits[1].long)
+		return nil, c.exitWithUsageError(e, "ambiguous option: %s could match %s, %s", name, fits[0].long, fits[1].long)
 	}
 	it := fits[0]
 	switch {
@@ -116,8 +116,8 @@ func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []
 		p.values[it.long] = nil
 		return words, nil
 	case hasValue:
-	case len(words) == 0 || c.isFlagName(words[0]):
-		return nil, c.usageError(e, "argument %s: expected one argument", it.names())
+	case len(words) == 0 || c.isOptionName(words[0]):
+		return nil, c.exitWithUsageError(e, "argument %s: expected one argument", it.names())
 	default:
 		value, words = words[0], words[1:]
 	}
@@ -125,9 +125,9 @@ func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []
 	return words, nil
 }
 
-// matchingArgSpecs returns the specs of the arguments that match name. The name may be a prefix of a
+// findArgSpecsByPrefix returns the specs of the arguments that match name. The name may be a prefix of a
 // long option name.
-func (c *commandSpec) matchingArgSpecs(name string) []argumentSpec {
+func (c *commandSpec) findArgSpecsByPrefix(name string) []argumentSpec {
 	var fits []argumentSpec
 	for _, it := range c.params {
 		if it.long == name || it.short == name {
@@ -140,17 +140,17 @@ func (c *commandSpec) matchingArgSpecs(name string) []argumentSpec {
 	return fits
 }
 
-// isFlagName reports whether a command-line word is an option name, as opposed to a value.
-func (c *commandSpec) isFlagName(word string) bool {
+// isOptionName reports whether a command-line word is an option name, as opposed to a value.
+func (c *commandSpec) isOptionName(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
-	return strings.HasPrefix(word, "-") && len(c.matchingArgSpecs(name)) > 0
+	return strings.HasPrefix(word, "-") && len(c.findArgSpecsByPrefix(name)) > 0
 }
 
 // checkRequiredArgs returns an error if a required argument is missing.
 func (c *commandSpec) checkRequiredArgs(e *Env, p *parsedArgs) error {
 	for _, it := range c.params {
 		if it.required && !p.has(it.long) {
-			return c.usageError(e, "argument %s is required", it.names())
+			return c.exitWithUsageError(e, "argument %s is required", it.names())
 		}
 	}
 	return nil
@@ -158,8 +158,8 @@ func (c *commandSpec) checkRequiredArgs(e *Env, p *parsedArgs) error {
 
 func (c *commandSpec) name() string { return c.prog[strings.LastIndex(c.prog, " ")+1:] }
 
-// subcommand returns the subcommand with the given name.
-func (c *commandSpec) subcommand(name string) *commandSpec {
+// findSubcommand returns the subcommand with the given name.
+func (c *commandSpec) findSubcommand(name string) *commandSpec {
 	return c.subs[slices.IndexFunc(c.subs, func(s *commandSpec) bool { return s.name() == name })]
 }
 
@@ -178,8 +178,8 @@ func (it argumentSpec) names() string {
 	return it.long + "/" + it.short
 }
 
-// usageError prints the usage and an error message, and makes the tool exit with code 1.
-func (c *commandSpec) usageError(e *Env, format string, args ...any) error {
+// exitWithUsageError prints the usage and an error message, and makes the tool exit with code 1.
+func (c *commandSpec) exitWithUsageError(e *Env, format string, args ...any) error {
 	c.printUsage(e.Err)
 	tool, _, _ := strings.Cut(c.prog, " ")
 	fmt.Fprintf(e.Err, tool+": error: "+format+"\n", args...)
@@ -192,7 +192,7 @@ const usageWidth = 75
 func (c *commandSpec) printUsage(w io.Writer) {
 	head := "usage: " + c.prog
 	line := head
-	for _, piece := range c.usageParts() {
+	for _, piece := range c.usageLineElements() {
 		if len(line)+1+len(piece) > usageWidth && line != head {
 			fmt.Fprintln(w, line)
 			line = strings.Repeat(" ", len(head))
@@ -202,8 +202,8 @@ func (c *commandSpec) printUsage(w io.Writer) {
 	fmt.Fprintln(w, line)
 }
 
-// usageParts returns the elements of the command's usage line, such as "[-h]".
-func (c *commandSpec) usageParts() []string {
+// usageLineElements returns the elements of the command's usage line, such as "[-h]".
+func (c *commandSpec) usageLineElements() []string {
 	usageParts := []string{"[-h]"}
 	for _, it := range c.params {
 		piece := it.long

@@ -55,7 +55,7 @@ type delegationTokenTool struct {
 func runKafkaDelegationTokens(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(tokenOptions, args)
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, renew, expire, or describe delegation tokens."); err != nil {
 		return err
@@ -77,7 +77,7 @@ func runKafkaDelegationTokens(ctx context.Context, e *Env, args []string) error 
 		return err
 	}
 	if err := (&delegationTokenTool{e: e, o: o}).run(ctx, action); err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	return nil
 }

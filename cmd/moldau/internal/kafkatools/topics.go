@@ -66,24 +66,24 @@ func runKafkaTopics(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err != nil {
-		return e.exitWithErrorMessage(err)
+		return e.exitWithExceptionMessage(err)
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithErrorMessage(newClientCreationException(noAdminClient))
+		return e.exitWithExceptionMessage(newClientCreationException(noAdminClient))
 	}
 	t := &topicTool{e: e, o: o, connection: connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
 		f := toJavaException(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
-		e.log("ERROR", topicLogger, f.formatForLog())
+		e.printLogLine("ERROR", topicLogger, f.formatForLog())
 		return &exitError{1}
 	}
 	return nil
 }
 
-// exitWithErrorMessage prints an error and makes the tool exit with code 1.
-func (e *Env) exitWithErrorMessage(err error) error {
+// exitWithExceptionMessage prints an error and makes the tool exit with code 1.
+func (e *Env) exitWithExceptionMessage(err error) error {
 	fmt.Fprintln(e.Err, toJavaException(err).message)
 	return &exitError{1}
 }
@@ -296,7 +296,7 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 		}
 		set[strings.TrimSpace(parts[0])] = strings.TrimSpace(parts[1])
 	}
-	if _, err := config.ValidateTopicSettings(set, config.LayeredSettings{}.TopicValueLookup()); err != nil {
+	if _, err := config.ValidateTopicSettings(set, config.LayeredSettings{}.TopicSettingGetter()); err != nil {
 		return nil, toInvalidConfigException(err)
 	}
 	var out []kmsg.CreateTopicsRequestTopicConfig

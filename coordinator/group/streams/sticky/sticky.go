@@ -60,28 +60,28 @@ func compareProcessLoad(a, b *clientProcess) int {
 	return cmp.Or(compareMemberLoad(a.members[0], b.members[0]), len(a.tasks)*len(b.members)-len(b.tasks)*len(a.members))
 }
 
-// localStateSource says why a member has a local copy of a task's state, for example because it ran the
+// localTaskStateOrigin says why a member has a local copy of a task's state, for example because it ran the
 // active task. A lower value means a more recent copy.
-type localStateSource int
+type localTaskStateOrigin int
 
 const (
-	stateOfActiveTask localStateSource = iota
+	stateOfActiveTask localTaskStateOrigin = iota
 	stateOfStandbyTask
 	stateOnDisk
 )
 
-// memberWithLocalState is a member that has a local copy of a task's state.
-type memberWithLocalState struct {
+// memberWithLocalTaskState is a member that has a local copy of a task's state.
+type memberWithLocalTaskState struct {
 	*member
 
-	kind   localStateSource
+	kind   localTaskStateOrigin
 	offset int64
 }
 
 type assignor struct {
 	members   []*member
 	processes []*clientProcess
-	holders   map[topology.Task][]memberWithLocalState // The most recent state comes first.
+	holders   map[topology.Task][]memberWithLocalTaskState // The most recent state comes first.
 }
 
 // Assign returns the assignment of each member, in the order of members.
@@ -107,7 +107,7 @@ func Assign(members []Member, subtopologies []Subtopology, standbyReplicas int) 
 }
 
 func newAssignor(members []Member, result []Assignment) *assignor {
-	a := &assignor{holders: make(map[topology.Task][]memberWithLocalState)}
+	a := &assignor{holders: make(map[topology.Task][]memberWithLocalTaskState)}
 	processByID := make(map[string]*clientProcess)
 	for i, in := range members {
 		p := processByID[in.ProcessID]
@@ -118,17 +118,17 @@ func newAssignor(members []Member, result []Assignment) *assignor {
 		m := &member{&result[i], p}
 		p.members, a.members = append(p.members, m), append(a.members, m)
 		for _, t := range in.Current.Active {
-			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOfActiveTask, 0})
+			a.holders[t] = append(a.holders[t], memberWithLocalTaskState{m, stateOfActiveTask, 0})
 		}
 		for _, t := range in.Current.Standby {
-			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOfStandbyTask, in.Offsets[t]})
+			a.holders[t] = append(a.holders[t], memberWithLocalTaskState{m, stateOfStandbyTask, in.Offsets[t]})
 		}
 		for t, offset := range in.Offsets {
-			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOnDisk, offset})
+			a.holders[t] = append(a.holders[t], memberWithLocalTaskState{m, stateOnDisk, offset})
 		}
 	}
 	for _, holders := range a.holders {
-		slices.SortStableFunc(holders, func(a, b memberWithLocalState) int {
+		slices.SortStableFunc(holders, func(a, b memberWithLocalTaskState) int {
 			return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(b.offset, a.offset))
 		})
 	}
@@ -142,7 +142,7 @@ func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member,
 		m.process.tasks[t] = true
 		add(m, t)
 	}
-	q := a.computeQuota(len(tasks))
+	q := a.computeTaskQuotaPerMember(len(tasks))
 	// Sort by partition first, so that the subtopologies alternate. A member that cannot keep all its
 	// tasks then keeps some tasks of each subtopology.
 	slices.SortFunc(tasks, func(a, b topology.Task) int { return cmp.Or(cmp.Compare(a.Partition, b.Partition), a.Compare(b)) })
@@ -167,8 +167,8 @@ func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member,
 	for _, t := range tasks {
 		i := slices.IndexFunc(a.processes, func(p *clientProcess) bool { return !p.tasks[t] })
 		give(a.processes[i].members[0], t)
-		moveFirstToSortedPosition(a.processes[i].members, compareMemberLoad)
-		moveFirstToSortedPosition(a.processes[i:], compareProcessLoad)
+		reinsertFirstElementSorted(a.processes[i].members, compareMemberLoad)
+		reinsertFirstElementSorted(a.processes[i:], compareProcessLoad)
 	}
 }
 
@@ -179,7 +179,7 @@ type stickyTaskQuota struct {
 	remainder int // How many members may still get one task more than perMember.
 }
 
-func (a *assignor) computeQuota(newTasks int) stickyTaskQuota {
+func (a *assignor) computeTaskQuotaPerMember(newTasks int) stickyTaskQuota {
 	total := newTasks
 	for _, m := range a.members {
 		total += m.countTasks()
@@ -201,9 +201,9 @@ func (q *stickyTaskQuota) tryReserveTask(m *member) bool {
 	return m.countTasks() < q.perMember
 }
 
-// moveFirstToSortedPosition sorts a list in which only the first element is out of order. The element
+// reinsertFirstElementSorted sorts a list in which only the first element is out of order. The element
 // moves behind the elements that are equal to it.
-func moveFirstToSortedPosition[T any](list []T, compare func(a, b T) int) {
+func reinsertFirstElementSorted[T any](list []T, compare func(a, b T) int) {
 	first := list[0]
 	i, _ := slices.BinarySearchFunc(list[1:], first, func(a, b T) int { return cmp.Or(compare(a, b), -1) })
 	copy(list, list[1:i+1])

@@ -117,7 +117,7 @@ func (r *planBuilder) checkSourceTopics() *HeartbeatStatus {
 	if len(missing) == 0 {
 		return nil
 	}
-	return NewHeartbeatStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortUniqueNames(missing), "additional topics"))
+	return NewHeartbeatStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortAndDeduplicate(missing), "additional topics"))
 }
 
 // setRepartitionPartitionCounts chooses the partition count of each repartition topic. It uses the
@@ -209,7 +209,7 @@ func (r *planBuilder) enforceCopartitioning(s Subtopology, g CopartitionGroup) *
 
 func (r *planBuilder) formatPartitionCounts(topics []string) string {
 	var sizes []string
-	for _, topic := range sortUniqueNames(topics) {
+	for _, topic := range sortAndDeduplicate(topics) {
 		sizes = append(sizes, fmt.Sprintf("%s=%d", topic, r.countPartitions(topic)))
 	}
 	return strings.Join(sizes, ", ")

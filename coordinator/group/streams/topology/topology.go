@@ -75,10 +75,10 @@ func RequiredTopics(t *Topology) (names []string) {
 	for _, s := range t.Subtopologies {
 		names = append(append(names, InputTopics(s)...), TopicNames(s.StateChangelogTopics)...)
 	}
-	return sortUniqueNames(names)
+	return sortAndDeduplicate(names)
 }
 
-func sortUniqueNames(names []string) []string {
+func sortAndDeduplicate(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -28,28 +28,28 @@ var (
 	errOffsetOrder   = errors.New("its offsets are out of order")
 )
 
-// Field holds the bytes of a record's key or value, or of a header's key or value.
-type Field struct {
+// KeyOrValue holds the bytes of a record's key or value, or of a header's key or value.
+type KeyOrValue struct {
 	Bytes []byte // The beginning of the field.
 	Size  int    // The size of the whole field, or -1 for null.
 }
 
 // IsTruncated reports whether Bytes is only a part of the field.
-func (f Field) IsTruncated() bool { return len(f.Bytes) < f.Size }
+func (f KeyOrValue) IsTruncated() bool { return len(f.Bytes) < f.Size }
 
 // Truncate returns a copy of the field, truncated to at most maxBytes bytes.
-func (f Field) Truncate(maxBytes int) Field {
-	return Field{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
+func (f KeyOrValue) Truncate(maxBytes int) KeyOrValue {
+	return KeyOrValue{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
 }
 
 // Header is a record header.
-type Header struct{ Key, Value Field }
+type Header struct{ Key, Value KeyOrValue }
 
 // Record is a Kafka record together with its partition and offset.
 type Record struct {
 	Partition           int32
 	Offset, TimestampMs int64
-	Key, Value          Field
+	Key, Value          KeyOrValue
 	Headers             []Header
 	Codec               codec.Codec
 	Outcome             TransactionOutcome
@@ -58,7 +58,7 @@ type Record struct {
 	Problem string
 }
 
-func (r Record) truncateFields(maxBytes int) Record {
+func (r Record) truncateKeysAndValues(maxBytes int) Record {
 	r.Key, r.Value, r.Headers = r.Key.Truncate(maxBytes), r.Value.Truncate(maxBytes), slices.Clone(r.Headers)
 	for i, h := range r.Headers {
 		r.Headers[i] = Header{h.Key.Truncate(maxBytes), h.Value.Truncate(maxBytes)}
@@ -89,7 +89,7 @@ func (s *scanner) matchingRecords(b Batch, within OffsetRange) iter.Seq[Record] 
 				})
 				return
 			}
-			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.truncateFields(s.KeepBytes)) {
+			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.truncateKeysAndValues(s.KeepBytes)) {
 				return
 			}
 		}
@@ -136,31 +136,31 @@ func (in *batchReader) readRecord(b Batch, r *Record) {
 	if in.err == nil && (offset <= r.Offset || offset > b.LastOffset()) {
 		in.err = errOffsetOrder
 	}
-	r.Offset, r.Key, r.Value = offset, in.readField(), in.readField()
+	r.Offset, r.Key, r.Value = offset, in.readKeyOrValue(), in.readKeyOrValue()
 	count := in.readVarint()
 	if count > maxHeaders {
 		r.Problem = fmt.Sprintf("Only %d of %d headers were read.", maxHeaders, count)
 	}
 	for ; count > 0 && in.err == nil; count-- {
-		if h := (Header{in.readField(), in.readField()}); len(r.Headers) < maxHeaders {
+		if h := (Header{in.readKeyOrValue(), in.readKeyOrValue()}); len(r.Headers) < maxHeaders {
 			r.Headers = append(r.Headers, h)
 		}
 	}
 }
 
-func (in *batchReader) readField() Field {
+func (in *batchReader) readKeyOrValue() KeyOrValue {
 	size := int(min(max(in.readVarint(), -1), MaxBatchBytes))
 	if in.costBytes += fieldCostBytes + int64(size); in.costBytes > MaxBatchBytes {
 		in.err = errBatchTooLarge
 	}
 	if size < 0 || in.err != nil {
-		return Field{Size: -1}
+		return KeyOrValue{Size: -1}
 	}
 	start, kept := len(in.fields), min(size, in.keepBytes)
 	in.fields = slices.Grow(in.fields, kept)[:start+kept]
 	_, in.err = io.ReadFull(&in.buffered, in.fields[start:])
 	in.skipBytes(size - kept)
-	return Field{in.fields[start:], size}
+	return KeyOrValue{in.fields[start:], size}
 }
 
 func (in *batchReader) readVarint() (n int64) {

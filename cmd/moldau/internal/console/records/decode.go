@@ -31,7 +31,7 @@ const (
 
 // Decode returns the field as text, and the format that it used. If the bytes are not valid in the
 // wanted format, Decode chooses JSON, text or hex based on the content.
-func (f Field) Decode(wanted DisplayFormat) (string, DisplayFormat) {
+func (f KeyOrValue) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 	b := f.Bytes
 	switch {
 	case wanted == Integer && (len(b) == 1 || len(b) == 2 || len(b) == 4 || len(b) == 8):
@@ -85,7 +85,7 @@ func (f Filter) matches(r *Record) bool {
 		(f.Header == "" || slices.ContainsFunc(r.Headers, func(h Header) bool { return string(h.Key.Bytes) == name && h.Value.matches(text, Text) }))
 }
 
-func (f Field) matches(wanted string, format DisplayFormat) bool {
+func (f KeyOrValue) matches(wanted string, format DisplayFormat) bool {
 	switch {
 	case wanted == "":
 		return true

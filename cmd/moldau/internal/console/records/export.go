@@ -62,7 +62,7 @@ func newExportedRecord(r Record, formats Filter) ExportedRecord {
 	return out
 }
 
-func newExportedKeyValue(key, value Field, formats Filter) (p exportedKeyValue) {
+func newExportedKeyValue(key, value KeyOrValue, formats Filter) (p exportedKeyValue) {
 	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
 	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
 	return p
@@ -71,7 +71,7 @@ func newExportedKeyValue(key, value Field, formats Filter) (p exportedKeyValue) 
 // encodeForExport returns the field as a string, or nil if the field is null. It tries the given
 // format, then plain text, then Base64. It also returns the format used, which is empty for plain
 // text.
-func (f Field) encodeForExport(format DisplayFormat) (*string, DisplayFormat) {
+func (f KeyOrValue) encodeForExport(format DisplayFormat) (*string, DisplayFormat) {
 	if f.Size < 0 {
 		return nil, ""
 	}

@@ -93,10 +93,10 @@ func Scan(ctx context.Context, fetch FetchFunc, q Query) (page Page, err error) 
 		cursors[i] = &partitionCursor{unread: r, fetchBytes: firstFetchBytes, stepOffsets: 1}
 	}
 	for len(page.Records) < q.Limit {
-		if page.OutOfBudget, err = s.findMatchInEachPartition(ctx, cursors); err != nil {
+		if page.OutOfBudget, err = s.bufferMatchForEachPartition(ctx, cursors); err != nil {
 			return Page{}, err
 		}
-		next := s.pickNextPartition(cursors)
+		next := s.partitionWithNextRecord(cursors)
 		if next == nil {
 			break
 		}
@@ -113,10 +113,10 @@ func Scan(ctx context.Context, fetch FetchFunc, q Query) (page Page, err error) 
 	return page, nil
 }
 
-// findMatchInEachPartition fetches from the partitions in turn, until each partition has a matching
+// bufferMatchForEachPartition fetches from the partitions in turn, until each partition has a matching
 // record buffered or has no unread offsets left. It stops early and returns true if the scan has
 // exceeded Query.BudgetBytes.
-func (s *scanner) findMatchInEachPartition(ctx context.Context, cursors []*partitionCursor) (outOfBudget bool, err error) {
+func (s *scanner) bufferMatchForEachPartition(ctx context.Context, cursors []*partitionCursor) (outOfBudget bool, err error) {
 	read := s.readForward
 	if s.NewestFirst {
 		read = s.readBackward
@@ -138,9 +138,9 @@ func (s *scanner) findMatchInEachPartition(ctx context.Context, cursors []*parti
 	return false, nil
 }
 
-// pickNextPartition returns the partition whose next matching record is the oldest, or the newest
+// partitionWithNextRecord returns the partition whose next matching record is the oldest, or the newest
 // if NewestFirst is set. It returns nil if no partition has a matching record buffered.
-func (s *scanner) pickNextPartition(cursors []*partitionCursor) (best *partitionCursor) {
+func (s *scanner) partitionWithNextRecord(cursors []*partitionCursor) (best *partitionCursor) {
 	wantedOrder := -1
 	if s.NewestFirst {
 		wantedOrder = 1
@@ -153,7 +153,7 @@ func (s *scanner) pickNextPartition(cursors []*partitionCursor) (best *partition
 	return best
 }
 
-func (s *scanner) fetchAndCountBytes(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
+func (s *scanner) fetchBatches(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
 	batches, err = s.fetch(ctx, c.unread.Partition, offset, c.fetchBytes)
 	for _, b := range batches {
 		sizeBytes += int64(b.Size())
@@ -165,7 +165,7 @@ func (s *scanner) fetchAndCountBytes(ctx context.Context, c *partitionCursor, of
 // readForward fetches a partition's next unread batches and collects the matching records. Every
 // call advances the cursor.
 func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
-	batches, _, err := s.fetchAndCountBytes(ctx, c, c.unread.Start)
+	batches, _, err := s.fetchBatches(ctx, c, c.unread.Start)
 	if len(batches) == 0 {
 		c.unread.Start = c.unread.End
 		return err
@@ -188,7 +188,7 @@ func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
 // readBackward collects matching records from the end of the partition's unread offsets, newest
 // first. Every successful call makes progress.
 func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
-	batches, from, err := s.fetchLastBatches(ctx, c)
+	batches, from, err := s.fetchLastUnreadBatches(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -214,14 +214,14 @@ func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 	return nil
 }
 
-// fetchLastBatches returns the last batches of the unread range, and the offset that it fetched
+// fetchLastUnreadBatches returns the last batches of the unread range, and the offset that it fetched
 // from. Kafka can only read forward, so the function guesses a start offset. If the response stops
 // before the end of the range, it retries with a later offset.
-func (s *scanner) fetchLastBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
+func (s *scanner) fetchLastUnreadBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
 	end := c.unread.End
 	from = end - min(c.stepOffsets, c.unread.Len())
 	for {
-		batches, sizeBytes, err := s.fetchAndCountBytes(ctx, c, from)
+		batches, sizeBytes, err := s.fetchBatches(ctx, c, from)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -103,7 +103,7 @@ func TestDecompressedBytesCountForTheBudget(t *testing.T) {
 	fetch := fetchFromMemory(9, []batch.Batch{buildBatch(0, codec.Snappy, value), buildBatch(1, codec.Snappy, value)})
 	for _, newestFirst := range []bool{false, true} {
 		page, err := Scan(t.Context(), fetch, Query{Ranges: []OffsetRange{{0, 0, 2}}, NewestFirst: newestFirst, Limit: 9, KeepBytes: 3, BudgetBytes: 1 << 20})
-		if err != nil || len(page.Records) != 1 || !page.OutOfBudget || !cmp.Equal(page.Records[0].Value, Field{value[:3], len(value)}) {
+		if err != nil || len(page.Records) != 1 || !page.OutOfBudget || !cmp.Equal(page.Records[0].Value, KeyOrValue{value[:3], len(value)}) {
 			t.Errorf("got %+v, %v", page, err)
 		}
 	}
@@ -144,7 +144,7 @@ func TestDecode(t *testing.T) {
 		"a float has four bytes":             {"\x3f\xc0\x00\x00", 0, Float, "float 1.5"},
 		"a double has eight bytes":           {"\x40\x04\x00\x00\x00\x00\x00\x00", 0, Float, "float 2.5"},
 	} {
-		text, used := Field{[]byte(tc.bytes), len(tc.bytes) + tc.cutBytes}.Decode(tc.format)
+		text, used := KeyOrValue{[]byte(tc.bytes), len(tc.bytes) + tc.cutBytes}.Decode(tc.format)
 		if got := fmt.Sprint(used, " ", text); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}

@@ -31,9 +31,9 @@ func Sparkline(values []float64, period string, format func(float64) FormattedNu
 	}
 }
 
-// CountWithBar renders a count next to a horizontal bar. The length of the bar shows value as a
+// InlineBarChart renders a count next to a horizontal bar. The length of the bar shows value as a
 // fraction of largest, which is the largest count in the table column.
-func CountWithBar(value, largest int64) g.Node {
+func InlineBarChart(value, largest int64) g.Node {
 	return h.Span(h.Class("bar"),
 		h.Progress(h.Value(strconv.FormatInt(value, 10)), h.Max(strconv.FormatInt(max(largest, 1), 10)), h.Aria("hidden", "true")),
 		g.Text(string(FormatCount(value))),

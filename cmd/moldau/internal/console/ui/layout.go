@@ -63,10 +63,10 @@ type NavLink struct {
 }
 
 func (l NavLink) render() g.Node {
-	return h.A(h.Href(l.URL), g.If(l.Current, h.Aria("current", "page")), g.If(l.IconPath != "", icon(l.IconPath)), TruncatedText(l.Label))
+	return h.A(h.Href(l.URL), g.If(l.Current, h.Aria("current", "page")), g.If(l.IconPath != "", svgIcon(l.IconPath)), TruncatedText(l.Label))
 }
 
-func icon(pathData string) g.Node {
+func svgIcon(pathData string) g.Node {
 	return h.SVG(h.Class("icon"), g.Attr("viewBox", "0 0 24 24"), h.Aria("hidden", "true"), g.El("path", g.Attr("d", pathData)))
 }
 
@@ -89,7 +89,7 @@ func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 				g.If(sections != nil, g.Group{
 					h.Nav(h.Aria("label", "Sections"), g.Map(sections, NavLink.render)),
 					h.Div(h.Class("status"), status, h.Button(h.ID("theme"), h.Class("quiet needs-script"), h.Aria("label", "Switch between light and dark"),
-						icon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
+						svgIcon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
 				}),
 			),
 			h.Main(h.ID("main"),
