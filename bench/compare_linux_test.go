@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// TestMain lets this test program play the brokers of a comparison too: with the
-// argument floor it is the probe, with serve it is a broker that fails to start.
+// TestMain lets the test binary also act as the brokers of a comparison. With the argument "floor" it
+// runs the minimal server. With "serve" it acts as a broker that fails to start.
 func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || os.Args[1] != "floor" && os.Args[1] != "serve" {
 		os.Exit(m.Run())
@@ -29,7 +29,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runFloor runs the command until it ends or receives SIGTERM, which is no error.
+// runFloor runs the minimal server's command until it ends or receives SIGTERM. A stop by SIGTERM is
+// not an error.
 func runFloor(args []string) error {
 	ctx, stop := ossignal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -41,8 +42,8 @@ func runFloor(args []string) error {
 	return nil
 }
 
-// TestComparisonGoesOn: a broker that does not start fails its rows, which say why,
-// and the others are measured.
+// TestComparisonGoesOn checks that a comparison continues if a broker does not start. The report must
+// show the reason in the rows of that broker, and the other brokers are still measured.
 func TestComparisonGoesOn(t *testing.T) {
 	c := brokerComparison{
 		moldau: os.Args[0], scale: 0.001, runs: 2, starts: 1, idle: time.Millisecond, dir: t.TempDir(), groups: 10,
@@ -71,7 +72,8 @@ func TestComparisonGoesOn(t *testing.T) {
 	}
 }
 
-// TestBrokerThatDies: the row says so at once, and the next one has it running again.
+// TestBrokerThatDies checks that a workload fails at once if the broker process dies, and that the
+// broker is restarted for the next workload.
 func TestBrokerThatDies(t *testing.T) {
 	p, err := newMinimalServerProcess(t.TempDir())
 	if err != nil {
@@ -90,7 +92,7 @@ func TestBrokerThatDies(t *testing.T) {
 		if err := syscall.Kill(target.PID, syscall.SIGKILL); err != nil {
 			return Result{}, err
 		}
-		<-ctx.Done() // As a client that tries again for ever.
+		<-ctx.Done() // Act like a client that retries forever.
 		return Result{}, ctx.Err()
 	}}
 	r, err := c.runWorkload(t.Context(), killed, []*brokerProcess{p})
@@ -106,7 +108,8 @@ func TestBrokerThatDies(t *testing.T) {
 	}
 }
 
-// TestStuckBroker: one that takes all of its time is stopped, and starts again.
+// TestStuckBroker checks that a broker is stopped if a workload exceeds its time limit, and that the
+// broker can then be started again.
 func TestStuckBroker(t *testing.T) {
 	p, err := newMinimalServerProcess(t.TempDir())
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestEstimate: more to do takes longer, what is not asked for nothing, and what is
-// left shrinks to nothing.
+// TestEstimate checks that the estimated duration of a comparison grows with more work and shrinks if
+// only some workloads are selected. It must be zero after the last step.
 func TestEstimate(t *testing.T) {
 	peers := []*brokerProcess{{name: nameMinimalServer}, {name: nameOurs}}
 	c := brokerComparison{scale: 0.25, runs: 1, partitions: 100, groups: 100, progress: &strings.Builder{}}

@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestBucketBounds holds each bucket to its bounds: every value is counted in a
-// bucket that ends at most 1 % above it, and buckets follow each other.
+// TestBucketBounds checks that every value is counted in the first bucket that can hold it. The upper
+// bound of that bucket must be at most 1 % above the value.
 func TestBucketBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Uint64Range(0, math.MaxInt64).Draw(t, "v")
@@ -24,8 +24,8 @@ func TestBucketBounds(t *testing.T) {
 	})
 }
 
-// TestQuantilesMatchSort compares with sorting all that was added, in two
-// histograms merged.
+// TestQuantilesMatchSort checks that the quantiles of two merged histograms are at most 1 % above the
+// exact quantiles, which the test gets by sorting the values.
 func TestQuantilesMatchSort(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOfN(rapid.Int64Range(0, int64(time.Hour)), 1, 300).Draw(t, "values")

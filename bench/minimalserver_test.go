@@ -16,7 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// startFloor runs a probe for the time of a test.
+// startFloor runs a MinimalServer until the test ends. It returns the server as a benchmark target,
+// and its data directory.
 func startFloor(t *testing.T) (TargetBroker, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -36,7 +37,8 @@ func startFloor(t *testing.T) (TargetBroker, string) {
 	return TargetBroker{Bootstrap: []string{f.Addr().String()}, Partitions: 3}, dir
 }
 
-// TestDriversAgainstFloor plays every driver against the probe, and counts.
+// TestDriversAgainstFloor runs the produce, consume and end-to-end benchmarks against the minimal
+// server. It checks the numbers of records, bytes and latency samples that they report.
 func TestDriversAgainstFloor(t *testing.T) {
 	target, dir := startFloor(t)
 	target.PID = os.Getpid()
@@ -85,7 +87,8 @@ func TestDriversAgainstFloor(t *testing.T) {
 	}
 }
 
-// TestFloorKeepsOrderAndBytes reads back what was produced.
+// TestFloorKeepsOrderAndBytes checks that the minimal server returns the produced records unchanged
+// and in order.
 func TestFloorKeepsOrderAndBytes(t *testing.T) {
 	target, _ := startFloor(t)
 	target.Partitions = 1
@@ -120,8 +123,8 @@ func TestFloorKeepsOrderAndBytes(t *testing.T) {
 	}
 }
 
-// TestFloorRefusesDamage holds the probe to the one check that it does: of a
-// batch that it takes, no byte behind the offset and epoch may be changed.
+// TestFloorRefusesDamage checks that the minimal server rejects a batch that is truncated or has a
+// damaged byte. The test skips the base offset and the leader epoch, which are not validated.
 func TestFloorRefusesDamage(t *testing.T) {
 	good := make([]byte, batchHeaderLen)
 	good[batchMagicAt] = 2
@@ -181,7 +184,8 @@ func TestBudget(t *testing.T) {
 	})
 }
 
-// TestBudgetOfCPU burns CPU time in this process until the budget ends.
+// TestBudgetOfCPU checks that a record budget with a CPU limit ends only after this process has used
+// that much CPU time.
 func TestBudgetOfCPU(t *testing.T) {
 	start, err := readCPUTime(os.Getpid())
 	if err != nil {

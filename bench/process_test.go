@@ -19,7 +19,8 @@ func TestParseMemory(t *testing.T) {
 	}
 }
 
-// TestMeterSeesThisProcess burns CPU and memory and wants them noticed.
+// TestMeterSeesThisProcess checks that the resource meter reports the CPU time and the memory that
+// the test uses, and that it rejects the id of a process that does not exist.
 func TestMeterSeesThisProcess(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux tells what a process costs")

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// spent is a result of a GiB in a million records that took so much CPU.
+// spent returns a Result for one million records with a total size of 1 GiB. cpu is the broker's CPU
+// time, and rate is in records per second.
 func spent(cpu time.Duration, rate float64) Result {
 	return Result{
 		Records: 1_000_000, Bytes: gib, Elapsed: time.Duration(1_000_000 / rate * float64(time.Second)),
@@ -111,8 +112,8 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// TestStandardError: more runs are wanted while the costs vary, of those brokers alone that
-// are held to a target.
+// TestStandardError checks that a workload is repeated, up to a limit, while its results vary. This
+// applies only to workloads that have a CPU goal, and not to Apache Kafka.
 func TestStandardError(t *testing.T) {
 	run := func(cpu time.Duration) workloadResult {
 		return workloadResult{Result: spent(cpu*time.Millisecond, 1000)}
@@ -136,7 +137,8 @@ func TestStandardError(t *testing.T) {
 	}
 }
 
-// TestCombine: failed runs do not count, and the latency is that of the median run.
+// TestCombine checks that the sum of several runs leaves out failed runs and has the latency of the
+// median run.
 func TestCombine(t *testing.T) {
 	run := func(cpu, p99 time.Duration, anon int64) workloadResult {
 		r := spent(cpu, 1000)
@@ -153,8 +155,8 @@ func TestCombine(t *testing.T) {
 	}
 }
 
-// TestReport writes both files twice: what people wrote below the mark stays,
-// the picture is XML, and each row and verdict is there.
+// TestReport writes the report and its chart twice. It checks that handwritten notes after notesMark
+// are kept, that the chart is valid XML, and that each expected table row appears once.
 func TestReport(t *testing.T) {
 	dir := t.TempDir()
 	f := comparisonResults{
@@ -231,8 +233,8 @@ func TestAxis(t *testing.T) {
 	}
 }
 
-// TestWorkloads holds the table to what the comparison relies on: names are
-// unique, and what is left out is the name of a broker.
+// TestWorkloads checks that the workloads have unique names, and that their goals and exceptions name
+// only known brokers.
 func TestWorkloads(t *testing.T) {
 	seen := map[string]bool{}
 	for _, w := range allWorkloads(1) {
@@ -243,7 +245,7 @@ func TestWorkloads(t *testing.T) {
 		for _, name := range slices.Concat(w.want.below, w.want.notSlower, w.except) {
 			switch name {
 			case nameHeader, nameKfake, nameApache:
-			case nameMinimalServer: // It takes no part in what it does not know.
+			case nameMinimalServer: // It may be named only as a broker that skips the workload.
 				if !slices.Contains(w.except, name) {
 					t.Errorf("%s is held to the floor as to a broker", w.name)
 				}
@@ -254,8 +256,8 @@ func TestWorkloads(t *testing.T) {
 	}
 }
 
-// TestCutShort: what was measured is told when the end comes early, and the files
-// stay as they were.
+// TestCutShort checks that an interrupted comparison prints its results so far and does not write the
+// report file.
 func TestCutShort(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r.md")
 	f := comparisonResults{
@@ -282,7 +284,8 @@ func TestCutShort(t *testing.T) {
 	}
 }
 
-// TestLongRowSaysWhatItReads: its name is true at every scale.
+// TestLongRowSaysWhatItReads checks that the name of the long consume workload states the scaled
+// amount of data.
 func TestLongRowSaysWhatItReads(t *testing.T) {
 	for s, want := range map[workloadScale]string{1: "consume 10.0 GiB of 10 KiB, once", 0.25: "consume 2.5 GiB of 10 KiB, once"} {
 		all := allWorkloads(s)

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// TestRestarts gives a broker what the rows give it, restarts it and has it found
-// again; and has what is missing noticed.
+// TestRestarts checks each restart benchmark: it fills a broker with the benchmark's data, restarts
+// the broker, and expects the benchmark to find the data again.
 func TestRestarts(t *testing.T) {
 	for name, r := range map[string]restartBenchmark{
 		"groups": newManyGroupsBenchmark(25), "partitions": newManyPartitionsBenchmark(25), "compaction": newCompactionBenchmark(2000),
@@ -74,7 +74,8 @@ func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	}
 }
 
-// TestKeysThatAreNotCompacted: the check finds each key twice.
+// TestKeysThatAreNotCompacted checks that the compaction benchmark reports an error if the log
+// cleaner is disabled, because each key is then still in the log twice.
 func TestKeysThatAreNotCompacted(t *testing.T) {
 	dir := t.TempDir()
 	mb := brokertest.Start(t, brokertest.Dir(dir), brokertest.Config("log.cleaner.enable=false"))
@@ -135,7 +136,8 @@ func TestRestartVerdicts(t *testing.T) {
 	}
 }
 
-// TestCompactionSaysHowMuch: its name is true at every scale.
+// TestCompactionSaysHowMuch checks that the name of the compaction benchmark states the scaled number
+// of keys.
 func TestCompactionSaysHowMuch(t *testing.T) {
 	for s, want := range map[float64]string{1: "compaction of 10 M keys", 0.25: "compaction of 2.5 M keys", 0.001: "compaction of 10000 keys"} {
 		if got := (brokerComparison{scale: s}).restartBenchmarks()[0].name; got != want {

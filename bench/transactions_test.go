@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// TestTransact: what is counted is there, committed, in the partition of its
-// producer.
+// TestTransact checks that a read_committed consumer can read all records that MeasureTransactions
+// reports, and that each partition holds only whole transactions.
 func TestTransact(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	target := TargetBroker{Bootstrap: mb.Addrs(), Topic: "orders"}

@@ -17,8 +17,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// serveAt runs a broker with these settings until the bubble's end and returns
-// what a client at an address is told by one of its listeners, and the log so far.
+// serveAt runs a broker with the given settings until the test ends, and returns two functions. ask
+// connects from the IP address from to the listener at dial, and returns the host that the broker
+// advertises there. log returns the broker's log so far.
 func serveAt(t *testing.T, settings map[string]string) (ask func(from, dial string) string, log func() string) {
 	t.Helper()
 	w := &world{t: t, net: memnet.New(), log: &logLines{}, done: make(chan error, 1)}
@@ -53,8 +54,9 @@ func serveAt(t *testing.T, settings map[string]string) (ask func(from, dial stri
 
 const misleading = "a client was told an address that is its own machine's"
 
-// A client from elsewhere that is told an address of loopback is warned about
-// once, with the line that mends it; one on this machine is not.
+// TestMisledClient checks that the broker logs one warning if it advertises a loopback address to
+// clients on other machines. The warning must contain the corrected setting. Clients on the broker's
+// own machine must cause no warning.
 func TestMisledClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask, log := serveAt(t, map[string]string{
@@ -86,8 +88,8 @@ func TestMisledClient(t *testing.T) {
 	})
 }
 
-// Without an advertised address every client is told the one that it used, and
-// the broker logs no warning. It logs one line for each listener.
+// TestReachedAddress checks that a listener without an advertised address gives each client the
+// address that the client connected to. The broker must log one line for the listener and no warning.
 func TestReachedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask, log := serveAt(t, map[string]string{"listeners": "PLAINTEXT://:9092"})
@@ -123,9 +125,9 @@ func TestTold(t *testing.T) {
 	}
 }
 
-// The host of a container is at the first address of the container's network. The
-// first address is nobody else's when it is this machine's own, and a network of
-// one has no other.
+// TestGateways checks that the first address of each network counts as the address of the container's
+// host. There are two exceptions: the first address is this machine's own, or the network has only
+// one address.
 func TestGateways(t *testing.T) {
 	var own []netip.Prefix
 	for _, p := range []string{"127.0.0.1/8", "172.18.0.2/16", "10.1.2.3/32", "fd00::2/64", "192.168.7.1/24"} {

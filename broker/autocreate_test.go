@@ -12,8 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// A client that still asks for a deleted topic does not bring it back at once, so
-// that the topic can be created anew with other settings. Later it does, as in Kafka.
+// TestDeletedTopicIsNotRecreatedAtOnce checks that a Metadata request does not auto-create a topic
+// that was just deleted. This gives the user time to create the topic with other settings. After
+// recreateDelay, the request creates the topic, as in Kafka.
 func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		serveOnce(t, Config{FS: vfs.NewMemFS()}, func(w *world) {

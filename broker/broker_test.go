@@ -25,7 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// world is a broker in a bubble: network and disk are in memory.
+// world is a broker whose network and disk are in memory. It runs in a synctest bubble.
 type world struct {
 	*Broker
 	t    *testing.T
@@ -38,19 +38,21 @@ type world struct {
 
 const memAddr = "127.0.0.1:9092"
 
-// start runs a broker until the test's end or end.
+// start starts a broker on a new in-memory network and waits until it is ready. The broker stops when
+// the test ends, at the latest.
 func start(t *testing.T, disk *vfs.MemFS, settings map[string]string) *world {
 	t.Helper()
 	return startOn(t, memnet.New(), disk, settings)
 }
 
-// startOn is start on a network where the broker's clients may be already.
+// startOn starts a broker on an existing network, so that the clients of an earlier broker can reach
+// it.
 func startOn(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *world {
 	t.Helper()
 	return startWith(t, net, disk, disk, settings)
 }
 
-// startWith is startOn with another way to the disk, such as one with faults.
+// startWith starts a broker that accesses disk through fsys, which can inject faults, for example.
 func startWith(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *world {
 	t.Helper()
 	w, err := tryStart(t, net, disk, fsys, settings)
@@ -60,7 +62,8 @@ func startWith(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, 
 	return w
 }
 
-// tryStart is startWith for a broker that may not start. It waits a minute.
+// tryStart starts a broker like startWith, but returns an error if the broker fails or is not ready
+// within a minute.
 func tryStart(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*world, error) {
 	t.Helper()
 	w := &world{t: t, net: net, disk: disk, log: &logLines{}, done: make(chan error, 1)}
@@ -104,7 +107,7 @@ func (w *world) end() {
 	w.done = nil
 }
 
-// client is a franz-go client of the broker.
+// client returns a new franz-go client of the broker.
 func (w *world) client(opts ...kgo.Opt) *kgo.Client {
 	w.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -120,14 +123,14 @@ func (w *world) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// member is a client that reads a topic as a member of a group.
+// member returns a client that consumes a topic as a member of a group.
 func (w *world) member(topic, group string) *kgo.Client {
-	// An automatic commit waits for a join on a mutex, and no bubble's time goes on
-	// over a mutex.
+	// Auto-commit is disabled because it blocks on a mutex while the client joins the group. The fake
+	// clock of synctest does not advance while a goroutine waits for a mutex.
 	return w.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.DisableAutoCommit())
 }
 
-// logLines collects a log.
+// logLines collects log output. It is safe for concurrent use.
 type logLines struct {
 	mu struct {
 		sync.Mutex
@@ -157,7 +160,7 @@ func produce(t *testing.T, cl *kgo.Client, topic string, from, to int) {
 	}
 }
 
-// consume reads n records and checks that they are those from 0 on.
+// consume reads n records and checks that their values are 0, 1, 2 and so on.
 func consume(t *testing.T, cl *kgo.Client, n int) {
 	t.Helper()
 	for i := 0; i < n; {
@@ -186,7 +189,7 @@ func TestProduceAndConsumeByGroup(t *testing.T) {
 			t.Error(err)
 		}
 		c.Close()
-		// The group goes on where it was.
+		// A new member of the group continues at the committed offset.
 		p = w.client()
 		produce(t, p, "lines", 50, 51)
 		p.Close()
@@ -200,7 +203,7 @@ func TestProduceAndConsumeByGroup(t *testing.T) {
 	})
 }
 
-// TestStartWaitsForNoTimer: a start takes as long as its work, and pauses nowhere.
+// TestStartWaitsForNoTimer checks that a broker starts without sleeping or waiting for a timer.
 func TestStartWaitsForNoTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -212,8 +215,8 @@ func TestStartWaitsForNoTimer(t *testing.T) {
 	})
 }
 
-// A clean stop and a kill both keep all that was acknowledged: records, topics,
-// settings, committed offsets. A power cut keeps it with flush.messages=1.
+// TestRestart checks that topics, acknowledged records and committed offsets survive a clean stop and
+// a kill. With log.flush.interval.messages=1 they also survive a power failure.
 func TestRestart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		settings map[string]string
@@ -261,8 +264,8 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A clean start and stop say less than 15 lines, and among them what harnesses
-// wait for.
+// TestLogIsShort checks that a clean start and stop log fewer than 15 lines. The log must include the
+// lines that test harnesses for Kafka wait for.
 func TestLogIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), nil)
@@ -371,8 +374,8 @@ func TestDamagedMetaProperties(t *testing.T) {
 	})
 }
 
-// TestEmptyRequests: every version of every API that is served is answered in that
-// version, and no request of defaults is answered UNKNOWN_SERVER_ERROR.
+// TestEmptyRequests sends a request with default values for every advertised API and version. It
+// checks that each response has the version of its request and contains no UNKNOWN_SERVER_ERROR.
 func TestEmptyRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), nil)
@@ -386,9 +389,10 @@ func TestEmptyRequests(t *testing.T) {
 				req := kmsg.RequestForKey(k.ApiKey)
 				req.SetVersion(v)
 				if p, ok := req.(*kmsg.ProduceRequest); ok {
-					p.Acks = -1 // With 0, the default, there is no answer.
+					p.Acks = -1 // With the default, acks=0, there is no response.
 					if v < 3 {
-						// Advertised for old clients' sake alone, as Kafka does.
+						// Like Kafka, the broker advertises Produce versions 0 to 2 for old clients,
+						// but does not serve them.
 						if _, _, err := exchange(t.Context(), w, req); !errors.Is(err, io.EOF) {
 							t.Errorf("Produce version %d: %v, want a connection that is closed", v, err)
 						}
@@ -402,8 +406,9 @@ func TestEmptyRequests(t *testing.T) {
 	})
 }
 
-// askRaw sends a request of the version that it bears over a connection of its own, and
-// checks that the answer is one of that version. Clients would choose the version.
+// askRaw sends req over a new connection, in exactly the version that req has. A normal client would
+// choose the version itself. The test fails if the response is not valid in that version or contains
+// UNKNOWN_SERVER_ERROR.
 func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	name := fmt.Sprintf("%s version %d", kmsg.NameForKey(req.Key()), req.GetVersion())
@@ -421,7 +426,8 @@ func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// exchange sends a request and reads its answer. wire is the answer without header.
+// exchange sends a request over a new connection and reads the response. wire is the encoded response
+// without its header.
 func exchange(ctx context.Context, w *world, req kmsg.Request) (resp kmsg.Response, wire []byte, err error) {
 	resp = req.ResponseKind()
 	conn, err := w.net.Dial(ctx, "tcp", memAddr)

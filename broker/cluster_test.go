@@ -97,14 +97,14 @@ func TestClusterIDFollowsFromVoters(t *testing.T) {
 	}
 }
 
-// TestAlone: a node may only format its directory as a cluster of its own if its settings
-// name no other node.
+// TestAlone checks that a node counts as a single-node cluster only if its settings name no other
+// node. It also checks the cluster id with which the node would format its directory.
 func TestAlone(t *testing.T) {
 	listeners := "PLAINTEXT://:9092,CONTROLLER://:9093"
 	for name, tt := range map[string]struct {
 		settings map[string]string
 		alone    bool
-		id       string // Of the new cluster; "" is a random one, "-" none.
+		id       string // The new cluster id. "" means a random id, and "-" means an error.
 	}{
 		"no settings":                {nil, true, ""},
 		"Kafka's own settings":       {map[string]string{"listeners": listeners, "controller.quorum.bootstrap.servers": "localhost:9093"}, true, ""},

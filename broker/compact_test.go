@@ -15,10 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestCompactedTopic writes to a compacted topic, waits for the cleaner, and reads it
-// from the beginning, before and after a restart: the latest value of every key, each
-// with its own header, at fewer records than were written. Then the policy is changed to
-// delete, and records can be deleted (C05, C09).
+// TestCompactedTopic checks that compaction removes records but keeps the latest value of every key
+// with its own header, also after a restart. It then changes cleanup.policy to delete and checks that
+// DeleteRecords works. These are cases C05 and C09 of docs/reports/0004-cases.md.
 func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -37,7 +36,7 @@ func TestCompactedTopic(t *testing.T) {
 				t.Fatal(err)
 			}
 			want[k] = v
-			time.Sleep(2 * time.Millisecond) // Each its own segment.
+			time.Sleep(2 * time.Millisecond) // Each record gets its own segment.
 		}
 		time.Sleep(10 * time.Second)
 		records, got := readTable(t, w, "table", 300)
@@ -61,8 +60,8 @@ func TestCompactedTopic(t *testing.T) {
 	})
 }
 
-// TestCleanerSettings sets what a broker may say of compaction, and counts the rounds over
-// a topic that says nothing of its own.
+// TestCleanerSettings checks the effect of the broker's log.cleaner settings. It counts how often the
+// cleaner compacts a topic that does not override them.
 func TestCleanerSettings(t *testing.T) {
 	for name, tc := range map[string]struct {
 		settings    map[string]string
@@ -94,7 +93,7 @@ func TestCleanerSettings(t *testing.T) {
 					if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 						t.Fatal(err)
 					}
-					time.Sleep(2 * time.Millisecond) // Each its own segment.
+					time.Sleep(2 * time.Millisecond) // Each record gets its own segment.
 				}
 				time.Sleep(tc.wait)
 				n := strings.Count(w.log.String(), `msg="log compacted" dir=/data/table-0`)
@@ -128,7 +127,8 @@ func createWith(t *testing.T, cl *kgo.Client, topic string, settings map[string]
 	}
 }
 
-// readTable reads a topic up to the record at offset end-1.
+// readTable reads a topic up to the record at offset end-1. It returns the number of records and the
+// latest value of each key.
 func readTable(t *testing.T, w *world, topic string, end int64) (records int, values map[string]string) {
 	t.Helper()
 	cl := w.client(kgo.ConsumeTopics(topic))

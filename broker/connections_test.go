@@ -17,14 +17,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// TestConnectionLimitsOfZero: a limit of no connections is one, not none. Apache Kafka
-// 4.2 closes what comes from an address without a place, and leaves waiting whom
-// max.connections keeps out.
+// TestConnectionLimitsOfZero checks that a limit of 0 means "no connections" and not "unlimited". As
+// in Apache Kafka 4.2, a connection over max.connections.per.ip is closed, and a connection over
+// max.connections has to wait.
 func TestConnectionLimitsOfZero(t *testing.T) {
 	const answered, closed, waits = "answered", "closed", "waits"
 	for name, tc := range map[string]struct {
 		settings map[string]string
-		want     map[string]string // By address.
+		want     map[string]string // The result of a connection, by client address.
 	}{
 		"per address, with an exception": {
 			map[string]string{"max.connections.per.ip": "0", "max.connections.per.ip.overrides": "10.0.0.2:1"},
@@ -47,8 +47,8 @@ func TestConnectionLimitsOfZero(t *testing.T) {
 	}
 }
 
-// TestConnectionRateOfZero: Apache Kafka 4.2 answered the fourth connection three
-// seconds after the first.
+// TestConnectionRateOfZero checks that max.connection.creation.rate=0 admits one connection per
+// second. Apache Kafka 4.2 also answered the fourth connection three seconds after the first.
 func TestConnectionRateOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), map[string]string{"max.connection.creation.rate": "0"})
@@ -65,7 +65,8 @@ func TestConnectionRateOfZero(t *testing.T) {
 	})
 }
 
-// outcome is what becomes of a connection from that address.
+// outcome connects from ip and sends a request. It returns "answered", "waits", "closed" or the text
+// of an unexpected error.
 func (w *world) outcome(t *testing.T, ip string) string {
 	t.Helper()
 	nc, err := w.net.DialFrom(t.Context(), ip, "tcp", memAddr)
@@ -76,7 +77,7 @@ func (w *world) outcome(t *testing.T, ip string) string {
 	h := protocol.RequestHeader{Key: 18, Correlation: 1} // ApiVersions.
 	frame := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
 	frame[3] = byte(len(frame) - 4)
-	nc.Write(frame) // Who is refused reads of it.
+	nc.Write(frame) // If the connection is refused, the read below reports it.
 	nc.SetReadDeadline(time.Now().Add(time.Minute))
 	_, err = protocol.ReadFrame(nc, 1<<20)
 	switch {
@@ -90,8 +91,8 @@ func (w *world) outcome(t *testing.T, ip string) string {
 	return err.Error()
 }
 
-// TestNobodyMayConnect: as with Kafka, a broker that would close every connection does
-// not start.
+// TestNobodyMayConnect checks that the broker, like Kafka, refuses to start if its settings would
+// close every connection.
 func TestNobodyMayConnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New()

@@ -15,15 +15,16 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// consumer is a client that reads topics as a member of a group of the consumer
-// protocol (KIP-848). It gives up no partition between a poll and its commit, because the
-// client would then fail the commit.
+// consumer returns a client that joins group "g" with the consumer protocol (KIP-848). topics is a
+// regular expression. The client blocks rebalances between a poll and its commit, because the commit
+// would fail if the client gave up a partition in between.
 func (w *world) consumer(topics string) *kgo.Client {
 	return w.client(kgo.ConsumeRegex(), kgo.ConsumeTopics(topics), kgo.ConsumerGroup("g"),
 		kgo.ServerSideBalancer(), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
 }
 
-// poll reads for some time and commits what it has read.
+// poll consumes for the duration long and commits what it has read. It counts in into how often it
+// has read each record value.
 func poll(t *testing.T, cl *kgo.Client, long time.Duration, into map[int]int) {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), long)
@@ -67,8 +68,9 @@ func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeRespo
 	return resp.Groups[0]
 }
 
-// Members of a group of the consumer protocol subscribe to a pattern, share what it
-// matches, and go on as the same members after the broker was killed.
+// TestConsumerGroup checks that two members of a KIP-848 group share the partitions of the topics
+// that match their pattern. After the broker is killed and restarted, the group must be stable again,
+// and each record must have been read exactly once.
 func TestConsumerGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

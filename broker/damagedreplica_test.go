@@ -22,8 +22,9 @@ func editFile(disk vfs.FS, path string, edit func([]byte) []byte) error {
 	return vfs.WriteFileAtomic(disk, path, edit(content))
 }
 
-// Both replicas of a partition shut down cleanly, and then one replica is damaged. The damaged replica
-// starts first. If it became the leader, the intact replica would delete its records.
+// TestDamagedReplicaDoesNotLead checks that no record is lost if one of two replicas is damaged after
+// a clean shutdown and then starts first. If the damaged replica became the leader, the intact
+// replica would delete its records.
 func TestDamagedReplicaDoesNotLead(t *testing.T) {
 	const dir, segment = "/data/lines-0", "/data/lines-0/00000000000000000000.log"
 	for name, damage := range map[string]func(vfs.FS) error{
@@ -72,7 +73,9 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 	}
 }
 
-// Only nodes 1 and 2 have a committed topic. If node 2 loses the end of its log, it must not elect node 3.
+// TestControllerWithShortenedLogDoesNotVote checks that a controller does not vote after it has lost
+// the end of its log. Only nodes 1 and 2 have a committed topic, so the damaged node 2 must not elect
+// node 3.
 func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

@@ -13,8 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestDamagedCoordinatorLogs: a damaged record of a coordinator loses what it says, and
-// everything else is served.
+// TestDamagedCoordinatorLogs flips a bit in the logs of the group coordinator and the transaction
+// coordinator. It checks that only one group loses its offsets and that all transactional ids still
+// work.
 func TestDamagedCoordinatorLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// serveOnce runs a broker until it serves, asks of it, and stops it. It returns
-// the log.
+// serveOnce starts a broker, calls the given function when the broker is ready, and stops the broker.
+// It returns the broker's log.
 func serveOnce(t *testing.T, c Config, ask func(*world)) string {
 	t.Helper()
 	w := &world{t: t, net: memnet.New(), log: &logLines{}, done: make(chan error, 1)}
@@ -41,9 +41,9 @@ func serveOnce(t *testing.T, c Config, ask func(*world)) string {
 	return w.log.String()
 }
 
-// Topics of the configuration are there when clients are served, with what was
-// said of them; one that cannot be is an error in the log; the next start leaves
-// all of them as they are.
+// TestFirstTopics checks that the topics of Config.Topics exist with their settings when the broker
+// is ready. The broker must log each topic that it cannot create. A second start must not create the
+// topics again.
 func TestFirstTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -89,7 +89,8 @@ func TestFirstTopics(t *testing.T) {
 	})
 }
 
-// A directory may keep its cluster id, which is warned about.
+// TestKeepClusterID checks that with KeepClusterID, a data directory keeps its cluster id if another
+// id is configured, and that the broker logs a warning.
 func TestKeepClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -112,12 +113,13 @@ func TestKeepClusterID(t *testing.T) {
 		if !strings.Contains(log, "keeps its cluster id") || !strings.Contains(log, second) {
 			t.Errorf("no warning names %s:\n%s", second, log)
 		}
-		// Kafka 4.2 formats with any text, a UUID or not.
+		// Like Kafka 4.2, the broker accepts any text as the cluster id, not only a UUID.
 		serveOnce(t, Config{FS: vfs.NewMemFS(), ClusterID: "bad", KeepClusterID: true}, id("bad"))
 	})
 }
 
-// Kafka's node ids begin at 0, and bitnami's compose files take that one.
+// TestNodeZero checks that a broker works with node.id=0. Kafka allows this id, and Bitnami's Compose
+// files use it.
 func TestNodeZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

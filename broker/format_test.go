@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// A directory that was formatted for a cluster is that cluster's, and is not
-// formatted again.
+// TestFormatNamesTheCluster checks that a formatted directory cannot be formatted again, and that a
+// broker of another cluster refuses to use it.
 func TestFormatNamesTheCluster(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{
@@ -53,7 +53,8 @@ func (n *nodes) formatNode(id int, first FirstVoters) error {
 
 const firstVoter = "1@node-1:9093:AAAAAAAAAAAAAAAAAAAB1A"
 
-// Formatted nodes serve without node 3, which empty nodes would wait for.
+// TestFormatWithFirstVoters checks that two formatted nodes become ready without node 3. Nodes with
+// empty directories would wait for node 3.
 func TestFormatWithFirstVoters(t *testing.T) {
 	list := FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
 	for name, firsts := range map[string][]FirstVoters{

@@ -17,9 +17,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestStartOnFullDisk: a start on a disk that has no space left, or none after some
-// writes, names the file and takes nothing away: the next one, with space, serves all
-// that was there.
+// TestStartOnFullDisk starts a broker on a disk that is full, or that becomes full after a few
+// writes. It checks that the error names the file and that no data is lost: the next start, with free
+// space, must serve all records and offsets.
 func TestStartOnFullDisk(t *testing.T) {
 	for n := range 8 { // A start writes five times before clients are served.
 		t.Run(fmt.Sprintf("after %d writes", n), func(t *testing.T) {
@@ -66,7 +66,8 @@ func TestStartOnFullDisk(t *testing.T) {
 	}
 }
 
-// startFull starts a broker on a full disk, and stops it if it serves all the same.
+// startFull starts a broker on a full disk, and stops it if it becomes ready. If the broker fails,
+// the error must be ENOSPC and must name a file.
 func startFull(t *testing.T, fsys vfs.FS) {
 	t.Helper()
 	b, err := New(Config{Dir: "/data", FS: fsys, Listen: memAddr, ListenFunc: memnet.New().Listen})
@@ -92,7 +93,7 @@ func startFull(t *testing.T, fsys vfs.FS) {
 	}
 }
 
-// segments is what the segments of all logs hold, by name.
+// segments returns the content of every log segment under dir, by path.
 func segments(t *testing.T, disk vfs.FS, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}

@@ -98,7 +98,9 @@ func (c breakableConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Without a majority no new epoch begins, so the followers still know the id of their last leader.
+// TestControllersWithoutMajorityAreNotReady checks that /readyz fails on controllers that cannot
+// reach each other. Knowing a leader id is not enough: no new epoch begins without a majority, so the
+// followers still know the id of their last leader.
 func TestControllersWithoutMajorityAreNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

@@ -24,24 +24,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// A night's run: go test -run Hostile ./broker -hostile.mutations=1000000 -v.
+// These flags configure TestHostileRequests. For a long run, use:
+//
+//	go test -run Hostile ./broker -hostile.mutations=1000000 -v
 var (
 	hostileMutations = flag.Int("hostile.mutations", 6000, "damaged requests in TestHostileRequests")
 	hostileSeed      = flag.Uint64("hostile.seed", 1, "seed of the first round of TestHostileRequests")
 )
 
-// hostileRound is how many damaged requests one broker gets. What they make of it
-// lasts, so rounds find what single requests do not; a new one begins before the
-// topics that they create make everything slow.
+// hostileRound is the number of mutated requests that one broker receives. The requests change the
+// broker's state, so a series finds bugs that single requests do not. The test then starts a new
+// broker, because the topics that the requests create make it slow.
 const hostileRound = 2000
 
-// TestHostileRequests gives handlers requests that no honest client sends, of
-// every API and version that is served. None may panic, answer what its version
-// cannot decode, answer UNKNOWN_SERVER_ERROR where Kafka does not, or allocate
-// out of proportion to its size.
+// TestHostileRequests sends randomly mutated requests of every served API and version to the
+// handlers. It checks that no handler panics, returns a response that cannot be decoded, returns
+// UNKNOWN_SERVER_ERROR where Kafka does not, or allocates far more memory than the request's size.
 func TestHostileRequests(t *testing.T) {
-	// All in one bubble: a zstd decoder holds channels, and the pool that it goes back
-	// to is the process's. No later bubble may find one of this.
+	// A zstd decoder holds channels, which belong to one synctest bubble, but the pool of decoders is
+	// global. So all rounds run in one bubble, and two garbage collections empty the pool before a
+	// later bubble can use it.
 	defer runtime.GC()
 	defer runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
@@ -62,7 +64,7 @@ func TestHostileRequests(t *testing.T) {
 	})
 }
 
-// siege is a broker in memory under hostile requests.
+// siege sends mutated requests to the handlers of an in-memory broker and checks the responses.
 type siege struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -73,7 +75,7 @@ type siege struct {
 	served  []kmsg.ApiVersionsResponseApiKey
 	last    hostile.EncodedRequest
 	most    *allocations
-	current string // For messages.
+	current string // Describes the current mutation in failure messages.
 	stop    func()
 }
 
@@ -135,7 +137,8 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	return r, stop
 }
 
-// noListener is a network on which nobody calls: requests go to the handlers.
+// noListener returns a listener that never accepts a connection. It is for tests that call the
+// handlers directly or send no requests.
 func noListener(_, _ string) (net.Listener, error) {
 	return &silent{closed: make(chan struct{})}, nil
 }
@@ -153,13 +156,14 @@ func (s *silent) Close() error {
 }
 func (s *silent) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
 
-// routes asks the broker what it serves.
+// routes returns the APIs and versions that the broker advertises.
 func (s *siege) routes() []kmsg.ApiVersionsResponseApiKey {
 	resp := s.send(hostile.EncodeAndLocateFields(&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "siege", ClientSoftwareVersion: "1"}))
 	return resp.(*kmsg.ApiVersionsResponse).ApiKeys
 }
 
-// run sends n damaged requests. Of each valid one there are several.
+// run sends n mutated requests. It generates a valid request, sends it, and then sends up to 12
+// mutations of it.
 func (s *siege) run(n int) {
 	for n > 0 && !s.t.Failed() {
 		key := s.served[s.rng.IntN(len(s.served))]
@@ -172,7 +176,7 @@ func (s *siege) run(n int) {
 			n--
 			damaged := frame
 			damaged.Body, s.current = hostile.MutateRequest(s.rng, frame, s.last)
-			if s.rng.IntN(20) == 0 { // The body of another version.
+			if s.rng.IntN(20) == 0 { // Send the body with a random version number.
 				damaged.Version = key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
 			}
 			s.send(damaged)
@@ -184,10 +188,11 @@ func (s *siege) run(n int) {
 	}
 }
 
-// patience is how long a client waits before it hangs up.
+// patience is how long the simulated client waits for a response before it cancels the request.
 const patience = 500 * time.Millisecond
 
-// send gives the handlers a request and checks the answer; nil is none.
+// send passes a request to the handlers, and checks the response and the allocated memory. It returns
+// nil if there is no valid response.
 func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
 	ctx, hangUp := context.WithTimeout(context.Background(), patience)
 	defer hangUp()
@@ -212,8 +217,9 @@ func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
 	return s.decode(f, answer)
 }
 
-// allowance is what a request may have allocated however short it is. A few bytes
-// may ask for ten thousand partitions, or for all those of a topic to go.
+// allowance returns how many bytes a request of the given API may allocate regardless of its size.
+// Some APIs get more, because a few bytes can create ten thousand partitions or delete all partitions
+// of a topic.
 func allowance(key int16) uint64 {
 	switch kmsg.Key(key) {
 	case kmsg.CreateTopics, kmsg.CreatePartitions, kmsg.DeleteTopics:
@@ -222,7 +228,8 @@ func allowance(key int16) uint64 {
 	return 64 << 20
 }
 
-// explain says which request a panic belongs to.
+// explain recovers from a panic and fails the test with the request that caused it. It must be
+// deferred.
 func (s *siege) explain(f hostile.EncodedRequest) {
 	if r := recover(); r != nil {
 		s.fail(f, "panic: %v\n%s", r, debug.Stack())
@@ -241,7 +248,7 @@ func (s *siege) audit(f hostile.EncodedRequest, resp kmsg.Response) {
 	s.fill.RememberIDsFromResponse(resp)
 }
 
-// decode reads an answer as a client would.
+// decode decodes a response as a client would. It fails the test if that is not possible.
 func (s *siege) decode(f hostile.EncodedRequest, answer api.EncodedResponse) kmsg.Response {
 	var wire []byte
 	for _, p := range answer.Parts {
@@ -273,7 +280,7 @@ func (s *siege) decode(f hostile.EncodedRequest, answer api.EncodedResponse) kms
 	return resp
 }
 
-// allocations is the most that one request had allocated.
+// allocations describes the request that has allocated the most memory.
 type allocations struct {
 	bytes   uint64
 	api     string
@@ -285,7 +292,7 @@ func (a *allocations) String() string {
 	return fmt.Sprintf("%d KiB by %s version %d of %d bytes", a.bytes>>10, a.api, a.version, a.size)
 }
 
-// allocated is how much was ever allocated.
+// allocated returns the total number of heap bytes that the process has allocated so far.
 func allocated() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(sample)

@@ -27,13 +27,15 @@ func (n *nodes) launchThree(roles string) {
 	n.await(1, 2, 3)
 }
 
-// useBootstrapServers makes the next nodes find each other as with Kafka's own server.properties.
+// useBootstrapServers makes the nodes that start later use controller.quorum.bootstrap.servers
+// instead of static voters, as Kafka's own server.properties does.
 func (n *nodes) useBootstrapServers() {
 	n.extra["controller.quorum.voters"] = ""
 	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
 }
 
-// refused waits until a node ends, and checks that its error is one line with all the parts.
+// refused waits until a node exits. It checks that the node's error is a single line that contains
+// all the given parts.
 func (n *nodes) refused(id int, parts ...string) {
 	n.t.Helper()
 	m := n.all[id]
@@ -50,7 +52,7 @@ func (n *nodes) refused(id int, parts ...string) {
 	}
 }
 
-// describe asks a node for the quorum.
+// describe sends DescribeQuorum to a node and returns the state of the metadata partition.
 func (n *nodes) describe(of int) kmsg.DescribeQuorumResponseTopicPartition {
 	n.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
@@ -87,7 +89,8 @@ func TestBootstrapServersFormACluster(t *testing.T) {
 	}
 }
 
-// A controller with a new disk is an observer until the operator replaces the old voter.
+// TestReplaceVoter checks that a controller with a new disk stays an observer until the operator
+// removes the old voter and adds the new one.
 func TestReplaceVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -126,7 +129,7 @@ func TestReplaceVoter(t *testing.T) {
 		add(old.ReplicaDirectoryID, kerr.RequestTimedOut)
 		add(fresh.ReplicaDirectoryID, nil)
 
-		// Without the leader, the new voter is part of every majority.
+		// After the leader is removed, two voters remain, so every majority needs the new voter.
 		remove(q.CurrentVoters[q.LeaderID-1], nil)
 		time.Sleep(10 * time.Second)
 		if now := n.describe(1); now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
@@ -138,7 +141,8 @@ func TestReplaceVoter(t *testing.T) {
 	})
 }
 
-// A voter that returns with another address tells the leader, so that the others can reach it.
+// TestVoterChangesItsAddress checks that a voter that restarts with another address reports it to the
+// leader, so that the other voters can reach it.
 func TestVoterChangesItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -164,7 +168,8 @@ func TestVoterChangesItsAddress(t *testing.T) {
 	})
 }
 
-// Only nodes 1 and 2 have a committed topic. If node 2 loses its disk, it must not elect node 3.
+// TestWipedControllerDoesNotVote checks that a controller does not vote after it has lost its disk.
+// Only nodes 1 and 2 have a committed topic, so the wiped node 2 must not elect node 3.
 func TestWipedControllerDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -218,8 +223,9 @@ func TestDuplicateBroker(t *testing.T) {
 	})
 }
 
-// A start that ends before the logs are loaded leaves the mark of the last clean stop. Without it
-// the controller would take the broker's replicas for incomplete.
+// TestInterruptedStartKeepsCleanShutdown checks that the clean shutdown file is kept if the broker
+// stops before it has loaded its logs. Without the file, the controller would assume that the
+// broker's replicas are incomplete.
 func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -240,7 +246,9 @@ func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 	})
 }
 
-// Images that a node publishes while it catches up are out of date when it loads its logs.
+// TestOnlyTheNewestImageIsAppliedAtStart checks that a starting node skips all but the newest of the
+// metadata images that it published while catching up. The older images are out of date when the node
+// loads its logs.
 func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
 	c := &controlPlane{quotas: new(quota.Manager)}
 	c.mu.moved = make(chan struct{})
@@ -256,7 +264,8 @@ func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
 	}
 }
 
-// Kafka before 3.7 wrote no directory id.
+// TestDirectoryWithoutID checks that a node starts if meta.properties has no directory.id. Kafka
+// before 3.7 did not write one.
 func TestDirectoryWithoutID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -274,7 +283,8 @@ func TestDirectoryWithoutID(t *testing.T) {
 	})
 }
 
-// The first nodes of a cluster must not create the groups' topic with too few replicas.
+// TestInternalTopicWaitsForItsReplicas checks that the first two nodes of a three-node cluster do not
+// create __consumer_offsets, because it would have too few replicas.
 func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -300,7 +310,8 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	})
 }
 
-// A controller that is started without its voters must not become a cluster of its own.
+// TestControllerWithoutItsVoters checks that a controller refuses to start if its settings no longer
+// name the other voters. It must not become a cluster of its own.
 func TestControllerWithoutItsVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -317,7 +328,8 @@ func TestControllerWithoutItsVoters(t *testing.T) {
 	})
 }
 
-// Two empty controllers are a majority, but must not replace the log that the third one has.
+// TestEmptyMajorityWaits checks that two controllers with empty disks do not elect a leader. They are
+// a majority, but they must not replace the log of the third controller.
 func TestEmptyMajorityWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -335,7 +347,8 @@ func TestEmptyMajorityWaits(t *testing.T) {
 	})
 }
 
-// A broker stops if its controllers come back without their logs, and does not start again.
+// TestConflictOutlivesRestart checks that a broker exits if its controllers restart without their
+// logs, and that the broker then refuses to start again.
 func TestConflictOutlivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -357,7 +370,9 @@ func TestConflictOutlivesRestart(t *testing.T) {
 	})
 }
 
-// Static voters are known by their ids only, so a second process would count towards commits.
+// TestDuplicateStaticVoter checks that a second process with the node.id of a static voter refuses to
+// start. Static voters are identified only by their ids, so that process would count towards the
+// majority for commits.
 func TestDuplicateStaticVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestMetadataLogLosesItsEnd cuts the metadata log back to the creation of the only topic. Records
-// that are acknowledged afterwards must be kept.
+// TestMetadataLogLosesItsEnd truncates the metadata log to the point where the only topic was
+// created. It checks that records that are acknowledged afterwards are kept, and that the leader
+// epoch still increases.
 func TestMetadataLogLosesItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/data/" + metadataDir + "/00000000000000000000.log"
@@ -28,7 +29,7 @@ func TestMetadataLogLosesItsEnd(t *testing.T) {
 		}
 
 		lastEpoch := int32(-1)
-		for life := range 5 { // Each has a new producer id and a new leader epoch.
+		for life := range 5 { // Each start has a new producer id and a new leader epoch.
 			if life == 3 {
 				if err := vfs.WriteFileAtomic(disk, path, early); err != nil {
 					t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestDamagedMetadataLog: topics that the metadata log has lost are served again, and what
-// was deleted stays deleted.
+// TestDamagedMetadataLog checks that the broker restores the topics that a damaged metadata log has
+// lost, and that a deleted topic stays deleted.
 func TestDamagedMetadataLog(t *testing.T) {
 	for name, harm := range map[string]func([]byte) []byte{
 		"half as long":   func(b []byte) []byte { return b[:len(b)/2] },
@@ -47,7 +47,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 				if err := vfs.WriteFileAtomic(disk, path, harm(log)); err != nil {
 					t.Fatal(err)
 				}
-				if err := disk.MkdirAll("/data/backup-2026", 0o755); err != nil { // No partition.
+				if err := disk.MkdirAll("/data/backup-2026", 0o755); err != nil { // This is not a partition directory.
 					t.Fatal(err)
 				}
 				copyTopicID(t, disk, "first-0", "first-20261225")

@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// fileHarms are the ways in which a test damages a file. Nil deletes it.
+// fileHarms are the ways in which a test can damage a file, by name. A nil function means that the
+// file is deleted.
 var fileHarms = map[string]func([]byte) []byte{
 	"shortened":    func(b []byte) []byte { return b[:max(0, len(b)-10)] },
 	"emptied":      func([]byte) []byte { return nil },
@@ -28,8 +29,8 @@ var fileHarms = map[string]func([]byte) []byte{
 	"deleted":      nil,
 }
 
-// damage harms all files of the metadata log whose names match one of the patterns, and reports
-// whether there are any.
+// damage applies fileHarms[harm] to each file in the metadata directory whose name matches one of the
+// patterns. It reports whether any file matched.
 func damage(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
 	t.Helper()
 	dir := "/data/" + metadataDir
@@ -92,7 +93,9 @@ func TestDamagedMetadataFiles(t *testing.T) {
 	}
 }
 
-// serveTwice starts a broker on the disk of TestDamagedMetadataFiles, and starts it again.
+// serveTwice starts a broker twice on the disk of TestDamagedMetadataFiles. Both starts must serve
+// all topics, and the second must repair nothing. It returns a description of the first problem, or
+// "".
 func serveTwice(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
 	t.Helper()
 	for life := range 2 {
@@ -143,7 +146,8 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 				}
 			}
 		}
-		// Without its vote, a controller could help to elect a second leader.
+		// A controller that has lost its recorded vote must not start, because it could help to elect
+		// a second leader.
 		n.end(2)
 		damage(t, n.disks[2], "garbage", "quorum-state")
 		m := n.launch(2, "broker,controller")
@@ -154,8 +158,8 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 	})
 }
 
-// The checksum of a batch does not cover its offset, length, leader epoch and format. A controller
-// must recover from a flipped bit in each byte of these fields.
+// TestDamagedMetadataBatchHeader checks that a controller recovers from a flipped bit in each byte of
+// a batch's offset, length, leader epoch and magic. The checksum does not cover these fields.
 func TestDamagedMetadataBatchHeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

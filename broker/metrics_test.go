@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// TestCoordinatorMetrics: what the coordinators count is in /metrics.
+// TestCoordinatorMetrics checks that /metrics counts the records that the controller, the group
+// coordinator and the transaction coordinator write.
 func TestCoordinatorMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "127.0.0.1:9644"
@@ -77,7 +78,8 @@ func TestAdminListenerEnablesTelemetry(t *testing.T) {
 	})
 }
 
-// A slow scrape can still run after the shutdown. A connection that it opens then would stay open.
+// TestClosedInterBrokerClientsOpenNoConnection checks that no inter-broker connection can be opened
+// after the shutdown. A slow metrics scrape can still run then, and its connection would stay open.
 func TestClosedInterBrokerClientsOpenNoConnection(t *testing.T) {
 	clients := newInterBrokerClients(peer.Options{}, "PLAINTEXT", nil)
 	clients.close()

@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// wantShape checks the partitions and replicas of a topic. The request may create the topic.
+// wantShape checks the number of partitions and the replication factor of a topic. Its Metadata
+// request may auto-create the topic.
 func (n *nodes) wantShape(at int, topic string, partitions, replicas int) {
 	n.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
@@ -22,7 +23,8 @@ func (n *nodes) wantShape(at int, topic string, partitions, replicas int) {
 	}
 }
 
-// Users set the defaults of topics on brokers, and the controllers may lack them.
+// TestAutoCreateUsesSettingsOfBroker checks that an auto-created topic gets the defaults of the
+// broker. Users set these defaults on brokers, and the controllers may not have them.
 func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -36,7 +38,9 @@ func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 	})
 }
 
-// With the default settings, retention would delete the records of the coordinators.
+// TestAutoCreateUsesSettingsOfInternalTopics checks that an auto-created internal topic gets its own
+// partition count and replication factor, not the defaults for topics. With the default settings,
+// retention would delete the records of the coordinators.
 func TestAutoCreateUsesSettingsOfInternalTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -67,7 +71,9 @@ func TestFirstTopicsWaitForBrokers(t *testing.T) {
 	})
 }
 
-// The only controller cannot know that more brokers will come, but its settings say so.
+// TestInternalTopicWaitsForConfiguredReplicas checks that __consumer_offsets is not created until
+// there are enough brokers for offsets.topic.replication.factor. This setting is the only sign for a
+// single controller that more brokers will join.
 func TestInternalTopicWaitsForConfiguredReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

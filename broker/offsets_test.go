@@ -45,7 +45,7 @@ func failNextSync(fault *vfs.FaultFS, partition int) {
 	fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
 }
 
-// endFailed stops a broker of which a disk has failed.
+// endFailed stops a broker whose disk has failed, and checks that Run returns an error.
 func (w *world) endFailed() {
 	w.t.Helper()
 	w.stop()
@@ -55,8 +55,8 @@ func (w *world) endFailed() {
 	w.done = nil
 }
 
-// TestFailedSyncOfOffsets: a sync of __consumer_offsets that fails ends the waiting of the
-// clients there, and new topics are served as before.
+// TestFailedSyncOfOffsets checks that a commit fails at once with NOT_COORDINATOR if the fsync of
+// __consumer_offsets fails. The broker must still serve new topics afterwards.
 func TestFailedSyncOfOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -70,7 +70,7 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 		produce(t, cl, "lines", 0, 1)
 		offsets := make(kadm.Offsets)
 		offsets.AddOffset("lines", 0, 1, -1)
-		if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsets); err != nil { // Makes the topic.
+		if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsets); err != nil { // This creates __consumer_offsets.
 			t.Fatal(err)
 		}
 		failNextSync(fault, 0)
@@ -89,8 +89,8 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 	})
 }
 
-// TestOffsetsOfDeletedTopics: they are removed from every partition of __consumer_offsets,
-// also when the log of another one has failed.
+// TestOffsetsOfDeletedTopics checks that the committed offsets of a deleted topic are removed from
+// the healthy partitions of __consumer_offsets, even if the log of another partition has failed.
 func TestOffsetsOfDeletedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestPlacementOnOneNode asks one node for elections and reassignments, which
-// cannot change anything, and expects what Kafka answers there.
+// TestPlacementOnOneNode checks that a single node answers requests for leader elections and
+// reassignments as Kafka does. With one node, these requests cannot change anything.
 func TestPlacementOnOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), nil)

@@ -19,20 +19,21 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// nodes are some nodes of one cluster in a bubble. Their ids are from 1 on.
+// nodes is a cluster whose network and disks are in memory. It runs in a synctest bubble. Node ids
+// begin at 1.
 type nodes struct {
 	t     *testing.T
 	net   *memnet.Network
-	dial  func(ctx context.Context, network, address string) (net.Conn, error) // For the next nodes.
+	dial  func(ctx context.Context, network, address string) (net.Conn, error) // Used by the nodes that start later.
 	disks map[int]*vfs.MemFS
 	all   map[int]*member
 	extra map[string]string // Settings of every node.
-	// cluster is the id that is given to the next nodes; "" for none.
+	// cluster is the cluster id of the nodes that start later. It is empty if they get none.
 	cluster string
-	topics  []Topic // That the next nodes create at their start.
+	topics  []Topic // Config.Topics of the nodes that start later.
 }
 
-// member is one running node.
+// member is one running node of a test cluster.
 type member struct {
 	*Broker
 
@@ -81,7 +82,8 @@ func (n *nodes) launch(id int, roles string) *member {
 	return m
 }
 
-// await waits until nodes serve.
+// await waits until the given nodes are ready. It fails the test if a node exits or takes more than a
+// minute.
 func (n *nodes) await(ids ...int) {
 	n.t.Helper()
 	for _, id := range ids {
@@ -111,7 +113,7 @@ func (n *nodes) end(id int) {
 
 func (n *nodes) admin(id int) *kadm.Client { return kadm.NewClient(n.client(id)) }
 
-// client is a client that begins with one node.
+// client returns a new client whose seed broker is the given node.
 func (n *nodes) client(id int) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9092", id)), kgo.Dialer(n.net.Dial))
@@ -122,7 +124,7 @@ func (n *nodes) client(id int) *kgo.Client {
 	return cl
 }
 
-// leader asks a node who leads the quorum.
+// leader asks a node for the id of the quorum's leader.
 func (n *nodes) leader(of int) int {
 	n.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
@@ -140,7 +142,8 @@ func (n *nodes) leader(of int) int {
 	return int(p.LeaderID)
 }
 
-// Three empty nodes that start together do not wait for an election timeout, which is 1 s.
+// TestEmptyNodesServeSoon checks that three empty nodes that start together are ready before the
+// election timeout of 1 s.
 func TestEmptyNodesServeSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -155,8 +158,9 @@ func TestEmptyNodesServeSoon(t *testing.T) {
 	})
 }
 
-// Three empty nodes and a broker become one cluster, whatever the order in which they start.
-// Each of them takes requests for the controller, and when its node stops another one leads.
+// TestThreeNodesAndABroker checks that three empty controllers and a broker form one cluster,
+// although they start at different times. Every broker must accept requests for the controller, also
+// after the active controller has stopped.
 func TestThreeNodesAndABroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -188,13 +192,14 @@ func TestThreeNodesAndABroker(t *testing.T) {
 			t.Errorf("brokers %v of cluster %q, %v", meta.Brokers.NodeIDs(), meta.Cluster, err)
 		}
 
-		// Every other node takes requests at once, also the one that is going to lead.
+		// After the leader stops, every other broker accepts requests at once, including the node
+		// that becomes the next leader.
 		leader := n.leader(7)
 		n.end(leader)
 		began := time.Now()
 		for id := range n.all {
 			if id == 1 {
-				continue // It serves no clients.
+				continue // Node 1 is only a controller and serves no clients.
 			}
 			if _, err := n.admin(id).CreateTopic(t.Context(), 1, 1, nil, fmt.Sprint("after-", id)); err != nil {
 				t.Errorf("node %d without controller %d: %v", id, leader, err)
@@ -206,7 +211,8 @@ func TestThreeNodesAndABroker(t *testing.T) {
 	})
 }
 
-// A node whose controllers all belong to another cluster ends with one line that says so.
+// TestNodeOfAnotherCluster checks that a node exits with a one-line error if all its controllers
+// belong to another cluster.
 func TestNodeOfAnotherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -225,7 +231,8 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	})
 }
 
-// controllers asks a controller for all controllers.
+// controllers sends DescribeCluster to the controller listener of a node. The response lists all
+// controllers.
 func (n *nodes) controllers(id int) *kmsg.DescribeClusterResponse {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9093", id)), kgo.Dialer(n.net.Dial))
@@ -242,7 +249,8 @@ func (n *nodes) controllers(id int) *kmsg.DescribeClusterResponse {
 	return resp.(*kmsg.DescribeClusterResponse)
 }
 
-// Features can be changed, because all controllers have registered what they support.
+// TestControllersRegister checks that all controllers register themselves. Feature levels can then be
+// changed, and every controller lists all three.
 func TestControllersRegister(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -266,11 +274,12 @@ func TestControllersRegister(t *testing.T) {
 	})
 }
 
-// Two controllers with one id are reported, and do not fill the log with registrations.
+// TestDuplicateController checks that a controller logs exactly once that another controller runs
+// with its node.id. The two must not fill the log with registrations.
 func TestDuplicateController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
-		n.useBootstrapServers() // A static voter does not even start.
+		n.useBootstrapServers() // A duplicate of a static voter would refuse to start.
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "controller")
 		}
@@ -293,7 +302,8 @@ func TestDuplicateController(t *testing.T) {
 	})
 }
 
-// Every node describes the quorum as its leader does: all replicas have the whole log.
+// TestDescribeQuorum checks that every node answers DescribeQuorum with the leader's view, in which
+// all voters and observers have caught up.
 func TestDescribeQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -327,7 +337,8 @@ func TestDescribeQuorum(t *testing.T) {
 	})
 }
 
-// Records with three replicas survive the death of each leader in turn.
+// TestReplicasTakeOver checks that a partition with three replicas keeps all records if its leader is
+// stopped and restarted after each record.
 func TestReplicasTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -372,13 +383,13 @@ func TestReplicasTakeOver(t *testing.T) {
 	})
 }
 
-// Nodes with empty directories learn the id of the cluster from its controllers: a new broker,
-// and a controller that has lost its disk.
+// TestEmptyNodesJoinAnExistingCluster checks that nodes with empty directories learn the cluster id
+// from the controllers. It uses a new broker and a controller that has lost its disk.
 func TestEmptyNodesJoinAnExistingCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
 		n.launch(7, "broker")
-		time.Sleep(time.Minute) // Nobody answers yet.
+		time.Sleep(time.Minute) // No controller runs yet.
 		n.cluster = "4L6g3nShT-eMCtK--X86sw"
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
@@ -388,7 +399,7 @@ func TestEmptyNodesJoinAnExistingCluster(t *testing.T) {
 		n.cluster, n.disks[3] = "", nil
 		n.launch(3, "broker,controller")
 		n.await(3)
-		time.Sleep(time.Second) // All nodes have heard of the last one by then.
+		time.Sleep(time.Second) // Wait until all nodes know that node 3 is back.
 		meta, err := n.admin(7).BrokerMetadata(t.Context())
 		if err != nil || meta.Cluster != "4L6g3nShT-eMCtK--X86sw" || len(meta.Brokers) != 4 {
 			t.Errorf("brokers %v of cluster %q, %v", meta.Brokers.NodeIDs(), meta.Cluster, err)

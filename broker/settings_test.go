@@ -231,7 +231,8 @@ func TestSecurityShortcutsCloseThePlaintextControllerListener(t *testing.T) {
 	}
 }
 
-// Run rejects these settings, because the node would start without a protection that they ask for.
+// TestUnsupportedProtectionStopsTheStart checks that the broker refuses to start if it cannot provide
+// a security feature that its settings ask for.
 func TestUnsupportedProtectionStopsTheStart(t *testing.T) {
 	for wantErr, given := range map[string]map[string]string{
 		"org.example.Opa":       {"authorizer.class.name": "org.example.Opa", "allow.everyone.if.no.acl.found": "true"},

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestDeletedShardTopics: a coordinator whose topic is deleted begins again with one
-// that is made anew, whose leader epochs begin at 0 again.
+// TestDeletedShardTopics checks that a coordinator works again after its internal topic is deleted.
+// The topic is created again, and its leader epochs restart at 0.
 func TestDeletedShardTopics(t *testing.T) {
 	for topic, use := range map[string]func(*testing.T, *world) error{
 		transactionsTopic: func(t *testing.T, w *world) error {
@@ -56,8 +56,9 @@ func TestDeletedShardTopics(t *testing.T) {
 	}
 }
 
-// TestMorePartitionsOfShardTopics: keys stay with their shards when the coordinator's
-// topic gets more partitions, also when nobody has asked for one since the start.
+// TestMorePartitionsOfShardTopics checks that groups and transactional ids keep their state if the
+// coordinator's topic gets more partitions. The partitions are added after a restart, before any
+// request has used the coordinator.
 func TestMorePartitionsOfShardTopics(t *testing.T) {
 	const keys = 12
 	for topic, check := range map[string]func(*testing.T, *world){
@@ -112,7 +113,7 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 	}
 }
 
-// producerEpoch is the epoch that a new producer of a transactional id gets.
+// producerEpoch initializes a new producer with the given transactional id and returns its epoch.
 func producerEpoch(t *testing.T, w *world, id string) int16 {
 	t.Helper()
 	cl := w.client(kgo.TransactionalID(id))

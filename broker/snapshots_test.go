@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestFailedSnapshotIsTriedAgain: a snapshot that could not be written comes later,
-// also when nothing more is written to the metadata log.
+// TestFailedSnapshotIsTriedAgain checks that the broker retries a metadata snapshot that it could not
+// write, even if the metadata log gets no new records.
 func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -46,7 +46,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 		if got := snapshotsOf(t, disk); got != before+1 {
 			t.Errorf("%d snapshots once the disk has room, want %d:\n%s", got, before+1, w.log)
 		}
-		// What is covered is not written again.
+		// No further snapshot is written while the metadata does not change.
 		wait(3)
 		if got := snapshotsOf(t, disk); got != before+1 {
 			t.Errorf("%d snapshots when nothing more was written, want %d", got, before+1)
@@ -55,7 +55,8 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestSnapshotsOfShortLives: a broker that never runs for long writes snapshots all the same.
+// TestSnapshotsOfShortLives checks that a broker writes metadata snapshots even if it is always
+// restarted after a short time.
 func TestSnapshotsOfShortLives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -66,7 +67,7 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 				before = snapshotsOf(t, disk)
 			}
 			cl := w.client()
-			time.Sleep(15 * time.Second) // The loop has looked once.
+			time.Sleep(15 * time.Second) // The snapshot loop checks every 10 s, so it runs once.
 			for i := range 5 {
 				if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, fmt.Sprintf("t%d.%d", life, i)); err != nil {
 					t.Fatal(err)

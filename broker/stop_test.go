@@ -18,8 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestFailureWhileStopping: a metadata log that fails after the stop has begun is
-// said, and the directory is not marked as cleanly stopped.
+// TestFailureWhileStopping checks that the shutdown returns an error if the metadata log fails after
+// the shutdown has begun. The clean shutdown file must not be written.
 func TestFailureWhileStopping(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -58,8 +58,8 @@ func TestFailureWhileStopping(t *testing.T) {
 	})
 }
 
-// TestStopBeforeTheStart: whoever ends the context while the broker starts has asked
-// for a stop, and gets one.
+// TestStopBeforeTheStart checks that Run treats a context that is already canceled as a request to
+// stop, and returns no error.
 func TestStopBeforeTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -88,8 +88,9 @@ func TestStopBeforeTheStart(t *testing.T) {
 	})
 }
 
-// TestStopWhileRecovering is case ST03: a stop in the middle of a recovery is no clean
-// one, whatever of the logs was open by then, and the next start recovers the rest.
+// TestStopWhileRecovering checks that a stop during log recovery does not write the clean shutdown
+// file, however many logs are open by then. The next start must recover all logs. This is case ST03
+// of docs/reports/0004-cases.md.
 func TestStopWhileRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// txnSettings keep a world with transactions small.
+// txnSettings are broker settings with few partitions, which keep the transaction tests small.
 var txnSettings = map[string]string{"transaction.state.log.num.partitions": "2", "num.partitions": "2"}
 
 // transact produces values to a topic in one transaction.
@@ -39,7 +39,8 @@ func transact(t *testing.T, cl *kgo.Client, topic string, commit bool, values ..
 	}
 }
 
-// committed reads what committed readers see, until nothing has come for a while.
+// committed reads a topic with read_committed until no record arrives for 10 s. It returns the sorted
+// values.
 func committed(t *testing.T, w *world, topic string) (values []string) {
 	t.Helper()
 	cl := w.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -47,7 +48,7 @@ func committed(t *testing.T, w *world, topic string) (values []string) {
 	for {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		fs := cl.PollFetches(ctx)
-		quiet := ctx.Err() != nil // Before it is canceled.
+		quiet := ctx.Err() != nil // Check this before cancel sets the error.
 		cancel()
 		fs.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
 		if quiet {
@@ -72,7 +73,8 @@ func TestTransactions(t *testing.T) {
 		transact(t, p, "lines", false, "c", "d")
 		transact(t, p, "lines", true, "e")
 		wantValues(t, committed(t, w, "lines"), "a", "b", "e")
-		// A new producer of the same id takes over, and aborts what is open.
+		// A new producer with the same transactional id fences the old producer and aborts its open
+		// transaction.
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}
@@ -91,8 +93,8 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
-// TestTransactionTimesOut: a producer that is gone does not hold up readers for
-// longer than its transaction may last.
+// TestTransactionTimesOut checks that an abandoned transaction blocks read_committed consumers only
+// until it times out.
 func TestTransactionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), txnSettings)
@@ -113,8 +115,8 @@ func TestTransactionTimesOut(t *testing.T) {
 	})
 }
 
-// TestTransactionsSurvive: what was decided is carried out after a restart, and an
-// open transaction is still open, however the broker ended.
+// TestTransactionsSurvive checks that committed, aborted and open transactions keep their state after
+// a clean stop, a kill and a power failure.
 func TestTransactionsSurvive(t *testing.T) {
 	for name, tc := range map[string]struct {
 		flush string
@@ -133,7 +135,7 @@ func TestTransactionsSurvive(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
 				w := start(t, disk, settings)
-				var network atomic.Pointer[memnet.Network] // That of the broker of the day.
+				var network atomic.Pointer[memnet.Network] // The network of the broker that currently runs.
 				network.Store(w.net)
 				p := w.client(kgo.TransactionalID("t"), kgo.Dialer(func(ctx context.Context, proto, host string) (net.Conn, error) {
 					return network.Load().Dial(ctx, proto, host)
@@ -157,7 +159,8 @@ func TestTransactionsSurvive(t *testing.T) {
 					t.Errorf("transactions are %v", got)
 				}
 				wantValues(t, committed(t, w, "lines"), "a")
-				// The same producer goes on where it was, for all that it knows.
+				// The same producer continues its open transaction as if the broker had not
+				// restarted.
 				if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("c")}).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
@@ -186,8 +189,8 @@ func listTransactions(t *testing.T, w *world) map[string]string {
 	return states
 }
 
-// TestDeletedTopicInTransaction is case T07: a topic that goes while a transaction
-// has written to it does not hold up the rest.
+// TestDeletedTopicInTransaction checks that a transaction can commit after one of its topics is
+// deleted, and that the next transaction works. This is case T07 of docs/reports/0004-cases.md.
 func TestDeletedTopicInTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), txnSettings)
@@ -216,7 +219,8 @@ func TestDeletedTopicInTransaction(t *testing.T) {
 	})
 }
 
-// TestConsumeTransformProduce: offsets that a transaction commits count with it.
+// TestConsumeTransformProduce checks that consumer offsets in a transaction take effect only if it
+// commits. After an abort, the next session must read the same records again.
 func TestConsumeTransformProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), txnSettings)
@@ -245,7 +249,7 @@ func TestConsumeTransformProduce(t *testing.T) {
 	})
 }
 
-// session is a client that reads a topic in a group and writes in transactions.
+// session returns a client that consumes a topic as a member of a group and produces in transactions.
 func (w *world) session(t *testing.T, id, group, topic string) *kgo.GroupTransactSession {
 	t.Helper()
 	s, err := kgo.NewGroupTransactSession(
@@ -259,8 +263,9 @@ func (w *world) session(t *testing.T, id, group, topic string) *kgo.GroupTransac
 	return s
 }
 
-// TestFirstInitProducerID is case T19: the first producer of a new cluster does not
-// wait for topics and ids to be made.
+// TestFirstInitProducerID checks that the first transactional producer of a new cluster gets its id
+// within a second, although the broker must first create the internal topic and allocate ids. This is
+// case T19 of docs/reports/0004-cases.md.
 func TestFirstInitProducerID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), nil)
@@ -277,7 +282,7 @@ func TestFirstInitProducerID(t *testing.T) {
 	})
 }
 
-// ask sends a raw request.
+// ask sends a request and returns the response as type R. It fails the test if the request fails.
 func ask[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
 	t.Helper()
 	resp, err := cl.Request(t.Context(), req)
@@ -287,8 +292,8 @@ func ask[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
 	return resp.(R)
 }
 
-// TestAbortHangingTransaction: an administrator ends a transaction of which no
-// coordinator knows.
+// TestAbortHangingTransaction checks that an administrator can abort an open transaction with
+// WriteTxnMarkers, without the transaction coordinator.
 func TestAbortHangingTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, vfs.NewMemFS(), txnSettings)

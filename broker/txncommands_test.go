@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// txnCommands are the commands of a transaction script. v=N is the request's
-// version, as=NAME names the producer of the answer.
+// txnCommands are the commands of a transaction script, by name. The option v=N sets the version of
+// the request. The option as=NAME gives a name to the producer id and epoch in the response.
 var txnCommands = map[string]func(*txnScript){
 	"topic":    (*txnScript).topic,        // NAME...
 	"find":     (*txnScript).find,         // group|transaction KEY
 	"init":     (*txnScript).init,         // ID [timeout=MS] [was=PRODUCER]
 	"settle":   (*txnScript).settle,       // ID
 	"add":      (*txnScript).add,          // ID PRODUCER TOPIC...
-	"verify":   (*txnScript).add,          // the same, by version 4 and later
+	"verify":   (*txnScript).add,          // like add, for version 4 and later
 	"offsets":  (*txnScript).addOffsets,   // ID PRODUCER GROUP
 	"produce":  (*txnScript).produce,      // ID PRODUCER SEQUENCE plain|txn TOPIC
 	"commit":   (*txnScript).commit,       // ID PRODUCER GROUP TOPIC [gen=N] [member=ID] [metadata=SIZE]
@@ -38,7 +38,7 @@ func (s *txnScript) topic() {
 	for _, t := range s.roundTrip(req).(*kmsg.CreateTopicsResponse).Topics {
 		s.say("%s", codeName(t.ErrorCode))
 	}
-	time.Sleep(500 * time.Millisecond) // Apache answers before it serves.
+	time.Sleep(500 * time.Millisecond) // Apache Kafka responds before the topic is ready.
 }
 
 func (s *txnScript) find() {
@@ -82,7 +82,7 @@ func (s *txnScript) init() {
 	s.say("%s %s", codeName(r.ErrorCode), s.told(r.ProducerID, r.ProducerEpoch))
 }
 
-// settle is init until the transaction before is over.
+// settle sends InitProducerId, and repeats it until the previous transaction has ended.
 func (s *txnScript) settle() {
 	r := s.again(s.initRequest(), initCode).(*kmsg.InitProducerIDResponse)
 	s.say("%s %s", codeName(r.ErrorCode), s.told(r.ProducerID, r.ProducerEpoch))
@@ -113,7 +113,7 @@ func (s *txnScript) add() {
 		}
 	}
 	line := codeName(resp.ErrorCode)
-	for _, t := range req.Topics { // Apache answers in no order.
+	for _, t := range req.Topics { // Apache Kafka returns the topics in any order.
 		line += " " + codes[t.Topic]
 	}
 	s.say("%s", line)
@@ -215,7 +215,7 @@ func (s *txnScript) describe() {
 	}
 }
 
-// list counts the ids of this script that are listed.
+// list sends ListTransactions and prints how many of this script's transactional ids it returns.
 func (s *txnScript) list() {
 	req := kmsg.NewPtrListTransactionsRequest()
 	req.Version, req.DurationFilterMillis = s.version(), s.number("longer", -1)

@@ -26,9 +26,9 @@ var (
 	update  = flag.Bool("update", false, "rewrite the output in scripts instead of comparing with it")
 )
 
-// TestTransactionScripts plays testdata/transactions.script: what raw requests of
-// every version are answered. The golden text was written by Apache Kafka 4.2.2
-// (-control HOST:PORT -update).
+// TestTransactionScripts runs testdata/transactions.script, which checks the responses to raw
+// transaction requests of every version. The expected output was recorded from Apache Kafka 4.2.2
+// with the flags -control HOST:PORT -update.
 func TestTransactionScripts(t *testing.T) {
 	const path = "testdata/transactions.script"
 	want, err := os.ReadFile(path)
@@ -58,16 +58,17 @@ func TestTransactionScripts(t *testing.T) {
 	}
 }
 
-// txnScript is a script at work: a connection, and what commands have named.
+// txnScript is the state of a running transaction script: its connection, the producers that its
+// commands have named, and its output.
 type txnScript struct {
 	t         *testing.T
 	conn      net.Conn
-	prefix    string // Of all names, so that they are new to the broker.
+	prefix    string // Prepended to all names, so that they are new to the broker.
 	producers map[string]producerOf
-	ids       map[int64]string // How producer ids are shown: by who was given them first.
+	ids       map[int64]string // The name of the first producer that got each id, for the output.
 	sent      int32
 
-	words []string // Of the command at hand.
+	words []string // The remaining arguments of the current command.
 	named map[string]string
 	out   strings.Builder
 }
@@ -87,8 +88,8 @@ func newTxnScript(t *testing.T, dial func() (net.Conn, error)) *txnScript {
 	return &txnScript{t: t, conn: conn, producers: map[string]producerOf{"none": {-1, -1}}, ids: map[int64]string{-1: "-1"}}
 }
 
-// play runs the commands, those lines that begin in the first column, and returns
-// the script with its output renewed.
+// play runs the commands of a script, which are the lines that are not indented. It returns the
+// script with the new output in place of the old output.
 func (s *txnScript) play(text string) string {
 	defer s.conn.Close()
 	for line := range strings.Lines(text) {
@@ -120,7 +121,7 @@ func (s *txnScript) play(text string) string {
 
 func (s *txnScript) say(format string, args ...any) { fmt.Fprintf(&s.out, "  "+format+"\n", args...) }
 
-// next is the next word; - stands for an empty one.
+// next removes and returns the next argument of the command. "-" stands for an empty argument.
 func (s *txnScript) next() string {
 	if len(s.words) == 0 {
 		s.t.Fatal("a command has too few words")
@@ -130,7 +131,8 @@ func (s *txnScript) next() string {
 	return strings.TrimPrefix(w, "-")
 }
 
-// name is the next word as the name of something of ours; internal topics are not.
+// name returns the next argument with the script's prefix. Empty names and names of internal topics
+// get no prefix.
 func (s *txnScript) name() string { return s.ours(s.next()) }
 
 func (s *txnScript) ours(w string) string {
@@ -154,7 +156,8 @@ func (s *txnScript) number(name string, or int64) int64 {
 
 func (s *txnScript) version() int16 { return int16(s.number("v", 0)) }
 
-// producer is a producer by its name: p, p+1 with another epoch, p#7 with another id.
+// producer returns the id and epoch of a named producer. For a producer p, "p+1" and "p-1" change the
+// epoch by 1, and "p#7" adds 7 to the id.
 func (s *txnScript) producer(w string) producerOf {
 	i := strings.IndexAny(w, "+-#")
 	if i < 0 {
@@ -178,7 +181,8 @@ func (s *txnScript) producer(w string) producerOf {
 	return p
 }
 
-// told names a producer, and shows it.
+// told formats a producer id and epoch from a response as NAME/EPOCH. If the command has the option
+// as=NAME, it first stores the producer under that name.
 func (s *txnScript) told(id int64, epoch int16) string {
 	if as, ok := s.named["as"]; ok && id >= 0 {
 		s.producers[as] = producerOf{id, epoch}
@@ -225,7 +229,8 @@ func (s *txnScript) roundTrip(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// again sends a request until the answer is not one that asks for patience.
+// again repeats a request while it fails with CONCURRENT_TRANSACTIONS or because the coordinator is
+// not ready. code extracts the error code from a response.
 func (s *txnScript) again(req kmsg.Request, code func(kmsg.Response) int16) kmsg.Response {
 	for {
 		resp := s.roundTrip(req)
@@ -238,7 +243,7 @@ func (s *txnScript) again(req kmsg.Request, code func(kmsg.Response) int16) kmsg
 	}
 }
 
-// oneBatch is a batch of one record.
+// oneBatch returns an encoded batch with one record.
 func oneBatch(p producerOf, seq int32, transactional bool) []byte {
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = p.id, p.epoch, seq, transactional

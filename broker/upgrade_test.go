@@ -16,8 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestDirectoryOfEtcdRaft starts on the data directory of a release whose quorum was
-// etcd/raft. It was killed in epoch 2, with a snapshot of epoch 1.
+// TestDirectoryOfEtcdRaft checks that the broker starts on the data directory of an older release,
+// which used etcd/raft for its quorum. That broker was killed in epoch 2 and had a snapshot of epoch
+// 1.
 func TestDirectoryOfEtcdRaft(t *testing.T) {
 	disk := copyToMemory(t, os.DirFS("testdata"), "etcd-raft")
 	synctest.Test(t, func(t *testing.T) {
@@ -66,8 +67,8 @@ func copyToMemory(t *testing.T, from fs.FS, dir string) *vfs.MemFS {
 	return disk
 }
 
-// TestDirectoriesOfApacheKafka starts on directories in which Apache Kafka was killed. The cluster keeps
-// its metadata.version until the operator raises it.
+// TestDirectoriesOfApacheKafka checks that the broker starts on the data directories of a killed
+// Apache Kafka. The cluster must keep its metadata.version until the operator raises it.
 func TestDirectoriesOfApacheKafka(t *testing.T) {
 	archive, err := zip.OpenReader("../logstore/testdata/kafka-4.4.zip")
 	if err != nil {

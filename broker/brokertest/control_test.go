@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// forEachClusterSize runs a test in a bubble, with one node and with three. The topic orders exists.
+// forEachClusterSize runs a test in a synctest bubble, once with one node and once with three. The
+// cluster has the topic "orders".
 func forEachClusterSize(t *testing.T, test func(*testing.T, *brokertest.Cluster)) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
@@ -59,7 +60,8 @@ func TestSnapshotsAndForksAreIndependent(t *testing.T) {
 	})
 }
 
-// If the new producer got the id of the old one, the broker would drop its record as a duplicate.
+// TestProducerIDsAreNotReusedAfterResetOrRestore checks that a new producer does not get the id of a
+// producer from before Reset or Restore. Otherwise the broker would drop its record as a duplicate.
 func TestProducerIDsAreNotReusedAfterResetOrRestore(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
 		saved := mb.Snapshot()
@@ -107,7 +109,8 @@ func TestAdvanceCompacts(t *testing.T) {
 	wantValues(t, mb, "prices", "2 3")
 }
 
-// Compaction would remove a record if each one began a new segment.
+// TestAdvanceDoesNotRollSegmentsForOldTimestamps checks that records with old timestamps stay in one
+// segment after Advance. If each record began a new segment, compaction would remove a record.
 func TestAdvanceDoesNotRollSegmentsForOldTimestamps(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("prices", 1, "cleanup.policy=compact", "segment.ms=3600000"))
 	mb.Advance(2 * time.Hour)
@@ -189,7 +192,8 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 	}
 }
 
-// Reading records waits for the leader, so one wait runs inside another.
+// TestWaitNamesOnlyItsOwnTimeout checks the error message of nested waits: WaitForRecords also waits
+// for the leader, but must report only its own timeout.
 func TestWaitNamesOnlyItsOwnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := watch(t, func(t testing.TB) {
@@ -219,13 +223,15 @@ func TestCutDoesNotBlockNodesThatStart(t *testing.T) {
 					mb.Cut(1)
 					mb.Cut(2)
 				})
-				start(mb) // It fails the test if it waits in vain for a node.
+				start(mb) // This fails the test if a node does not become ready.
 			})
 		})
 	}
 }
 
-// A client that sees transaction.version 2 relies on Produce version 12 to add partitions to a transaction.
+// TestTransactionsWorkWithOlderVersions checks that transactions work with MaxVersions, and that
+// transaction.version is hidden for releases before 4.0. A client that sees transaction.version 2
+// relies on Produce version 12 to add partitions to a transaction.
 func TestTransactionsWorkWithOlderVersions(t *testing.T) {
 	for release, wantFeature := range map[string]bool{"2.8": false, "3.9": false, "4.0": true} {
 		t.Run(release, func(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Every piece of Go in docs/brokertest.md stands in a test, line by line, so what
-// the page shows runs.
+// TestDocumentedCodeRuns checks that every Go code block in docs/brokertest.md also appears in a
+// test, line by line. This ensures that the documented code runs.
 func TestDocumentedCodeRuns(t *testing.T) {
 	page, err := os.ReadFile(filepath.FromSlash("../../docs/brokertest.md"))
 	if err != nil {
@@ -40,7 +40,8 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	}
 }
 
-// docs/test-api.md says for each function and method how a test does the same over HTTP.
+// TestManualOfTestAPINamesEveryFunction checks that docs/test-api.md names every exported function
+// and method of this package. That page explains how a test does the same over HTTP.
 func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 	manual, err := os.ReadFile(filepath.FromSlash("../../docs/test-api.md"))
 	if err != nil {
@@ -67,7 +68,7 @@ func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 	}
 }
 
-// squeeze takes the indentation and the empty lines out of code.
+// squeeze removes the indentation and the empty lines from code.
 func squeeze(code string) string {
 	var b strings.Builder
 	for line := range strings.Lines(code) {

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// What is left after each end of a broker. Not everything that is acknowledged
-// survives a power cut, as with Kafka, unless the broker is told to fsync first.
+// TestEnds checks which records survive Stop, Kill and Crash. As in Kafka, Crash (a power failure)
+// loses acknowledged records unless the broker is configured to fsync them first.
 func TestEnds(t *testing.T) {
 	fsync := brokertest.Config("log.flush.interval.messages=1")
 	for name, tc := range map[string]struct {
@@ -44,14 +44,15 @@ func TestEnds(t *testing.T) {
 			if got := values(mb, "orders"); got != tc.want || mb.Addr() != addr {
 				t.Errorf("topic orders holds %q at %s, want %q at %s", got, mb.Addr(), tc.want, addr)
 			}
-			// The same client goes on.
+			// The same client still works after the restart.
 			produce(t, cl, "orders", "c")
 		})
 	}
 }
 
-// Nothing that was acknowledged after the power cut is missing after it: the
-// network is gone first. Many records are under way here when it happens.
+// TestCrashIsAMoment calls Crash while a client produces in a loop, and checks that no acknowledged
+// record is missing. Crash must cut the network first, so that no record is acknowledged after the
+// simulated power failure.
 func TestCrashIsAMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Config("log.flush.interval.messages=1"))
@@ -66,7 +67,7 @@ func TestCrashIsAMoment(t *testing.T) {
 					return
 				}
 				acked++
-				time.Sleep(time.Microsecond) // In the bubble: the test gets its turn.
+				time.Sleep(time.Microsecond) // Let the fake clock advance, so that the test can continue.
 			}
 		}()
 		time.Sleep(time.Millisecond)
@@ -80,7 +81,8 @@ func TestCrashIsAMoment(t *testing.T) {
 	})
 }
 
-// A group goes on where it was, after each end.
+// TestGroupSurvives checks that a group member continues at its position after the broker is stopped
+// or killed and then restarted.
 func TestGroupSurvives(t *testing.T) {
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){
 		"stop": (*brokertest.Cluster).Stop, "kill -9": (*brokertest.Cluster).Kill,
@@ -105,7 +107,7 @@ func TestGroupSurvives(t *testing.T) {
 	}
 }
 
-// Cut breaks connections and refuses new ones, until Heal.
+// TestCut checks that Cut breaks existing connections and refuses new ones until Heal is called.
 func TestCut(t *testing.T) {
 	for name, opts := range map[string][]brokertest.Option{
 		"sockets": {brokertest.Topic("orders", 1)},
@@ -125,7 +127,7 @@ func TestCut(t *testing.T) {
 			if reached(t, mb) {
 				t.Error("a connection was served while the network was cut")
 			}
-			// The broker knows nothing of it, and a restart does not mend a network.
+			// The broker itself keeps working, and a restart does not undo Cut.
 			mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 			mb.Restart()
 			if reached(t, mb) {
@@ -139,7 +141,7 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// reached says whether a client is served.
+// reached reports whether the broker answers a request on a new connection.
 func reached(t *testing.T, mb *brokertest.Cluster) bool {
 	t.Helper()
 	conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
@@ -155,7 +157,7 @@ func reached(t *testing.T, mb *brokertest.Cluster) bool {
 	return err == nil
 }
 
-// While the broker is down nobody else gets its port, and nobody is served.
+// TestDownHoldsThePort checks that a stopped broker keeps its port reserved but serves no client.
 func TestDownHoldsThePort(t *testing.T) {
 	mb := brokertest.Start(t)
 	mb.Stop()
@@ -166,7 +168,7 @@ func TestDownHoldsThePort(t *testing.T) {
 	if reached(t, mb) {
 		t.Error("a broker that is down served a client")
 	}
-	mb.Heal() // Not the way to start a broker.
+	mb.Heal() // Heal must not start a stopped broker.
 	if reached(t, mb) {
 		t.Error("a broker that is down served a client after Heal")
 	}
@@ -176,7 +178,7 @@ func TestDownHoldsThePort(t *testing.T) {
 	}
 }
 
-// A bubble may have its broker on a disk.
+// TestBubbleOnDisk checks that a broker in a synctest bubble can store its data on a real disk.
 func TestBubbleOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Disk())
@@ -190,7 +192,7 @@ func TestBubbleOnDisk(t *testing.T) {
 	})
 }
 
-// The ends may be called by many at once: they take turns.
+// TestEndsAtOnce checks that Restart, Cut, Heal, Kill, Crash and Reset may be called concurrently.
 func TestEndsAtOnce(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	done := make(chan struct{})
@@ -208,7 +210,8 @@ func TestEndsAtOnce(t *testing.T) {
 	}
 }
 
-// Reset leaves what Start makes, and nothing else.
+// TestReset checks that Reset restores the records that Start created, removes all hooks and undoes
+// Cut.
 func TestReset(t *testing.T) {
 	for name, opts := range map[string][]brokertest.Option{"memory": nil, "disk": {brokertest.Disk()}} {
 		t.Run(name, func(t *testing.T) {
@@ -228,7 +231,7 @@ func TestReset(t *testing.T) {
 			if !reached(t, mb) || hook.Count() != dropped {
 				t.Error("a hook or the cut lasted over Reset")
 			}
-			// After a crash, too.
+			// Reset also works after Kill.
 			mb.Kill()
 			mb.Reset()
 			if !reached(t, mb) {

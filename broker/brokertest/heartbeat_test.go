@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// Half an hour in the life of a group of three: heartbeats, polls, records now
-// and then.
+// TestHalfAnHourOfHeartbeats checks that a group of three members runs for 30 minutes without a
+// rebalance, and that it reads each record exactly once.
 func TestHalfAnHourOfHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 3))
@@ -38,13 +38,13 @@ func TestHalfAnHourOfHeartbeats(t *testing.T) {
 				}
 			}()
 		}
-		time.Sleep(time.Minute) // They find each other.
+		time.Sleep(time.Minute) // Wait until the group is stable.
 		settled, beaten := joins.Count(), beats.Count()
 		for minute := range 30 {
 			mb.Produce("orders", brokertest.Record{Partition: int32(minute % 3), Value: []byte{byte(minute)}})
 			time.Sleep(time.Minute)
 		}
-		// One each 3 s from each of three.
+		// Each of the three members sends a heartbeat every 3 s.
 		if n := beats.Count() - beaten; n < 1750 || n > 1850 {
 			t.Errorf("%d heartbeats in 30 minutes", n)
 		}

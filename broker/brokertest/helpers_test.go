@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// client is a franz-go client of a cluster, which reads from the beginning.
+// client returns a new franz-go client of the cluster. The client consumes from the beginning.
 func client(t *testing.T, mb *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -31,11 +31,11 @@ func client(t *testing.T, mb *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// member is a client that reads a topic as a member of a group.
+// member returns a client that consumes a topic as a member of a group.
 func member(t *testing.T, mb *brokertest.Cluster, group, topic string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	// An automatic commit waits for a rebalance on a mutex, and no bubble's time
-	// goes on over a mutex.
+	// Auto-commit is disabled because it blocks on a mutex during a rebalance. The fake clock of
+	// synctest does not advance while a goroutine waits for a mutex.
 	return client(t, mb, append([]kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit()}, opts...)...)
 }
 
@@ -64,7 +64,8 @@ func consume(t *testing.T, cl *kgo.Client, n int) []string {
 	return got
 }
 
-// values are those of a topic's records, by partition and offset.
+// values returns the values of a topic's records, ordered by partition and offset and separated by
+// spaces.
 func values(mb *brokertest.Cluster, topic string) string {
 	var out []string
 	for _, r := range mb.Records(topic) {
@@ -73,10 +74,9 @@ func values(mb *brokertest.Cluster, topic string) string {
 	return strings.Join(out, " ")
 }
 
-// recorder is a test that is watched from outside: what it logs, and whether it
-// fails.
+// recorder is a testing.TB that records log messages and failures instead of reporting them.
 type recorder struct {
-	testing.TB // For what is not replaced below.
+	testing.TB // Provides the methods that this type does not override.
 
 	mu       sync.Mutex
 	failed   bool
@@ -84,7 +84,8 @@ type recorder struct {
 	cleanups []func()
 }
 
-// watch runs f as a test.
+// watch runs f with a fake testing.TB and then runs the cleanups of f. The result tells whether f
+// failed and what it logged.
 func watch(t *testing.T, f func(testing.TB)) *recorder {
 	t.Helper()
 	r := &recorder{TB: t}

@@ -19,8 +19,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// ask sends one request once, over a connection of its own, and answers how long
-// that took.
+// ask sends a request with a new client and without retries. It returns the response and how long the
+// request took.
 func ask(t *testing.T, mb *brokertest.Cluster, req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, time.Duration, error) {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -45,8 +45,8 @@ func topicsNamed(names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// Each hook does what its name says, to the requests that it is for, as often as
-// it is told.
+// TestHooks checks the effect of each kind of hook, and that a hook applies only to the requests that
+// match its filters.
 func TestHooks(t *testing.T) {
 	const code = 3
 	fails := func(resp kmsg.Response) bool {
@@ -196,8 +196,8 @@ func TestHooks(t *testing.T) {
 	}
 }
 
-// Requests meet hooks in the order in which these were made, and one that is at
-// its end lets the next have them.
+// TestHooksInOrder checks that hooks run in the order of their creation. A hook that has reached its
+// Times limit must pass requests on to the next hook.
 func TestHooksInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -235,7 +235,8 @@ func TestHooksInOrder(t *testing.T) {
 	})
 }
 
-// Two Handlers that both ask for the broker's answer see the same.
+// TestHandlersInside checks that two Handlers that both call Serve are nested: the first Handler gets
+// the response that the second one has changed.
 func TestHandlersInside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -255,8 +256,8 @@ func TestHandlersInside(t *testing.T) {
 	})
 }
 
-// The answer to a Produce is lost: the client cannot know, asks again, and the
-// record is there once, because its producer is idempotent.
+// TestLostAnswerOfAProducer checks that an idempotent producer retries after a lost Produce response,
+// and that the record is stored only once.
 func TestLostAnswerOfAProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -269,8 +270,9 @@ func TestLostAnswerOfAProducer(t *testing.T) {
 	})
 }
 
-// A Produce that wants no answer gets none, whatever a hook says. One that fails
-// ends the connection, which is all that Kafka can do for its client.
+// TestProduceWithoutAnswer checks that a Produce request with acks=0 gets no response, even with
+// hooks. If a hook fails the request, the connection is closed, because Kafka has no other way to
+// report that error.
 func TestProduceWithoutAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -300,7 +302,8 @@ func TestProduceWithoutAnswer(t *testing.T) {
 	})
 }
 
-// A large Produce reaches the broker in pieces, and hooks as a whole.
+// TestHooksOnLargeRequests checks that a hook sees a large Produce request as a whole, although the
+// broker receives it in pieces.
 func TestHooksOnLargeRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 5 << 20
@@ -324,21 +327,22 @@ func TestHooksOnLargeRequests(t *testing.T) {
 	})
 }
 
-// A consumer reads on over every kind of fault in its fetches.
+// TestFaultyFetches checks that a consumer reads all records although hooks inject several kinds of
+// faults into its Fetch requests.
 func TestFaultyFetches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 		for _, value := range []string{"a", "b", "c", "d", "e", "f"} {
 			mb.Produce("orders", brokertest.Record{Value: []byte(value)})
 		}
-		small := kgo.FetchMaxPartitionBytes(1) // A batch each.
+		small := kgo.FetchMaxPartitionBytes(1) // Each response has one batch.
 		mb.On(kmsg.Fetch).Times(1).Fail(kerr.NotLeaderForPartition.Code)
 		mb.On(kmsg.Fetch).Times(1).Drop()
 		mb.On(kmsg.Fetch).Times(1).LoseAnswer()
 		mb.On(kmsg.Fetch).Times(1).CloseAfter()
 		mb.On(kmsg.Fetch).Times(1).Delay(time.Minute)
 		last := mb.On(kmsg.Fetch).Times(1).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
-			return r.Serve(ctx) // Decoded and encoded again.
+			return r.Serve(ctx) // This decodes the response and encodes it again.
 		})
 		if got := consume(t, client(t, mb, kgo.ConsumeTopics("orders"), small), 6); strings.Join(got, "") != "abcdef" || last.Count() != 1 {
 			t.Errorf("read %q", got)
@@ -346,8 +350,8 @@ func TestFaultyFetches(t *testing.T) {
 	})
 }
 
-// A hook that waits does not keep the broker from stopping, and ends when its
-// client has gone.
+// TestWaitingHooks checks that a blocked hook ends when its client disconnects, and that it does not
+// delay Stop.
 func TestWaitingHooks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -377,7 +381,8 @@ func TestWaitingHooks(t *testing.T) {
 	})
 }
 
-// An older broker: what is newer is neither advertised nor served.
+// TestMaxVersions checks that with MaxVersions, the broker neither advertises nor serves newer APIs
+// and versions.
 func TestMaxVersions(t *testing.T) {
 	lookup := func(key int16) (int16, bool) {
 		switch kmsg.Key(key) {
@@ -386,7 +391,7 @@ func TestMaxVersions(t *testing.T) {
 		case kmsg.Metadata:
 			return 4, true
 		case kmsg.Fetch:
-			return 1, true // Older than all that is served.
+			return 1, true // The broker serves only newer versions of Fetch.
 		}
 		return 0, false
 	}
@@ -407,7 +412,7 @@ func TestMaxVersions(t *testing.T) {
 	if _, _, err := ask(t, mb, topicsNamed()); err != nil || asked.Load() != 4 {
 		t.Errorf("Metadata was asked for in version %d: %v", asked.Load(), err)
 	}
-	// Clients that do not ask first.
+	// A client that skips ApiVersions cannot use a newer API or version either.
 	for _, req := range []kmsg.Request{kmsg.NewPtrListGroupsRequest(), topicsNamed()} {
 		req.SetVersion(5)
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
@@ -424,7 +429,8 @@ func TestMaxVersions(t *testing.T) {
 	}
 }
 
-// What is wrong with a hook fails the test, though the broker goes on.
+// TestDefectsOfHooks checks that a hook that panics or misuses its Request fails both the request and
+// the test.
 func TestDefectsOfHooks(t *testing.T) {
 	for name, tc := range map[string]struct {
 		hook func(*brokertest.Cluster)

@@ -20,10 +20,11 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// The tests of this file do what franz-go's own tests do with kfake, by its
-// public surface. docs/brokertest.md has the table of both.
+// The tests in this file use the public API of brokertest to do what franz-go's own tests do with
+// kfake, franz-go's fake broker. docs/brokertest.md has a table that compares the two APIs.
 
-// What a client asks for while it writes and reads, counted by API.
+// TestKfakeObserve checks that a hook can count, by API, the requests of a client that produces and
+// consumes.
 func TestKfakeObserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 3))
@@ -52,8 +53,8 @@ func TestKfakeObserve(t *testing.T) {
 	})
 }
 
-// A fetch is held until something was produced: connections do not wait for each
-// other.
+// TestKfakeSleep checks that a hook can block a Fetch request until a record is produced. Other
+// connections must still be served meanwhile.
 func TestKfakeSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -71,7 +72,8 @@ func TestKfakeSleep(t *testing.T) {
 			}
 			return nil, nil
 		})
-		// One that does not wait would be answered at once, with nothing.
+		// With this short wait time, the broker would soon return an empty response if the hook did
+		// not block the Fetch request.
 		consumer := client(t, mb, kgo.ConsumeTopics("orders"), kgo.FetchMaxWait(10*time.Millisecond))
 		read := make(chan []string)
 		go func() {
@@ -87,7 +89,8 @@ func TestKfakeSleep(t *testing.T) {
 	})
 }
 
-// A poll of an empty topic ends with its context, in the bubble's time.
+// TestKfakePollTimeout checks that a poll of an empty topic ends exactly at the deadline of its
+// context, on the fake clock of synctest.
 func TestKfakePollTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -102,8 +105,8 @@ func TestKfakePollTimeout(t *testing.T) {
 	})
 }
 
-// The first answers to Metadata say that a partition has no leader yet, and that
-// its epoch is not known. The client asks again until there is one.
+// TestKfakeMetadata changes the first Metadata responses so that the partitions have no leader and no
+// leader epoch. It checks that the client retries until there is a leader.
 func TestKfakeMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 2))
@@ -125,14 +128,15 @@ func TestKfakeMetadata(t *testing.T) {
 		produce(t, cl, "orders", "tea")
 		time.Sleep(10 * time.Second)
 		produce(t, cl, "orders", "tea")
-		// Those behind the first three are the broker's own.
+		// The first hook changes three responses. The fourth response is unchanged.
 		if got := values(mb, "orders"); got != "tea tea" || early.Count() != 3 || later.Count() != 4 {
 			t.Errorf("topic orders holds %q after %d early answers of %d", got, early.Count(), later.Count())
 		}
 	})
 }
 
-// Every connection says whose it is, before anything else.
+// TestKfakeSoftwareName checks that the first request on every connection is an ApiVersions request
+// with the client's software name.
 func TestKfakeSoftwareName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -161,7 +165,8 @@ func TestKfakeSoftwareName(t *testing.T) {
 	})
 }
 
-// A broker that knows no version of ApiVersions is given up, not asked for ever.
+// TestKfakeApiVersionsDowngrade checks that the client gives up after a few attempts if the broker
+// rejects every version of ApiVersions.
 func TestKfakeApiVersionsDowngrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
@@ -176,8 +181,8 @@ func TestKfakeApiVersionsDowngrade(t *testing.T) {
 	})
 }
 
-// Answers that no broker gives: a batch of negative length, one partition twice,
-// an offset that cannot be. The client comes through.
+// TestKfakeHostileAnswers checks that the client still reads all records after an invalid response,
+// such as a negative batch length, a duplicate partition or an impossible offset.
 func TestKfakeHostileAnswers(t *testing.T) {
 	fetched := func(f func(*kmsg.FetchResponse)) brokertest.Handler {
 		return func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
@@ -233,8 +238,8 @@ func TestKfakeHostileAnswers(t *testing.T) {
 	}
 }
 
-// A member whose heartbeats are lost is thrown out when its session ends, and
-// another takes its partitions.
+// TestKfakeSilentMember checks that a member whose heartbeats are dropped is removed when its session
+// expires, and that another member gets its partition.
 func TestKfakeSilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -243,7 +248,8 @@ func TestKfakeSilentMember(t *testing.T) {
 			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { lost.Add(1) }))
 		mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 		consume(t, first, 1)
-		// The first is heard no more, by the coordinator alone.
+		// Drop only the group requests of the first member. Its other requests still reach the
+		// broker.
 		mb.On(kmsg.Heartbeat, kmsg.JoinGroup, kmsg.LeaveGroup).Client("first").Drop()
 		second := member(t, mb, "g", "orders", kgo.ClientID("second"),
 			kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, p map[string][]int32) { gained.Add(int32(len(p["orders"]))) }))
@@ -258,8 +264,8 @@ func TestKfakeSilentMember(t *testing.T) {
 	})
 }
 
-// A JoinGroup is answered with an error of the coordinator's, and the client
-// looks for the coordinator again.
+// TestKfakeCoordinatorMoves checks that the client looks up the coordinator again after its group
+// requests fail with NOT_COORDINATOR.
 func TestKfakeCoordinatorMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Records("orders", brokertest.Record{Value: []byte("a")}))
@@ -271,8 +277,8 @@ func TestKfakeCoordinatorMoves(t *testing.T) {
 	})
 }
 
-// An API that the broker does not serve is served by a hook, and advertised by
-// another: a test of a client may be ahead of the broker.
+// TestKfakeServeMore checks that one hook can serve an API that the broker lacks while another hook
+// advertises it. A test of a client may need an API before the broker has it.
 func TestKfakeServeMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
@@ -302,8 +308,8 @@ func TestKfakeServeMore(t *testing.T) {
 	})
 }
 
-// Transactions: what is committed is read, what is aborted is not, also when the
-// coordinator is busy with the one before, or the broker is killed within one.
+// TestKfakeTransactions checks that a read_committed consumer sees committed records and no aborted
+// ones. The test injects CONCURRENT_TRANSACTIONS errors and kills the broker during a transaction.
 func TestKfakeTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -341,12 +347,12 @@ func TestKfakeTransactions(t *testing.T) {
 	})
 }
 
-// A batch that is sent again, as after a lost answer, gets the offset that it
-// had: by raw requests, with no client between.
+// TestKfakeDuplicate checks that a batch that is sent twice, as after a lost response, gets its
+// original offset and is stored only once.
 func TestKfakeDuplicate(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	cl := client(t, mb)
-	// The client's own request, as it is, again.
+	// Capture the client's Produce request in order to send it again unchanged.
 	seen := make(chan kmsg.Request, 1)
 	mb.On(kmsg.Produce).Times(1).Observe(func(r *brokertest.Request) { seen <- r.Body })
 	first := produce(t, cl, "orders", "tea")
@@ -361,7 +367,8 @@ func TestKfakeDuplicate(t *testing.T) {
 	}
 }
 
-// A hook sees the records of a Produce, compressed or not.
+// TestKfakeBatchRecords checks that a hook can decode the compressed records of a Produce request
+// with BatchRecords.
 func TestKfakeBatchRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -385,8 +392,8 @@ func TestKfakeBatchRecords(t *testing.T) {
 	})
 }
 
-// What kfake's TopicInfo and PartitionInfo tell is asked for by the requests that
-// Kafka has for it.
+// TestKfakePartitionInfo checks that Metadata and Fetch requests provide the information that kfake
+// offers with TopicInfo and PartitionInfo.
 func TestKfakePartitionInfo(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Records("orders",
 		brokertest.Record{Value: []byte("a")}, brokertest.Record{Value: []byte("b")}))

@@ -81,7 +81,8 @@ func TestCutBetweenNodes(t *testing.T) {
 	})
 }
 
-// The first node that returns has no majority, so Restart must not wait for it.
+// TestAllNodesReturnOneByOne checks that the nodes of a stopped cluster can be restarted one at a
+// time. The first node has no majority, so Restart must not wait until it is ready.
 func TestAllNodesReturnOneByOne(t *testing.T) {
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){
 		"stop": (*brokertest.Cluster).Stop, "kill -9": (*brokertest.Cluster).Kill,

@@ -22,7 +22,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// What the options ask for is there when Start returns.
+// TestStart checks that the topics, records, settings and cluster id from the options are in place
+// when Start returns.
 func TestStart(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_123)
 	seeds := []brokertest.Record{
@@ -86,8 +87,8 @@ func TestStart(t *testing.T) {
 	}
 }
 
-// Nothing in a start waits for time to pass, so it takes only as long as its work.
-// BenchmarkStart measures that.
+// TestStartDoesNotWait checks that Start never sleeps or waits for a timer. BenchmarkStart measures
+// how long its work takes.
 func TestStartDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -98,8 +99,8 @@ func TestStartDoesNotWait(t *testing.T) {
 	})
 }
 
-// 500 brokers in one binary, many of them at once, each with a client, leave
-// nothing behind.
+// TestFiveHundred starts 500 brokers in one process, many in parallel and each with a client. It
+// checks that they leak no goroutines.
 func TestFiveHundred(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	t.Run("all", func(t *testing.T) {
@@ -119,7 +120,8 @@ func TestFiveHundred(t *testing.T) {
 	goleak.VerifyNone(t, before)
 }
 
-// Each broker is alone, whatever others in the process are called.
+// TestNothingIsShared checks that two brokers in one process do not share records, even if their
+// topics have the same name.
 func TestNothingIsShared(t *testing.T) {
 	one := brokertest.Start(t, brokertest.Topic("orders", 1))
 	two := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -173,7 +175,8 @@ func TestPort(t *testing.T) {
 	}
 }
 
-// On disk the data is in files, which are gone after the test.
+// TestDisk checks that the Disk option stores the data in real files, and that the files are removed
+// after the test.
 func TestDisk(t *testing.T) {
 	root := t.TempDir()
 	t.Setenv("TMPDIR", root)
@@ -191,7 +194,7 @@ func TestDisk(t *testing.T) {
 	t.Run("test", func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Disk())
 		mb.Produce("orders", brokertest.Record{Value: []byte("a")})
-		if n := logs(); n != 2 { // And the metadata log.
+		if n := logs(); n != 2 { // One for the topic and one for the metadata log.
 			t.Errorf("%d log files", n)
 		}
 	})
@@ -201,7 +204,8 @@ func TestDisk(t *testing.T) {
 	}
 }
 
-// A directory of the caller's choice can be used again.
+// TestDir checks that a second cluster can reuse the directory of the Dir option, and that Reset
+// refuses to clear that directory.
 func TestDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	for _, want := range []string{"a", "a a"} {
@@ -219,8 +223,8 @@ func TestDir(t *testing.T) {
 	}
 }
 
-// A test that passes is silent; one that fails shows the broker's log, the last
-// of it when it is long.
+// TestLog checks that the broker's log is printed only if the test fails, and that a long log is
+// reduced to its last lines. With the Logger option, the log goes only to that logger.
 func TestLog(t *testing.T) {
 	passed := watch(t, func(t testing.TB) {
 		brokertest.Start(t, brokertest.Topic("orders", 1)).Restart()
@@ -248,7 +252,8 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// What cannot be had fails the test with a sentence that says so.
+// TestRefusals checks that an invalid option or an impossible call fails the test with a message that
+// names the problem.
 func TestRefusals(t *testing.T) {
 	for name, tc := range map[string]struct {
 		run  func(testing.TB)

@@ -26,7 +26,7 @@ type testServer struct {
 	t testing.TB
 }
 
-// startServer starts a server on free ports. The settings are names and values in turn.
+// startServer starts a server on free ports. settings holds alternating config names and values.
 func startServer(t testing.TB, cfg Config, settings ...string) testServer {
 	t.Helper()
 	s, err := Start(withSettings(cfg, settings...))
@@ -51,7 +51,8 @@ func withSettings(cfg Config, settings ...string) Config {
 	return cfg
 }
 
-// send sends "METHOD PATH BODY" and returns "STATUS BODY". A relative path is below BasePath.
+// send sends an HTTP request of the form "METHOD PATH BODY" and returns "STATUS BODY". A relative
+// path is appended to BasePath. headers holds alternating names and values.
 func (s testServer) send(request string, headers ...string) string {
 	s.t.Helper()
 	parts := strings.SplitN(request+" ", " ", 3)
@@ -78,8 +79,8 @@ func (s testServer) send(request string, headers ...string) string {
 	return fmt.Sprintf("%d %s", resp.StatusCode, body)
 }
 
-// play sends a request for each line of a script. A line may end with "=> STATUS TEXT", where the response must
-// contain the text. Otherwise the status must be 200.
+// play sends one request for each line of a script. If a line ends with "=> STATUS TEXT", the
+// response must have that status and contain that text. Otherwise the status must be 200.
 func (s testServer) play(script string) {
 	s.t.Helper()
 	for line := range strings.Lines(strings.TrimSpace(script)) {
@@ -106,7 +107,7 @@ func (s testServer) produceInBackground(value string) <-chan kgo.ProduceResult {
 	return result
 }
 
-// Each file in testdata is a script for play.
+// TestScripts runs each script in testdata against a new server and checks the responses.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -204,11 +205,13 @@ func TestDataDirectorySurvives(t *testing.T) {
 	t.Run("by default the directory is not used", func(t *testing.T) {
 		startServer(t, Config{Broker: withDir}).play("GET topics => 200 []\nPOST reset")
 	})
-	withDir.ClusterID, withDir.KeepClusterID = "5L6g3nShT-eMCtK--X86sw", true // As in the image.
+	withDir.ClusterID, withDir.KeepClusterID = "5L6g3nShT-eMCtK--X86sw", true // The container image does the same.
 	startServer(t, Config{Broker: withDir, KeepData: true}).play("GET topics => 200 precious")
 }
 
-// The console reaches the other nodes in this way.
+// TestClusterDialsItsAdvertisedAddress checks that the cluster's Dial function reaches a node by its
+// advertised address, even if nothing listens there. The console uses this function to reach the
+// other nodes.
 func TestClusterDialsItsAdvertisedAddress(t *testing.T) {
 	s := startServer(t, Config{})
 	s.play(`POST reset {"advertise":["127.0.0.1:1"]}`)

@@ -39,8 +39,8 @@ func execute(t *testing.T, stdin string, args ...string) (stdout, stderr string,
 	return out.String(), errs.String(), cli.ExitCode(err)
 }
 
-// session plays command lines as a shell session and compares it with a golden
-// file.
+// session runs command lines against the broker at addr, and compares their output and exit codes
+// with a golden file.
 func session(t *testing.T, golden, addr string, lines []string) {
 	t.Helper()
 	var got strings.Builder
@@ -133,8 +133,9 @@ func TestSessions(t *testing.T) {
 	})
 }
 
-// TestDescribeGroupOfConsumerProtocol: brokers do not describe such a group to a client
-// that asks by the classic protocol.
+// TestDescribeGroupOfConsumerProtocol checks that "groups describe" shows a group that uses the
+// consumer protocol (KIP-848). Brokers do not describe such a group through the classic
+// DescribeGroups API.
 func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	mb := brokertest.Start(t)
 	if _, errs, code := execute(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The command prints what serve would serve, and fails where serve would.
+// TestEnvironmentCommand checks that "moldau environment" prints the settings that "moldau serve"
+// would use, and that both commands reject the same invalid variable.
 func TestEnvironmentCommand(t *testing.T) {
 	for _, pair := range os.Environ() {
 		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "KAFKA_") {
@@ -54,8 +55,8 @@ func TestEnvironmentCommand(t *testing.T) {
 	}
 }
 
-// TestSettingsWithoutAFile: only a broker without a settings file skips the delay of the
-// first rebalance. With one, Kafka's documented defaults hold.
+// TestSettingsWithoutAFile checks that group.initial.rebalance.delay.ms defaults to 0 only if the
+// broker has no settings file. With a file, Kafka's documented default applies.
 func TestSettingsWithoutAFile(t *testing.T) {
 	const delay = "group.initial.rebalance.delay.ms"
 	file := filepath.Join(t.TempDir(), "server.properties")
@@ -81,7 +82,9 @@ func TestSettingsWithoutAFile(t *testing.T) {
 	}
 }
 
-// The defaults for a single node must not leave a cluster's groups on one broker.
+// TestClusterByFlagsReplicatesInternalTopics checks that offsets.topic.replication.factor does not
+// default to 1 if the flags configure a cluster. Otherwise each group's data would be on only one
+// broker.
 func TestClusterByFlagsReplicatesInternalTopics(t *testing.T) {
 	const factor = "offsets.topic.replication.factor"
 	for flags, want := range map[string]string{

@@ -31,7 +31,8 @@ func TestLocalAddress(t *testing.T) {
 	}
 }
 
-// The command succeeds while the broker serves, and fails before and after.
+// TestHealth checks that "moldau health" succeeds while the broker runs. The command must fail if the
+// settings file is missing, and after the broker has stopped.
 func TestHealth(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "server.properties")
 	if _, errs, code := execute(t, "", "health", "--config", file); code == 0 {

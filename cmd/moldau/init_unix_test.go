@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// TestMain lets the test binary be the command itself.
+// TestMain runs the moldau command instead of the tests if MOLDAU_TEST_AS_COMMAND is set. Tests use
+// this to start the command as a child process.
 func TestMain(m *testing.M) {
 	if os.Getenv("MOLDAU_TEST_AS_COMMAND") != "" {
 		os.Exit(run(os.Args))
@@ -25,18 +26,20 @@ func asInit(t *testing.T, script string) *exec.Cmd {
 	return cmd
 }
 
-// The exit code is the command's, or what a shell makes of the signal that ended it.
+// TestInitExitCode checks that "moldau init" exits with the exit code of its child. If a signal ends
+// the child, the code is 128 plus the signal number, as in a shell.
 func TestInitExitCode(t *testing.T) {
 	for script, want := range map[string]int{"exit 0": 0, "exit 7": 7, "kill -9 $$": 137, "(exit 3) & exit 4": 4} {
 		cmd := asInit(t, script)
-		out, _ := cmd.CombinedOutput() // The code says how it ended.
+		out, _ := cmd.CombinedOutput() // The exit code is checked instead of the error.
 		if got := cmd.ProcessState.ExitCode(); got != want {
 			t.Errorf("%s: exit code %d, want %d: %s", script, got, want, out)
 		}
 	}
 }
 
-// A signal is passed on, and the command's own end of it is waited for.
+// TestInitPassesSignals checks that "moldau init" forwards SIGTERM to its child and waits until the
+// child exits.
 func TestInitPassesSignals(t *testing.T) {
 	cmd := asInit(t, "trap 'echo stopped; exit 5' TERM; echo ready; while :; do sleep 0.01; done")
 	out, err := cmd.StdoutPipe()
@@ -59,10 +62,10 @@ func TestInitPassesSignals(t *testing.T) {
 		n, err := out.Read(buf)
 		rest.Write(buf[:n])
 		if err != nil {
-			break // The pipe ends with the process.
+			break // The pipe closes when the process exits.
 		}
 	}
-	_ = cmd.Wait() // The code says how it ended.
+	_ = cmd.Wait() // The exit code is checked instead of the error.
 	if rest.String() != "stopped\n" || cmd.ProcessState.ExitCode() != 5 {
 		t.Errorf("printed %q and exit code %d, want stopped and 5", rest.String(), cmd.ProcessState.ExitCode())
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Harnesses wait for Kafka's lines by regular expression, so the layout is
-// Kafka's to the character.
+// TestKafkaLayout checks that log lines have exactly Kafka's layout. Test harnesses wait for Kafka's
+// startup lines with regular expressions.
 func TestKafkaLayout(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(newKafkaLogHandler(&out, slog.LevelInfo))
@@ -25,7 +25,9 @@ $`)
 	}
 }
 
-// A client chooses values such as a group id. They must not move the cursor of a terminal or begin a line.
+// TestKafkaLayoutQuotesUnprintableValues checks that log values with control characters are quoted.
+// Clients choose values such as group IDs, and must not be able to move a terminal's cursor or start
+// a new line.
 func TestKafkaLayoutQuotesUnprintableValues(t *testing.T) {
 	for value, want := range map[string]string{
 		"a\rb": `"a\rb"`, "a\tb": `"a\tb"`, "a\x1b[2K": `"a\x1b[2K"`, "a\u2028b": `"a\u2028b"`, "a\x9b": `"a\x9b"`, "účty": "účty",
@@ -38,8 +40,8 @@ func TestKafkaLayoutQuotesUnprintableValues(t *testing.T) {
 	}
 }
 
-// A root level chosen by a variable of an image leaves Kafka's own lines, which
-// harnesses wait for.
+// TestImageLevel checks that a root log level from a container's environment variable does not hide
+// the INFO lines that imitate Kafka's. Test harnesses wait for those lines.
 func TestImageLevel(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(newContainerLogHandler(&out, slog.LevelError))

@@ -32,7 +32,8 @@ func TestAsTool(t *testing.T) {
 	}
 }
 
-// Each tool is in the image under its name, and the documents tell of it.
+// TestToolsAreInImage checks that the Dockerfile and the documentation name every Kafka tool that
+// moldau implements.
 func TestToolsAreInImage(t *testing.T) {
 	for _, path := range []string{"../../deploy/image/Dockerfile", "../../docs/kafka-tools.md", "../../docs/drop-in.md"} {
 		text, err := os.ReadFile(path)

@@ -92,7 +92,8 @@ func TestRemoteClientsGetNoProfiles(t *testing.T) {
 	}
 }
 
-// A request that is under way when the end comes is answered, and Serve waits for it.
+// TestServeWaitsForRequests checks that a request that is in progress at the shutdown is answered,
+// and that Serve does not return earlier.
 func TestServeWaitsForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
@@ -130,7 +131,7 @@ func TestServeWaitsForRequests(t *testing.T) {
 		if err := <-served; err != nil {
 			t.Error(err)
 		}
-		time.Sleep(time.Second) // In the bubble: a shutdown that nobody waits for ends.
+		time.Sleep(time.Second) // Let a background shutdown finish before the synctest bubble ends.
 	})
 }
 

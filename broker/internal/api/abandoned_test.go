@@ -17,7 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// asks is a group coordinator that never answers. It counts the waiting callers.
+// asks is a group and transaction coordinator that never answers. It counts the callers that are
+// blocked in it.
 type asks struct {
 	api.GroupCoordinator
 	waiting *atomic.Int32
@@ -58,10 +59,11 @@ func waits(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 	return watches, offsets
 }
 
-// waiting is a node of which everything that a client may wait for never comes.
+// waiting is a node on which no wait ever ends. Its follower never fetches, and its coordinators and
+// its controller never answer.
 type waiting struct {
 	*api.HandlerEnv
-	id    [16]byte // Of topic t.
+	id    [16]byte // The id of topic t.
 	asked atomic.Int32
 }
 
@@ -79,13 +81,14 @@ func newWaiting(t *testing.T) *waiting {
 	return n
 }
 
-// count is what waits: watches, waits for an offset, questions.
+// count returns the numbers of fetch watches, of offset waiters, and of blocked calls to a
+// coordinator or the controller.
 func (n *waiting) count(t *testing.T) [3]int {
 	watches, offsets := waits(t, n.HandlerEnv)
 	return [3]int{watches, offsets, int(n.asked.Load())}
 }
 
-// fetchOf is a fetch of all partitions of t that waits for an hour.
+// fetchOf returns a Fetch request for all partitions of topic t, with a maximum wait of one hour.
 func fetchOf(version int16, id [16]byte, sessionID, epoch int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = version, 3_600_000, 1, 1<<20
@@ -101,14 +104,14 @@ func fetchOf(version int16, id [16]byte, sessionID, epoch int32) *kmsg.FetchRequ
 	return req
 }
 
-// hour lets a Produce wait for an hour.
+// hour sets the timeout of a Produce request to one hour.
 func hour(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 	req.TimeoutMillis = 3_600_000
 	return req
 }
 
-// waitingRequests are requests that wait, and what waits then: how many watches, waits
-// for an offset and questions.
+// waitingRequests are requests that block. Each entry has the expected numbers of fetch watches, of
+// offset waiters, and of blocked calls to a coordinator or the controller.
 var waitingRequests = map[string]struct {
 	req   func(n *waiting) kmsg.Request
 	waits [3]int
@@ -190,9 +193,8 @@ var waitingRequests = map[string]struct {
 	}, [3]int{0, 0, 1}},
 }
 
-// TestNothingWaitsForWhoHasLeft: whatever a request waits for, it ends when its client
-// closes the connection, and leaves nothing behind that still watches or waits: no watch
-// at a partition, no wait for an offset, no question.
+// TestNothingWaitsForWhoHasLeft checks that a blocked request ends when its client closes the
+// connection. No fetch watch, offset waiter or blocked call may remain.
 func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 	for name, tc := range waitingRequests {
 		t.Run(name, func(t *testing.T) {
@@ -217,14 +219,15 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 	}
 }
 
-// fetcher fetches in a session, each time on a connection of its own.
+// fetcher sends the requests of a fetch session. It opens a new connection for each request.
 type fetcher struct {
 	t *testing.T
 	n *waiting
 	*memnet.Network
 }
 
-// fetch fetches all of t: at once, or so that it waits and is broken off.
+// fetch fetches all partitions of topic t. If wait is false, it expects an immediate response. If
+// wait is true, it expects the request to block, and aborts it by closing the connection.
 func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	f.t.Helper()
 	nc, err := f.Dial(f.t.Context(), "tcp", addr)
@@ -241,7 +244,7 @@ func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 		nc.Write(frame(1, req))
 		b, err := protocol.ReadFrame(nc, 1<<20)
 		if err == nil {
-			err = resp.ReadFrom(b[5:]) // Behind the header.
+			err = resp.ReadFrom(b[5:]) // Skip the response header.
 		}
 		answered <- err
 	}()
@@ -257,9 +260,9 @@ func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	return resp
 }
 
-// TestSessionOutlivesABrokenFetch: a fetch that is broken off leaves its session as it
-// was, watches included, for the next one on another connection. They end with the
-// session, also when the fetch that ended it is broken off.
+// TestSessionOutlivesABrokenFetch checks that a fetch session keeps its watches when a connection
+// closes during a fetch, so that the client can continue on another connection. The watches must be
+// removed when the session ends, even if the fetch that ends it is aborted too.
 func TestSessionOutlivesABrokenFetch(t *testing.T) {
 	for name, end := range map[string]func(f *fetcher, id int32){
 		"closed":   func(f *fetcher, id int32) { f.fetch(false, id, -1) },

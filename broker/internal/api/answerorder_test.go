@@ -12,13 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestRefusedAmongServed: where in an answer those are that a client may not see or
-// change, that there are not, and that are not well-formed, among those that are served;
-// as Apache Kafka 4.2 orders them, which within each of these keeps no order.
+// TestRefusedAmongServed checks the order of the entries in a response that mixes successful,
+// unauthorized, unknown and malformed topics or groups. These classes must come in the same order as
+// in Apache Kafka 4.2. Within a class, Kafka has no fixed order.
 func TestRefusedAmongServed(t *testing.T) {
 	for name, tc := range map[string]struct {
 		req     kmsg.Request
-		refused []string // Rights.
+		refused []string // The permissions that the client lacks.
 		want    string
 	}{
 		"Metadata": {
@@ -37,7 +37,8 @@ func TestRefusedAmongServed(t *testing.T) {
 			`id77 UNKNOWN_TOPIC_ID, id78 UNKNOWN_TOPIC_ID, u, r, id1 TOPIC_AUTHORIZATION_FAILED`,
 		},
 		"ListOffsets": {
-			// What is refused is not looked at: it is answered as often as it is named.
+			// The broker does not deduplicate unauthorized topics, so each mention gets its own
+			// entry.
 			listing("deny 0 0", "t 1 0", "none 0", "deny 1", "deny2", "t 1", "empty", "u 0"),
 			[]string{"DESCRIBE TOPIC deny", "DESCRIBE TOPIC deny2"},
 			`t 1 INVALID_REQUEST 0, none 0 UNKNOWN_TOPIC_OR_PARTITION, u 0, deny 0 TOPIC_AUTHORIZATION_FAILED 0 TOPIC_AUTHORIZATION_FAILED, deny 1 TOPIC_AUTHORIZATION_FAILED, deny2`,
@@ -79,7 +80,7 @@ func TestRefusedAmongServed(t *testing.T) {
 	}
 }
 
-// inOrder is what an answer is about, and with which code.
+// inOrder lists the topics or groups of a response in their order, each with its error code.
 func inOrder(t *testing.T, resp kmsg.Response) string {
 	var out []string
 	add := func(name string, errorCode int16) { out = append(out, name+coded(errorCode)) }
@@ -139,7 +140,8 @@ func metadataByID(ids ...byte) *kmsg.MetadataRequest {
 	return req
 }
 
-// listing asks for the ends of partitions: each topic is its name and their numbers.
+// listing returns a ListOffsets request for the latest offsets. Each argument is a topic name
+// followed by partition numbers, such as "t 0 1".
 func listing(topics ...string) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1

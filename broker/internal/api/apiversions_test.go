@@ -41,8 +41,9 @@ func TestApiVersionsTellsTheTable(t *testing.T) {
 	}
 }
 
-// TestApiVersionsFromTheFuture is case O01: the answer has the body of version
-// 0, error 35 and the range of key 18, whatever the request holds.
+// TestApiVersionsFromTheFuture checks the response to an ApiVersions request whose version is too
+// new. Whatever the request body is, the response must be in version 0, with UNSUPPORTED_VERSION and
+// the supported versions of ApiVersions. It covers case O01 in docs/reports/0004-cases.md.
 func TestApiVersionsFromTheFuture(t *testing.T) {
 	for _, version := range []int16{6, 99, 32767} {
 		call := callOf(kmsg.NewPtrApiVersionsRequest())
@@ -51,7 +52,7 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Size, correlation 9, error 35, one key: 18 from 0 to 5.
+		// The size, correlation id 9, error code 35, and one API: key 18 with versions 0 to 5.
 		const want = "00000010 00000009 0023 00000001 0012 0000 0005"
 		if got := hex.EncodeToString(flatten(t, answer)); got != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("version %d: %s, want %s", version, got, want)
@@ -59,8 +60,9 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 	}
 }
 
-// TestClientSoftware is case O19: each connection knows whose it is, and a name or
-// version that does not look like one is refused.
+// TestClientSoftware checks that the connection stores the client's software name and version, and
+// that the broker rejects a malformed name or version. It covers case O19 in
+// docs/reports/0004-cases.md.
 func TestClientSoftware(t *testing.T) {
 	for name, tc := range map[string]struct {
 		name, version string
@@ -89,7 +91,7 @@ func TestClientSoftware(t *testing.T) {
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}
-			name, version := "", "" // What the connection keeps.
+			name, version := "", "" // The values that the connection must store.
 			if tc.want == 0 {
 				name, version = tc.name, tc.version
 			}
@@ -119,7 +121,7 @@ func TestFeatures(t *testing.T) {
 		return supported, finalized, resp.FinalizedFeaturesEpoch
 	}
 	for version, want := range map[int16][]string{
-		3: {"metadata.version"}, // KAFKA-17492.
+		3: {"metadata.version"}, // Features with minimum level 0 are omitted (KAFKA-17492).
 		4: {"group.version", "metadata.version"},
 	} {
 		supported, finalized, epoch := names(version)

@@ -11,7 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
-// authorizer grants rights and remembers for which it was asked.
+// authorizer allows the permissions that grants accepts, and records every permission that was
+// checked.
 type authorizer struct {
 	grants func(right string) bool
 
@@ -27,7 +28,8 @@ func (a *authorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResou
 	return a.grants(right)
 }
 
-// authorizeFunc is an Authorizer. It gets an empty name for "any resource".
+// authorizeFunc adapts a function to the Authorizer interface. The function gets an empty name if the
+// check is for any resource of a type.
 type authorizeFunc func(c *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
 
 func (f authorizeFunc) Allows(a acl.AccessRequest, name string) bool {
@@ -36,7 +38,8 @@ func (f authorizeFunc) Allows(a acl.AccessRequest, name string) bool {
 func (f authorizeFunc) AllowsAnyResource(a acl.AccessRequest) bool { return f.Allows(a, "") }
 func (authorizeFunc) LogDenial(acl.AccessRequest, string)          {}
 
-// deny refuses everything about one kind of resource.
+// deny returns an authorization function that denies every operation on one resource type, and allows
+// everything else.
 func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
 	return func(_ *Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
 }

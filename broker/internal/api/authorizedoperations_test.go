@@ -7,16 +7,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// operationBits are the operations of each kind of resource, as AclEntry's
-// supportedOperations has them, at the bits of AclOperation's codes.
+// operationBits maps each resource type to its operations, as in Kafka's
+// AclEntry.supportedOperations. The number is the operation's code, which is also its bit in an
+// authorized operations field.
 var operationBits = map[string]map[string]int32{
 	"TOPIC":   {"READ": 3, "WRITE": 4, "CREATE": 5, "DELETE": 6, "ALTER": 7, "DESCRIBE": 8, "DESCRIBE_CONFIGS": 10, "ALTER_CONFIGS": 11},
 	"GROUP":   {"READ": 3, "DELETE": 6, "DESCRIBE": 8, "DESCRIBE_CONFIGS": 10, "ALTER_CONFIGS": 11},
 	"CLUSTER": {"CREATE": 5, "ALTER": 7, "DESCRIBE": 8, "CLUSTER_ACTION": 9, "DESCRIBE_CONFIGS": 10, "ALTER_CONFIGS": 11, "IDEMPOTENT_WRITE": 12},
 }
 
-// TestAuthorizedOperations: the operations that a client may do are told by a bit each,
-// to clients that ask for them, of what they may describe.
+// TestAuthorizedOperations checks that an authorized operations field has one bit for each operation
+// that the client may perform. A client that may not describe the resource gets no operations.
 func TestAuthorizedOperations(t *testing.T) {
 	metadata := func(version int16) *kmsg.MetadataRequest {
 		req := metadataOf(version, "t")
@@ -104,8 +105,8 @@ func TestAuthorizedOperations(t *testing.T) {
 	}
 }
 
-// TestAuthorizedOperationsAreNotToldUnasked: a response has authorized operations only if
-// the client asks for them in a version that supports them.
+// TestAuthorizedOperationsAreNotToldUnasked checks that a response has no authorized operations if
+// the client did not ask for them.
 func TestAuthorizedOperationsAreNotToldUnasked(t *testing.T) {
 	env := rightsNode(t)
 	plain := ask(t, env, metadataOf(8, "t")).(*kmsg.MetadataResponse)

@@ -19,9 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-const addr = "host1:9092" // As the node is registered.
+const addr = "host1:9092" // The address in the node's broker registration.
 
-// serve puts a server before a node, in memory, and returns its network.
+// serve starts a server for env on an in-memory network, and returns that network.
 func serve(t *testing.T, env *api.HandlerEnv) *memnet.Network {
 	t.Helper()
 	network := memnet.New()
@@ -45,8 +45,8 @@ func serve(t *testing.T, env *api.HandlerEnv) *memnet.Network {
 	return network
 }
 
-// TestClient lets franz-go produce and consume, idempotent and with acks=all as
-// is its default, over a connection in memory.
+// TestClient checks that franz-go can produce and consume over an in-memory connection. The producer
+// uses franz-go's defaults: idempotence and acks=all.
 func TestClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
@@ -73,7 +73,7 @@ func TestClient(t *testing.T) {
 					}
 				})
 				if i%50 == 0 {
-					time.Sleep(time.Second) // So that the consumer waits in between.
+					time.Sleep(time.Second) // Make the consumer wait for more records.
 				}
 			}
 		}()
@@ -90,13 +90,13 @@ func TestClient(t *testing.T) {
 				seen[string(r.Value)] = true
 			})
 		}
-		if err := client.Flush(ctx); err != nil { // The last may be seen before it is acknowledged.
+		if err := client.Flush(ctx); err != nil { // The last record may be consumed before it is acknowledged.
 			t.Error(err)
 		}
 	})
 }
 
-// frame is a request as it goes over the wire.
+// frame encodes a request with its size and header.
 func frame(correlation int32, req kmsg.Request) []byte {
 	h := protocol.RequestHeader{Key: req.Key(), Version: req.GetVersion(), Correlation: correlation, ClientID: []byte("raw")}
 	b := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
@@ -105,7 +105,7 @@ func frame(correlation int32, req kmsg.Request) []byte {
 	return b
 }
 
-// read reads an answer into resp and returns its correlation number.
+// read decodes the next response from nc into resp, and returns its correlation id.
 func read(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
 	t.Helper()
 	b, err := protocol.ReadFrame(nc, 100<<20)
@@ -130,8 +130,9 @@ func produceOf(acks int16, value string) *kmsg.ProduceRequest {
 	return req
 }
 
-// TestPipelinedProduce is case P15: 200 frames back to back get offsets, and
-// answers, in the order of sending.
+// TestPipelinedProduce sends 200 Produce requests without waiting for responses. It checks that the
+// offsets and the responses are in the order of the requests. It covers case P15 in
+// docs/reports/0004-cases.md.
 func TestPipelinedProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
@@ -162,8 +163,9 @@ func TestPipelinedProduce(t *testing.T) {
 	})
 }
 
-// TestNoAcksOverTheWire is case P01: the next bytes after Produce with acks=0
-// answer the request behind it, and the record is in the log.
+// TestNoAcksOverTheWire checks that a Produce request with acks=0 appends its record and gets no
+// response. The first response on the connection must belong to the next request. It covers case P01
+// in docs/reports/0004-cases.md.
 func TestNoAcksOverTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
@@ -191,7 +193,7 @@ func TestNoAcksOverTheWire(t *testing.T) {
 	})
 }
 
-// silent is a coordinator of transactions that never answers.
+// silent is a transaction coordinator that blocks until the caller's context ends.
 type silent struct {
 	api.TxnCoordinator
 	asked, gone bool
@@ -204,9 +206,9 @@ func (s *silent) CallShard(ctx context.Context, _ string, _ any) (any, error) {
 	return nil, context.Cause(ctx)
 }
 
-// TestLargeTransactionalProduceEndsWithItsClient: a request that is looked at as a
-// whole before anything is appended waits for its transaction only as long as its
-// client does.
+// TestLargeTransactionalProduceEndsWithItsClient checks that a transactional Produce request stops
+// waiting for the coordinator when its client disconnects. This includes a large request, which the
+// broker reads completely before it appends anything.
 func TestLargeTransactionalProduceEndsWithItsClient(t *testing.T) {
 	for name, size := range map[string]int{"small": 1000, "large": 600_000} {
 		t.Run(name, func(t *testing.T) {

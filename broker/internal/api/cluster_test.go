@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// TestDescribeQuorum: the quorum's one partition is told of, and no other with it.
+// TestDescribeQuorum checks that only the leader describes the quorum, and only if the request names
+// the metadata partition and nothing else.
 func TestDescribeQuorum(t *testing.T) {
 	asking := func(topics ...kmsg.DescribeQuorumRequestTopic) kmsg.Request {
 		req := kmsg.NewPtrDescribeQuorumRequest()
@@ -111,8 +112,9 @@ func placementRequests() map[string]struct {
 	}
 }
 
-// TestPlacementRefused: if the client is not authorized or there is no controller, the
-// response has the error at the top level and for each partition.
+// TestPlacementRefused checks the errors of leader election and reassignment requests if the client
+// is not authorized or no controller answers. The error must be at the top level and in each
+// partition.
 func TestPlacementRefused(t *testing.T) {
 	for name, r := range placementRequests() {
 		for _, tc := range []struct {

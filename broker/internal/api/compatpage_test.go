@@ -14,14 +14,15 @@ import (
 
 var writePage = flag.Bool("write-page", false, "write docs/compat.md")
 
-// advertised is one API as a broker advertises it.
+// advertised is an API with the range of versions that a broker advertises for it.
 type advertised struct {
 	key      int16
 	name     string
 	min, max int16
 }
 
-// kafkasAPIs are what Apache Kafka 4.4.0 advertises, as it was read from one.
+// kafkasAPIs returns the APIs that Apache Kafka 4.4.0 advertises. The list in testdata was recorded
+// from a real broker.
 func kafkasAPIs(t *testing.T) []advertised {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "kafka-4.4-apis.txt"))
@@ -124,7 +125,8 @@ func TestCompatPage(t *testing.T) {
 	}
 }
 
-// TestMaximaAreKafkas: an API that is served is served up to Kafka's newest version.
+// TestMaximaAreKafkas checks that each API has the same highest version as in Kafka 4.4.0, and that
+// its lowest advertised version is not above Kafka's.
 func TestMaximaAreKafkas(t *testing.T) {
 	for _, k := range kafkasAPIs(t) {
 		if r, ok := routes[k.key]; ok && (r.max != k.max || r.advertisedMin > k.min) {

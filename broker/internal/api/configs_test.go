@@ -16,24 +16,25 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// alterCase is one resource of a request, and what is answered to a client that may do
-// nothing and to one that may do everything; "" is that the controller is asked.
+// alterCase is one resource of an AlterConfigs or IncrementalAlterConfigs request. The field lacking
+// is the expected error for a client with no permissions, and having is the one for a client with all
+// permissions. An empty string means that the broker passes the resource to the controller.
 type alterCase struct {
 	kind            kmsg.ConfigResourceType
 	name            string
 	ops             []alterOp
 	lacking, having string
-	older           string // The answer of AlterConfigs to an unauthorized client, if it differs.
+	older           string // The error from AlterConfigs, if it differs from IncrementalAlterConfigs.
 }
 
 type alterOp struct {
 	name  string
 	op    kmsg.IncrementalAlterConfigOp
-	value string // "<null>" is null.
+	value string // "<null>" stands for a null value.
 }
 
-// alterCases are as Apache Kafka 4.2.2 answers them: what is wrong with the form of a
-// request comes before the right to it, and whose the resource is comes after.
+// alterCases have the responses of Apache Kafka 4.2.2. Kafka first checks the form of a request, then
+// the permissions, and then whether the resource belongs to this broker.
 var alterCases = map[string]alterCase{
 	"a topic": {
 		kind: kmsg.ConfigResourceTypeTopic, name: "t", ops: []alterOp{{"retention.ms", 0, "1"}},
@@ -100,7 +101,8 @@ var alterCases = map[string]alterCase{
 	},
 }
 
-// alter asks for the changes of cases in one request and returns what each is answered.
+// alter sends all cases in one request, and returns the error of each resource as text. It sends
+// AlterConfigs if older is true, and IncrementalAlterConfigs otherwise.
 func alter(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answers []string) {
 	t.Helper()
 	value := func(o alterOp) *string {
@@ -145,14 +147,13 @@ func altered(errorCode int16, message *string) string {
 	return strings.TrimSpace(s)
 }
 
-// TestWhatComesBeforeTheRightToAlter: a client that may do nothing is told what is wrong
-// with the form of its request, and of the rest that it may not; and the controller is
-// asked only about what neither is wrong with.
+// TestWhatComesBeforeTheRightToAlter checks that the broker reports a malformed config change before
+// it checks permissions. Only a well-formed and authorized change may reach the controller.
 func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 	for name, tc := range alterCases {
 		for _, older := range []bool{false, true} {
 			if older && len(tc.ops) > 0 && tc.ops[0].op > 1 {
-				continue // It has no operations.
+				continue // AlterConfigs cannot express this operation.
 			}
 			lacking, having := tc.lacking, tc.having
 			if older && tc.older != "" {
@@ -180,8 +181,8 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 	}
 }
 
-// TestAlterTwice: a resource that is named twice is refused each time before all else,
-// and what it is named beside is served.
+// TestAlterTwice checks that each mention of a duplicate resource is rejected before any other check,
+// and that the other resources of the request are handled normally.
 func TestAlterTwice(t *testing.T) {
 	const twice = `INVALID_REQUEST "Each resource must appear at most once."`
 	for _, older := range []bool{false, true} {
@@ -200,8 +201,8 @@ func TestAlterTwice(t *testing.T) {
 	}
 }
 
-// TestDescribeConfigs: settings with the layer that their value is from, and those that it
-// could be from.
+// TestDescribeConfigs checks the value, the source and the synonyms of configs for each resource
+// type, and the errors for invalid resources.
 func TestDescribeConfigs(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -258,7 +259,8 @@ func TestDescribeConfigs(t *testing.T) {
 	}
 }
 
-// TestDescribeConfigsOfNoKind: one resource of no known kind refuses all of a request.
+// TestDescribeConfigsOfNoKind checks that one resource of an unknown type fails all resources of the
+// request.
 func TestDescribeConfigsOfNoKind(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -272,7 +274,7 @@ func TestDescribeConfigsOfNoKind(t *testing.T) {
 	}
 }
 
-// TestDocumentationOfConfigs: DescribeConfigs includes documentation only on request.
+// TestDocumentationOfConfigs checks that DescribeConfigs includes documentation only on request.
 func TestDocumentationOfConfigs(t *testing.T) {
 	env := rightsNode(t)
 	for _, asked := range []bool{false, true} {
@@ -286,9 +288,9 @@ func TestDocumentationOfConfigs(t *testing.T) {
 	}
 }
 
-// TestListConfigResources: kinds in Kafka's order; of brokers those that the
-// client's listener leads to, fenced or not; of groups and client metrics those with
-// settings.
+// TestListConfigResources checks that resources are listed by type, in Kafka's order. A broker is
+// listed if it has the client's listener, even if it is fenced. Groups and client metrics
+// subscriptions are listed only if they have configs.
 func TestListConfigResources(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("b", 1, 1)

@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestConsumerGroupsThatAreOff: a cluster whose group.version is 0 has no such groups.
+// TestConsumerGroupsThatAreOff checks that ConsumerGroupHeartbeat and ConsumerGroupDescribe fail with
+// UNSUPPORTED_VERSION if the feature group.version is 0.
 func TestConsumerGroupsThatAreOff(t *testing.T) {
 	for level, want := range map[int16]int16{0: kerr.UnsupportedVersion.Code, 1: 0, 2: 0} {
 		env := rightsNode(t)
@@ -33,8 +34,8 @@ func TestConsumerGroupsThatAreOff(t *testing.T) {
 	}
 }
 
-// TestUnknownIDsAreNotDeleted: the broker forwards an unknown topic id to the controller
-// only if the client may delete every topic.
+// TestUnknownIDsAreNotDeleted checks that the broker forwards an unknown topic id to the controller
+// only if the client may delete every topic. An id that the request repeats is always forwarded.
 func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
@@ -50,8 +51,9 @@ func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	}
 }
 
-// TestNamedTwiceIsRefused: the controller rejects a duplicate topic, whatever the client's
-// rights. The other topics of the request are not affected.
+// TestNamedTwiceIsRefused checks that a duplicate topic in DeleteTopics reaches the controller even
+// if the client has no permissions, so that the controller can reject it as a duplicate. The other
+// topics of the request are authorized as usual.
 func TestNamedTwiceIsRefused(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
@@ -66,15 +68,15 @@ func TestNamedTwiceIsRefused(t *testing.T) {
 	}
 }
 
-// otherReplicas has another topic's partition wherever it is asked.
+// otherReplicas is a ReplicaManager that always returns partition 0 of topic u.
 type otherReplicas struct{ ReplicaManager }
 
 func (o otherReplicas) Partition(string, int32) (*replica.Partition, error) {
 	return o.ReplicaManager.Partition("u", 0)
 }
 
-// TestTopicsMadeAgain: a replica of another id than the image has is not the one that is
-// asked for.
+// TestTopicsMadeAgain checks that Fetch and Produce fail if the local replica has a different topic
+// id than the metadata image. This happens when a topic is deleted and created again.
 func TestTopicsMadeAgain(t *testing.T) {
 	env := rightsNode(t)
 	env.Replicas = otherReplicas{env.Replicas}
@@ -94,8 +96,8 @@ func TestTopicsMadeAgain(t *testing.T) {
 	}
 }
 
-// TestListOffsetsCommitted: the end of what is committed is where an open transaction
-// begins.
+// TestListOffsetsCommitted checks that with read_committed, the latest offset is the first offset of
+// the open transaction.
 func TestListOffsetsCommitted(t *testing.T) {
 	env := rightsNode(t)
 	if got := ask(t, env, rowNamed(t, "Produce in a transaction").req()).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; got != 0 {
@@ -110,7 +112,8 @@ func TestListOffsetsCommitted(t *testing.T) {
 	}
 }
 
-// TestMarkersOfOldCoordinators are refused by the log, each for its partition.
+// TestMarkersOfOldCoordinators checks that a transaction marker with an old coordinator epoch is
+// rejected, and that the other partitions of the request are not affected.
 func TestMarkersOfOldCoordinators(t *testing.T) {
 	env := rightsNode(t)
 	for _, tc := range []struct {
@@ -127,7 +130,8 @@ func TestMarkersOfOldCoordinators(t *testing.T) {
 	}
 }
 
-// TestBadFilters of transactions are refused before any is asked for.
+// TestBadFilters checks that ListTransactions rejects an invalid pattern without calling the
+// coordinator.
 func TestBadFilters(t *testing.T) {
 	env := rightsNode(t)
 	env.Transactions = silentTxns{errors.New("the coordinator was asked")}
@@ -138,7 +142,7 @@ func TestBadFilters(t *testing.T) {
 	}
 }
 
-// noting notes what every shard is asked.
+// noting is a group coordinator that records the input of CallAllShards.
 type noting struct {
 	obligingGroups
 	got *any
@@ -159,7 +163,8 @@ func (n notingTxns) CallAllShards(_ context.Context, newInput func() any) ([]any
 	return nil, nil
 }
 
-// TestWhatShardsAreAsked: list requests pass their filters and the caller to the shards.
+// TestWhatShardsAreAsked checks that ListGroups and ListTransactions pass their filters to the
+// coordinator shards. ListGroups must also pass the client id.
 func TestWhatShardsAreAsked(t *testing.T) {
 	env := rightsNode(t)
 	var groups, txns any
@@ -189,7 +194,8 @@ func TestClientsWithoutAnID(t *testing.T) {
 	}
 }
 
-// TestLogLevel: the lowest level that is let through, by log4j's names.
+// TestLogLevel checks that log4jLevelName returns the log4j name of the lowest level that a logger
+// has enabled.
 func TestLogLevel(t *testing.T) {
 	for want, level := range map[string]slog.Level{"DEBUG": -9, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn, "ERROR": slog.LevelError, "OFF": slog.LevelError + 1} {
 		l := slog.New(slog.NewTextHandler(&strings.Builder{}, &slog.HandlerOptions{Level: level}))
@@ -202,8 +208,8 @@ func TestLogLevel(t *testing.T) {
 	}
 }
 
-// TestRunsOfProducerIDs: ids come from one block until it is used up. The wait for the next
-// block ends when the caller cancels.
+// TestRunsOfProducerIDs checks that producer ids come from one block until it is used up, and that a
+// caller can cancel its wait for the next block.
 func TestRunsOfProducerIDs(t *testing.T) {
 	next, fail := int64(100), error(nil)
 	ids := NewProducerIDManager(func(context.Context) (int64, int32, error) {

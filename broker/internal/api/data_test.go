@@ -22,8 +22,8 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// node1 is a broker's partitions in memory, behind the handlers: what a client
-// of one node sees. Other brokers are told of and do not run.
+// node1 is a broker without a network: request handlers and partitions on an in-memory file system.
+// Other brokers exist only in its metadata.
 type node1 struct {
 	*HandlerEnv
 	t       *testing.T
@@ -34,7 +34,7 @@ type node1 struct {
 	config  map[string]replica.TopicConfig
 }
 
-// newNode starts node 1 of the given number of registered brokers.
+// newNode starts broker 1 in a cluster with the given number of registered brokers.
 func newNode(t *testing.T, brokers int) *node1 {
 	t.Helper()
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(rand.NewPCG(1, 2))})
@@ -72,7 +72,7 @@ func newNode(t *testing.T, brokers int) *node1 {
 	return n
 }
 
-// image is what handlers see; connections ask for it while a test commits.
+// image returns the current metadata image. Handlers may call it while the test commits records.
 func (n *node1) image() *controller.Image { return n.current.Load() }
 
 func (n *node1) publish() {
@@ -83,7 +83,7 @@ func (n *node1) publish() {
 	n.current.Store(im)
 }
 
-// commit writes records of the controller's log, and applies them.
+// commit replays metadata records, publishes the new image, and applies it to the partitions.
 func (n *node1) commit(records ...record.Record) {
 	n.t.Helper()
 	for _, r := range records {
@@ -109,7 +109,8 @@ func (n *node1) topicConfig(topic string) replica.TopicConfig {
 	}
 }
 
-// topic makes a topic whose partitions are on these brokers and led by the first.
+// topic creates a topic and returns its id. Each partition has replicas on the given brokers
+// (default: broker 1), and the first of them is the leader.
 func (n *node1) topic(name string, id byte, partitions int, brokers ...int32) [16]byte {
 	n.t.Helper()
 	if len(brokers) == 0 {
@@ -136,7 +137,7 @@ func (n *node1) partition(topic string, p int32) *replica.Partition {
 	return r
 }
 
-// batchOf returns a batch with a record for each value, keyed "k".
+// batchOf returns a batch with one record for each value. All records have the key "k".
 func batchOf(values ...string) batch.Batch {
 	return recordsOf(batch.DefaultHeaderFields(0, -1), values...)
 }
@@ -149,8 +150,7 @@ func recordsOf(m batch.HeaderFields, values ...string) batch.Batch {
 	return b.Build()
 }
 
-// produceOf is a request that produces the batches, each to the partition of
-// its place.
+// produceOf returns a Produce request that sends batches[i] to partition i of the topic.
 func produceOf(version int16, acks int16, topic string, id [16]byte, batches ...batch.Batch) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = version, acks, 1000
@@ -165,7 +165,7 @@ func produceOf(version int16, acks int16, topic string, id [16]byte, batches ...
 	return req
 }
 
-// fill produces values to a partition, a batch each.
+// fill appends each value to a partition as a separate batch.
 func (n *node1) fill(topic string, p int32, values ...string) {
 	n.t.Helper()
 	for _, v := range values {
@@ -175,13 +175,13 @@ func (n *node1) fill(topic string, p int32, values ...string) {
 	}
 }
 
-// valuesIn are the values of all records in a partition's answer, by offset.
+// valuesIn returns the records in the given batches, each as "offset:value".
 func valuesIn(t *testing.T, in []byte) (values []string) {
 	t.Helper()
 	for len(in) > 0 {
 		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil {
-			break // Cut at the limit, as Kafka cuts.
+			break // As in Kafka, the size limit may truncate the last batch.
 		}
 		it := b.Records(1 << 20)
 		for it.Next() {

@@ -16,7 +16,8 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// controllerNode is the active controller, which notes who deletes topics.
+// controllerNode returns a controller that is active while *active is true. It allows everything, and
+// stores in *asker the principal and host of the last permission check other than CLUSTER_ACTION.
 func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
 	return &HandlerEnv{
 		Active: func() bool { return *active },
@@ -36,7 +37,7 @@ func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
 	}
 }
 
-// between sends a request over a controller listener.
+// between serves a request as if it had arrived on a controller listener, and returns the response.
 func between(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	call := callOf(req)
@@ -126,7 +127,8 @@ func TestEnvelopeRefusals(t *testing.T) {
 	}
 }
 
-// Without this check, a client could vote, register as a broker, or forward requests as any user.
+// TestRequestsBetweenNodesNeedClusterAction checks that every inter-node API requires CLUSTER_ACTION.
+// Otherwise a client could vote, register as a broker, or forward requests as any user.
 func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 	env := &HandlerEnv{Authorizer: authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
@@ -140,8 +142,8 @@ func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 	}
 }
 
-// TestNodesAreToldWhoIsNoController holds that a request of a broker to a controller that is
-// not active gets NOT_CONTROLLER, so that the broker looks for the other one.
+// TestNodesAreToldWhoIsNoController checks that an inactive controller answers a broker with
+// NOT_CONTROLLER, so that the broker looks for the active controller.
 func TestNodesAreToldWhoIsNoController(t *testing.T) {
 	env := &HandlerEnv{Ask: func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
@@ -152,7 +154,7 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 		switch req.(type) {
 		case *kmsg.EnvelopeRequest, *kmsg.FetchRequest, *kmsg.FetchSnapshotRequest,
 			*kmsg.VoteRequest, *kmsg.BeginQuorumEpochRequest, *kmsg.EndQuorumEpochRequest, *kmsg.UpdateRaftVoterRequest:
-			continue // The quorum answers these.
+			continue // These requests do not go through HandlerEnv.Ask.
 		}
 		resp := between(t, env, req)
 		if got := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.NotController.Code) {
@@ -161,8 +163,9 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 	}
 }
 
-// TestDescribeClusterFitsTheListener asks brokers and controllers for both kinds of nodes, as
-// Kafka's AuthHelper.computeDescribeClusterResponse answers.
+// TestDescribeClusterFitsTheListener checks that a broker listener describes only brokers, and a
+// controller listener only controllers. The error codes follow Kafka's
+// AuthHelper.computeDescribeClusterResponse.
 func TestDescribeClusterFitsTheListener(t *testing.T) {
 	n := newNode(t, 1)
 	n.commit(&record.RegisterControllerRecord{ControllerID: 2, EndPoints: []record.Endpoint{

@@ -16,8 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestCode: the code of each error that the packages below return, also when others
-// wrap it.
+// TestCode checks the Kafka error code for each error of the lower packages, both plain and wrapped.
 func TestCode(t *testing.T) {
 	for _, tc := range []struct {
 		err  error
@@ -71,8 +70,8 @@ func TestCode(t *testing.T) {
 	}
 }
 
-// TestCodesOfCoordinators: what a request is told that no shard answered, as the API
-// has it.
+// TestCodesOfCoordinators checks the error code that each kind of API returns when a call to a
+// coordinator shard or to the controller fails.
 func TestCodesOfCoordinators(t *testing.T) {
 	type codes struct{ coordinator, control, mark, commit *kerr.Error }
 	for err, want := range map[error]codes{
@@ -93,7 +92,8 @@ func TestCodesOfCoordinators(t *testing.T) {
 	}
 }
 
-// TestCodesByVersion: clients of old versions are told only what they know.
+// TestCodesByVersion checks that error codes are translated into codes that the version of the
+// request supports.
 func TestCodesByVersion(t *testing.T) {
 	fenced, epoch := kerr.ProducerFenced.Code, kerr.InvalidProducerEpoch.Code
 	for name, got := range map[string][2]int16{
@@ -126,8 +126,8 @@ func TestCodesByVersion(t *testing.T) {
 	}
 }
 
-// TestAdmissionOf: the versions in which a request changes how it comes into a
-// transaction, each at its bound.
+// TestAdmissionOf checks the versions of Produce and TxnOffsetCommit at which the transaction
+// verification mode changes.
 func TestAdmissionOf(t *testing.T) {
 	for version, want := range map[int16]txnVerificationMode{
 		3: verifyPlain, 10: verifyPlain, 11: verifyAbortable, 12: addPartitions, 13: addPartitions,
@@ -143,8 +143,8 @@ func TestAdmissionOf(t *testing.T) {
 	}
 }
 
-// TestNotEntered: what a producer is told of a partition that did not come into its
-// transaction.
+// TestNotEntered checks the error that a producer gets if the coordinator did not verify its
+// partition, or did not add it to the transaction.
 func TestNotEntered(t *testing.T) {
 	again := "the coordinator of the transaction did not confirm the partition: "
 	for _, tc := range []struct {

@@ -2,8 +2,8 @@ package api
 
 import "testing"
 
-// NewNode is a node with partitions in memory, for tests that put a server
-// before it; topic makes a topic with that many partitions.
+// NewNode returns a node with in-memory partitions, for tests that run a server in front of it. The
+// function topic creates a topic.
 func NewNode(t *testing.T) (env *HandlerEnv, topic func(name string, partitions int)) {
 	n := newNode(t, 1)
 	made := byte(0)
@@ -13,9 +13,8 @@ func NewNode(t *testing.T) (env *HandlerEnv, topic func(name string, partitions 
 	}
 }
 
-// NewCopiedNode is node 1 of two, with topic t of three partitions, of which node 2 has
-// a copy that is in sync and never fetches: nothing that is written is committed. The
-// id is the topic's.
+// NewCopiedNode returns broker 1 of a cluster of two, and the id of topic t, which has three
+// partitions. Broker 2 is in their ISR but never fetches, so no record is ever committed.
 func NewCopiedNode(t *testing.T) (env *HandlerEnv, id [16]byte) {
 	n := newNode(t, 2)
 	id = n.topic("t", 1, 3, 1, 2)

@@ -18,13 +18,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// want1 is a partition to fetch.
+// want1 is a partition and the offset to fetch from.
 type want1 struct {
 	partition int32
 	offset    int64
 }
 
-// fetchOf is a consumer's request without a session.
+// fetchOf returns a consumer's Fetch request that uses no session.
 func fetchOf(version int16, topic string, id [16]byte, wants ...want1) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, 500, 1, 50<<20, -1
@@ -46,8 +46,8 @@ func askFetch(t *testing.T, n *node1, req *kmsg.FetchRequest) *kmsg.FetchRespons
 	return ask(t, n.HandlerEnv, req).(*kmsg.FetchResponse)
 }
 
-// told is what a response says, in short: "0: 3:c 4:d" for records of partition
-// 0, "0: error 6" for an error.
+// told summarizes a Fetch response in one line for each partition. "0: 3:c 4:d" means that partition
+// 0 returned the values c and d at offsets 3 and 4. "0: error 6" means that it failed with code 6.
 func told(t *testing.T, resp *kmsg.FetchResponse) (lines []string) {
 	t.Helper()
 	if resp.ErrorCode != 0 {
@@ -85,8 +85,8 @@ func TestFetchEveryVersion(t *testing.T) {
 	}
 }
 
-// TestFetchErrors is cases F01 and F07 and their kin: each partition has its own
-// answer, under its own number.
+// TestFetchErrors checks that each partition of a Fetch gets its own result under its own partition
+// number, and when the response is sent. It covers cases F01 and F07 in docs/reports/0004-cases.md.
 func TestFetchErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
@@ -148,8 +148,8 @@ func TestFetchTellsWhoLeads(t *testing.T) {
 	}
 }
 
-// TestFetchTellsTheEpoch: a client with an old leader epoch is told the current leader. A
-// client with a future epoch is not.
+// TestFetchTellsTheEpoch checks that a client with an old leader epoch gets the current leader in the
+// response, and that a client with a future epoch does not.
 func TestFetchTellsTheEpoch(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.topic("t", 1, 1)
@@ -176,8 +176,8 @@ func TestFetchTellsTheEpoch(t *testing.T) {
 	}
 }
 
-// TestFetchWaits is case F03: an empty answer comes when the time is up, and one
-// with records at once when there are any.
+// TestFetchWaits checks that a waiting fetch is answered as soon as a record arrives. It covers case
+// F03 in docs/reports/0004-cases.md.
 func TestFetchWaits(t *testing.T) {
 	for name, session := range map[string]int32{"without a session": -1, "with one": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -218,7 +218,7 @@ func TestFetchWaitsForEnough(t *testing.T) {
 		if got := told(t, resp); time.Since(began) != 3*time.Second || len(got) != 1 || got[0] != "0: 0:x 1:x 2:x" {
 			t.Errorf("after %v: %v", time.Since(began), got)
 		}
-		// What cannot be had is not waited for longer than was said.
+		// If MinBytes is never reached, the fetch ends after MaxWaitMillis.
 		req.Topics[0].Partitions[0].FetchOffset, req.MinBytes = 3, 1<<20
 		began = time.Now()
 		if got := told(t, askFetch(t, n, req)); time.Since(began) != 10*time.Second || len(got) != 1 || got[0] != "0: 3:x 4:x" {
@@ -227,9 +227,10 @@ func TestFetchWaitsForEnough(t *testing.T) {
 	})
 }
 
-// TestFetchCountsTheCutBatch: a batch that the partition's limit cuts counts for the
-// minimum, as in Kafka (ReplicaManager.fetchMessages), though it is not sent. Otherwise a consumer whose
-// fetch.min.bytes is close to max.partition.fetch.bytes waits out each fetch.
+// TestFetchCountsTheCutBatch checks that a batch that exceeds the partition's size limit counts
+// toward MinBytes, although it is not sent. Kafka's ReplicaManager.fetchMessages does the same.
+// Otherwise, if fetch.min.bytes is close to max.partition.fetch.bytes, every fetch waits until its
+// timeout.
 func TestFetchCountsTheCutBatch(t *testing.T) {
 	for name, value := range map[string]string{"small batches": "x", "large batches": strings.Repeat("x", 100<<10)} {
 		t.Run(name, func(t *testing.T) {
@@ -324,8 +325,9 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 	})
 }
 
-// TestFetchCommitted is cases F05 and T01: a reader of committed records sees
-// nothing past an open transaction, and is told which records to skip.
+// TestFetchCommitted checks that a read_committed consumer gets no records at or after the start of
+// an open transaction, and that only such a consumer gets the list of aborted transactions. It covers
+// cases F05 and T01 in docs/reports/0004-cases.md.
 func TestFetchCommitted(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -377,8 +379,8 @@ func TestFetchCommitted(t *testing.T) {
 	}
 }
 
-// TestFetchOfFollowers: what a follower fetches moves the high watermark; it
-// needs the right to act for the cluster.
+// TestFetchOfFollowers checks that a follower reads beyond the high watermark, that its fetch
+// advances the high watermark, and that it needs the CLUSTER_ACTION permission.
 func TestFetchOfFollowers(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.topic("t", 1, 1, 1, 2)
@@ -416,7 +418,7 @@ func TestFetchDiverges(t *testing.T) {
 	req := fetchOf(12, "t", [16]byte{}, want1{0, 2})
 	req.Topics[0].Partitions[0].LastFetchedEpoch = 4
 	p := askFetch(t, n, req).Topics[0].Partitions[0]
-	// Epoch 4 has no records here: the logs part where epoch 5 begins.
+	// The log has no records of epoch 4, so the logs diverge at the start of epoch 5.
 	if p.ErrorCode != 0 || len(p.RecordBatches) > 0 || p.DivergingEpoch.EndOffset != 0 {
 		t.Errorf("%+v", p)
 	}

@@ -17,7 +17,8 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// sessionFetch is a request of a session: what it names anew, and what it drops.
+// sessionFetch returns a Fetch request for topic t with the given session id and epoch. The request
+// does not wait for records.
 func sessionFetch(id, epoch int32, wants ...want1) *kmsg.FetchRequest {
 	req := fetchOf(12, "t", [16]byte{}, wants...)
 	req.SessionID, req.SessionEpoch, req.MaxWaitMillis = id, epoch, 0
@@ -66,10 +67,10 @@ func TestFetchSession(t *testing.T) {
 	}
 }
 
-// TestFetchSessionKeepsTheName: a session that was begun with topic ids knows the name
-// of a topic after its end, so that is UNKNOWN_TOPIC_OR_PARTITION, and one that was made
-// again is INCONSISTENT_TOPIC_ID. Whoever asks for the id only then is told
-// UNKNOWN_TOPIC_ID.
+// TestFetchSessionKeepsTheName checks that a session that uses topic ids remembers the name of a
+// deleted topic. Such a session gets UNKNOWN_TOPIC_OR_PARTITION after the deletion, and
+// INCONSISTENT_TOPIC_ID after the topic is created again. A session that starts after the deletion
+// gets UNKNOWN_TOPIC_ID.
 func TestFetchSessionKeepsTheName(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 2)
@@ -99,8 +100,8 @@ func TestFetchSessionKeepsTheName(t *testing.T) {
 	step("made again with fewer partitions", first, 4, "1: error 3", true)
 }
 
-// TestFetchSessionWakes: a session that has told everything waits for its
-// partitions together, and hears of the one that changes.
+// TestFetchSessionWakes checks that a fetch that waits in a session of 50 partitions wakes when one
+// partition gets a record, and returns only that partition.
 func TestFetchSessionWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
@@ -126,10 +127,9 @@ func TestFetchSessionWakes(t *testing.T) {
 	})
 }
 
-// TestFetchSessionOnTwoConnections: a client that has lost a connection continues its
-// session on another while the broker still waits for it on the first. The first is
-// told that its epoch is over, and takes nothing from the second, which may want
-// another isolation.
+// TestFetchSessionOnTwoConnections continues a session on a second connection while the previous
+// fetch still waits on the first. It checks that the old fetch gets INVALID_FETCH_SESSION_EPOCH and
+// the new fetch gets the records, even if the isolation levels differ.
 func TestFetchSessionOnTwoConnections(t *testing.T) {
 	for name, second := range map[string]int8{"the same": 0, "with another isolation": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -164,8 +164,8 @@ func TestFetchSessionOnTwoConnections(t *testing.T) {
 	}
 }
 
-// TestFetchSessionChangesIsolation: a session that goes on with another isolation
-// hears of the partitions that it does not name as before.
+// TestFetchSessionChangesIsolation checks that after a change of the isolation level, a session still
+// returns new records of the partitions that the request does not list.
 func TestFetchSessionChangesIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
@@ -181,8 +181,8 @@ func TestFetchSessionChangesIsolation(t *testing.T) {
 	})
 }
 
-// TestFetchSessionUsedAtOnce is the same with everything at the same time, for the
-// race detector: either fetch may be the one that is answered.
+// TestFetchSessionUsedAtOnce runs two fetches of one session concurrently with appends, so that the
+// race detector can check them. Either fetch may get INVALID_FETCH_SESSION_EPOCH, but no other error.
 func TestFetchSessionUsedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
@@ -207,8 +207,8 @@ func TestFetchSessionUsedAtOnce(t *testing.T) {
 	})
 }
 
-// TestFetchSessionRotates is case F09: with room for one batch, successive
-// fetches serve all partitions.
+// TestFetchSessionRotates checks that successive fetches serve all partitions in turn if each
+// response has room for only one batch. It covers case F09 in docs/reports/0004-cases.md.
 func TestFetchSessionRotates(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 3)
@@ -234,12 +234,12 @@ func TestFetchSessionRotates(t *testing.T) {
 	}
 }
 
-// TestWatchesEndWithTheirSession: closing or evicting a fetch session removes its watches.
+// TestWatchesEndWithTheirSession checks that closing or evicting a fetch session removes its watches.
 func TestWatchesEndWithTheirSession(t *testing.T) {
 	for name, end := range map[string]func(n *node1, id int32){
 		"closed": func(n *node1, id int32) { askFetch(t, n, sessionFetch(id, -1, want1{0, 0})) },
 		"put out": func(n *node1, _ int32) {
-			askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0})) // Of more partitions.
+			askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0})) // A larger session evicts the first one.
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -272,7 +272,8 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 	}
 }
 
-// followerFetch is a request of broker 2 in a fetch session. It waits for records.
+// followerFetch returns a Fetch request of follower 2 with the given session id and epoch. The
+// request waits for records.
 func followerFetch(topic [16]byte, id, epoch int32, wants ...want1) *kmsg.FetchRequest {
 	req := fetchOf(17, "", topic, wants...)
 	req.SessionID, req.SessionEpoch = id, epoch
@@ -280,8 +281,9 @@ func followerFetch(topic [16]byte, id, epoch int32, wants ...want1) *kmsg.FetchR
 	return req
 }
 
-// A follower may learn of a topic before its leader does. The leader must still learn the
-// follower's offset, although the follower never lists the idle partition again.
+// TestFollowerFetchesBeforeLeaderKnowsTopic checks that the leader records a follower's offset even
+// if the follower learned of the topic first. The follower lists an idle partition only once in its
+// session.
 func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
@@ -298,8 +300,9 @@ func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 	})
 }
 
-// The leader's view of an idle follower can be wrong: a cancelled fetch was handled late, or the
-// follower has a new broker epoch. The follower then leaves the ISR, and must be able to return.
+// TestIdleFollowerOutsideISRIsRecorded checks that the leader records the fetches of an idle follower
+// that has left the ISR, so that the follower can rejoin. An idle follower leaves the ISR if the
+// leader handles a cancelled fetch late, or if the follower has a new broker epoch.
 func TestIdleFollowerOutsideISRIsRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)

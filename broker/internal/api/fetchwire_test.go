@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// memSpan is a span that lies in memory.
+// memSpan is a FileRange whose bytes are in memory.
 type memSpan []byte
 
 func (s memSpan) Len() int { return len(s) }
@@ -22,12 +22,13 @@ func (s memSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 func (s memSpan) ReadAt(p []byte, off int64) (int, error) { return bytes.NewReader(s).ReadAt(p, off) }
 func (s memSpan) File() (uintptr, int64, bool)            { return 0, 0, false }
 
-// drawFetched draws a partition, and returns it as kmsg has it too.
+// drawFetched generates a random fetch result of one partition, and returns it both as this package's
+// type and as kmsg's type.
 func drawFetched(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicPartition) {
 	p := newFetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
 	k := kmsg.NewFetchResponseTopicPartition()
 	k.Partition, k.ErrorCode = p.index, p.code
-	k.RecordBatches = []byte{} // Never null, as Kafka's.
+	k.RecordBatches = []byte{} // As in Kafka, the records are never null.
 	p.highWatermark, p.stable, p.logStart = rapid.Int64().Draw(t, "hw"), rapid.Int64().Draw(t, "stable"), rapid.Int64().Draw(t, "start")
 	k.HighWatermark, k.LastStableOffset, k.LogStartOffset = p.highWatermark, p.stable, p.logStart
 	if rapid.Bool().Draw(t, "read committed") {
@@ -58,7 +59,8 @@ func drawFetched(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicParti
 	return p, k
 }
 
-// TestFetchResponseAsKmsgWritesIt encodes responses both ways.
+// TestFetchResponseAsKmsgWritesIt checks that this package encodes random Fetch responses to the same
+// bytes as kmsg.
 func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := fetchResponse{
@@ -72,7 +74,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		want.Version, want.ThrottleMillis, want.ErrorCode, want.SessionID = f.version, f.throttleMs, f.code, f.sessionID
 		for i := range rapid.IntRange(0, 4).Draw(t, "topics") {
 			topic := kmsg.NewFetchResponseTopic()
-			topic.Topic, topic.TopicID = string(rune('a'+i%2)), [16]byte{byte(i % 2), 9} // Topics may come again.
+			topic.Topic, topic.TopicID = string(rune('a'+i%2)), [16]byte{byte(i % 2), 9} // A topic may appear more than once.
 			for range rapid.IntRange(1, 3).Draw(t, "partitions") {
 				p, k := drawFetched(t)
 				p.topic = topicNameOrID{topic.Topic, topic.TopicID}

@@ -15,8 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// TestCommitsOfWhatIsThere: each topic has one entry in the answer, whether all of its
-// partitions, some, or none are there; and no group is asked about nothing.
+// TestCommitsOfWhatIsThere checks that an offset commit response has one entry for each topic,
+// whether all, some or none of its partitions exist. If no partition exists, the coordinator must not
+// be called.
 func TestCommitsOfWhatIsThere(t *testing.T) {
 	const missing = `UNKNOWN_TOPIC_OR_PARTITION`
 	for name, tc := range map[string]struct {
@@ -56,8 +57,8 @@ func TestCommitsOfWhatIsThere(t *testing.T) {
 	}
 }
 
-// TestOffsetFetchOfTopicsWithoutID: of all topics that a group has offsets of, those are
-// told by id that there are.
+// TestOffsetFetchOfTopicsWithoutID checks that OffsetFetch version 10 for all topics omits a topic
+// that no longer exists, because that topic has no id.
 func TestOffsetFetchOfTopicsWithoutID(t *testing.T) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version = 10
@@ -70,14 +71,15 @@ func TestOffsetFetchOfTopicsWithoutID(t *testing.T) {
 	}
 	n := newNode(t, 1)
 	n.topic("u", 2, 1)
-	n.Groups = obligingGroups{} // Which has offsets of t still.
+	n.Groups = obligingGroups{} // It still has offsets of t, which does not exist here.
 	want = `{Groups:[{Group:"g" Topics:[{TopicID:id2 Partitions:[{Offset:5}]}]}]}`
 	if diff := cmp.Diff(want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// TestOffsetFetchOfNoTopics: an empty list is none, and not all as null is.
+// TestOffsetFetchOfNoTopics checks that an empty topic list returns no offsets. Only a null list
+// means all topics.
 func TestOffsetFetchOfNoTopics(t *testing.T) {
 	for version := int16(2); version < 8; version++ {
 		if got := shownAll(ask(t, rightsNode(t), oldFetching(version, []kmsg.OffsetFetchRequestTopic{}))); got != "{}" {
@@ -86,7 +88,7 @@ func TestOffsetFetchOfNoTopics(t *testing.T) {
 	}
 }
 
-// failingGroups is a group coordinator that no shard answers for.
+// failingGroups is a group coordinator whose CallShard fails with err.
 type failingGroups struct {
 	groupsOf
 	err error
@@ -94,8 +96,9 @@ type failingGroups struct {
 
 func (g failingGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
 
-// TestOffsetFetchOfNoCoordinator is case G19: a group's error is where clients of
-// each version look for it, which below 2 is every partition.
+// TestOffsetFetchOfNoCoordinator checks that a coordinator error is in the field where each version
+// of OffsetFetch expects it. Before version 2, it is in every partition. It covers case G19 in
+// docs/reports/0004-cases.md.
 func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 2)
@@ -139,7 +142,8 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 	}
 }
 
-// knowingGroups knows one member, "m", and has offset 5 of every partition.
+// knowingGroups is a group coordinator for OffsetFetch. It knows only the member "m", and returns
+// offset 5 for every partition.
 type knowingGroups struct{ groupsOf }
 
 func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
@@ -164,8 +168,9 @@ func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error)
 	return resp, nil
 }
 
-// TestOffsetFetchOfUnknownIDs: what the group says of the member stands alone, also
-// where it has no topic left to answer for, and topics that are not there come last.
+// TestOffsetFetchOfUnknownIDs checks that the error for an unknown member replaces all topics in the
+// response, even if no requested topic id exists. For a known member, the unknown topic ids come
+// last.
 func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
@@ -200,7 +205,8 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 	}
 }
 
-// deletingGroups deletes whatever offset it is asked to, of groups but "none".
+// deletingGroups is a group coordinator that accepts every OffsetDelete request, except for the
+// unknown group "none".
 type deletingGroups struct{ groupsOf }
 
 func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
@@ -220,7 +226,7 @@ func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, er
 	return resp, nil
 }
 
-// TestOffsetDelete: each topic has one entry in the response, whether the broker or the
+// TestOffsetDelete checks that each topic has one entry in the response, whether the broker or the
 // coordinator answered for its partitions. An unknown group gets only a top-level error.
 func TestOffsetDelete(t *testing.T) {
 	n := newNode(t, 1)
@@ -266,9 +272,9 @@ func TestOffsetDelete(t *testing.T) {
 	}
 }
 
-// TestManyTopicsAreMergedInTime: a request may name very many topics, and each of them
-// must not be looked for among all others. With half as many that took 5 to 20
-// seconds; the test would run for minutes.
+// TestManyTopicsAreMergedInTime sends offset requests with very many topics, to expose quadratic time
+// in building the response. The test has no time limit, but it would run for minutes: a quadratic
+// version took 5 to 20 seconds for half as many topics.
 func TestManyTopicsAreMergedInTime(t *testing.T) {
 	const topics = maxElements / 3
 	commit := kmsg.NewPtrTxnOffsetCommitRequest()

@@ -11,7 +11,8 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestGroupCluster: what the group coordinator sees of the cluster.
+// TestGroupCluster checks the topics, racks and group configs that the group coordinator gets with a
+// request.
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
 	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
@@ -54,7 +55,7 @@ func TestGroupCluster(t *testing.T) {
 		}
 		break
 	}
-	if got := c.GroupConfig("g"); len(got) != 1 || got["consumer.session.timeout.ms"] != "45000" { // The lower bound of the broker.
+	if got := c.GroupConfig("g"); len(got) != 1 || got["consumer.session.timeout.ms"] != "45000" { // Raised to the broker's minimum.
 		t.Errorf("settings of g: %v", got)
 	}
 	if got := c.GroupConfig("h"); len(got) != 0 {

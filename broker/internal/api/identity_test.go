@@ -7,7 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Empty controllers elect a leader among themselves unless another controller reports a log.
+// TestControllerReportsLogBeforeAnyRegistration checks that a controller reports that it has a log
+// even if no controller is registered yet. Without that report, controllers with empty disks would
+// elect a leader among themselves.
 func TestControllerReportsLogBeforeAnyRegistration(t *testing.T) {
 	env := &HandlerEnv{
 		ClusterID: "cluster", Image: newNode(t, 1).Image,

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// listed is what ListOffsets answers for one partition.
+// listed is the result of ListOffsets for one partition.
 type listed struct {
 	Code              int16
 	Offset, Timestamp int64
@@ -31,7 +31,8 @@ func askOffset(t *testing.T, n *node1, version int16, topic string, timestamp in
 	return listed{got.ErrorCode, got.Offset, got.Timestamp}
 }
 
-// TestListOffsets is cases F11, F13 and F17 among others.
+// TestListOffsets checks lookups by time and by each special timestamp, and their errors. It covers
+// cases F11, F13 and F17 in docs/reports/0004-cases.md.
 func TestListOffsets(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("t", 1, 1)
@@ -78,8 +79,8 @@ func TestListOffsets(t *testing.T) {
 	}
 }
 
-// TestListOffsetsTwice: a partition named twice is refused and a topic named
-// twice is not, and each is answered once.
+// TestListOffsetsTwice checks that a duplicate partition is rejected, but a duplicate topic is not.
+// Each topic and partition must appear once in the response.
 func TestListOffsetsTwice(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 3)
@@ -112,12 +113,14 @@ func TestListOffsetsTwice(t *testing.T) {
 	}
 }
 
-// TestOffsetForLeaderEpoch is case F15.
+// TestOffsetForLeaderEpoch checks the end offsets of the current, an older and an unknown leader
+// epoch, and the errors for a wrong CurrentLeaderEpoch. It covers case F15 in
+// docs/reports/0004-cases.md.
 func TestOffsetForLeaderEpoch(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
 	n.fill("t", 0, "a", "b")
-	for version := int16(1); version <= 4; version++ { // Version 0 does not tell the epoch.
+	for version := int16(1); version <= 4; version++ { // The response of version 0 has no epoch.
 		for name, tc := range map[string]struct {
 			current, epoch int32
 			code           int16
@@ -146,7 +149,9 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 	}
 }
 
-// TestDeleteRecords is cases A21, F21 and ST07.
+// TestDeleteRecords checks which offsets and topics DeleteRecords accepts, and that Fetch and Produce
+// work after all records are deleted. It covers cases A21, F21 and ST07 in
+// docs/reports/0004-cases.md.
 func TestDeleteRecords(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.topic("t", 1, 1)
@@ -190,8 +195,8 @@ func TestDeleteRecords(t *testing.T) {
 	}
 }
 
-// TestDeleteRecordsTwice: of a partition that is named more than once, what is said
-// last is done, and each topic and partition is answered once.
+// TestDeleteRecordsTwice checks that the last offset wins if a request names a partition more than
+// once. Each topic and partition must appear once in the response.
 func TestDeleteRecordsTwice(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)
@@ -219,8 +224,8 @@ func TestDeleteRecordsTwice(t *testing.T) {
 	}
 }
 
-// TestDeleteRecordsWaitsForReplicas: a live replica that does not follow keeps the
-// answer until the time is up.
+// TestDeleteRecordsWaitsForReplicas checks that DeleteRecords times out if a live follower does not
+// advance its log start offset.
 func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
@@ -242,7 +247,9 @@ func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 	})
 }
 
-// TestDescribeProducers is the idempotent half of case T15.
+// TestDescribeProducers checks the reported state of an idempotent producer, and the errors for
+// remote, unknown and invalid topics. It covers the non-transactional part of case T15 in
+// docs/reports/0004-cases.md.
 func TestDescribeProducers(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("t", 1, 1)

@@ -25,7 +25,8 @@ func toldTopics(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got [
 	return got
 }
 
-// TestMetadataOfTopics: topics by name or by id, each once, and requests that are neither.
+// TestMetadataOfTopics checks Metadata requests that select topics by name, by id, by both or by
+// neither. A duplicate topic must appear once in the response.
 func TestMetadataOfTopics(t *testing.T) {
 	id := func(n byte) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{TopicID: [16]byte{n, 0xee}} }
 	name := func(s string) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{Topic: &s} }
@@ -59,8 +60,8 @@ func TestMetadataOfTopics(t *testing.T) {
 	}
 }
 
-// TestMetadataCreates: a missing topic is made if client and broker want it, and what
-// comes of that is told.
+// TestMetadataCreates checks that a missing topic is created only if both the client and the broker
+// allow it, and that the response reports the result.
 func TestMetadataCreates(t *testing.T) {
 	makes := func(n *node1, err error) func(context.Context, string, ControllerSender) error {
 		return func(_ context.Context, topic string, _ ControllerSender) error {
@@ -73,7 +74,7 @@ func TestMetadataCreates(t *testing.T) {
 	for name, tc := range map[string]struct {
 		version int16
 		allowed bool
-		create  bool // What the broker is set to.
+		create  bool // Whether the broker creates topics automatically.
 		err     error
 		want    string
 	}{
@@ -96,7 +97,8 @@ func TestMetadataCreates(t *testing.T) {
 	}
 }
 
-// TestMetadataNotesWhoIsMisled: of this broker's own address.
+// TestMetadataNotesWhoIsMisled checks that Metadata calls HandlerEnv.Misled if this broker advertises
+// its loopback address to a remote client.
 func TestMetadataNotesWhoIsMisled(t *testing.T) {
 	at := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
 	n := newNode(t, 2)
@@ -115,8 +117,8 @@ func TestMetadataNotesWhoIsMisled(t *testing.T) {
 	}
 }
 
-// TestDescribeTopicPartitions is case O17: pages tell each partition once, and a
-// cursor that cannot be is refused for each topic.
+// TestDescribeTopicPartitions checks that pagination returns each partition once, and that an invalid
+// cursor fails every requested topic. It covers case O17 in docs/reports/0004-cases.md.
 func TestDescribeTopicPartitions(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("a", 1, 3)
@@ -131,7 +133,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 		limit  int32
 		want   []place
 		next   *place
-		code   int16 // Of every topic.
+		code   int16 // The expected error code of every topic.
 	}{
 		"both":                             {[]string{"c", "a"}, nil, 10, []place{{"a", 0}, {"a", 1}, {"a", 2}, {"c", 0}, {"c", 1}}, nil, 0},
 		"a page ends in a topic":           {[]string{"a", "c"}, nil, 2, []place{{"a", 0}, {"a", 1}}, &place{"a", 2}, 0},

@@ -20,9 +20,13 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// otherNode is node 1 beside node 2, which is fenced, node 3, which clients of this
-// listener do not reach, and node 4, which is well; each leads a topic of its number,
-// whose replicas all of them are. Nobody has heard of node 5.
+// otherNode returns broker 1 of this cluster:
+//   - Broker 2 is fenced.
+//   - Broker 3 lacks the PLAINTEXT listener, which the test's clients use.
+//   - Broker 4 is healthy.
+//   - Broker 5 is not registered.
+//
+// Broker N leads the topic "ofN", which has replicas on all five brokers.
 func otherNode(t *testing.T) *node1 {
 	n := newNode(t, 1)
 	for id, listener := range map[int32]string{2: "PLAINTEXT", 3: "INTERNAL", 4: "PLAINTEXT"} {
@@ -44,9 +48,9 @@ func otherNode(t *testing.T) *node1 {
 	return n
 }
 
-// TestLeadersThatAreNotReached: what is told of partitions whose leader is fenced, has
-// no such listener, or is not known. It is KRaftMetadataCache.java that has a fenced
-// leader, which the controller never leaves one, lead.
+// TestLeadersThatAreNotReached checks the metadata of partitions whose leader is fenced, lacks the
+// client's listener, or is not registered. A fenced leader is reported as the leader, as in Kafka's
+// KRaftMetadataCache.java, although the controller never leaves a fenced broker as a leader.
 func TestLeadersThatAreNotReached(t *testing.T) {
 	n := otherNode(t)
 	for version, listener := range map[int16]*kerr.Error{5: kerr.LeaderNotAvailable, 6: kerr.ListenerNotFound, 12: kerr.ListenerNotFound} {
@@ -90,8 +94,8 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 	}
 }
 
-// TestMetadataOfVersion0: a client of version 0 is told only of the replicas that it
-// reaches, and that there are others.
+// TestMetadataOfVersion0 checks that Metadata version 0 lists only the replicas that the client can
+// reach, and reports REPLICA_NOT_AVAILABLE if it omits any.
 func TestMetadataOfVersion0(t *testing.T) {
 	n := otherNode(t)
 	n.topic("all", 8, 1, 4, 1)
@@ -112,7 +116,8 @@ func TestMetadataOfVersion0(t *testing.T) {
 	}
 }
 
-// TestFencedBrokers: DescribeCluster lists fenced brokers only on request.
+// TestFencedBrokers checks that DescribeCluster lists fenced brokers only on request, and that it
+// rejects wrong endpoint types.
 func TestFencedBrokers(t *testing.T) {
 	n := otherNode(t)
 	for asked, want := range map[bool]string{false: "1 4", true: "1 2 fenced 4"} {
@@ -139,8 +144,8 @@ func TestFencedBrokers(t *testing.T) {
 	}
 }
 
-// TestContact: admin requests go to this broker, to another where clients do not reach
-// this one, or nowhere.
+// TestContact checks which broker is reported to clients as the controller. It is this broker if it
+// has the client's listener, otherwise another broker that has it, otherwise -1.
 func TestContact(t *testing.T) {
 	n := otherNode(t)
 	im := n.image()
@@ -181,7 +186,8 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 	}
 }
 
-// TestLeaderHints: leader hints include the leader's address, once for each broker.
+// TestLeaderHints checks the leader hint of each partition. The response must have the address of
+// each reachable leader exactly once.
 func TestLeaderHints(t *testing.T) {
 	n := otherNode(t)
 	v := n.newPartitionLookup(callOf(kmsg.NewPtrMetadataRequest()))
@@ -202,8 +208,8 @@ func TestLeaderHints(t *testing.T) {
 	}
 }
 
-// TestReached: without an advertised address, this broker advertises the address that the
-// client connected to. The addresses of other brokers do not change.
+// TestReached checks that a broker without a configured advertised address advertises the address
+// that the client connected to. The addresses of other brokers must not change.
 func TestReached(t *testing.T) {
 	n := otherNode(t)
 	n.Reached = func(listener string) bool { return listener == "PLAINTEXT" }
@@ -226,7 +232,8 @@ func TestReached(t *testing.T) {
 	}
 }
 
-// TestMisled: someone is told only if a client on another machine is sent to its own.
+// TestMisled checks that HandlerEnv.Misled is called only if a loopback address is advertised to a
+// client on another machine.
 func TestMisled(t *testing.T) {
 	at := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
 	for name, tc := range map[string]struct {
@@ -252,7 +259,7 @@ func TestMisled(t *testing.T) {
 			t.Errorf("%s: %v", name, told)
 		}
 	}
-	new(HandlerEnv).warnIfLoopbackAdvertised(&Conn{}, "localhost") // HandlerEnv.Misled is nil.
+	new(HandlerEnv).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Must not panic if HandlerEnv.Misled is nil.
 }
 
 func TestHost(t *testing.T) {
@@ -265,7 +272,7 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// brokenReplicas has none of the partitions that the image has, for a reason.
+// brokenReplicas is a ReplicaManager whose partitions and log directory all fail with err.
 type brokenReplicas struct {
 	ReplicaManager
 	err error
@@ -281,8 +288,8 @@ func (b brokenReplicas) Partitions() iter.Seq[*replica.Partition] {
 	panic("a directory that cannot be read")
 }
 
-// TestPartitionsThatAreNotHere: what is answered about partitions that the image has and
-// this broker does not, and of those whose disk has failed.
+// TestPartitionsThatAreNotHere checks each API's error code for a partition that is in the metadata
+// but not on this broker, and for a partition whose disk has failed.
 func TestPartitionsThatAreNotHere(t *testing.T) {
 	elsewhere, offline := &replica.UnknownPartitionError{}, &replica.OfflineError{Err: errors.New("no disk")}
 	for name, tc := range map[string]struct{ elsewhere, offline *kerr.Error }{
@@ -292,9 +299,9 @@ func TestPartitionsThatAreNotHere(t *testing.T) {
 		"OffsetForLeaderEpoch": {kerr.NotLeaderForPartition, kerr.KafkaStorageError},
 		"DeleteRecords":        {kerr.NotLeaderForPartition, kerr.KafkaStorageError},
 		"DescribeProducers":    {kerr.NotLeaderForPartition, kerr.KafkaStorageError},
-		// Its group's partition is meant.
+		// Here the failing partition is the group's partition of __consumer_offsets.
 		"TxnOffsetCommit": {kerr.NotCoordinator, kerr.NotCoordinator},
-		// For Kafka one that is offline is none.
+		// Kafka treats an offline partition as unknown here.
 		"WriteTxnMarkers by a broker": {kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition},
 	} {
 		for err, want := range map[error]*kerr.Error{elsewhere: tc.elsewhere, offline: tc.offline} {

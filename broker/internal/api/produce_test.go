@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// produced is what a client reads of a partition.
+// produced is the error code and base offset of one partition in a Produce response.
 type produced struct {
 	Code int16
 	Base int64
@@ -113,8 +113,8 @@ func TestProduceFailsByPartition(t *testing.T) {
 	})
 }
 
-// TestProduceSaysWhichRecords is case P05: all bad records of a batch are named,
-// and a bad timestamp among them decides the code.
+// TestProduceSaysWhichRecords checks that the response names every invalid record of a batch, not
+// only the first. It covers case P05 in docs/reports/0004-cases.md.
 func TestProduceSaysWhichRecords(t *testing.T) {
 	n := newNode(t, 1)
 	cfg := n.topicConfig("")
@@ -150,9 +150,9 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 	}
 }
 
-// TestIdempotentProduce is cases P07 and P09: an unknown producer may begin
-// anywhere, a batch sent again is answered with its first offset, and one that
-// is too old or from the future is not.
+// TestIdempotentProduce checks that a retry of one of the last five batches gets its original offset.
+// An older batch, a gap in the sequence numbers and an old producer epoch must be rejected. It covers
+// cases P07 and P09 in docs/reports/0004-cases.md.
 func TestIdempotentProduce(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -219,8 +219,8 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 	}
 }
 
-// TestCutTransactionalBatchNeedsNoId: a truncated batch fails only its own partition. The
-// broker does not check whether it is transactional.
+// TestCutTransactionalBatchNeedsNoId checks that a truncated batch fails only its own partition. The
+// broker does not check whether such a batch is transactional.
 func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)
@@ -256,8 +256,8 @@ func TestProduceNeedsTheRight(t *testing.T) {
 	}
 }
 
-// TestProduceWithoutAcks is case P01: no answer, the record is in the log, and an
-// error closes the connection.
+// TestProduceWithoutAcks checks that with acks=0 the broker appends the record and sends no response,
+// and that it closes the connection on an error. It covers case P01 in docs/reports/0004-cases.md.
 func TestProduceWithoutAcks(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
@@ -274,8 +274,8 @@ func TestProduceWithoutAcks(t *testing.T) {
 	}
 }
 
-// TestProduceWaitsForReplicas: with a follower in sync that does not fetch,
-// acks=all times out with the records in the log, and acks=1 does not wait.
+// TestProduceWaitsForReplicas uses an in-sync follower that does not fetch. It checks that acks=1
+// does not wait, and that acks=all times out but leaves its records in the log.
 func TestProduceWaitsForReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
@@ -325,9 +325,9 @@ func TestProduceReservesForManyPartitions(t *testing.T) {
 	}
 }
 
-// TestWhatIsToldOfARefusedBatch holds details that Apache Kafka 4.2 was seen to
-// answer: the log's start comes only with what the log itself found wrong, and a
-// message only with faults of single records.
+// TestWhatIsToldOfARefusedBatch checks details of Produce errors that were observed with Apache Kafka
+// 4.2. An error has the log start offset only if the log's own validation rejected the batch. It has
+// a message only if individual records are invalid.
 func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -358,7 +358,8 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	}
 }
 
-// askArriving serves a request whose body arrives while it is served.
+// askArriving serves a Produce request whose body is streamed to the handler, and returns the results
+// of the first topic.
 func askArriving(t *testing.T, n *node1, req *kmsg.ProduceRequest, body []byte) ([]produced, error) {
 	t.Helper()
 	call := callOf(req)
@@ -392,7 +393,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		req  *kmsg.ProduceRequest
-		cut  int // Bytes that do not arrive.
+		cut  int // The number of bytes missing from the end of the request.
 		want []produced
 		fail bool
 		ends [3]int64
@@ -421,8 +422,9 @@ func withTxn(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 	return req
 }
 
-// TestRefusedBatch: what the log or its state of producers found wrong comes with the
-// start of the log, and faults of single records with what is wrong with each.
+// TestRefusedBatch checks the Produce result for each append error. Only errors from validation, the
+// producer state and the ISR check before the append include the log start offset. Only errors of
+// individual records include a message and record errors.
 func TestRefusedBatch(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
@@ -464,8 +466,8 @@ func TestRefusedBatch(t *testing.T) {
 	}
 }
 
-// TestProduceTellsWhereItIs: an append is answered with its offset, the time that the
-// log gave it, and the log's start.
+// TestProduceTellsWhereItIs checks that a successful Produce returns the base offset, the log append
+// time and the log start offset.
 func TestProduceTellsWhereItIs(t *testing.T) {
 	n := newNode(t, 1)
 	cfg := n.topicConfig("t")

@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// busyTxns is a coordinator that answers the first questions with codes, and then that
-// all is well. It notes when it was asked, and what.
+// busyTxns is a transaction coordinator that answers its first calls with the error codes in codes,
+// and later calls with success. It records the time and the request of each call.
 type busyTxns struct {
 	obligingTxns
 	began time.Time
@@ -58,8 +58,9 @@ func millis(n ...int) (out []time.Duration) {
 	return out
 }
 
-// TestProduceAsksAgain: while the transaction before is still ending the coordinator is
-// asked again, from version 12 on, every retry.backoff.ms for retry.backoff.max.ms.
+// TestProduceAsksAgain checks that from Produce version 12 on, the broker retries while the
+// coordinator answers CONCURRENT_TRANSACTIONS. It waits add.partitions.to.txn.retry.backoff.ms
+// between attempts, and stops after add.partitions.to.txn.retry.backoff.max.ms.
 func TestProduceAsksAgain(t *testing.T) {
 	busy := kerr.ConcurrentTransactions.Code
 	for name, tc := range map[string]struct {
@@ -79,7 +80,7 @@ func TestProduceAsksAgain(t *testing.T) {
 		}, slices.Repeat([]int16{busy}, 9), millis(0, 7, 14, 21), busy},
 		"not at all, as it is set": {12, map[string]string{"add.partitions.to.txn.retry.backoff.max.ms": "0"}, []int16{busy}, millis(0), busy},
 		"another reason":           {12, nil, []int16{kerr.InvalidTxnState.Code}, millis(0), kerr.InvalidTxnState.Code},
-		// A producer that has added its partitions itself repeats the request.
+		// Before version 12, the producer adds its partitions itself, and it also does the retry.
 		"version 11": {11, nil, []int16{busy}, millis(0), kerr.NotEnoughReplicas.Code},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -100,7 +101,7 @@ func TestProduceAsksAgain(t *testing.T) {
 	}
 }
 
-// TestProduceStopsAskingWithItsClient: Produce stops waiting for the coordinator when the
+// TestProduceStopsAskingWithItsClient checks that Produce stops waiting for the coordinator when the
 // client disconnects.
 func TestProduceStopsAskingWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -119,8 +120,9 @@ func TestProduceStopsAskingWithItsClient(t *testing.T) {
 	})
 }
 
-// TestWhatIsAskedOfTheCoordinator: leaders verify that partitions were added, or add
-// them; with verification off they ask only to add; and they ask once.
+// TestWhatIsAskedOfTheCoordinator checks that the leader calls the transaction coordinator only for
+// the first Produce of a transaction. Before version 12 the call verifies the partitions, and is
+// skipped if verification is off. From version 12 on it adds the partitions.
 func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 	off := map[string]string{"transaction.partition.verification.enable": "false"}
 	for name, tc := range map[string]struct {
@@ -167,8 +169,8 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 	}
 }
 
-// TestProduceOfTwoEpochs: a request of several epochs of a producer is refused as one of
-// several producers is.
+// TestProduceOfTwoEpochs checks that a request with two epochs of one producer is rejected like a
+// request with two producers.
 func TestProduceOfTwoEpochs(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)
@@ -190,8 +192,8 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 	}
 }
 
-// TestProduceEntersOnlyWhatIsHere: Produce does not add other brokers' partitions or
-// internal topics to a transaction.
+// TestProduceEntersOnlyWhatIsHere checks that Produce does not add other brokers' partitions,
+// internal topics or unknown topics to a transaction.
 func TestProduceEntersOnlyWhatIsHere(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("elsewhere", 1, 1, 2)
@@ -212,8 +214,8 @@ func TestProduceEntersOnlyWhatIsHere(t *testing.T) {
 	}
 }
 
-// TestTxnOffsetCommitThatDoesNotEnter: offsets are not handed to the group when its
-// partition did not come into the transaction.
+// TestTxnOffsetCommitThatDoesNotEnter checks that the offsets do not reach the group coordinator if
+// the group's partition of __consumer_offsets cannot be verified or added to the transaction.
 func TestTxnOffsetCommitThatDoesNotEnter(t *testing.T) {
 	for version, tc := range map[int16]struct{ from, want *kerr.Error }{
 		1: {kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable},
@@ -250,8 +252,8 @@ func TestTxnOffsetCommitThatDoesNotEnter(t *testing.T) {
 	}
 }
 
-// TestFencedOfOldVersions: producers that do not know PRODUCER_FENCED are told
-// INVALID_PRODUCER_EPOCH.
+// TestFencedOfOldVersions checks that request versions before 2 get INVALID_PRODUCER_EPOCH instead of
+// PRODUCER_FENCED.
 func TestFencedOfOldVersions(t *testing.T) {
 	for version := int16(0); version <= 3; version++ {
 		want := kerr.ProducerFenced.Code

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// drawProduce draws a request of any shape.
+// drawProduce generates a random Produce request.
 func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = rapid.Int16Range(3, 13).Draw(t, "version")
@@ -33,7 +33,7 @@ func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 			part := kmsg.NewProduceRequestTopicPartition()
 			part.Partition = rapid.Int32().Draw(t, "index")
 			switch rapid.IntRange(0, 5).Draw(t, "records") {
-			case 0: // Null.
+			case 0: // Null records.
 			case 1:
 				part.Records = []byte{}
 			default:
@@ -46,7 +46,7 @@ func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 	return req
 }
 
-// readProduce reads a request as the handler does, and makes kmsg's of it.
+// readProduce decodes a Produce request with the handler's reader, and converts it to kmsg's type.
 func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, error) {
 	r := newProduceRequestReader(in, version)
 	var q produceRequest
@@ -71,8 +71,8 @@ func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, err
 	return req, r.err
 }
 
-// TestProduceReaderAgreesWithKmsg reads requests both ways, in memory and as
-// they arrive.
+// TestProduceReaderAgreesWithKmsg checks that the handler's reader correctly decodes requests that
+// kmsg has encoded, both from memory and from a stream.
 func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		req := drawProduce(t)
@@ -94,11 +94,10 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 	})
 }
 
-// arriving is a body as a connection's reader hands it out, a few bytes at a
-// time.
+// arriving returns body as the stream of a connection that delivers one byte for each read.
 func arriving(body []byte) RequestBodyStream {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(10+len(body)))
-	frame = append(frame, make([]byte, 10)...) // Key 0: Produce.
+	frame = append(frame, make([]byte, 10)...) // A header with API key 0, which is Produce.
 	r := protocol.NewFrameReader(iotest.OneByteReader(bytes.NewReader(append(frame, body...))), new(protocol.BufferPool), nil)
 	if _, err := r.NextFrame(protocol.FrameSizeLimits{}.WithDefaults(), true); err != nil {
 		panic(err)
@@ -110,7 +109,8 @@ func arriving(body []byte) RequestBodyStream {
 	return r
 }
 
-// TestProduceResponseAsKmsgReadsIt encodes results and decodes them with kmsg.
+// TestProduceResponseAsKmsgReadsIt checks that this package encodes random Produce responses to the
+// same bytes as kmsg.
 func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		req := drawProduce(t)
@@ -139,7 +139,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 	})
 }
 
-// drawResult draws the result of a partition, and returns it as kmsg has it.
+// drawResult fills p with a random result, and returns the same result as kmsg's type.
 func drawResult(t *rapid.T, version int16, p *producePartitionResult) kmsg.ProduceResponseTopicPartition {
 	p.code = rapid.SampledFrom([]int16{0, 3, 6, 87}).Draw(t, "code")
 	p.baseOffset = rapid.Int64().Draw(t, "base")
@@ -189,9 +189,9 @@ func brokersOfProduce(nodes []brokerAddress) (brokers []kmsg.ProduceResponseBrok
 	return brokers
 }
 
-// FuzzProduceReader holds the reader to kmsg on any bytes: it must refuse what
-// kmsg refuses and read the same from what it takes, never count what is not
-// there, and never panic.
+// FuzzProduceReader compares the handler's reader with kmsg on arbitrary bytes. The reader must
+// reject everything that kmsg rejects, and must decode accepted input as kmsg does. It must never
+// panic, or count more topics or partitions than fit into the input.
 func FuzzProduceReader(f *testing.F) {
 	for _, v := range []int16{3, 8, 9, 12, 13} {
 		req := kmsg.NewPtrProduceRequest()
@@ -223,15 +223,15 @@ func FuzzProduceReader(f *testing.F) {
 		switch {
 		case err == nil && kmsgErr != nil:
 			t.Fatalf("took what kmsg refuses: %v", kmsgErr)
-		case err != nil: // kmsg takes some negative lengths for null.
+		case err != nil: // The reader may be stricter: kmsg reads some negative lengths as null.
 		case !bytes.Equal(got.AppendTo(nil), req.AppendTo(nil)) && !tagged(req):
 			t.Fatalf("read %x of %x", got.AppendTo(nil), req.AppendTo(nil))
 		}
 	})
 }
 
-// tagged says whether a request has tagged fields, which our reader drops and
-// kmsg keeps.
+// tagged reports whether a request has unknown tagged fields. The handler's reader drops them, but
+// kmsg keeps them.
 func tagged(req *kmsg.ProduceRequest) bool {
 	n := req.UnknownTags.Len()
 	for _, t := range req.Topics {

@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestOnlyBrokersGetRecordTimes checks the tagged field that package lag adds to ListOffsets.
+// TestOnlyBrokersGetRecordTimes checks the tagged field that package lag adds to ListOffsets. Only a
+// well-formed query with the CLUSTER_ACTION permission may get record timestamps.
 func TestOnlyBrokersGetRecordTimes(t *testing.T) {
 	const tag, queryBytes = 0x4d4c, 28
 	for name, tc := range map[string]struct {

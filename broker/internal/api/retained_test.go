@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// A few bytes of a request become much of an answer: there is a bound on how many
-// things a request may name, and the bound itself is served.
+// TestTooManyElements checks that a request may have maxElements array elements, but no more. The
+// limit exists because a few bytes of a request can cause a large response.
 func TestTooManyElements(t *testing.T) {
 	lookUp := kmsg.NewPtrMetadataRequest()
 	lookUp.Version = 13
@@ -56,8 +56,8 @@ func TestTooManyElements(t *testing.T) {
 	}
 }
 
-// What an answer holds is counted while it is made, and a connection that has no
-// memory for it ends.
+// TestCharge checks that reserveResponseMemory reserves twice the size of each piece of a response,
+// and returns the error when the reservation is refused.
 func TestCharge(t *testing.T) {
 	var asked int64
 	refused := errors.New("no memory")
@@ -80,7 +80,7 @@ func TestCharge(t *testing.T) {
 	}
 }
 
-// tellingGroups is a coordinator with much to tell of each group.
+// tellingGroups is a group coordinator that returns very large responses.
 type tellingGroups struct{ obligingGroups }
 
 var muchToTell = strings.Repeat("x", chargeStep)
@@ -96,8 +96,8 @@ func (g tellingGroups) CallShard(ctx context.Context, name string, in any) (any,
 	return out, err
 }
 
-// TestAnswersAreCharged: answers that may be far larger than their questions are counted
-// while they are made, and end when there is no memory for them.
+// TestAnswersAreCharged checks the APIs whose responses can be much larger than their requests. Each
+// must reserve memory while it builds the response, and must stop if the reservation is refused.
 func TestAnswersAreCharged(t *testing.T) {
 	configs := kmsg.NewPtrDescribeConfigsRequest()
 	configs.Version = 4
@@ -126,7 +126,7 @@ func TestAnswersAreCharged(t *testing.T) {
 			}
 		}
 		call := callOf(req)
-		call.charged = chargeStep / 2 // Of which the names of topics take the rest.
+		call.charged = chargeStep / 2 // The response itself must add the rest of a chargeStep.
 		if name == "ListConfigResources" {
 			call.charged = chargeStep - 10_000
 		}
@@ -144,7 +144,8 @@ func TestAnswersAreCharged(t *testing.T) {
 	}
 }
 
-// TestChargeAtItsBound asks for memory when exactly a step has come together.
+// TestChargeAtItsBound checks that memory is reserved when the unreserved bytes reach exactly
+// chargeStep, and not one byte earlier.
 func TestChargeAtItsBound(t *testing.T) {
 	piece := kmsg.NewDescribeConfigsResponseResource()
 	each := 2 * totalMemoryBytes(&piece)

@@ -21,18 +21,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// rightsRow is one request, and what a client is answered that has all the rights to
-// it or lacks some. A right is written "READ TOPIC t".
+// rightsRow is one request with its expected responses for different sets of permissions. A
+// permission is written as "READ TOPIC t", and a set separates its permissions with "; ".
 type rightsRow struct {
 	name string
 	req  func() kmsg.Request
-	// suffice are sets of rights, each of which is enough, without any other, for the
-	// answer served.
+	// suffice lists sets of permissions. Each set alone is enough to get the response in served.
 	suffice []string
 	served  string
 	without []lacking
-	// operations says that the answer tells of all operations on a topic whether the
-	// client may, which TestAuthorizedOperations looks at instead.
+	// operations is true if the response has the authorized operations of topics. TestRights ignores
+	// that field, because TestAuthorizedOperations checks it.
 	operations bool
 
 	principal    string // Empty for an anonymous client.
@@ -47,14 +46,14 @@ func (r rightsRow) newCall() *RawRequest {
 	return call
 }
 
-// lacking is what a client is answered that has every right but these.
+// lacking is the expected response for a client that has every permission except those in rights.
 type lacking struct{ rights, want string }
 
-// rightsTable is every route and every right that its handler asks for. The answers are
-// as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
+// rightsTable covers every route, and every permission that its handler checks. The expected
+// responses follow Kafka's classes KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager.
 var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfShareSessions, rightsOfShareGroups, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
-// rightsIn takes a list of rights apart.
+// rightsIn splits a list of permissions that are separated by "; ".
 func rightsIn(list string) []string {
 	if list == "" {
 		return nil
@@ -64,8 +63,9 @@ func rightsIn(list string) []string {
 
 var operationsTold = regexp.MustCompile(` AuthorizedOperations:\d+`)
 
-// TestRights asks each request of the table with all rights, with exactly those that
-// suffice, and with all but those that the row says it needs.
+// TestRights checks the response to each request of rightsTable with all permissions, with only a
+// sufficient set, and without each required set. It also fails if a handler checks a permission that
+// its row does not mention.
 func TestRights(t *testing.T) {
 	for _, row := range rightsTable {
 		t.Run(row.name, func(t *testing.T) {
@@ -132,8 +132,8 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// TestEveryRouteIsInTheTableOfRights: a new route says what is answered without the
-// rights that it takes, and its need is one of them.
+// TestEveryRouteIsInTheTableOfRights checks that every route has a row in rightsTable, and that its
+// rows include the permission that the route declares.
 func TestEveryRouteIsInTheTableOfRights(t *testing.T) {
 	rights := map[int16]string{}
 	for _, row := range rightsTable {
@@ -151,7 +151,7 @@ func TestEveryRouteIsInTheTableOfRights(t *testing.T) {
 	}
 }
 
-// shownAll is a response as text: all fields that are not as they are by default.
+// shownAll formats a response as text. It omits the fields that have their default values.
 func shownAll(resp kmsg.Response) string {
 	return tell(reflect.ValueOf(resp).Elem())
 }
@@ -165,7 +165,7 @@ func tell(v reflect.Value) string {
 		return tell(v.Elem())
 	case reflect.String:
 		return fmt.Sprintf("%q", v.String())
-	case reflect.Array: // An id.
+	case reflect.Array: // A UUID.
 		return fmt.Sprintf("id%d", v.Index(0).Uint())
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
@@ -200,10 +200,10 @@ func tellFields(v reflect.Value) (fields []string) {
 	return fields
 }
 
-// rightsOfCluster is what is answered about the cluster and its settings.
+// rightsOfCluster has the authorization cases of requests about the whole cluster.
 var rightsOfCluster = []rightsRow{
 	{
-		name: "ApiVersions", // Open to all.
+		name: "ApiVersions", // Needs no permission.
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName = 3, "no name!"
@@ -252,7 +252,7 @@ var rightsOfCluster = []rightsRow{
 	}, `{ConfigResources:[{Name:"1" Type:4} {Name:"2" Type:4} {Name:"__consumer_offsets" Type:2} {Name:"r" Type:2} {Name:"t" Type:2} {Name:"u" Type:2}]}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("WriteTxnMarkers by a broker", "CLUSTER_ACTION", markers, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{} {Partition:1 UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{}]}]}]}`, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{CLUSTER_AUTHORIZATION_FAILED} {Partition:1 CLUSTER_AUTHORIZATION_FAILED}]} {Topic:"__consumer_offsets" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]}]}`, "ALTER"),
 	{
-		name: "DescribeCluster", // The rights that it takes are in TestAuthorizedOperations.
+		name: "DescribeCluster", // TestAuthorizedOperations covers its permission checks.
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.Version = 2
@@ -262,7 +262,8 @@ var rightsOfCluster = []rightsRow{
 	},
 }
 
-// ofCluster is the row of a request that takes a right to the cluster, or one of some.
+// ofCluster returns the row of a request that needs the operation op on the cluster. Any operation in
+// the last argument is sufficient too.
 func ofCluster(name, op string, req func() kmsg.Request, served, refused string, or ...string) rightsRow {
 	row := rightsRow{name: name, req: req, served: served}
 	all := ""
@@ -295,7 +296,7 @@ func markers() kmsg.Request {
 	return req
 }
 
-// rightsOfConfigs is what is answered about settings.
+// rightsOfConfigs has the authorization cases of the config APIs.
 var rightsOfConfigs = []rightsRow{
 	{
 		name:    "DescribeConfigs",
@@ -352,7 +353,7 @@ var rightsOfConfigs = []rightsRow{
 		},
 	},
 	{
-		// Without the right nothing is left that the controller could be asked.
+		// Without the permission, no resource remains to send to the controller.
 		name: "IncrementalAlterConfigs of a topic alone", suffice: []string{"ALTER_CONFIGS TOPIC t"},
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -364,7 +365,7 @@ var rightsOfConfigs = []rightsRow{
 	},
 }
 
-// someResources are one of each kind that has settings.
+// someResources has a resource of each type that has configs.
 var someResources = []configResource{
 	{kmsg.ConfigResourceTypeGroupConfig, "g"},
 	{kmsg.ConfigResourceTypeTopic, "t"},
@@ -374,8 +375,8 @@ var someResources = []configResource{
 	{kmsg.ConfigResourceTypeBroker, ""},
 }
 
-// alteredResources are these, and some that Kafka refuses whatever a client may do: one
-// that is named twice, and one of no kind; and brokers that are not this one.
+// alteredResources extends someResources with resources that Kafka rejects even with all permissions:
+// another broker, an invalid broker id, an unknown resource type and a duplicate topic.
 var alteredResources = append([]configResource{
 	{kmsg.ConfigResourceTypeBroker, "2"},
 	{kmsg.ConfigResourceTypeBroker, "x"},
@@ -384,8 +385,9 @@ var alteredResources = append([]configResource{
 	{kmsg.ConfigResourceTypeTopic, "twice"},
 }, someResources...)
 
-// rightsNode is node 1 of two with topics t and u, each of one record, and r, of which
-// broker 2 has a copy. Its coordinators and its controller do whatever they are asked.
+// rightsNode returns broker 1 of a cluster of two. Topics t and u have one record each, and topic r
+// has a follower on broker 2. The coordinators and the controller are stubs that accept every
+// request.
 func rightsNode(t *testing.T) *HandlerEnv {
 	n := newNode(t, 2)
 	n.topic("t", 1, 1)
@@ -416,7 +418,7 @@ func rightsNode(t *testing.T) *HandlerEnv {
 	return n.HandlerEnv
 }
 
-// obligingGroups is a coordinator of groups g and h.
+// obligingGroups is a group coordinator that accepts every request. It lists the groups g and h.
 type obligingGroups struct{}
 
 func (obligingGroups) CallAllShards(context.Context, func() any) ([]any, error) {
@@ -475,7 +477,8 @@ func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, er
 	return offsetsOf(rq.Body), nil
 }
 
-// offsetsOf answers requests about offsets, each of which is 5.
+// offsetsOf returns a successful response to a request that commits, deletes or fetches offsets.
+// Every fetched offset is 5.
 func offsetsOf(body kmsg.Request) kmsg.Response {
 	switch req := body.(type) {
 	case *kmsg.OffsetCommitRequest:
@@ -523,7 +526,8 @@ func offsetsOf(body kmsg.Request) kmsg.Response {
 	panic(fmt.Sprintf("no answer to %T", body))
 }
 
-// obligingTxns is a coordinator of transactional ids a and b.
+// obligingTxns is a transaction coordinator that accepts every request. It lists the transactional
+// ids a and b.
 type obligingTxns struct{}
 
 func (obligingTxns) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
@@ -553,7 +557,7 @@ func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error)
 	panic(fmt.Sprintf("no answer to %T", in))
 }
 
-// obligingControl is a controller.
+// obligingControl is a controller that accepts every request.
 func obligingControl(_ context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 	switch req := rq.Body.(type) {
 	case *kmsg.CreateTopicsRequest:

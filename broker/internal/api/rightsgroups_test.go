@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// rightsOfGroups is what is answered about groups.
+// rightsOfGroups has the authorization cases of the group APIs.
 var rightsOfGroups = []rightsRow{
 	{
 		name: "FindCoordinator", suffice: []string{"DESCRIBE GROUP g; DESCRIBE GROUP h"},
@@ -75,7 +75,7 @@ var rightsOfGroups = []rightsRow{
 		served: `{MemberAssignment:1 bytes}`, without: []lacking{{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED MemberAssignment:0 bytes}`}},
 	},
 	{
-		name: "SyncGroup without a protocol", // Refused before any right is asked for.
+		name: "SyncGroup without a protocol", // Rejected before authorization.
 		req: func() kmsg.Request {
 			req := kmsg.NewPtrSyncGroupRequest()
 			req.Version, req.Group, req.ProtocolType = 5, "g", kmsg.StringPtr("consumer")
@@ -189,7 +189,7 @@ func joining(version int16) kmsg.Request {
 	return req
 }
 
-// rightsOfOffsets is what is answered about how far groups have read.
+// rightsOfOffsets has the authorization cases of the APIs for committed offsets.
 var rightsOfOffsets = []rightsRow{
 	{
 		name: "OffsetCommit", suffice: []string{"READ GROUP g; READ TOPIC t; READ TOPIC u; READ TOPIC none; READ TOPIC"},
@@ -296,7 +296,7 @@ func oldFetching(version int16, topics []kmsg.OffsetFetchRequestTopic) kmsg.Requ
 	return req
 }
 
-// committing2 commits offsets of partitions 0 and 1 of topics.
+// committing2 returns an OffsetCommit request for partitions 0 and 1 of each topic.
 func committing2(version int16, topics ...string) kmsg.Request {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group, req.Generation = version, "g", -1
@@ -316,7 +316,7 @@ func committing2(version int16, topics ...string) kmsg.Request {
 	return req
 }
 
-// rightsOfTransactions is what is answered about producers and their transactions.
+// rightsOfTransactions has the authorization cases of InitProducerId and the transaction APIs.
 var rightsOfTransactions = []rightsRow{
 	{
 		name: "InitProducerId", suffice: []string{"IDEMPOTENT_WRITE CLUSTER kafka-cluster", "WRITE TOPIC"},

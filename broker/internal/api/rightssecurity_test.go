@@ -9,7 +9,7 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// securityRecords are the ACLs, users, quotas and delegation tokens of rightsNode.
+// securityRecords are the ACLs, users, quotas and delegation tokens that rightsNode creates.
 var securityRecords = []record.Record{
 	&record.AccessControlEntryRecord{ResourceType: 2, ResourceName: "t", PatternType: 4, Principal: "User:a", Host: "*", Operation: 3, PermissionType: 3},
 	&record.UserScramCredentialRecord{Name: "a", Mechanism: 2, Iterations: 4096},
@@ -24,7 +24,7 @@ const (
 	tokenFailureFields = `IssueTimestamp:-1 ExpiryTimestamp:-1 MaxTimestamp:-1 HMAC:0 bytes`
 )
 
-// fixedRequest returns a value for rightsRow.req.
+// fixedRequest returns a function that always returns req, for use as rightsRow.req.
 func fixedRequest(req kmsg.Request) func() kmsg.Request { return func() kmsg.Request { return req } }
 
 func (r rightsRow) ifNoAuthorizer(response string) rightsRow {
@@ -37,7 +37,8 @@ var (
 	describeAllTokens = fixedRequest(&kmsg.DescribeDelegationTokenRequest{Version: 2})
 )
 
-// rightsOfSecurity has the requests about SASL, ACLs, users, quotas and delegation tokens.
+// rightsOfSecurity has the authorization cases of the APIs for SASL, ACLs, users, quotas and
+// delegation tokens.
 var rightsOfSecurity = []rightsRow{
 	{name: "SaslHandshake without SASL", req: fixedRequest(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}), served: `{ILLEGAL_SASL_STATE}`},
 	{

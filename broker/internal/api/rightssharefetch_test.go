@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share"
 )
 
-// rightsOfShareSessions has the requests of a share group's members to partition leaders.
+// rightsOfShareSessions has the authorization cases of ShareFetch and ShareAcknowledge.
 var rightsOfShareSessions = []rightsRow{
 	{
 		name: "ShareFetch", suffice: []string{"READ GROUP g; READ TOPIC t"},

@@ -10,7 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// newObligingShareState returns a client for which each partition starts at offset 0 and has the lag 1.
+// newObligingShareState returns a share state client for which each partition starts at offset 0 and
+// has a lag of 1.
 func newObligingShareState(env *HandlerEnv) *sharestate.Client {
 	return sharestate.NewClient(sharestate.Options{
 		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
@@ -18,7 +19,8 @@ func newObligingShareState(env *HandlerEnv) *sharestate.Client {
 	})
 }
 
-// answerShareGroupInput answers for a share group that consumes topic t. It returns nil for other inputs.
+// answerShareGroupInput returns the coordinator's reply for a share group that consumes topic t. It
+// returns nil if the input is not about share groups.
 func answerShareGroupInput(in any) any {
 	if rq, ok := in.(group.ClientRequest); ok {
 		in = rq.Body
@@ -47,7 +49,7 @@ func answerShareGroupInput(in any) any {
 	return nil
 }
 
-// rightsOfShareGroups is what is answered about share groups and their states.
+// rightsOfShareGroups has the authorization cases of the APIs for share groups and their state.
 var rightsOfShareGroups = []rightsRow{
 	{
 		name: "ShareGroupHeartbeat", suffice: []string{"READ GROUP g; DESCRIBE TOPIC t"},

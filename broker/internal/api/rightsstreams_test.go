@@ -7,7 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 
-// fillStreamsResponse returns the reply of a streams group that reads t, and whose changelog u is missing.
+// fillStreamsResponse returns the coordinator's reply for a streams group that reads topic t, and
+// whose changelog topic u is missing.
 func fillStreamsResponse(resp kmsg.Response) any {
 	changelogs := []kmsg.TopicInfo{{Topic: "u"}}
 	switch resp := resp.(type) {

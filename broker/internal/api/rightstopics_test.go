@@ -6,7 +6,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// rightsOfTopics is what is answered about topics.
+// rightsOfTopics has the authorization cases of the APIs that describe, create, extend and delete
+// topics.
 var rightsOfTopics = []rightsRow{
 	{
 		name: "Metadata by name", suffice: []string{"DESCRIBE TOPIC t; DESCRIBE TOPIC u"},
@@ -171,7 +172,7 @@ func metadataOf(version int16, topics ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// rightsOfRecords is what is answered about what is in topics.
+// rightsOfRecords has the authorization cases of the APIs that access partition logs.
 var rightsOfRecords = []rightsRow{
 	{
 		name: "Produce", suffice: []string{"WRITE TOPIC t; WRITE TOPIC u"},
@@ -308,7 +309,7 @@ var rightsOfRecords = []rightsRow{
 	},
 }
 
-// producing2 is a request that produces a record to t and one to u.
+// producing2 returns a Produce request with one record for topic t and one for topic u.
 func producing2(txn *string, m batch.HeaderFields) *kmsg.ProduceRequest {
 	req := produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x"))
 	req.TransactionID = txn
@@ -316,7 +317,7 @@ func producing2(txn *string, m batch.HeaderFields) *kmsg.ProduceRequest {
 	return req
 }
 
-// fetching2 is a request that reads t and u.
+// fetching2 returns a Fetch request for topics t and u.
 func fetching2(version int16, replica int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.MaxBytes, req.SessionEpoch = version, replica, 1<<20, -1

@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// callOf is the call that a client's request becomes.
+// callOf encodes req as a RawRequest from an anonymous client on a PLAINTEXT listener.
 func callOf(req kmsg.Request) *RawRequest {
 	id := "test-client"
 	return &RawRequest{
@@ -27,7 +27,7 @@ func callOf(req kmsg.Request) *RawRequest {
 	}
 }
 
-// ask serves the request and decodes the answer as a client would.
+// ask serves the request and decodes the response as a client would.
 func ask(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	return serveAndDecode(t, env, callOf(req))
@@ -45,8 +45,8 @@ func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Respon
 	return resp
 }
 
-// readAnswer checks the frame around a response and decodes it in the version
-// that resp is set to.
+// readAnswer checks the size and the header of an encoded response, and decodes its body into resp.
+// The caller must have set the version of resp.
 func readAnswer(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	t.Helper()
 	frame := flatten(t, answer)
@@ -66,7 +66,7 @@ func readAnswer(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	}
 }
 
-// flatten is what goes over the wire.
+// flatten returns the bytes that the server would send for a response.
 func flatten(t *testing.T, answer EncodedResponse) []byte {
 	t.Helper()
 	var frame []byte
@@ -104,15 +104,13 @@ func TestServeRefuses(t *testing.T) {
 	}
 }
 
-// testRoute runs a handler through all that Serve does, under a key that is
-// taken for the test.
+// testRoute returns a route that serves Metadata versions 0 to 9 with the handler h.
 func testRoute(h func(context.Context, *HandlerEnv, *RawRequest, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
 	return newTypedRequestRoute(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
-// TestDecodedRequestIsTheHandlersOwn overwrites the connection's buffer after
-// the handler returned, as the next request does, and wants what the handler
-// kept unharmed.
+// TestDecodedRequestIsTheHandlersOwn checks that a decoded request shares no memory with the
+// connection's buffer, which the next request overwrites.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
 	r := newTypedRequestRoute(0, 5, nothing, func(_ context.Context, _ *HandlerEnv, _ *RawRequest, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
@@ -194,16 +192,16 @@ func TestRetained(t *testing.T) {
 		topic.Topic = kmsg.StringPtr("twelve bytes")
 		req.Topics = append(req.Topics, topic)
 	}
-	// At least a pointer to a string header and its bytes a topic, at most
-	// twice that and what append set aside.
+	// Each topic needs at least its name, a string header and its struct. The upper limit allows for
+	// twice that, and for the spare capacity of the slice.
 	if got := (totalMemoryBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
 		t.Errorf("%d bytes a topic", got)
 	}
 }
 
-// FuzzDecode holds decode to its contract for every API and version: an error
-// or a request, never a panic, and never much more memory than the factor that
-// connections set aside.
+// FuzzDecode checks that decodeRequest never panics for any API and version. The memory of a decoded
+// request must stay within about protocol.DecodeFactor times its size, because connections reserve
+// that much.
 func FuzzDecode(f *testing.F) {
 	for key := range int16(kmsg.MaxKey + 1) {
 		req := kmsg.RequestForKey(key)

@@ -18,13 +18,12 @@ func TestEveryRouteDeclaresItsRight(t *testing.T) {
 	}
 }
 
-// openToAll are the APIs that Kafka answers without asking its authorizer,
-// though only to clients that have authenticated.
+// openToAll are the APIs that Kafka serves to every authenticated client, even if it has no ACL.
 var openToAll = map[kmsg.Key]bool{
 	kmsg.GetTelemetrySubscriptions: true,
 	kmsg.PushTelemetry:             true,
-	kmsg.ListGroups:                true, // Answers with what the client may describe.
-	kmsg.DescribeCluster:           true, // Since Kafka 4.0 of the brokers only.
+	kmsg.ListGroups:                true, // Lists only the groups that the client may describe.
+	kmsg.DescribeCluster:           true, // Since Kafka 4.0, only on broker listeners.
 
 	// A user needs no ACL for its own tokens.
 	kmsg.CreateDelegationToken:   true,
@@ -33,9 +32,8 @@ var openToAll = map[kmsg.Key]bool{
 	kmsg.DescribeDelegationToken: true,
 }
 
-// controllerAPIs are those that kversion does not count among a broker's, with
-// the highest version of Kafka 4.4 (kversion's controller tables agree; the
-// test looks there first).
+// controllerAPIs has the highest Kafka 4.4 version of each API that kversion does not list for
+// brokers. The values agree with kversion's tables for controllers.
 var controllerAPIs = map[kmsg.Key]int16{
 	kmsg.BrokerRegistration:  4,
 	kmsg.BrokerHeartbeat:     2,
@@ -45,8 +43,8 @@ var controllerAPIs = map[kmsg.Key]int16{
 	kmsg.FetchSnapshot:       1,
 }
 
-// TestVersionsAreKafkas holds the table to Kafka 4.4: never a higher version,
-// which clients would then use, and never a range that no client finds.
+// TestVersionsAreKafkas checks that no route serves a higher version than Kafka 4.4, because clients
+// would use that version. It also checks that each route's version range is valid and advertised.
 func TestVersionsAreKafkas(t *testing.T) {
 	release := kversion.V4_4_0()
 	for key, r := range routes {

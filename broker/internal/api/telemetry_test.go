@@ -12,7 +12,7 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// As in Kafka, the telemetry APIs need no ACL.
+// rightsOfTelemetry has the authorization cases of the telemetry APIs. As in Kafka, they need no ACL.
 var rightsOfTelemetry = []rightsRow{
 	{
 		name: "GetTelemetrySubscriptions", req: fixedRequest(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}}),

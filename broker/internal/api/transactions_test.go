@@ -15,15 +15,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// txns is a transaction coordinator of one shard, in memory. What it owes is written
-// by the test.
+// txns is an in-memory transaction coordinator with one shard. It collects the shard's requests to
+// write markers, but does not write them.
 type txns struct {
 	mu      sync.Mutex
 	machine *coordtest.ShardSimulator
 	owed    []txn.WriteMarkersRequest
 	wants   int32
 	nextID  int64
-	err     error // If not nil, what it answers.
+	err     error // If not nil, every call fails with this error.
 }
 
 func newTxns() *txns {
@@ -115,13 +115,13 @@ func TestInitProducerID(t *testing.T) {
 	}
 }
 
-// groupsOf is a group coordinator that is asked for nothing but partitions.
+// groupsOf is a group coordinator that implements only OffsetsTopicPartition.
 type groupsOf struct{ GroupCoordinator }
 
 func (groupsOf) OffsetsTopicPartition(string) int32 { return 0 }
 
-// TestProduceWithoutCoordinator: a partition that cannot be verified is told so in a
-// way that makes clients repeat the request at once.
+// TestProduceWithoutCoordinator checks that a transactional Produce gets NOT_ENOUGH_REPLICAS if the
+// coordinator cannot verify its partition. Clients retry at once on that code.
 func TestProduceWithoutCoordinator(t *testing.T) {
 	for err, want := range map[error]*kerr.Error{
 		coordinator.ErrLoading:        kerr.NotEnoughReplicas,
@@ -141,8 +141,10 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 	}
 }
 
-// TestTxnOffsetCommitOfNoCoordinator is case T21: producers of versions 0 and 1 take
-// COORDINATOR_LOAD_IN_PROGRESS for the end, and are told another code.
+// TestTxnOffsetCommitOfNoCoordinator checks the error codes of TxnOffsetCommit when the group
+// coordinator fails. Versions 0 and 1 get COORDINATOR_NOT_AVAILABLE instead of
+// COORDINATOR_LOAD_IN_PROGRESS, because their clients treat that code as fatal. It covers case T21 in
+// docs/reports/0004-cases.md.
 func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 	for err, wants := range map[error]struct{ old, since2 *kerr.Error }{
 		coordinator.ErrLoading:        {kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress},

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// silentGroups is a coordinator of groups that answers nothing.
+// silentGroups is a group coordinator whose calls fail with err.
 type silentGroups struct {
 	groupsOf
 	err error
@@ -27,15 +27,16 @@ func (g silentGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMark
 	return g.err
 }
 
-// silentTxns is one of transactions.
+// silentTxns is a transaction coordinator whose calls fail with err.
 type silentTxns struct{ err error }
 
 func (x silentTxns) CallShard(context.Context, string, any) (any, error)      { return nil, x.err }
 func (x silentTxns) CallAllShards(context.Context, func() any) ([]any, error) { return nil, x.err }
 func (x silentTxns) FindCoordinator(context.Context, string) (int32, error)   { return 0, x.err }
 
-// unanswered are the answers to requests of rightsTable when no coordinator answers;
-// CODE stands for the reason. What needs no coordinator is answered all the same.
+// unanswered has the expected responses to requests of rightsTable when the coordinator fails. CODE
+// is a placeholder for the error code. The parts of a request that need no coordinator get their
+// usual result.
 var unanswered = map[string]string{
 	"FindCoordinator": `{Coordinators:[{Key:"g" NodeID:-1 Port:-1 COORDINATOR_NOT_AVAILABLE ErrorMessage:""} {Key:"h" NodeID:-1 Port:-1 COORDINATOR_NOT_AVAILABLE ErrorMessage:""}]}`,
 	"FindCoordinator of transactions version 1": `{COORDINATOR_NOT_AVAILABLE ErrorMessage:"The coordinator is not available." NodeID:-1 Port:-1}`,
@@ -78,8 +79,8 @@ func rowNamed(t *testing.T, name string) rightsRow {
 	return rightsRow{}
 }
 
-// TestNoCoordinator: what is answered where a coordinator loads, is another broker's, or
-// is not to be had.
+// TestNoCoordinator checks the responses when the coordinator is loading, is on another broker, or is
+// unavailable.
 func TestNoCoordinator(t *testing.T) {
 	for err, code := range map[error]string{
 		coordinator.ErrLoading:        "COORDINATOR_LOAD_IN_PROGRESS",
@@ -92,7 +93,7 @@ func TestNoCoordinator(t *testing.T) {
 				env.Groups, env.Transactions = silentGroups{err: err}, silentTxns{err}
 				want := strings.ReplaceAll(want, "CODE", code)
 				if name == "Heartbeat" && errors.Is(err, coordinator.ErrLoading) {
-					want = "{}" // The member has a whole session left when the group is there.
+					want = "{}" // The member gets a full session timeout after the group is loaded.
 				}
 				if diff := cmp.Diff(want, shownAll(serveAndDecode(t, env, rowNamed(t, name).newCall()))); diff != "" {
 					t.Errorf("when %v: %s", err, diff)
@@ -102,8 +103,8 @@ func TestNoCoordinator(t *testing.T) {
 	}
 }
 
-// TestClientIsGone: nothing is answered to a client that has left while a coordinator or
-// the controller was asked.
+// TestClientIsGone checks that a request gets no response if its client disconnects during a call to
+// a coordinator or to the controller.
 func TestClientIsGone(t *testing.T) {
 	names := []string{
 		"InitProducerId of a transactional id", "AddPartitionsToTxn", "AddPartitionsToTxn by a broker", "AddOffsetsToTxn",
@@ -130,8 +131,8 @@ func TestClientIsGone(t *testing.T) {
 	}
 }
 
-// uncontrolled are the answers to requests of rightsTable when the controller does not
-// answer; CODE stands for the reason, and TEXT for its text.
+// uncontrolled has the expected responses to requests of rightsTable when the controller fails. CODE
+// and TEXT are placeholders for the error code and its message.
 var uncontrolled = map[string]string{
 	"CreateAcls":                     `{Results:[{CODE}]}`,
 	"DeleteAcls":                     `{Results:[{CODE}]}`,
@@ -152,7 +153,8 @@ var uncontrolled = map[string]string{
 	"IncrementalAlterConfigs":        `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {CODE ResourceType:GROUP_CONFIG ResourceName:"g"} {CODE ResourceType:TOPIC ResourceName:"t"} {CODE ResourceType:BROKER ResourceName:"1"} {CODE ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"This broker's loggers have no levels of their own." ResourceType:BROKER_LOGGER ResourceName:"1"} {CODE ResourceType:BROKER}]}`,
 }
 
-// TestNoController: admin requests are refused by codes after which clients try again.
+// TestNoController checks that admin requests fail with retriable error codes when the controller is
+// unavailable.
 func TestNoController(t *testing.T) {
 	timedOut, moved := [2]string{"REQUEST_TIMED_OUT", "The request timed out."}, [2]string{"NOT_CONTROLLER", "This is not the correct controller for this cluster."}
 	for err, told := range map[error][2]string{
@@ -165,7 +167,7 @@ func TestNoController(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				env := rightsNode(t)
 				env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, err }
-				// One that may not be created, altered or deleted is refused all the same.
+				// Topics u and b are not authorized. They must keep their authorization errors.
 				a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool {
 					return !strings.HasSuffix(right, " u") && !strings.HasSuffix(right, " b") && right != "CREATE CLUSTER "+clusterName && right != "DELETE CLUSTER "+clusterName
 				}}

@@ -13,13 +13,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// sent is what a request brings to a partition: a topic, and how its batch is made.
+// sent is the topic and the batch for one partition of a Produce request.
 type sent struct {
 	topic string
 	batch batch.Batch
 }
 
-// withLength and withMagic are a batch with another field.
+// withLength overwrites the length field of b, and returns b.
 func withLength(b batch.Batch, length int32) batch.Batch {
 	binary.BigEndian.PutUint32(b[8:], uint32(length))
 	return b
@@ -30,18 +30,19 @@ func withMagic(b batch.Batch, magic int8) batch.Batch {
 	return b
 }
 
-// ofTxn is a transactional batch of a producer, the first that it sends.
+// ofTxn returns a transactional batch of the given producer, with sequence number 0.
 func ofTxn(producerID int64) batch.Batch {
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = producerID, 3, 0, true
 	return recordsOf(m, "x")
 }
 
-// cutBatch is the beginning of a batch, and twoBatches two of them.
+// cutBatch returns b without its last three bytes.
 func cutBatch(b batch.Batch) batch.Batch   { return b[:len(b)-3] }
 func twoBatches(b batch.Batch) batch.Batch { return append(b, b...) }
 
-// producingTo asks for batches to be appended, the n-th to partition n.
+// producingTo returns a Produce request that sends all[i] to partition i of its topic. id is the
+// transactional id, or empty for none.
 func producingTo(version, acks int16, id string, all ...sent) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = version, acks, 1000
@@ -56,16 +57,16 @@ func producingTo(version, acks int16, id string, all ...sent) *kmsg.ProduceReque
 	return req
 }
 
-// partlyUnreadable are requests of which something cannot be read, or may not be
-// written, and the code that each partition is answered with by Apache Kafka 4.2.
-// Client "mine" may use transactional id "id", and topics other than "deny".
+// partlyUnreadable are Produce requests with some corrupt or unauthorized batches, and the error
+// codes that Apache Kafka 4.2 returns for their partitions. The client may use the transactional id
+// "id", and every topic except "deny".
 var partlyUnreadable = map[string]struct {
 	id   string
 	sent []sent
 	want string
 }{
-	// Kafka looks at the first batch of each partition until one is transactional. What
-	// it cannot read before that has the whole request refused.
+	// Kafka reads the first batch of each partition until it finds a transactional batch. If it meets
+	// a corrupt batch during this search, it rejects the whole request.
 	"a length too small":                    {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 3)}}, "all CORRUPT_MESSAGE"},
 	"a negative length":                     {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), -3)}}, "all CORRUPT_MESSAGE"},
 	"a magic of tomorrow":                   {"", []sent{{"t", withMagic(batchOf("a"), 5)}, {"t", batchOf("b")}}, "all CORRUPT_MESSAGE"},
@@ -77,14 +78,14 @@ var partlyUnreadable = map[string]struct {
 	"before one without an id":              {"", []sent{{"t", withMagic(ofTxn(7), 5)}, {"t", ofTxn(7)}}, "all CORRUPT_MESSAGE"},
 	"no transactional one":                  {"other", []sent{{"t", batchOf("a")}, {"t", withMagic(batchOf("b"), 5)}}, "all CORRUPT_MESSAGE"},
 
-	// Behind a transactional one it looks no further before it asks for the right.
+	// After the first transactional batch, Kafka stops reading and authorizes the transactional id.
 	"behind a transactional one":  {"id", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}, {"t", withLength(ofTxn(7), 3)}}, ", CORRUPT_MESSAGE, CORRUPT_MESSAGE"},
 	"behind one without a right":  {"other", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 	"behind one without an id":    {"", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 	"a short one is a batch":      {"other", []sent{{"t", batchOf("a")}, {"t", withLength(ofTxn(7), 20)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 	"a right that nobody asks of": {"other", []sent{{"t", batchOf("a")}, {"t", batchOf("b")}}, ", "},
 
-	// The rest is the harm of its partition.
+	// Other defects of a batch fail only its own partition. Two producer ids fail the whole request.
 	"a length too large":     {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 3000)}}, ", INVALID_RECORD"},
 	"shorter than a header":  {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 20)}}, ", CORRUPT_MESSAGE"},
 	"a magic of yesterday":   {"", []sent{{"t", batchOf("a")}, {"t", withMagic(batchOf("b"), 1)}}, ", INVALID_RECORD"},
@@ -97,7 +98,7 @@ var partlyUnreadable = map[string]struct {
 	"two producers":          {"id", []sent{{"t", ofTxn(7)}, {"t", ofTxn(8)}}, "all INVALID_PRODUCER_ID_MAPPING"},
 	"two, without the right": {"other", []sent{{"t", ofTxn(7)}, {"t", ofTxn(8)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 
-	// Only what could be appended has a producer.
+	// Batches that cannot be appended do not count in the check for a second producer id.
 	"another of a topic that there is not":          {"id", []sent{{"t", ofTxn(7)}, {"none", ofTxn(8)}}, ", UNKNOWN_TOPIC_OR_PARTITION"},
 	"another of a topic that may not be written to": {"id", []sent{{"t", ofTxn(7)}, {"deny", ofTxn(8)}}, ", TOPIC_AUTHORIZATION_FAILED"},
 	"another of a partition that there is not":      {"id", []sent{{"t", ofTxn(7)}, {"u", ofTxn(8)}}, ", UNKNOWN_TOPIC_OR_PARTITION"},
@@ -105,8 +106,8 @@ var partlyUnreadable = map[string]struct {
 	"two producers of another broker's partitions":  {"id", []sent{{"r", ofTxn(7)}, {"elsewhere", ofTxn(8)}}, "all INVALID_PRODUCER_ID_MAPPING"},
 }
 
-// TestPartlyUnreadableProduce: what of a request goes down with records that cannot be
-// read, and that all or nothing of it is written then.
+// TestPartlyUnreadableProduce checks which partitions of a request fail because of a corrupt batch.
+// If the whole request fails, no record may be written.
 func TestPartlyUnreadableProduce(t *testing.T) {
 	for name, tc := range partlyUnreadable {
 		for _, version := range []int16{7, 9, 12} {
@@ -122,8 +123,8 @@ func TestPartlyUnreadableProduce(t *testing.T) {
 	}
 }
 
-// nodeWithTxn is a node whose client may use one transactional id, and a count of all
-// records in its logs.
+// nodeWithTxn returns a node whose client may use only the transactional id "id", and a function that
+// counts the records in all its logs.
 func nodeWithTxn(t *testing.T) (n *node1, logs func() int64) {
 	n = newNode(t, 2)
 	n.topic("t", 1, 3)
@@ -143,8 +144,8 @@ func nodeWithTxn(t *testing.T) (n *node1, logs func() int64) {
 	}
 }
 
-// checkPartly compares the codes of all partitions, and holds the answer to saying why if
-// one partition's fault is answered for all.
+// checkPartly compares the error codes of all partitions with want. If one partition's defect fails
+// the whole request, it also requires an error message from version 8 on.
 func checkPartly(t *testing.T, want string, resp *kmsg.ProduceResponse) {
 	t.Helper()
 	explained := want == "all CORRUPT_MESSAGE" || want == "all INVALID_PRODUCER_ID_MAPPING"
@@ -165,15 +166,17 @@ func checkPartly(t *testing.T, want string, resp *kmsg.ProduceResponse) {
 	}
 }
 
-// TestCutShortBatchNeedsNoRight: what is shorter than a header and does not even come
-// whole is in no transaction. Apache has INVALID_RECORD for it, as for all that is cut.
+// TestCutShortBatchNeedsNoRight checks that a truncated batch whose length is less than a batch
+// header does not count as transactional, so its transactional id is not authorized. The partition
+// gets CORRUPT_MESSAGE. Apache Kafka returns INVALID_RECORD, as for every truncated batch.
 func TestCutShortBatchNeedsNoRight(t *testing.T) {
 	n, _ := nodeWithTxn(t)
 	req := producingTo(9, -1, "other", sent{"t", batchOf("a")}, sent{"t", withLength(ofTxn(7), 48)[:50]})
 	checkPartly(t, ", CORRUPT_MESSAGE", ask(t, n.HandlerEnv, req).(*kmsg.ProduceResponse))
 }
 
-// TestUnreadableProduceWithoutAcks: with acks=0, the broker closes the connection.
+// TestUnreadableProduceWithoutAcks checks that with acks=0, a corrupt batch makes the broker close
+// the connection and write nothing.
 func TestUnreadableProduceWithoutAcks(t *testing.T) {
 	n, logs := nodeWithTxn(t)
 	req := producingTo(9, 0, "", sent{"t", batchOf("a")}, sent{"t", withMagic(batchOf("b"), 5)})
@@ -183,7 +186,8 @@ func TestUnreadableProduceWithoutAcks(t *testing.T) {
 	}
 }
 
-// TestUnreadableProduceWhileItArrives: of a large request what came before is written.
+// TestUnreadableProduceWhileItArrives checks that in a streamed request, the batches before a corrupt
+// batch are written, and the batches after it fail.
 func TestUnreadableProduceWhileItArrives(t *testing.T) {
 	n, _ := nodeWithTxn(t)
 	req := produceOf(9, -1, "t", [16]byte{}, batchOf("a"), withMagic(batchOf("b"), 5), batchOf("c"))

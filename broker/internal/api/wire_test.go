@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// TestWireReaderAtTheEnd reads fields that end exactly with the frame, a byte after it,
-// or that say they are of a length that cannot be.
+// TestWireReaderAtTheEnd checks fields that end exactly at the end of the frame, that lack their last
+// byte, or that have an invalid length.
 func TestWireReaderAtTheEnd(t *testing.T) {
 	str := func(r *wireReader) any {
 		if s := r.readNullableString(); s != nil {
@@ -97,8 +97,8 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 	}
 }
 
-// TestWireReaderStopsAtAnError: what comes after a field that could not be read is empty,
-// and the first reason stays.
+// TestWireReaderStopsAtAnError checks that after an error, all reads return zero values and the
+// reader keeps the first error.
 func TestWireReaderStopsAtAnError(t *testing.T) {
 	m := inMemoryRequestBody("\x00\x09\x00\x00\x00\x01\x00\x01a")
 	r := wireReader{in: &m}
@@ -114,8 +114,8 @@ func TestWireReaderStopsAtAnError(t *testing.T) {
 	}
 }
 
-// TestServeAtTheBounds: the lowest and the highest version of every API are read, and
-// those beside them are not.
+// TestServeAtTheBounds checks that Serve accepts the lowest and the highest version of every API, and
+// rejects the versions just outside that range. ApiVersions accepts every version.
 func TestServeAtTheBounds(t *testing.T) {
 	for key, r := range routes {
 		for version, served := range map[int16]bool{r.min - 1: false, r.min: true, r.max: true, r.max + 1: false} {
@@ -123,7 +123,7 @@ func TestServeAtTheBounds(t *testing.T) {
 			req.SetVersion(min(max(version, 0), r.max))
 			call := callOf(req)
 			call.Version = version
-			call.Body = nil // Which no version of any API but ApiVersions is.
+			call.Body = nil // An empty body is enough, because only the version check matters.
 			_, err := rightsNode(t).Serve(t.Context(), call)
 			refused := isErrorOfType[*UnsupportedAPIError](err)
 			if key == int16(kmsg.ApiVersions) {
@@ -140,7 +140,8 @@ func TestServeAtTheBounds(t *testing.T) {
 	}
 }
 
-// TestWireWriterOfNull: null has its own length in both encodings.
+// TestWireWriterOfNull checks how null strings are written in the classic and the compact encoding,
+// and how a null array is written.
 func TestWireWriterOfNull(t *testing.T) {
 	a := "a"
 	for name, tc := range map[string]struct {

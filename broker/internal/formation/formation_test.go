@@ -50,9 +50,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// TestFoundersAgree starts empty controllers that ask each other in a random order, each
-// with the same addresses in an order of its own, and some of which restart. All of them
-// come to one cluster.
+// TestFoundersAgree checks that unformatted controllers always form one cluster. They probe each
+// other in a random order, each has the address list in a different order, and some of them restart.
 func TestFoundersAgree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(rt, "nodes")
@@ -69,7 +68,7 @@ func TestFoundersAgree(t *testing.T) {
 				continue
 			}
 			if !up[who] || rapid.IntRange(0, 9).Draw(rt, "restart") == 0 {
-				up[who], heard[who] = true, map[string]ClusterIDProbeResponse{} // The directory's id stays.
+				up[who], heard[who] = true, map[string]ClusterIDProbeResponse{} // A restart keeps the directory id.
 			}
 			if whom := rapid.SampledFrom(servers).Draw(rt, "whom"); up[whom] {
 				heard[who][whom] = ClusterIDProbeResponse{ClusterID: clusters[whom]}

@@ -9,8 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// EncodeAndLocateFields has to be right about every field of every version: what is written where
-// it says must come out of the decoder, and nothing else may have changed.
+// TestLocate checks that EncodeAndLocateFields finds plausible positions in every version of every
+// request. Writing a field's current value back must not change the request, and every length must
+// fit into the body.
 func TestLocate(t *testing.T) {
 	f := NewRequestGenerator(rand.New(rand.NewPCG(1, 2)), []string{"t"}, []string{"g"})
 	found := map[FieldKind]int{}

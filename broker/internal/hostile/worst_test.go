@@ -29,13 +29,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// A night's run: go test -run Worst ./broker/internal/hostile -hostile.worst=100000 -v -timeout 1h.
+// To send all requests, which takes long, run:
+//
+//	go test -run Worst ./broker/internal/hostile -hostile.worst=100000 -v -timeout 1h
 var (
 	worstCount = flag.Int("hostile.worst", 12, "requests in TestWorstArrays; there are some hundreds")
 	worstMatch = flag.String("hostile.only", "", "only the requests whose description contains this")
 )
 
-// The broker's memory may grow by its budget (queued.max.request.bytes) and this.
+// The broker's memory may grow by budgetBytes (its queued.max.request.bytes) plus overBudget.
 const (
 	budgetBytes = 256 << 20
 	overBudget  = 64 << 20
@@ -43,7 +45,8 @@ const (
 
 const dirVariable = "MOLDAU_HOSTILE_DIR"
 
-// TestMain is the broker too: memory can be measured only of a whole process.
+// TestMain runs a broker instead of the tests if dirVariable is set. The broker needs its own
+// process, because memory can be measured only for a whole process.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(dirVariable); dir != "" {
 		serve(dir)
@@ -68,9 +71,9 @@ func serve(dir string) {
 	}
 }
 
-// TestWorstArrays sends requests each of which has the longest array that its frame
-// allows. The broker's anonymous memory stays within its budget and a little, and
-// another connection goes on being answered.
+// TestWorstArrays sends requests that each have the longest array that fits into a frame. It checks
+// that the broker's anonymous memory grows by at most budgetBytes plus overBudget, and that the
+// broker keeps answering another connection.
 func TestWorstArrays(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP worst arrays: reads /proc")
@@ -98,13 +101,14 @@ func TestWorstArrays(t *testing.T) {
 	}
 }
 
-// worst picks the bombs of this run.
+// worst returns a sample of requests with huge arrays, for the APIs that the broker serves. The flags
+// hostile.worst and hostile.only control the sample.
 func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
 	rng := rand.New(rand.NewPCG(5, 6))
 	f := hostile.NewRequestGenerator(rng, []string{"t"}, []string{"g"})
 	var all []hostile.HugeArrayRequest
 	for _, k := range served(t, addr) {
-		limit := budgetBytes/2/protocol.DecodeFactor - 64 // What is larger is refused by its size.
+		limit := budgetBytes/2/protocol.DecodeFactor - 64 // The broker rejects a larger frame without decoding it.
 		if k.ApiKey == int16(kmsg.Produce) {
 			limit, k.MinVersion = protocol.DefaultProduceBytes-64, max(k.MinVersion, 3)
 		}
@@ -121,7 +125,7 @@ func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
 	return all[:min(*worstCount, len(all))]
 }
 
-// start runs a broker as a process of its own.
+// start runs a broker in a child process until the test ends.
 func start(t *testing.T) (addr string, pid int) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), dirVariable+"="+t.TempDir())
@@ -165,7 +169,7 @@ func served(t *testing.T, addr string) []kmsg.ApiVersionsResponseApiKey {
 	return resp.ApiKeys
 }
 
-// ask sends an ApiVersions request.
+// ask sends an ApiVersions request and returns the response frame.
 func ask(c net.Conn) ([]byte, error) {
 	q := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "x", ClientSoftwareVersion: "1"}, 1)
 	if _, err := c.Write(q); err != nil {
@@ -174,7 +178,8 @@ func ask(c net.Conn) ([]byte, error) {
 	return protocol.ReadFrame(c, 1<<20)
 }
 
-// throw sends a bomb and reads away what comes back.
+// throw sends a request with a huge array on a new connection. It discards the response and returns
+// its size in bytes.
 func throw(addr string, b hostile.HugeArrayRequest) (answered int64, err error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -203,10 +208,11 @@ func throw(addr string, b hostile.HugeArrayRequest) (answered int64, err error) 
 	return io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(size[:])))
 }
 
-// watcher looks at a broker's memory and talks to it meanwhile.
+// watcher records a broker's peak memory and its slowest response to ApiVersions, which it sends
+// every 5 ms.
 type watcher struct {
-	most    atomic.Int64 // Bytes.
-	slowest atomic.Int64 // Microseconds.
+	most    atomic.Int64 // Peak anonymous memory, in bytes.
+	slowest atomic.Int64 // Longest response time, in microseconds.
 	ended   chan error
 	done    chan struct{}
 }
@@ -251,13 +257,13 @@ func (w *watcher) reset() {
 	w.slowest.Store(0)
 }
 
-// stop waits for the last measurement, which needs a running broker.
+// stop ends the measurements and waits for the last one. Call it while the broker still runs.
 func (w *watcher) stop() {
 	close(w.done)
 	<-w.ended
 }
 
-// err is why the other connection ended; nil if it did not.
+// err returns the error that ended the monitoring connection, or nil if there was none.
 func (w *watcher) err() error {
 	select {
 	case err := <-w.ended:
@@ -267,7 +273,7 @@ func (w *watcher) err() error {
 	}
 }
 
-// anonymous is the anonymous resident memory of a process, in bytes.
+// anonymous returns the anonymous resident memory (RssAnon) of a process, in bytes.
 func anonymous(t *testing.T, pid int) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

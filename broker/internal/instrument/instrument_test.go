@@ -66,7 +66,8 @@ func TestErrorsAreCountedOnAllLevelsOfAResponse(t *testing.T) {
 	}
 }
 
-// BenchmarkMeasureRequest measures what an admin listener adds to each request.
+// BenchmarkMeasureRequest measures the cost of the request metrics, which a broker collects if it has
+// an admin listener.
 func BenchmarkMeasureRequest(b *testing.B) {
 	var r RequestMetrics
 	received := time.Now()

@@ -10,8 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// TestKafkaLeaderGivesLagOnlyInRecords has many groups on one partition whose leader ignores the tagged
-// field. Package metrics tests the lag between whole nodes.
+// TestKafkaLeaderGivesLagOnlyInRecords checks that the lag is known in records, but not in seconds,
+// if the partition leader ignores Moldau's tagged field in ListOffsets, as Apache Kafka does. It uses
+// more committed offsets than fit into one request. Package metrics tests the lag with real nodes.
 func TestKafkaLeaderGivesLagOnlyInRecords(t *testing.T) {
 	const highWatermark = maxPositionsPerRequest + 1
 	topic := &controller.Topic{Name: "orders", Partitions: []*controller.Partition{{Leader: 2}}}

@@ -13,7 +13,7 @@ import (
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// life steps a machine and keeps what it asked for.
+// life drives a StateMachine with a fake clock, and keeps the effects of its last step.
 type life struct {
 	*testing.T
 	m   *StateMachine
@@ -36,7 +36,7 @@ func (l *life) step(ev Event) Effects {
 	return l.out
 }
 
-// tick goes on to the time at which the machine wants to be woken.
+// tick advances the clock to the wake-up time that the state machine requested, and sends a Tick.
 func (l *life) tick() Effects {
 	l.Helper()
 	if l.out.Wake.IsZero() {
@@ -79,7 +79,7 @@ func refused(err *kerr.Error) ResponseReceived {
 	return ResponseReceived{&kmsg.BrokerRegistrationResponse{ErrorCode: err.Code, BrokerEpoch: -1}}
 }
 
-// run brings a broker into service.
+// run takes the broker through registration and recovery to the state Running.
 func (l *life) run() {
 	l.Helper()
 	l.step(Tick{})
@@ -184,8 +184,8 @@ func TestRegistrationHasATimeLimit(t *testing.T) {
 	}
 }
 
-// TestHopelessStartEnds holds that a broker whose own controller cannot write, on a full disk,
-// says so and ends, and that one which serves already goes on.
+// TestHopelessStartEnds checks the reaction to a permanent error, such as a full disk on the node's
+// own controller. A starting broker must fail with that error. A running broker must only warn.
 func TestHopelessStartEnds(t *testing.T) {
 	full := errors.New("no space left on device")
 	l := newLife(t)
@@ -245,8 +245,8 @@ func TestControlledShutdown(t *testing.T) {
 	}
 }
 
-// TestBusyControllerHasTime holds that a broker with many leaderships waits until the last
-// one has moved.
+// TestBusyControllerHasTime checks that a controlled shutdown does not time out while the controller
+// still answers heartbeats. The controller may need long to move many leaderships.
 func TestBusyControllerHasTime(t *testing.T) {
 	l := newLife(t)
 	l.run()
@@ -267,8 +267,8 @@ func TestLastBrokerLeavesAtOnce(t *testing.T) {
 	l.state(Left)
 }
 
-// TestProperties plays random events. At any time at most one request is under way, a
-// machine that has not left wants an answer or a tick, and states never go back.
+// TestProperties sends random events and checks three invariants. At most one request is in flight.
+// The state never goes back. Until the broker has left or failed, it waits for a response or a tick.
 func TestProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := newLife(t)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// connect makes a listener and a connection to it.
+// connect returns both ends of a connection on a new network.
 func connect(t *testing.T) (client, server net.Conn) {
 	t.Helper()
 	n := New()
@@ -92,7 +92,8 @@ func TestDeadlines(t *testing.T) {
 			t.Errorf("wrote %d: %v after %v", n, err, time.Since(start))
 		}
 
-		// A deadline set while a call waits ends it, and lifting it revives the connection.
+		// An expired deadline also ends a read that is already blocked. After the deadline is
+		// cleared, the connection works again.
 		server.SetReadDeadline(time.Time{})
 		io.ReadFull(server, make([]byte, bufferBytes))
 		go func() {

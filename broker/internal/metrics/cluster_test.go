@@ -32,7 +32,7 @@ const (
 
 var allPages = []string{ownPage, exporterPage, confluentPage, "/metrics/jmx", "/metrics/strimzi"}
 
-// cluster is a cluster on a network in memory. Node ids begin at 1.
+// cluster is a cluster of nodes on an in-memory network. Node ids begin at 1.
 type cluster struct {
 	t       testing.TB
 	net     *memnet.Network
@@ -129,11 +129,11 @@ func (c *cluster) createTopic(name string, partitions int32, replicas int16, set
 	_, err := c.admin.CreateTopic(c.t.Context(), partitions, replicas, settings, name)
 	c.check(err)
 	if len(c.configs) > 1 {
-		time.Sleep(time.Second) // In the bubble, all nodes learn of the topic meanwhile.
+		time.Sleep(time.Second) // Under synctest, all nodes learn of the topic during this sleep.
 	}
 }
 
-// produce writes one record to each of the first partitions of a topic.
+// produce writes one record to each partition from 0 to partitions-1.
 func (c *cluster) produce(cl *kgo.Client, topic string, partitions int32) {
 	c.t.Helper()
 	var records []*kgo.Record
@@ -143,7 +143,7 @@ func (c *cluster) produce(cl *kgo.Client, topic string, partitions int32) {
 	c.check(cl.ProduceSync(c.t.Context(), records...).FirstErr())
 }
 
-// commit commits the same offset in each of the first partitions of a topic.
+// commit commits the same offset for each partition from 0 to partitions-1.
 func (c *cluster) commit(group, topic string, partitions int32, offset int64) {
 	c.t.Helper()
 	var offsets kadm.Offsets
@@ -166,11 +166,11 @@ func (c *cluster) download(to io.Writer, node int, page string) int64 {
 	return size
 }
 
-// samples are series of all nodes, by the name of the metric.
+// samples maps a metric name to its series from all nodes.
 type samples map[string]model.Vector
 
-// scrape reads a page of all running nodes with Prometheus's parser. It fails if a node repeats a series,
-// or if two nodes have the same series on kafka_exporter's page.
+// scrape reads a metrics page from every running node with Prometheus's parser. It fails if a node
+// repeats a series, or if two nodes have the same series on the kafka_exporter page.
 func (c *cluster) scrape(page string) samples {
 	c.t.Helper()
 	all, reporters := samples{}, map[model.Fingerprint]int{}
@@ -217,7 +217,7 @@ func (all samples) sum(selector string) (sum float64, found bool) {
 // noSeries is the expected value of a selector that must match nothing.
 const noSeries = -999
 
-// expectSums compares the sum over all nodes for each selector.
+// expectSums scrapes a page, and checks that each selector's sum over all nodes has the wanted value.
 func (c *cluster) expectSums(page string, want map[string]float64) {
 	c.t.Helper()
 	all := c.scrape(page)

@@ -26,7 +26,8 @@ func readFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-// startBusyCluster returns a cluster that has used everything that dashboards show.
+// startBusyCluster returns a cluster that has used every feature that the dashboards show, so that
+// all their metrics exist.
 func startBusyCluster(t *testing.T) *cluster {
 	c := startCluster(t, combined, combined, combined)
 	_, err := c.admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
@@ -107,7 +108,9 @@ func TestPublicDashboards(t *testing.T) {
 	}
 }
 
-// Confluent's dashboards read the metrics of controllers only from the job kafka-controller.
+// TestExampleScrapesControllersForConfluentsDashboards checks that the job kafka-controller in the
+// example prometheus.yml keeps every metric of Confluent's KRaft dashboard. That dashboard reads
+// controller metrics only from this job.
 func TestExampleScrapesControllersForConfluentsDashboards(t *testing.T) {
 	example := readFile(t, repositoryRoot+"deploy/monitoring/prometheus.yml")
 	rule := regexp.MustCompile(`(?s)job_name: kafka-controller\n\s+metrics_path: /metrics/confluent\n.*?regex: "(.*?)", action: keep`).FindStringSubmatch(example)
@@ -124,7 +127,8 @@ func TestExampleScrapesControllersForConfluentsDashboards(t *testing.T) {
 	}
 }
 
-// TestOwnDashboardsAndAlerts checks the metrics of each query, and the labels that it filters, groups or shows.
+// TestOwnDashboardsAndAlerts checks that every metric in Moldau's own dashboards and alerts exists,
+// and has the labels that the query uses.
 func TestOwnDashboardsAndAlerts(t *testing.T) {
 	queries := strings.Split(readFile(t, repositoryRoot+"deploy/monitoring/alerts.yml"), "- alert:")[1:]
 	for _, name := range []string{"node.json", "cluster.json"} {

@@ -22,14 +22,16 @@ type groupPartition struct {
 	partition int32
 }
 
-// lagReader learns the lag in the topic "orders" as a plain consumer of that topic and of __consumer_offsets.
+// lagReader computes the lag in the topic "orders" independently of the broker, by consuming that
+// topic and __consumer_offsets.
 type lagReader struct {
 	client     *kgo.Client
 	committed  map[groupPartition]int64
 	timestamps map[int32][]time.Time // By partition and offset.
 }
 
-// pollBriefly returns no records if none arrive for a while. Time passes only while the bubble is idle.
+// pollBriefly polls for up to two seconds, and returns no records if none arrive. Under synctest,
+// that time passes only when all goroutines are blocked.
 func pollBriefly(cl *kgo.Client, limit int) []*kgo.Record {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -51,8 +53,9 @@ func (r *lagReader) readToEnd(c *cluster) {
 	}
 }
 
-// TestLagEqualsIndependentReaders runs groups on three nodes. Each partition has one replica, so a
-// coordinator has no copy of two thirds of them.
+// TestLagEqualsIndependentReaders checks that the lag metrics of three nodes equal the lag that a
+// client computes. Each partition has one replica, so a coordinator must ask other brokers about two
+// thirds of the partitions.
 func TestLagEqualsIndependentReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 6
@@ -126,7 +129,7 @@ func TestLagAtTheEdgesOfALog(t *testing.T) {
 		time.Sleep(time.Minute)
 		oldestKept := &kgo.Record{Topic: "orders"}
 		c.check(c.client.ProduceSync(t.Context(), oldestKept).FirstErr())
-		c.produceTransaction("orders", 1) // Offset 2, and the marker at 3.
+		c.produceTransaction("orders", 1) // Writes a record at offset 2 and a commit marker at offset 3.
 		_, err := c.admin.DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 1}}.Offsets())
 		c.check(err)
 		want := map[string]float64{}

@@ -66,9 +66,10 @@ func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 		c.commit("billing", "single", 3, 0)
 		time.Sleep(time.Second)
 		coordinator := c.admin.FindGroupCoordinators(t.Context(), "billing")["billing"].NodeID
-		c.kill(2 + (coordinator-1)%3) // The next broker.
+		c.kill(2 + (coordinator-1)%3) // Kill a broker other than the coordinator.
 
-		// At first the coordinator still asks the dead leader. Later the partition has no leader.
+		// In the first round the coordinator still asks the dead leader. In the second round the
+		// partition has no leader.
 		for range 2 {
 			c.expectSums(ownPage, map[string]float64{"moldau_group_unmeasured_offsets": 1, "moldau_group_lag_records": noSeries})
 			c.expectSums(exporterPage, map[string]float64{"kafka_consumergroup_lag": 2, "kafka_consumergroup_lag_sum": noSeries})
@@ -78,7 +79,7 @@ func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 		c.expectSums(confluentPage, map[string]float64{
 			"kafka_controller_kafkacontroller_offlinepartitionscount": 1,
 			"kafka_controller_kafkacontroller_fencedbrokercount":      1,
-			"kafka_server_replicamanager_underreplicatedpartitions":   6, // Of triple and __consumer_offsets.
+			"kafka_server_replicamanager_underreplicatedpartitions":   6, // Three each of "triple" and __consumer_offsets.
 			"kafka_server_replicamanager_underminisrpartitioncount":   3,
 			"kafka_server_replicamanager_isrshrinkspersec":            4, // The other two partitions have a new leader.
 
@@ -108,7 +109,8 @@ func startLargeNode(t testing.TB, partitions int) *cluster {
 	return c
 }
 
-// TestScrapeMemory gives a tenth of 10,000 partitions a tenth of their budget of 20 MiB.
+// TestScrapeMemory checks that a scrape of 1,000 partitions allocates at most 2 MiB. This corresponds
+// to the budget of 20 MiB for 10,000 partitions.
 func TestScrapeMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 2 << 20
@@ -119,7 +121,7 @@ func TestScrapeMemory(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			size := c.download(io.Discard, 1, page)
 			runtime.ReadMemStats(&after)
-			allocated := int64(after.TotalAlloc-before.TotalAlloc) - size // The network in memory copies the page.
+			allocated := int64(after.TotalAlloc-before.TotalAlloc) - size // The in-memory network copies the page.
 			t.Logf("%s has %d bytes and allocates %d", page, size, allocated)
 			if allocated > budget || size > budget {
 				t.Errorf("%s exceeds the budget of %d bytes", page, budget)
@@ -128,7 +130,8 @@ func TestScrapeMemory(t *testing.T) {
 	})
 }
 
-// BenchmarkScrape includes in B/op a copy of the page that the network in memory makes.
+// BenchmarkScrape measures a scrape of 10,000 partitions. B/op includes one copy of the page, which
+// the in-memory network makes.
 func BenchmarkScrape(b *testing.B) {
 	c := startLargeNode(b, 10_000)
 	for _, page := range allPages {

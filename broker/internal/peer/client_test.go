@@ -21,14 +21,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// node is a node that answers requests as answer says; nil closes the connection.
+// node is a fake server that answers requests with the function answer. If that function returns nil,
+// the server closes the connection.
 type node struct {
 	t       *testing.T
 	answer  func(req kmsg.Request) kmsg.Response
-	highest map[int16]int16 // The versions that it serves, by API.
+	highest map[int16]int16 // The highest supported version, by API key.
 
 	mu       sync.Mutex
-	requests []kmsg.Request // Without ApiVersions.
+	requests []kmsg.Request // All received requests except ApiVersions.
 	conns    int
 }
 
@@ -125,7 +126,8 @@ func (n *node) versionsSeen() (out []int16) {
 
 var at = Endpoint{Listener: "CONTROLLER", Host: "one", Port: 9093}
 
-// newest serves Vote and ApiVersions as Kafka 4.2 does.
+// newest returns the highest versions that the fake server supports by default. Those of Vote and
+// ApiVersions are the same as in Kafka 4.2.
 func newest() map[int16]int16 {
 	return map[int16]int16{int16(kmsg.ApiVersions): 4, int16(kmsg.Vote): 2, int16(kmsg.BrokerHeartbeat): 1}
 }
@@ -148,7 +150,7 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 		fixed   bool
 		oldest  int16
 		ask     int16
-		want    int16 // -1 is a *UnsupportedVersionError.
+		want    int16 // -1 means that an *UnsupportedVersionError is expected.
 	}{
 		"both newest":                {newest(), false, 0, 2, 2},
 		"the node is older":          {map[int16]int16{18: 4, 52: 1}, false, 0, 2, 1},
@@ -187,7 +189,8 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 	}
 }
 
-// Requests share a connection, and one after a cut gets a new one.
+// TestOneConnectionUntilItBreaks checks that requests share one connection, and that the client
+// reconnects after the connection is reset.
 func TestOneConnectionUntilItBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
@@ -235,7 +238,7 @@ func TestUnreachableNodeIsTriedWithBackoff(t *testing.T) {
 				t.Fatalf("nobody listens: %v", err)
 			}
 		}
-		// 50, 100, 200 and 400 ms, then five of 500 ms, each give or take a fifth.
+		// The backoffs are 50, 100, 200 and 400 ms, then five times 500 ms, each with 20% jitter.
 		if took := time.Since(began); took < 2600*time.Millisecond || took > 3900*time.Millisecond || dials != 10 {
 			t.Errorf("ten attempts took %v, %d of them dialled", took, dials)
 		}
@@ -285,7 +288,7 @@ func TestTimeLimits(t *testing.T) {
 		if _, err := c.Do(t.Context(), vote(2)); err != nil {
 			t.Errorf("a late response was taken for the next: %v", err)
 		}
-		time.Sleep(time.Hour) // For the node's own goroutines.
+		time.Sleep(time.Hour) // Let the fake server's sleeping goroutines finish.
 	})
 }
 
@@ -320,7 +323,8 @@ func TestCloseEndsRequests(t *testing.T) {
 	})
 }
 
-// Whatever a port answers, the memory that it takes is bounded by what arrives.
+// TestAnswersOfOthers checks that the client returns a ConnectionError if the server sends something
+// other than a valid Kafka response.
 func TestAnswersOfOthers(t *testing.T) {
 	for name, answer := range map[string]string{
 		"HTTP":                    "HTTP/1.1 400 Bad Request\r\n\r\n",
@@ -357,7 +361,8 @@ func TestAnswersOfOthers(t *testing.T) {
 }
 
 func TestVersionAt(t *testing.T) {
-	// As Kafka's MetadataVersion.fetchRequestVersion and listOffsetRequestVersion.
+	// The expected versions follow Kafka's MetadataVersion.fetchRequestVersion and
+	// listOffsetRequestVersion.
 	for level, want := range map[metadata.VersionLevel][3]int16{
 		metadata.Level33IV3:     {13, 7, 4},
 		metadata.Level37IV2:     {15, 8, 4},

@@ -17,7 +17,7 @@ import (
 func TestControllerIsFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		var active, known atomic.Value // The names of nodes.
+		var active, known atomic.Value // The name of the active controller, and the name that the client knows.
 		active.Store("")
 		known.Store("")
 		for _, name := range []string{"one", "two"} {
@@ -53,7 +53,7 @@ func TestControllerIsFollowed(t *testing.T) {
 		if err := beat(time.Minute); err != nil || time.Since(began) < 2*time.Second || time.Since(began) > 3*time.Second {
 			t.Errorf("it is known after a second and leads after two: after %v %v", time.Since(began), err)
 		}
-		// Another node leads before this one knows.
+		// Node two becomes the active controller one second before the client learns of it.
 		active.Store("two")
 		time.AfterFunc(time.Second, func() { known.Store("two") })
 		if err := beat(time.Minute); err != nil {

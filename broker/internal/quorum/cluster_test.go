@@ -27,15 +27,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// cluster is some nodes with a network between them: 1 to 3 are voters by
-// controller.quorum.voters, the others observe.
+// cluster is a set of nodes on an in-memory network. Nodes 1 to 3 are static voters
+// (controller.quorum.voters), and all other nodes are observers.
 type cluster struct {
 	t       *testing.T
 	network *memnet.Network
 	disks   map[int32]*vfs.MemFS
 	nodes   map[int32]*node
 	change  []func(*Options)
-	alone   atomic.Int32 // The node that nobody reaches, and that reaches nobody; 0 for none.
+	alone   atomic.Int32 // The id of the isolated node, or 0 if there is none.
 }
 
 const listenerName = "CONTROLLER"
@@ -50,7 +50,8 @@ func endpoints(id int32) []metadata.VoterEndpoint {
 	return []metadata.VoterEndpoint{{Name: listenerName, Host: host(id), Port: 9093}}
 }
 
-// start starts nodes, with empty disks or with those that they had before.
+// start starts the given nodes. A node that ran before keeps its disk, and a new node gets a freshly
+// formatted disk.
 func (c *cluster) start(ids ...int32) {
 	c.t.Helper()
 	for _, id := range ids {
@@ -82,7 +83,7 @@ func (c *cluster) start(ids ...int32) {
 	}
 }
 
-// kill stops a node as kill -9 and a power cut do.
+// kill stops a node and simulates a power failure on its disk.
 func (c *cluster) kill(id int32) {
 	n := c.nodes[id]
 	delete(c.nodes, id)
@@ -91,7 +92,7 @@ func (c *cluster) kill(id int32) {
 	n.stop()
 }
 
-// cutOff takes a node from the network until alone is 0 again.
+// cutOff disconnects a node from all other nodes until the test sets c.alone to 0.
 func (c *cluster) cutOff(id int32) {
 	c.alone.Store(id)
 	for other := range c.nodes {
@@ -125,7 +126,7 @@ func (c *cluster) serve(n *node, address string) {
 	}()
 }
 
-// answer serves one connection as the broker's server does.
+// answer serves the requests of one connection, like the broker's server.
 func answer(ctx context.Context, conn net.Conn, n *Node) {
 	defer conn.Close()
 	for {
@@ -167,8 +168,8 @@ func answer(ctx context.Context, conn net.Conn, n *Node) {
 	}
 }
 
-// leader waits until one of the running nodes leads. A leader that does not know yet that
-// there is a newer one does not count.
+// leader waits until a running node is the leader, and returns its controller log. If several nodes
+// claim to lead, it picks the one with the highest epoch.
 func (c *cluster) leader() *controllerLog {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
@@ -190,14 +191,15 @@ func (c *cluster) leader() *controllerLog {
 	return nil
 }
 
-// agree waits until all running nodes have committed all that the leader has, and checks
-// that they read the same.
+// agree waits until all running nodes have committed the leader's whole log. It then checks that each
+// node reads the feature levels in want.
 func (c *cluster) agree(want ...int) {
 	c.t.Helper()
 	c.agreeOn(slices.Collect(maps.Keys(c.nodes)), want...)
 }
 
-// agreeOn is agree for some of the nodes.
+// agreeOn waits until the given nodes have committed the leader's whole log. It then checks that each
+// of them reads the feature levels in want.
 func (c *cluster) agreeOn(ids []int32, want ...int) {
 	c.t.Helper()
 	to := c.leader().LogEndOffset()
@@ -237,7 +239,8 @@ func TestThreeVotersAndAnObserver(t *testing.T) {
 	})
 }
 
-// Whichever leader dies, with a power cut, committed records stay and the others go on.
+// TestLeadersDie kills the leader six times with a simulated power failure. It checks that the other
+// nodes elect a new leader, and that no committed record is lost.
 func TestLeadersDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -248,7 +251,7 @@ func TestLeadersDie(t *testing.T) {
 			l := c.leader()
 			l.append(t, i)
 			want = append(want, i)
-			// This one may be lost, or not.
+			// The test does not wait for the commit, so this record may be lost.
 			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}}); err != nil {
 				t.Fatal(err)
 			}
@@ -263,8 +266,8 @@ func TestLeadersDie(t *testing.T) {
 	})
 }
 
-// A leader that is cut off from the others cannot commit. Its records go when it meets the
-// leader that the others have elected.
+// TestCutOffLeaderIsOverwritten checks that an isolated leader cannot commit, and that its
+// uncommitted records are truncated when it reconnects to the new leader.
 func TestCutOffLeaderIsOverwritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -297,8 +300,8 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 	})
 }
 
-// A node that was away for longer than the log goes back gets a snapshot, and its reader
-// begins anew.
+// TestSnapshotIsFetched checks that a node fetches a snapshot if the leader has deleted the records
+// that it needs, and that the node's reader restarts from that snapshot.
 func TestSnapshotIsFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(o *Options) { o.RetentionBytes = 0 })
@@ -313,7 +316,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		c.cutOff(4)
 		l := c.leader()
 		l.append(t, 2)
-		large := make([][]byte, 0, 1000) // More than one FetchSnapshot brings.
+		large := make([][]byte, 0, 1000) // Too large for one FetchSnapshot response.
 		for i := range 1000 {
 			large = append(large, metadata.EncodeRecord(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
 		}
@@ -327,7 +330,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		}
 		l.append(t, 4)
 		c.alone.Store(0)
-		c.start(5) // With an empty disk.
+		c.start(5) // Node 5 starts with an empty log.
 		c.agreeOn([]int32{4, 5}, 3, 4)
 		for _, id := range []int32{4, 5} {
 			if got := c.nodes[id].log.StartOffset(); got != start {

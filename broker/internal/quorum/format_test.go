@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestFormatPage holds docs/format/metadata-log.md to what reads and writes the log.
+// TestFormatPage checks that the examples in docs/format/metadata-log.md decode to the documented
+// fields, and encode to the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
 		"topic-record.hex":     againRecord,
@@ -48,7 +49,7 @@ func againRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.Add("frameVersion", in[0]) // The only one that is read.
+	n.Add("frameVersion", in[0]) // The decoder accepts only one frame version.
 	n.Add("apiKey", uint16(r.RecordType()))
 	n.Add("version", version)
 	switch r := r.(type) {
@@ -118,7 +119,8 @@ func againState(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return encodeElectionState(s, maxStateVersion), err
 }
 
-// TestFormatPageSnapshot holds what the page says of a snapshot's batches to encode.
+// TestFormatPageSnapshot checks that a snapshot has the records and the file name that
+// docs/format/metadata-log.md describes.
 func TestFormatPageSnapshot(t *testing.T) {
 	voters := &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1}}}
 	c := snapshotToWrite{

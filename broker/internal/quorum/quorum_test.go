@@ -36,7 +36,7 @@ func soleVoter() *metadata.VotersRecord {
 	return &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1, DirectoryID: directory, MaxKRaftVersion: 1}}}
 }
 
-// formatted is a file system with a new cluster's metadata directory.
+// formatted returns a file system with the metadata directory of a new cluster that has one voter.
 func formatted(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	m := vfs.NewMemFS()
@@ -46,7 +46,7 @@ func formatted(t *testing.T) *vfs.MemFS {
 	return m
 }
 
-// node is a running Node with what is under it.
+// node is a running Node with its log store.
 type node struct {
 	*Node
 
@@ -54,8 +54,7 @@ type node struct {
 	stop  func()
 }
 
-// start opens the log of a file system and runs its node until the test's end, or
-// until stop.
+// start runs a node on the metadata log in fsys, until the test ends or calls stop.
 func start(t *testing.T, fsys vfs.FS, change ...func(*Options)) *node {
 	t.Helper()
 	n, err := tryStart(t, fsys, change...)
@@ -107,7 +106,7 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 	return out, nil
 }
 
-// leader waits until the node leads, and returns the log of its shard.
+// leader waits until the node is the leader, and returns its controller log.
 func (n *node) leader(t *testing.T) *controllerLog {
 	t.Helper()
 	l, err := n.WaitForLeadership(t.Context())
@@ -117,7 +116,7 @@ func (n *node) leader(t *testing.T) *controllerLog {
 	return l.NewControllerLog(0).(*controllerLog)
 }
 
-// append appends feature levels and waits until they are committed.
+// append appends one FeatureLevelRecord for each level, and waits until the records are committed.
 func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 	t.Helper()
 	var recs []coordinator.Record
@@ -138,7 +137,7 @@ func feature(level int) coordinator.Record {
 	return coordinator.Record{Value: metadata.EncodeRecord(&metadata.FeatureLevelRecord{Name: "f", FeatureLevel: int16(level)}, 0)}
 }
 
-// seen is what a CommittedLogReader has read: feature levels, from the last reset on.
+// seen collects the feature levels that a CommittedLogReader has read since its last reset.
 type seen struct {
 	reader *CommittedLogReader
 	levels []int
@@ -170,7 +169,7 @@ func (s *seen) next(t *testing.T) Status {
 	return st
 }
 
-// levels lists the feature levels that a node has committed, once it knows that.
+// levels reads the node's committed log, and returns the feature levels in it.
 func (n *node) levels(t *testing.T) []int {
 	t.Helper()
 	s := &seen{reader: n.NewCommittedLogReader()}
@@ -200,7 +199,7 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 	for _, mode := range vfs.CrashModes() {
 		after := mem.SimulateCrash(rand.New(rand.NewPCG(1, uint64(mode))), mode)
 		m := start(t, after)
-		// A leader never goes on in its epoch: it may have lost records of it.
+		// A restarted leader must start a new epoch, because it may have lost records of the old one.
 		if l := m.leader(t); l.Epoch() != 2 {
 			t.Errorf("mode %v: epoch %d after a restart, want 2", mode, l.Epoch())
 		}
@@ -211,8 +210,8 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 	}
 }
 
-// Written records are committed once they are synced, and those that wait for a sync share
-// the next one.
+// TestAppendsShareASync checks that records are committed only after a sync, and that all appends
+// made during one sync share the next sync.
 func TestAppendsShareASync(t *testing.T) {
 	fs := vfs.NewFaultFS(formatted(t))
 	l := start(t, fs).leader(t)
@@ -240,8 +239,9 @@ func TestAppendsShareASync(t *testing.T) {
 	}
 }
 
-// The log of a new cluster begins with what a Kafka log begins with: the voters, which
-// only the snapshot had that formatting wrote, are written into the log once.
+// TestElectionRecords checks that a new cluster's log begins with the same control records as in
+// Kafka. The first leader copies the voters from the bootstrap snapshot into the log. Later leaders
+// do not.
 func TestElectionRecords(t *testing.T) {
 	mem := formatted(t)
 	first := start(t, mem)
@@ -286,8 +286,8 @@ func TestTooLargeIsRefused(t *testing.T) {
 	}
 }
 
-// A full disk refuses what is to be appended, and nothing else: when there is space
-// again, all goes on.
+// TestFullDiskRefuses checks that appends are rejected while the disk is full, and succeed again when
+// there is space.
 func TestFullDiskRefuses(t *testing.T) {
 	fs := vfs.NewFaultFS(formatted(t))
 	l := start(t, fs).leader(t)
@@ -305,7 +305,8 @@ func TestFullDiskRefuses(t *testing.T) {
 	}
 }
 
-// A log that fails after all ends the loop with an error that names the place.
+// TestFailedLogEndsTheLoop checks that after a failed write or sync, Run returns an error that names
+// the metadata directory.
 func TestFailedLogEndsTheLoop(t *testing.T) {
 	for name, op := range map[string]vfs.Op{"write": vfs.OpWrite, "sync": vfs.OpSync} {
 		t.Run(name, func(t *testing.T) {
@@ -314,7 +315,7 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer store.CloseWithoutFlush() // What is left does not matter here.
+			defer store.CloseWithoutFlush() // The test does not read the disk again.
 			log, err := store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
 			if err != nil {
 				t.Fatal(err)
@@ -340,7 +341,8 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 	}
 }
 
-// A snapshot replaces the log before it.
+// TestSnapshotAndLostPrefix checks that a snapshot replaces the records before its end offset, and
+// that a node can restart from a snapshot without a log.
 func TestSnapshotAndLostPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := formatted(t)
@@ -379,7 +381,7 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 		}
 		m.stop()
 
-		// The log is gone, the snapshot stays: the node goes on from it.
+		// Delete the log but keep the snapshot. The node must continue from the snapshot.
 		files, err := mem.ReadDir(metaDir)
 		if err != nil {
 			t.Fatal(err)
@@ -402,14 +404,14 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 	})
 }
 
-// Old snapshots go when log and snapshots are larger or older than the bounds, of
-// which a negative one is none and zero keeps the newest alone.
+// TestRetention checks that old snapshots are deleted when the size limit or the age limit is
+// exceeded. A negative value disables a limit. Zero keeps only the newest snapshot.
 func TestRetention(t *testing.T) {
 	const unbounded = -1
 	for name, tc := range map[string]struct {
 		bytes int64
 		age   time.Duration
-		want  int // Snapshots, with the one of the formatting.
+		want  int // The number of remaining snapshots, including the bootstrap snapshot.
 	}{
 		"within both":       {1 << 20, time.Hour, 3},
 		"too large":         {1, time.Hour, 1},
@@ -481,7 +483,7 @@ func TestUnusableDirectories(t *testing.T) {
 	})
 }
 
-// controlsOf lists the types of a control batch's records; none of another batch.
+// controlsOf returns the types of the records in a control batch, or nil for a data batch.
 func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
 	t.Helper()
 	if !b.IsControl() {
@@ -502,8 +504,9 @@ func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
 	return types
 }
 
-// The broker reads Status after the controller has replied, to learn which offset it must apply.
-// Status must therefore never be older than the committed offset that the controller has seen.
+// TestStatusIsNotBehindTheController checks that Status is never older than the committed offset that
+// the controller has seen. The broker relies on this: after the controller replies, it reads Status
+// to learn which offset it must apply.
 func TestStatusIsNotBehindTheController(t *testing.T) {
 	n := start(t, formatted(t))
 	l := n.leader(t)

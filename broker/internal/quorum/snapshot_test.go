@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// A snapshot ends with its footer, and with nothing else.
+// TestSnapshotFooter checks that decodeSnapshot rejects a snapshot with anything after its footer.
 func TestSnapshotFooter(t *testing.T) {
 	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	whole := c.encode(1)
@@ -40,8 +40,8 @@ func TestSnapshotFooter(t *testing.T) {
 	})
 }
 
-// FuzzDecodeSnapshot: any bytes whose checksums are right give a snapshot that was
-// written to its end, or an error.
+// FuzzDecodeSnapshot checks that decodeSnapshot accepts only complete snapshots that end with a
+// footer. It repairs the checksums of the input first.
 func FuzzDecodeSnapshot(f *testing.F) {
 	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	f.Add(c.encode(1))

@@ -51,7 +51,8 @@ func TestState(t *testing.T) {
 	}
 }
 
-// FuzzDecodeState: any bytes give a state that can be written again, or an error.
+// FuzzDecodeState checks that every election state that decodeElectionState accepts stays the same
+// when it is encoded and decoded again.
 func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"leaderId":1,"leaderEpoch":3,"votedId":-1,"data_version":1}`))
 	f.Fuzz(func(t *testing.T, in []byte) {

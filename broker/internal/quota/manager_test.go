@@ -14,11 +14,12 @@ import (
 
 var (
 	testStart   = time.Unix(1_000_000, 0)
-	kafkaWindow = SamplingWindow{Samples: 11, Period: time.Second} // A new client may use the quota of 10 s at once.
+	kafkaWindow = SamplingWindow{Samples: 11, Period: time.Second} // A new client may use 10 seconds of its quota in one burst.
 	alice       = ClientIdentity{User: "alice", ID: "app"}
 )
 
-// quotaOf returns a quota for an entity like "user=a client-id", where a part without a name is the default.
+// quotaOf returns a quota record for an entity such as "user=a client-id". An entity type without
+// "=name" stands for the default entity of that type.
 func quotaOf(entity, name string, value float64) *metadata.ClientQuotaRecord {
 	r := &metadata.ClientQuotaRecord{Name: name, Value: value}
 	for i, part := range strings.Fields(entity) {
@@ -37,7 +38,8 @@ func managerWith(w SamplingWindow, quotas ...*metadata.ClientQuotaRecord) *Manag
 	return m
 }
 
-// TestPrecedenceAndSharing adds the levels of KIP-55, from the weakest to the strongest.
+// TestPrecedenceAndSharing adds quotas at the levels of KIP-55, from the lowest precedence to the
+// highest. It checks that the highest level applies, and which clients share its quota.
 func TestPrecedenceAndSharing(t *testing.T) {
 	sameUser, sameID := ClientIdentity{"alice", "other"}, ClientIdentity{"bob", "app"}
 	var quotas []*metadata.ClientQuotaRecord
@@ -69,7 +71,8 @@ func TestPrecedenceAndSharing(t *testing.T) {
 	}
 }
 
-// TestThrottleTime expects Kafka's (rate - quota) / quota * window, for a quota of 100.
+// TestThrottleTime checks that the throttle time follows Kafka's formula, (rate - quota) / quota *
+// window. The quota is 100 bytes a second.
 func TestThrottleTime(t *testing.T) {
 	for name, tc := range map[string]struct {
 		amount      float64
@@ -114,7 +117,8 @@ func TestRequestTime(t *testing.T) {
 	}
 }
 
-// TestMutations uses a bucket of 22 tokens that gains 2 a second (KIP-599).
+// TestMutations checks the token bucket that limits partition mutations (KIP-599). The bucket holds
+// 22 tokens and gains 2 tokens a second.
 func TestMutations(t *testing.T) {
 	m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaMutations, 2))
 	for _, step := range []struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// onDisk is a partition in a real directory.
+// onDisk returns a leader partition whose log is in a temporary directory on the real disk.
 func onDisk(b *testing.B) *Partition {
 	s, err := logstore.Open(logstore.Options{Dir: b.TempDir(), Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
@@ -60,7 +60,8 @@ func BenchmarkProduce(b *testing.B) {
 	}
 }
 
-// Appending a batch that is admitted already: what the partition and the log cost.
+// BenchmarkAppend measures the cost of the partition and its log when they append a batch that needs
+// no validation.
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
@@ -102,7 +103,8 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// A fetch at the end of the log: what a poll of a quiet partition costs.
+// BenchmarkReadNothing measures a fetch at the end of the log, which is what a consumer of an idle
+// partition sends.
 func BenchmarkReadNothing(b *testing.B) {
 	p := onDisk(b)
 	a, err := p.Append(time.Now(), sized(1<<10, 1), AppendOptions{})
@@ -118,7 +120,8 @@ func BenchmarkReadNothing(b *testing.B) {
 	}
 }
 
-// What an idle partition costs: memory, and the time of a refresh.
+// BenchmarkIdlePartitions measures the cost of an idle partition: its memory, the time to create it,
+// and the time of its periodic refresh.
 func BenchmarkIdlePartitions(b *testing.B) {
 	const count = 10_000
 	t := &controller.Topic{Name: "t", ID: id1}

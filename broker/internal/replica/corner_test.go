@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// A response may hold batches of a later epoch than it was asked in.
+// TestRecordsOfALaterEpochAreCutOff checks that a follower drops fetched batches whose leader epoch
+// is later than the epoch of its fetch request.
 func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 	a, b := values("a"), values("b")
 	a.SetLeaderEpoch(3)
@@ -38,7 +39,8 @@ func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 	}
 }
 
-// A fetch that waited and is read again tells nothing new of the follower.
+// TestFetchReadAgainDoesNotCount checks that the follower's last fetch time does not change when a
+// delayed fetch reads the partition again.
 func TestFetchReadAgainDoesNotCount(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
@@ -60,7 +62,8 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 	})
 }
 
-// A change that did not wake the reader wakes it if another one follows that does.
+// TestMarkedThenWoken checks that new records wake a fetch waiter, even if an earlier change has
+// already marked the partition as changed without waking the waiter.
 func TestMarkedThenWoken(t *testing.T) {
 	h := one(t)
 	h.c.create()
@@ -82,7 +85,8 @@ func TestMarkedThenWoken(t *testing.T) {
 	}
 }
 
-// An answer that is there counts, even if its asker has given up.
+// TestAnswerBeforeContext checks that DeleteRecords returns a result that is already available, even
+// if the caller's context is canceled.
 func TestAnswerBeforeContext(t *testing.T) {
 	h := one(t)
 	h.c.create()
@@ -95,12 +99,13 @@ func TestAnswerBeforeContext(t *testing.T) {
 	}
 }
 
-// Between two images that were applied lies one that was not.
+// TestMissedImage checks that the broker creates and deletes the right partitions if it skips some
+// metadata images.
 func TestMissedImage(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	h.c.commitTo(nil, topic("u", id2, []int32{1}, []int32{1})...)
-	_ = h.image() // Made for somebody else.
+	_ = h.image() // Build an image that the replica manager never applies.
 	h.c.commitTo(nil, &metadata.RemoveTopicRecord{TopicID: id1})
 	_ = h.image()
 	h.c.commit(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
@@ -112,7 +117,8 @@ func TestMissedImage(t *testing.T) {
 	}
 }
 
-// What comes late to a partition that has gone does nothing.
+// TestAfterTheEnd checks that a deleted partition ignores events that arrive late, such as a fetch
+// response or a config change.
 func TestAfterTheEnd(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		f := c.homes[1].partition()
@@ -137,7 +143,8 @@ func TestAfterTheEnd(t *testing.T) {
 	})
 }
 
-// A damaged response is not appended, and fetched again after a pause.
+// TestDamagedResponse checks that a follower does not append a corrupt batch, and fetches it again
+// after a backoff.
 func TestDamagedResponse(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
@@ -187,7 +194,8 @@ func TestRun(t *testing.T) {
 	})
 }
 
-// TestDamagedID tells a damaged topic id from that of another topic.
+// TestDamagedID checks that isCorruptedTopicID distinguishes a corrupt topic id from the id of
+// another topic.
 func TestDamagedID(t *testing.T) {
 	want := [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
 	flipped, other := want, [16]byte{15: 1}

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// flushing is a broker with a topic of flush.messages=1.
+// flushing returns a single broker and the partition of its topic, which has flush.messages=1.
 func flushing(t testing.TB) (*home, *Partition) {
 	h := one(t)
 	cfg := defaults()
@@ -28,7 +28,8 @@ func flushing(t testing.TB) (*home, *Partition) {
 	return h, h.partition()
 }
 
-// Nothing unflushed is read, and nothing acknowledged is lost when the power goes.
+// TestFlushBeforeCommit checks that with flush.messages=1 the high watermark passes a record only
+// after the record is synced. Acknowledged records must survive a power loss.
 func TestFlushBeforeCommit(t *testing.T) {
 	h, p := flushing(t)
 	var seen []int64
@@ -66,7 +67,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 	}
 }
 
-// Producers that come while a sync runs share the next one.
+// TestFlushIsShared checks that producers that append during a sync share the next sync.
 func TestFlushIsShared(t *testing.T) {
 	h, p := flushing(t)
 	mustProduce(t, p, "makes the files")
@@ -92,7 +93,7 @@ func TestFlushIsShared(t *testing.T) {
 	for i := range 20 {
 		produce(i + 1)
 	}
-	for p.LogEndOffset() < 22 { // All are in the log, nobody was kept out by the sync.
+	for p.LogEndOffset() < 22 { // The running sync must not block any append.
 		runtime.Gosched()
 	}
 	if got := p.HighWatermark(); got != 1 {
@@ -115,7 +116,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
 		t.Fatal(err)
 	}
-	// The second sync would report success; nobody asks for it.
+	// A second sync would succeed, but the partition must stay offline.
 	if _, err := p.Produce(time.Now(), values("y"), ProduceOptions{}); !errors.As(err, &off) {
 		t.Error(err)
 	}
@@ -151,8 +152,8 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 	}
 }
 
-// TestApplyWaitsForNoSync: a new leader serves at once, and records that are not synced
-// count when they are.
+// TestApplyWaitsForNoSync checks that a replica becomes the leader without waiting for a sync of its
+// log. Its high watermark advances only after the sync.
 func TestApplyWaitsForNoSync(t *testing.T) {
 	h, p := flushing(t)
 	mustProduce(t, p, "a")

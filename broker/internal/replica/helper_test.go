@@ -27,33 +27,34 @@ var (
 	id2 = [16]byte{2}
 )
 
-// cluster is a controller's log and the brokers that follow it.
+// cluster simulates a Kafka cluster. It holds the controller's metadata log and the brokers that
+// apply that log.
 type cluster struct {
 	t      testing.TB
 	offset int64
 	log    []coordinator.Record
 	homes  []*home
-	// failing: ApplyMetadataImage is expected to fail.
+	// failing is true if the test expects ApplyMetadataImage to fail.
 	failing bool
 }
 
-// home is one broker: its disk and its partitions.
+// home is one broker of a test cluster, with its in-memory disk and its replica manager.
 type home struct {
 	c          *cluster
 	node       int32
 	mem        *vfs.MemFS
-	fault      *vfs.FaultFS // Over mem.
+	fault      *vfs.FaultFS // Wraps mem.
 	store      *logstore.Store
 	m          *Manager
 	images     *controller.ImageBuilder
 	cfg        map[string]TopicConfig
 	log        bytes.Buffer
-	led        []string // What Leadership told.
+	led        []string // The calls of the Leadership callback.
 	asked      []state.ISRProposal
-	cannotLead error // What CannotLead told last.
+	cannotLead error // The error of the last CannotLead call.
 }
 
-// newCluster returns n brokers with ids from 1, registered and unfenced.
+// newCluster returns a cluster of n registered and unfenced brokers. Their ids begin at 1.
 func newCluster(t testing.TB, n int) *cluster {
 	c := &cluster{t: t}
 	for i := range n {
@@ -78,8 +79,8 @@ func newCluster(t testing.TB, n int) *cluster {
 
 func one(t testing.TB) *home { return newCluster(t, 1).homes[0] }
 
-// start opens the broker's disk, applies what the controller's log says, and waits until
-// what the new leaders have is synced.
+// start opens the broker's log store and applies the controller's metadata log. It then waits until
+// the logs of the new leaders are synced.
 func (h *home) start() {
 	h.c.t.Helper()
 	h.open()
@@ -95,7 +96,8 @@ func (h *home) open() {
 	}
 }
 
-// tryOpen is like open, but returns the errors of partitions that cannot be opened.
+// tryOpen opens the broker's log store and applies the controller's metadata log. It returns the
+// errors of partitions that cannot be opened.
 func (h *home) tryOpen() error {
 	t := h.c.t
 	t.Helper()
@@ -137,10 +139,10 @@ func (h *home) image() *controller.Image {
 	return im
 }
 
-// commit lets the controller write records, and every broker hear of them.
+// commit appends records to the metadata log, and applies the new image on every broker.
 func (c *cluster) commit(recs ...metadata.Record) { c.commitTo(c.homes, recs...) }
 
-// commitTo is commit with only some of the brokers hearing of it now.
+// commitTo appends records to the metadata log, but applies the new image only on the given brokers.
 func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
 	c.t.Helper()
 	for _, r := range recs {
@@ -173,8 +175,8 @@ func (h *home) topicConfig(topic string) TopicConfig {
 	return defaults()
 }
 
-// topic is the records of a topic with one partition on replicas, led by the first
-// of isr.
+// topic returns the metadata records that create a topic with one partition. The first member of isr
+// is the leader.
 func topic(name string, id [16]byte, replicas, isr []int32) []metadata.Record {
 	return []metadata.Record{
 		&metadata.TopicRecord{Name: name, TopicID: id},
@@ -189,7 +191,8 @@ func partitionOf(id [16]byte, n int32, replicas, isr []int32, epoch int32) *meta
 	}
 }
 
-// create makes topic "t" with one partition on all brokers, led by the first.
+// create creates the topic "t" with one partition. Every broker has a replica, and the first broker
+// is the leader.
 func (c *cluster) create() {
 	var all []int32
 	for _, h := range c.homes {
@@ -207,7 +210,7 @@ func (h *home) partition() *Partition {
 	return p
 }
 
-// values makes a batch with a record for each value.
+// values returns a batch with one record for each value.
 func values(vs ...string) batch.Batch { return valuesAt(time.Now(), vs...) }
 
 func valuesAt(at time.Time, vs ...string) batch.Batch {
@@ -227,7 +230,8 @@ func mustProduce(t testing.TB, p *Partition, vs ...string) AppendResult {
 	return a
 }
 
-// contents reads the values that a consumer sees from an offset on.
+// contents returns the record values that a consumer reads when it starts at the given offset. The
+// values are separated by spaces.
 func contents(t testing.TB, p *Partition, from int64, iso IsolationLevel) string {
 	t.Helper()
 	r, err := p.Read(time.Now(), ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
@@ -237,7 +241,7 @@ func contents(t testing.TB, p *Partition, from int64, iso IsolationLevel) string
 	return valuesIn(t, bytesOf(t, r))
 }
 
-// bytesOf takes the records out of a result, and releases it.
+// bytesOf returns a copy of the record bytes in r, and releases r.Span.
 func bytesOf(t testing.TB, r ReadResult) []byte {
 	t.Helper()
 	buf := make([]byte, r.Span.Len())
@@ -281,7 +285,8 @@ func valuesIn(t testing.TB, in []byte) string {
 	return strings.Join(out, " ")
 }
 
-// pump lets the replica at f fetch once from the one at l, as far as it wants to.
+// pump makes the follower on broker f send one fetch to the leader on broker l, and handle the
+// response. It does nothing if the follower is not ready to fetch.
 func pump(t testing.TB, l, f *home) {
 	t.Helper()
 	follower := f.partition()
@@ -312,12 +317,13 @@ func pump(t testing.TB, l, f *home) {
 	follower.OnFetchResponse(now, got, bytesOf(t, r))
 }
 
-// fetchedOK is a leader's answer to ask, with records.
+// fetchedOK returns the event for a successful fetch response that contains records. hw is the
+// leader's high watermark.
 func fetchedOK(ask state.FetchRequest, hw int64) state.FetchResponseReceived {
 	return state.FetchResponseReceived{Request: ask, HighWatermark: hw, Records: true}
 }
 
-// transactional makes a batch of a transaction.
+// transactional returns a transactional batch with the given producer id and base sequence.
 func transactional(pid int64, seq int32, vs ...string) batch.Batch {
 	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence, meta.Transactional = pid, 0, seq, true

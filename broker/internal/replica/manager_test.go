@@ -35,7 +35,7 @@ func TestTopicComesAndGoes(t *testing.T) {
 	if _, err := h.m.Partition("t", 1); !errors.As(err, &unknown) {
 		t.Error("partition 1:", err)
 	}
-	// More partitions, then the topic goes, and one of the same name comes.
+	// Add a partition, delete the topic, and then create a new topic with the same name.
 	h.c.commit(partitionOf(id1, 1, []int32{1}, []int32{1}, 0))
 	if _, err := h.m.Partition("t", 1); err != nil {
 		t.Error(err)
@@ -59,7 +59,8 @@ func TestTopicComesAndGoes(t *testing.T) {
 	wantLed(t, h, want...)
 }
 
-// Deleted and made again while this broker was not listening.
+// TestTopicReplacedUnseen checks that the broker drops the old log if a topic is deleted and created
+// again between two metadata images.
 func TestTopicReplacedUnseen(t *testing.T) {
 	h := one(t)
 	h.c.create()
@@ -72,7 +73,7 @@ func TestTopicReplacedUnseen(t *testing.T) {
 	wantLed(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-0 epoch 0 leads true")
 }
 
-// wantLed checks what the broker was told of leaderships.
+// wantLed checks which leadership changes the broker's Leadership callback has received.
 func wantLed(t *testing.T, h *home, want ...string) {
 	t.Helper()
 	if !slices.Equal(h.led, want) {
@@ -80,8 +81,8 @@ func wantLed(t *testing.T, h *home, want ...string) {
 	}
 }
 
-// A replica that leaves is told of also where it does not lead, and when images were
-// missed and the next is taken as a whole.
+// TestGoneIsTold checks that the Leadership callback reports the removal of a replica that is not the
+// leader. The broker also skips a metadata image, so it must apply the next image in full.
 func TestGoneIsTold(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create()
@@ -89,7 +90,7 @@ func TestGoneIsTold(t *testing.T) {
 	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
 	c.commitTo(nil, recs...)
 	h := c.homes[0]
-	h.image() // ApplyMetadataImage does not see it.
+	h.image() // Build an image that the replica manager never applies.
 	c.commit(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
 	wantLed(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false", "t-0 epoch 1 leads false gone", "t-0 epoch 0 leads true")
 }
@@ -102,7 +103,7 @@ func TestRestartKeepsWhatIsAssigned(t *testing.T) {
 	if err := h.m.Close(7); err != nil {
 		t.Fatal(err)
 	}
-	// While it is down, the second topic is deleted.
+	// The second topic is deleted while the broker is down.
 	rm := &metadata.RemoveTopicRecord{TopicID: id2}
 	h.c.commitTo(nil, rm)
 	h.start()
@@ -160,7 +161,7 @@ func TestSettingsApplyLive(t *testing.T) {
 	if got := p.log.Config().RetentionBytes; got != 12345 {
 		t.Error("retention.bytes:", got)
 	}
-	// A broker's default concerns every topic.
+	// A change of the default broker config reloads the config of every topic.
 	delete(h.cfg, "t")
 	c.commit(&metadata.ConfigRecord{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
 	if _, err := p.Produce(time.Now(), values("c"), ProduceOptions{Acks: AcksAll}); err != nil {
@@ -168,7 +169,8 @@ func TestSettingsApplyLive(t *testing.T) {
 	}
 }
 
-// The store holds a log of that name from another topic, which cannot be deleted.
+// TestLogThatCannotBeOpened checks that a partition goes offline if the store has a log of an older
+// topic with the same name, and cannot delete that log.
 func TestLogThatCannotBeOpened(t *testing.T) {
 	h := one(t)
 	old, err := h.store.CreateLog("t", 0, id2, defaults().Log)
@@ -192,7 +194,8 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if got := gauge(t, h.m.opt.Metrics.Offline); got != 1 {
 		t.Error("offline:", got)
 	}
-	// The topic goes, and one of its name comes: it has nothing to do with that.
+	// Delete the topic and create a new one with the same name. The earlier failure must not affect
+	// the new topic.
 	h.c.failing = false
 	h.c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
 	var unknown *UnknownPartitionError
@@ -203,7 +206,7 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if _, err := h.m.Partition("t", 0); err != nil {
 		t.Error("a new topic of that name:", err)
 	}
-	// The others go on.
+	// Other topics still work.
 	h.c.failing = false
 	h.c.commit(topic("u", [16]byte{3}, []int32{1}, []int32{1})...)
 	if _, err := h.m.Partition("u", 0); err != nil {
@@ -239,7 +242,7 @@ func TestConfigOf(t *testing.T) {
 		t.Errorf("set: %+v", c)
 	}
 	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicSettingGetter())
-	if c.Rules.MaxBytes != 1 || c.Rules.MaxRecordBytes != 1 { // 0 would be no limit.
+	if c.Rules.MaxBytes != 1 || c.Rules.MaxRecordBytes != 1 { // In the rules, 0 would mean no limit.
 		t.Errorf("limits of 0 bytes: %+v", c.Rules)
 	}
 	for _, name := range []string{"uncompressed", "zstd", "lz4", "snappy", "producer"} {
@@ -280,8 +283,9 @@ func BenchmarkLookup(b *testing.B) {
 	}
 }
 
-// TestMetadataWithoutTopic: an image that lacks a topic whose deletion nobody saw deletes no
-// records, and one that is older than the last changes nothing.
+// TestMetadataWithoutTopic checks that the broker rejects a metadata image that is older than the
+// last one. If a newer image lacks a topic whose deletion the broker never saw, the broker must keep
+// the log as a stray directory.
 func TestMetadataWithoutTopic(t *testing.T) {
 	h := one(t)
 	h.c.create()

@@ -54,13 +54,14 @@ func TestListOffset(t *testing.T) {
 	}
 }
 
-// A new leader that does not know yet what its predecessor had committed.
+// TestListOffsetAfterAnElection checks that a new leader returns OffsetNotAvailableError to clients
+// until its high watermark reaches the start of its leader epoch.
 func TestListOffsetAfterAnElection(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create()
 	a, b := c.homes[0], c.homes[1]
 	mustProduce(t, a.partition(), "x")
-	pump(t, a, b) // b has it, and has not heard that it is committed.
+	pump(t, a, b) // b gets the record, but does not learn that it is committed.
 	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	p := b.partition()
 	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
@@ -76,7 +77,8 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	if got, err := p.ListOffset(Latest, ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
 		t.Error("latest of a replica:", got, err)
 	}
-	// A consumer at an offset that it knows as committed is not sent away.
+	// The consumer may know from the old leader that this offset is committed, so the read must not
+	// fail.
 	if _, err := p.Read(time.Now(), ReadRequest{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
 		t.Error("read above the watermark:", err)
 	}

@@ -27,7 +27,7 @@ func TestProduceToASingleReplica(t *testing.T) {
 	if diff := cmp.Diff(AppendResult{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
 		t.Fatal(err, diff)
 	}
-	// It is committed at once: nobody else is needed.
+	// The batch is committed at once, because there is no other replica.
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := p.WaitUntilCommitted(ctx, a); err != nil {
@@ -87,7 +87,8 @@ func TestProduceIsAdmitted(t *testing.T) {
 	}
 }
 
-// Whether we lead is asked before the batch is looked at.
+// TestNotLeaderComesBeforeABadBatch checks that Produce tests the leadership before it validates the
+// batch.
 func TestNotLeaderComesBeforeABadBatch(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create()
@@ -98,7 +99,8 @@ func TestNotLeaderComesBeforeABadBatch(t *testing.T) {
 	}
 }
 
-// replicated is a bubble with two brokers, of which the first leads.
+// replicated runs f in a synctest bubble, with a partition that is replicated on two brokers. The
+// first broker is the leader.
 func replicated(t *testing.T, f func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
@@ -123,12 +125,12 @@ func TestWaitCommitted(t *testing.T) {
 		if err := <-errs; !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal("nobody has it yet:", err)
 		}
-		pump(t, c.homes[0], c.homes[1]) // Takes the record,
+		pump(t, c.homes[0], c.homes[1]) // The follower gets the record.
 		synctest.Wait()
 		if len(errs) != 0 {
 			t.Fatal("answered before the follower has it:", <-errs)
 		}
-		pump(t, c.homes[0], c.homes[1]) // and says so.
+		pump(t, c.homes[0], c.homes[1]) // The next fetch confirms it to the leader.
 		if err := <-errs; err != nil {
 			t.Error(err)
 		}
@@ -156,8 +158,9 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 	})
 }
 
-// A request waits for its partitions one after the other, so a wait may begin long after
-// the append.
+// TestReplacedBatchIsNotAcknowledged checks that WaitUntilCommitted fails for a batch that another
+// leader has replaced, even if the broker is the leader again. Such a late wait is possible, because
+// a Produce request waits for its partitions one after the other.
 func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
@@ -178,7 +181,8 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 	})
 }
 
-// Whatever happens in which order, nobody waits for ever.
+// TestManyWaiters checks that each of many concurrent calls of WaitUntilCommitted ends, either with
+// the commit or with its timeout.
 func TestManyWaiters(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
@@ -238,8 +242,8 @@ func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// KIP-101 on real logs: the old leader has a record that nobody else has, and
-// another takes its place.
+// TestOldLeaderCutsWhatNobodyElseHas checks log truncation (KIP-101) on real logs. After an election,
+// the old leader must drop the records that it had not replicated.
 func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
@@ -319,7 +323,7 @@ func TestReadErrors(t *testing.T) {
 	c.commit(topic("t", id1, []int32{1, 2}, []int32{1})...)
 	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}})
 	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
-	p := c.homes[0].partition() // Epoch 2.
+	p := c.homes[0].partition() // The leader epoch is now 2.
 	mustProduce(t, p, "a", "b")
 	if _, err := p.DeleteRecords(expired(t), 1); err == nil {
 		t.Fatal("the other broker has deleted nothing")
@@ -353,7 +357,7 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a", "b")
-	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Epoch 1.
+	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Begins leader epoch 1.
 	mustProduce(t, p, "c")
 	r, err := p.Read(time.Now(), ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
 	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEndOffset{Epoch: 0, End: 2}) || r.Span.Len() != 0 {

@@ -11,7 +11,8 @@ import (
 )
 
 // TestRetentionDuringCommittedRead removes the segment of an aborted transaction while a
-// read_committed fetch reads it. The fetch must start again, and then finds that its offset is gone.
+// read_committed fetch reads it. It checks that the fetch starts again and then reports that its
+// offset is out of range.
 func TestRetentionDuringCommittedRead(t *testing.T) {
 	for name, read := range map[string]func(*Partition) (foundAborted bool, err error){
 		"a consumer's fetch": func(p *Partition) (bool, error) {

@@ -19,7 +19,7 @@ func recordsOf(keys ...string) (out []coordinator.Record) {
 	return out
 }
 
-// replayed reads a shard's log back.
+// replayed replays the log of a coordinator shard, and returns the record values separated by spaces.
 func replayed(t *testing.T, l coordinator.Log) string {
 	t.Helper()
 	var all []byte
@@ -74,7 +74,7 @@ func TestShardLogBelongsToItsEpoch(t *testing.T) {
 	fresh := p.AsCoordinatorLog(1)
 	calls := 0
 	fresh.OnCommit(func() { calls++ })
-	old.OnCommit(nil) // It resigns late, and takes away its own only.
+	old.OnCommit(nil) // This late call must not remove the callback of the new epoch.
 	if _, err := old.Append(time.Now(), recordsOf("x")); !errors.Is(err, coordinator.ErrNotCoordinator) {
 		t.Error("append of the epoch before:", err)
 	}
@@ -116,7 +116,8 @@ func TestShardLogRefuses(t *testing.T) {
 	}
 }
 
-// With flush.messages=1 a shard does not wait for the disk; those it answers do.
+// TestShardLogFlushesBehind checks that with flush.messages=1 the records of a coordinator shard
+// become committed, although the shard itself does not wait for the disk.
 func TestShardLogFlushesBehind(t *testing.T) {
 	_, p := flushing(t)
 	l := p.AsCoordinatorLog(0)

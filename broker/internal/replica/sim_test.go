@@ -17,22 +17,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// The simulation of package state, once more with real logs: three brokers
-// replicate a partition through kills, power cuts and elections, and what was
-// acknowledged is still there. It finds what is wrong between a state, its log and
-// the disk.
+// This file is like the simulation in package state, but it uses real logs. Three brokers replicate a
+// partition during kills, power losses and elections, and every acknowledged record must survive. The
+// simulation finds bugs in how the state machine, the log and the disk work together.
 
 type simulation struct {
 	*cluster
 	rng     *rand.Rand
-	ctl     *controller.ImageBuilder // As the controller sees it.
-	down    [4]bool                  // By node.
+	ctl     *controller.ImageBuilder // The controller's metadata.
+	down    [4]bool                  // Indexed by node id.
 	values  int
-	acked   map[int64]string // By offset.
-	exposed map[int64]string // What was ever below a high watermark.
-	waiting map[int64]string // Appended, and not acknowledged yet; at the leader of epoch.
+	acked   map[int64]string // Acknowledged values, by offset.
+	exposed map[int64]string // Values that were ever below a high watermark.
+	waiting map[int64]string // Values appended in the leader epoch below, and not yet acknowledged.
 	epoch   int32
-	power   bool // Power cuts happen: then flush.messages is 1.
+	power   bool // If true, each kill is a power loss, and flush.messages is 1.
 	kills   int
 }
 
@@ -54,7 +53,7 @@ func newSimulation(t testing.TB, seed uint64, power bool) *simulation {
 	return s
 }
 
-// part is the partition as the controller has it.
+// part returns the controller's current metadata of the partition.
 func (s *simulation) part() *controller.Partition {
 	for i := s.applied(); i < len(s.log); i++ {
 		if err := s.ctl.Replay(coordinator.RecordMetadata{Offset: int64(i)}, s.log[i]); err != nil {
@@ -72,8 +71,8 @@ func (s *simulation) part() *controller.Partition {
 
 func (s *simulation) applied() int { return int(s.offset) }
 
-// change is a decision of the controller that nobody has heard of yet. It works on
-// the assumption that s.part was asked before.
+// change commits a change of the leader and the ISR to the metadata log. No broker applies the change
+// yet. Call it only after reading the controller's current metadata of the partition.
 func (s *simulation) change(leader int32, isr []int32) {
 	r := metadata.NewPartitionChangeRecord(id1, 0)
 	r.Leader, r.ISR = leader, isr
@@ -88,7 +87,8 @@ func (s *simulation) hear(h *home) {
 	}
 }
 
-// stop kills a broker; with power, what its disk had not synced may be gone.
+// stop kills a broker, and then the controller elects a new leader and shrinks the ISR if needed. If
+// s.power is set, the broker may lose data that it has not synced.
 func (s *simulation) stop(h *home) {
 	s.down[h.node] = true
 	s.kills++
@@ -115,7 +115,8 @@ func (s *simulation) stop(h *home) {
 	s.change(leader, isr)
 }
 
-// revive starts a broker again; it leads if nobody else can.
+// revive restarts a broker. The broker becomes the leader if it is in the ISR and the partition has
+// no leader.
 func (s *simulation) revive(h *home) {
 	p := s.part()
 	if p.Leader < 0 && slices.Contains(p.ISR, h.node) {
@@ -125,7 +126,8 @@ func (s *simulation) revive(h *home) {
 	h.start()
 }
 
-// settle answers a proposal as the controller does, or loses the answer.
+// settle handles the broker's latest ISR proposal as the controller would. One response in ten is
+// lost.
 func (s *simulation) settle(h *home) {
 	if len(h.asked) == 0 {
 		return
@@ -163,12 +165,13 @@ func (s *simulation) produce(h *home) {
 		return
 	}
 	if e := p.LeaderAndISR().LeaderEpoch; e != s.epoch {
-		s.epoch, s.waiting = e, map[int64]string{} // What waits elsewhere is forgotten.
+		s.epoch, s.waiting = e, map[int64]string{} // Forget the records that wait in other epochs.
 	}
 	s.waiting[a.Base] = v
 }
 
-// acknowledge asks the leader of the last produce what is committed.
+// acknowledge marks the waiting records as acknowledged if the leader that appended them has
+// committed them.
 func (s *simulation) acknowledge() {
 	for _, h := range s.homes {
 		if s.down[h.node] || h.partition().LeaderAndISR().LeaderEpoch != s.epoch || h.partition().LeaderAndISR().Role != state.Leader {
@@ -187,7 +190,7 @@ func (s *simulation) acknowledge() {
 
 func (s *simulation) step() error {
 	h := s.homes[s.rng.IntN(3)]
-	other := s.homes[(int(h.node)+s.rng.IntN(2))%3] // Any but h.
+	other := s.homes[(int(h.node)+s.rng.IntN(2))%3] // Any broker except h.
 	switch n := s.rng.IntN(100); {
 	case s.down[h.node]:
 		if n < 40 {
@@ -225,8 +228,8 @@ func (s *simulation) step() error {
 	return s.check()
 }
 
-// check: what is below a high watermark never changes, and the controller's leader
-// has all that was acknowledged.
+// check verifies that records below a high watermark never change, and that the elected leader has
+// every acknowledged record.
 func (s *simulation) check() error {
 	for _, h := range s.homes {
 		if s.down[h.node] {
@@ -255,7 +258,7 @@ func (s *simulation) check() error {
 	return nil
 }
 
-// held are the values of a log by offset.
+// held returns the record values in the log of p, indexed by offset.
 func (s *simulation) held(p *Partition) (out []string) {
 	for b, err := range p.log.Batches(0, p.LogEndOffset()) {
 		if err != nil {
@@ -270,9 +273,10 @@ func (s *simulation) held(p *Partition) (out []string) {
 	return out
 }
 
-// heal ends all faults.
+// heal restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
+// end up in the ISR with the same log.
 func (s *simulation) heal() error {
-	for range 2 { // The last of the ISR may have to come back first.
+	for range 2 { // The last ISR member may have to restart first.
 		for _, h := range s.homes {
 			if s.down[h.node] {
 				s.revive(h)

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestShardLogInTransactions: a coordinator's records can be a producer's, who must
-// have proved that its transaction is known, and end with its marker.
+// TestShardLogInTransactions checks that a coordinator can append records as part of a producer's
+// transaction. The first append needs a verification guard, and a marker ends the transaction.
 func TestShardLogInTransactions(t *testing.T) {
 	h := one(t)
 	h.c.create()
@@ -28,7 +28,7 @@ func TestShardLogInTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	within.Guard = uint64(g)
-	for range 2 { // Once it is open, any guard will do.
+	for range 2 { // Only the first append of the transaction needs the guard.
 		if _, err := log.AppendTransactional(time.Now(), within, recs); err != nil {
 			t.Fatal(err)
 		}
@@ -53,8 +53,8 @@ func TestShardLogInTransactions(t *testing.T) {
 	}
 }
 
-// TestCoordinatorsBatchesHaveTheTopicsTimestampType: markers and a coordinator's
-// records say so where a topic stamps the time of the append, as a client's do.
+// TestCoordinatorsBatchesHaveTheTopicsTimestampType checks that transaction markers and coordinator
+// records have the LogAppendTime flag exactly if their topic uses LogAppendTime.
 func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 	for _, stamps := range []bool{false, true} {
 		h := one(t)

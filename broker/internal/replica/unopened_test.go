@@ -8,7 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// A leader whose log cannot be opened must make way for another replica, if there is one.
+// TestLeaderWithoutLog checks that a leader whose log cannot be opened gives up the leadership, but
+// only if there is another replica.
 func TestLeaderWithoutLog(t *testing.T) {
 	for name, replicas := range map[string]int{"the only replica": 1, "one of two replicas": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -40,7 +41,8 @@ func TestLeaderWithoutLog(t *testing.T) {
 	}
 }
 
-// messageOfFormat1 returns a message in a format that the log store refuses to open.
+// messageOfFormat1 returns a message in Kafka's old message format v1, which the log store refuses to
+// open.
 func messageOfFormat1() []byte {
 	m := make([]byte, 100)
 	binary.BigEndian.PutUint32(m[8:], uint32(len(m)-12))

@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// heard tells whether a waiter was woken, and whose watches changed.
+// heard reports whether w was woken, and returns the tags of its changed partitions. It resets both.
 func heard(w *FetchWaiter) (woken bool, tags []any) {
 	select {
 	case <-w.WakeupChan():
@@ -81,7 +81,7 @@ func TestRetentionIsNoticed(t *testing.T) {
 	mustProduce(t, p, "a")
 	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, "u")
-	if err := p.log.AdvanceStartOffset(1); err != nil { // As Maintain does.
+	if err := p.log.AdvanceStartOffset(1); err != nil { // Retention moves the log start in this way.
 		t.Fatal(err)
 	}
 	h.m.refreshPartitionsAndMetrics(time.Now())
@@ -94,8 +94,8 @@ func TestRetentionIsNoticed(t *testing.T) {
 	}
 }
 
-// One waiter for many partitions: only those that changed are in its set, each
-// once, and none after Stop.
+// TestOneWaiterManyPartitions checks that a waiter that watches many partitions reports only the
+// changed ones, each of them once. A stopped watch must report nothing.
 func TestOneWaiterManyPartitions(t *testing.T) {
 	h := one(t)
 	h.c.commit(&metadata.TopicRecord{Name: "t", TopicID: id1})
@@ -126,7 +126,7 @@ func TestOneWaiterManyPartitions(t *testing.T) {
 	}
 }
 
-// A reader that registers first and reads then misses nothing.
+// TestWatchAndRead checks that a reader misses no records if it calls Watch before it reads.
 func TestWatchAndRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := one(t)

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// silentFetcher returns a fetcher with one partition. Its leader reads requests and never answers.
-// The channel has the addresses that the fetcher connects to.
+// silentFetcher returns a fetcher with one partition, whose leader reads requests and never answers.
+// The returned channel receives each address that the fetcher connects to.
 func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan string) {
 	dialed := make(chan string, 10)
 	opt := &FetcherOptions{
@@ -35,8 +35,8 @@ func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan 
 	return f, dialed
 }
 
-// TestLeaderMovesWhileItHangs checks that a fetcher does not wait for an address that the leader
-// has left.
+// TestLeaderMovesWhileItHangs checks that a fetcher stops waiting for a response and reconnects when
+// the leader gets a new address.
 func TestLeaderMovesWhileItHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
@@ -59,8 +59,8 @@ func TestLeaderMovesWhileItHangs(t *testing.T) {
 	})
 }
 
-// TestPartitionArrivesBeforeFetch checks that a partition that arrives just before a fetch does not
-// wait for its end.
+// TestPartitionArrivesBeforeFetch checks that a fetch returns early if a partition was added just
+// before it. Otherwise the new partition would have to wait for that fetch.
 func TestPartitionArrivesBeforeFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())

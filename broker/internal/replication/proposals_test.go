@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// copyOf is a leader's replica that notes the answers to its proposals.
+// copyOf is a fake leader replica that records the responses to its ISR proposals.
 type copyOf struct {
 	number int32
 	mu     sync.Mutex
@@ -31,7 +31,8 @@ func (c *copyOf) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionRes
 	c.got = append(c.got, a)
 }
 
-// asked is what a controller saw, and how it answers.
+// asked is a fake controller. It records AlterPartition requests, and gets the result for each
+// partition from the answer function.
 type asked struct {
 	requests []*kmsg.AlterPartitionRequest
 	answer   func(attempt int, partition int32) (code int16, err error)
@@ -39,7 +40,7 @@ type asked struct {
 
 func (c *asked) ask(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
 	c.requests = append(c.requests, req)
-	time.Sleep(10 * time.Millisecond) // In a bubble: others propose meanwhile.
+	time.Sleep(10 * time.Millisecond) // Lets the test make more proposals during the request.
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionResponseTopic()
@@ -112,8 +113,8 @@ func TestProposals(t *testing.T) {
 	}
 }
 
-// TestProposalsShareRequests proposes during a request: all of that goes into the next one,
-// and only the last proposal of each partition.
+// TestProposalsShareRequests checks that all ISR proposals that are made during a request go into the
+// next request. Only the last proposal of each partition is sent.
 func TestProposalsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &asked{answer: func(int, int32) (int16, error) { return 0, nil }}

@@ -36,7 +36,7 @@ func TestAuthorizer(t *testing.T) {
 	for name, tc := range map[string]struct {
 		image                   *controller.Image
 		principal, allowIfNoACL string
-		want                    [3]bool // The topic t, a topic without ACLs, any topic.
+		want                    [3]bool // May the user write to the topic t, to a topic without ACLs, and to some topic?
 	}{
 		"a super user needs no metadata":    {nil, "User:CN=a,O=b", "false", [3]bool{true, true, true}},
 		"missing metadata allows nothing":   {nil, "User:alice", "true", [3]bool{}},

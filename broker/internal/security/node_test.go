@@ -19,7 +19,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// testConfig returns a node without metadata that has the listener IN. Each setting is NAME=VALUE.
+// testConfig returns the config of a node that has no metadata and one listener, named IN. Each
+// setting has the form NAME=VALUE.
 func testConfig(p Protocol, settings ...string) Config {
 	cfg := Config{
 		NodeID: 1, Settings: map[string]string{}, Listeners: []Listener{{Name: "IN", Protocol: p, Accepts: true}},
@@ -39,7 +40,8 @@ func writeTestFile(t *testing.T, path, content string) {
 	}
 }
 
-// checkError expects an error with the text want and without a password, or no error if want is empty.
+// checkError checks that the text of err contains want and does not contain the test password. If
+// want is empty, err must be nil.
 func checkError(t *testing.T, name string, err error, want string) {
 	t.Helper()
 	if text := fmt.Sprint(err); (err == nil) != (want == "") || !strings.Contains(text, want) || strings.Contains(text, "hunter2") {

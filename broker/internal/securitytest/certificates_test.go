@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
 )
 
-// mutualTLS presents a certificate, even if the broker asks for one of another authority.
+// mutualTLS returns a client TLS config that always presents cert, even if the broker asks for a
+// certificate from another authority.
 func (bed *testbed) mutualTLS(cert *tls.Certificate) *tls.Config {
 	config := bed.clientTLS()
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
@@ -153,7 +154,9 @@ func TestGeneratedAuthoritySurvivesRestart(t *testing.T) {
 	})
 }
 
-// This test runs only a listener's handshake, because months of a broker's timers would take too long.
+// TestGeneratedCertificateIsRenewed checks that a node renews its generated certificate before the
+// certificate expires. The test runs only the TLS handshake of a listener, because simulating a whole
+// broker for months would take too long.
 func TestGeneratedCertificateIsRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// newClient returns a franz-go client that produces to the topic. The caller must close it.
+// newClient returns a franz-go client that produces to the test topic. The caller must close it.
 func (bed *testbed) newClient(address string, config *tls.Config, opts ...kgo.Opt) *kgo.Client {
 	bed.t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
@@ -20,7 +20,8 @@ func (bed *testbed) newClient(address string, config *tls.Config, opts ...kgo.Op
 	return client
 }
 
-// limitedContext ends the retries of a client, which would otherwise be endless in a failing test.
+// limitedContext returns a context with a timeout. Without the timeout, a client in a failing test
+// would retry forever.
 func limitedContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
@@ -32,7 +33,7 @@ func produce(t testing.TB, client *kgo.Client, value string) {
 	stopOnError(t, client.ProduceSync(limitedContext(t), kgo.StringRecord(value)).FirstErr())
 }
 
-// checkConsumed checks the values of the next records.
+// checkConsumed checks that the next records that the client consumes have the values in want.
 func checkConsumed(t testing.TB, client *kgo.Client, want ...string) {
 	t.Helper()
 	var got []string
@@ -46,8 +47,8 @@ func checkConsumed(t testing.TB, client *kgo.Client, want ...string) {
 	checkEqual(t, "records", got, want)
 }
 
-// runWorkload produces to the empty topic with and without transactions, and consumes it in a group.
-// The names of the group and the transactional id begin with "app".
+// runWorkload produces to the test topic with and without transactions, and consumes the records in a
+// group. The topic must be empty. The group id and the transactional id begin with "app".
 func (bed *testbed) runWorkload(address string, config *tls.Config, logins ...sasl.Mechanism) {
 	t, login := bed.t, kgo.SASL(logins...)
 	producer := bed.newClient(address, config, login)
@@ -62,7 +63,8 @@ func (bed *testbed) runWorkload(address string, config *tls.Config, logins ...sa
 		stopOnError(t, transactional.EndTransaction(limitedContext(t), kgo.TransactionEndTry(value == "committed")))
 	}
 
-	// An automatic commit can wait for a mutex, which would stop the clock of the bubble.
+	// Automatic commits are off, because they can wait for a mutex, which would stop the fake clock
+	// of synctest.
 	member := bed.newClient(address, config, login, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("app-group"), kgo.DisableAutoCommit())
 	defer member.Close()
 	checkConsumed(t, member, "no transaction", "committed")

@@ -21,7 +21,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// clusterNodeConfig has the settings of docs/cluster.md and docs/security.md for one of three nodes.
+// clusterNodeConfig returns the config of one node of a three-node cluster. It uses the settings from
+// docs/cluster.md and docs/security.md.
 func (bed *testbed) clusterNodeConfig(id int) broker.Config {
 	host := fmt.Sprint("host-", id)
 	cfg := bed.newConfig(settings{
@@ -46,7 +47,8 @@ func (bed *testbed) clusterNodeConfig(id int) broker.Config {
 	return cfg
 }
 
-// clusterConfigs returns three nodes with short sessions. Small internal topics keep the tests fast.
+// clusterConfigs returns the configs of three nodes with short SASL sessions. The internal topics
+// have one partition, which keeps the tests fast.
 func (bed *testbed) clusterConfigs() (configs []broker.Config) {
 	for id := 1; id <= 3; id++ {
 		cfg := bed.clusterNodeConfig(id)
@@ -58,7 +60,8 @@ func (bed *testbed) clusterConfigs() (configs []broker.Config) {
 	return configs
 }
 
-// startCluster starts nodes together. The result stops them together.
+// startCluster starts all nodes concurrently and waits until they are ready. The returned function
+// stops them concurrently.
 func (bed *testbed) startCluster(configs []broker.Config) (stop func()) {
 	bed.t.Helper()
 	var nodes []*node
@@ -84,7 +87,7 @@ func (bed *testbed) connectToBroker(id int, user string) *conn {
 	return bed.connect(fmt.Sprintf("host-%d:9092", id), bed.clientTLS()).mustLogIn(userLogin(user))
 }
 
-// prepareWorkload creates the topic, the user alice and her permissions in a cluster.
+// prepareWorkload creates the test topic, the user alice and her ACLs in a three-node cluster.
 func (bed *testbed) prepareWorkload() {
 	salt := []byte("a salt of 18 bytes")
 	salted, err := scram.SHA256.SaltPassword(passwordOf("alice"), salt, scram.MinIterations)
@@ -113,7 +116,9 @@ func TestClusterReplicatesAcrossSessions(t *testing.T) {
 	})
 }
 
-// Two of the three brokers forward each request, over a connection of the super user "node".
+// TestClusterForwardsRequestsAsTheClient checks that the controller authorizes a forwarded request
+// with the client's principal. Two of the three brokers must forward requests, and they connect to
+// the controller as the super user "node".
 func TestClusterForwardsRequestsAsTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
@@ -155,7 +160,9 @@ func TestClusterSurvivesFullRestart(t *testing.T) {
 	})
 }
 
-// The nodes log in as alice. Her first token expires before the workload begins.
+// TestClusterLogsInWithBearerTokens checks that nodes can log in to each other with OAUTHBEARER
+// tokens from a file. The first token expires before the workload begins, so the nodes must read the
+// file again.
 func TestClusterLogsInWithBearerTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lifetime = 15 * time.Second

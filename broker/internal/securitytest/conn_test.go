@@ -26,11 +26,12 @@ import (
 // patience is how long a client waits. It is longer than the broker's login timeout.
 const patience = 2 * time.Minute
 
-// conn is one connection. Unlike a real client, it never retries, reconnects or obeys a throttle time.
+// conn is one client connection to a broker. Unlike a real client, it never retries, reconnects or
+// obeys a throttle time.
 type conn struct {
 	net.Conn
 	t               testing.TB
-	sessionLifetime time.Duration // From the last login.
+	sessionLifetime time.Duration // The lifetime that the broker granted at the last login.
 }
 
 // dialer returns a function that opens connections. They use TLS unless config is nil.
@@ -78,7 +79,7 @@ func (c *conn) exchangeFrames(frame []byte) ([]byte, error) {
 	return body.Bytes(), err
 }
 
-// roundTrip sends a request in the version that it has.
+// roundTrip sends req in the API version that is set in req, and returns the response.
 func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	frame, err := c.exchangeFrames(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 	if err != nil {
@@ -91,7 +92,7 @@ func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(frame[headerBytes:])
 }
 
-// send returns the response to a request, with or without error codes.
+// send sends a request and returns the response. It does not check the error codes in the response.
 func (c *conn) send(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	resp, err := c.roundTrip(req)
@@ -99,7 +100,8 @@ func (c *conn) send(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// expect is like send, and also checks the first error code of the response. want is nil for none.
+// expect sends a request and checks that the first error code in the response is want. If want is
+// nil, the response must have no error.
 func (c *conn) expect(req kmsg.Request, want error) kmsg.Response {
 	c.t.Helper()
 	resp := c.send(req)
@@ -107,7 +109,8 @@ func (c *conn) expect(req kmsg.Request, want error) kmsg.Response {
 	return resp
 }
 
-// expectDisconnect checks that the broker closes the connection at once and does not answer.
+// expectDisconnect sends a request, and checks that the broker closes the connection at once without
+// a response.
 func (c *conn) expectDisconnect(req kmsg.Request) {
 	c.t.Helper()
 	began := time.Now()
@@ -168,8 +171,8 @@ func (c *conn) exchangeSASLMessages(message []byte, handshakeVersion int16) ([]b
 	return r.SASLAuthBytes, nil
 }
 
-// checkUser checks as which user the broker sees the client. CreateDelegationToken returns the
-// user even if it fails.
+// checkUser checks the user name that the broker has assigned to the connection. It sends
+// CreateDelegationToken, because that response names the user even if the request fails.
 func (c *conn) checkUser(want string) {
 	c.t.Helper()
 	checkEqual(c.t, "user", c.send(createTokenRequest()).(*kmsg.CreateDelegationTokenResponse).PrincipalName, want)

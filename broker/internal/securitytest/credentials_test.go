@@ -23,7 +23,7 @@ import (
 
 func passwordOf(user string) string { return "password-of-" + user }
 
-// formatUsers returns a value for moldau.users.
+// formatUsers returns a value for the setting moldau.users, with a password for each user.
 func formatUsers(users ...string) string {
 	var entries []string
 	for _, user := range users {
@@ -49,7 +49,8 @@ func tokenLogin(token *kmsg.CreateDelegationTokenResponse) sasl.Mechanism {
 // providerKey is the signing key of the identity provider.
 var providerKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
-// oauthSettings enables all mechanisms. OAUTHBEARER accepts the results of signBearerToken.
+// oauthSettings returns broker settings that enable all SASL mechanisms. With them, OAUTHBEARER
+// accepts the tokens from signBearerToken.
 func (bed *testbed) oauthSettings() settings {
 	public := base64.RawURLEncoding.EncodeToString(providerKey.Public().(ed25519.PublicKey))
 	path := bed.writeFile("jwks.json", fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"1","x":%q}]}`, public))
@@ -69,7 +70,7 @@ func signBearerToken(lifetime time.Duration) string {
 	return signed + "." + encode(ed25519.Sign(providerKey, []byte(signed)))
 }
 
-// bearerLogin signs a new token for each login.
+// bearerLogin returns an OAUTHBEARER mechanism that signs a new token for each login.
 func bearerLogin(lifetime time.Duration) sasl.Mechanism {
 	return oauth.Oauth(func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: signBearerToken(lifetime)}, nil })
 }

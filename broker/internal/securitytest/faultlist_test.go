@@ -1,6 +1,7 @@
 package securitytest
 
-// fault is a deliberate vulnerability, and the test that must find it.
+// fault describes a vulnerability that is deliberately injected into the source code, and names the
+// test that must detect it.
 type fault struct {
 	class, name             string
 	file, code, replacement string // See planted.FaultInjector.InjectFault.

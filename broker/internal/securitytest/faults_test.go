@@ -10,9 +10,10 @@ import (
 
 var runFaults = flag.Bool("security.faults", false, "build tests with planted vulnerabilities, and expect them to find each")
 
-// TestPlantedFaults checks that each test in the list of faults passes without its fault and fails
-// with it. It logs the rows of docs/reports/0015-vulnerabilities.md. Without the flag, it checks
-// only that the faults still fit the sources.
+// TestPlantedFaults injects each vulnerability of the faults list into the source code. It checks
+// that the matching test passes without the vulnerability and fails with it, and logs the table rows
+// for docs/reports/0015-vulnerabilities.md. Without the flag -security.faults, it checks only that
+// the code to replace still exists.
 func TestPlantedFaults(t *testing.T) {
 	sources := planted.NewFaultInjector(t, "../../..")
 	for _, f := range faults {

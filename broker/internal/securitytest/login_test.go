@@ -16,7 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// forEachMechanism runs a test with a login of alice, for each mechanism with and without TLS.
+// forEachMechanism runs test for each SASL mechanism, with and without TLS. The login argument has
+// the credentials of the user alice.
 func forEachMechanism(t *testing.T, test func(bed *testbed, address string, config *tls.Config, login sasl.Mechanism)) {
 	for _, login := range append(passwordLogins("alice", passwordOf("alice")), bearerLogin(time.Hour)) {
 		for name, address := range map[string]string{"without TLS": saslAddress, "with TLS": saslTLSAddress} {

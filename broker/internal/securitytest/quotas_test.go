@@ -19,8 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
-// checkRate calls use as often as the broker allows, and compares the amount per second with limit.
-// The tolerance is wide because a client may use the quota of a whole window in one burst.
+// checkRate calls use as often as the broker allows, and checks that the amount used per second is
+// close to limit. The tolerance is wide, because a client may use the quota of a whole sampling
+// window in one burst.
 func checkRate(t *testing.T, limit float64, use func() (amount int)) {
 	t.Helper()
 	const duration, tolerance = 2 * time.Minute, 0.2
@@ -63,7 +64,8 @@ func TestConsumerByteRate(t *testing.T) {
 	})
 }
 
-// Each batch is larger than the quota of a whole window.
+// TestThrottledConsumerGetsEveryRecord checks that a throttled consumer gets all records, even if
+// each batch is larger than the quota of a whole sampling window.
 func TestThrottledConsumerGetsEveryRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := startSingleNode(t, nil)
@@ -83,10 +85,12 @@ func TestThrottledConsumerGetsEveryRecord(t *testing.T) {
 	})
 }
 
-// Empty responses without any delay would make the consumer send requests in a busy loop.
+// TestConsumerWaitsIfItsQuotaIsExactlyUsedUp checks that the broker delays fetches when no byte of
+// the quota is left. Empty responses without a delay would make the consumer send requests in a busy
+// loop.
 func TestConsumerWaitsIfItsQuotaIsExactlyUsedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// With this window, a new client may use exactly the quota of one second.
+		// With quota.window.num=2, a new client may use exactly the quota of one second.
 		alice := startSingleNode(t, map[string]string{"quota.window.num": "2"}).connectAs("alice")
 		alice.apply(produceRequest(topic))
 		batchBytes := float64(alice.countFetchedBytes())
@@ -101,10 +105,11 @@ func TestConsumerWaitsIfItsQuotaIsExactlyUsedUp(t *testing.T) {
 	})
 }
 
-// slowCheckTime is how long slowAuthorizer takes. In a bubble, real work takes no time.
+// slowCheckTime is how long each check of slowAuthorizer sleeps. The sleep is needed because
+// computation takes no time on the fake clock of synctest.
 const slowCheckTime = 50 * time.Millisecond
 
-// slowAuthorizer makes each check of alice's permissions take time.
+// slowAuthorizer delays each permission check of the user alice by slowCheckTime.
 type slowAuthorizer struct{ api.Authorizer }
 
 func (a slowAuthorizer) Allows(action acl.AccessRequest, name string) bool {
@@ -128,7 +133,7 @@ func TestRequestPercentage(t *testing.T) {
 		admin, alice := bed.connectAs("admin"), bed.connectAs("alice")
 		admin.apply(quotaRequest("user", "alice", "request_percentage", percent))
 		checkRate(t, percent, func() int {
-			alice.expect(&kmsg.DescribeACLsRequest{Version: 3}, kerr.ClusterAuthorizationFailed) // It checks one permission.
+			alice.expect(&kmsg.DescribeACLsRequest{Version: 3}, kerr.ClusterAuthorizationFailed) // This request causes one permission check.
 			return int(100 * slowCheckTime / time.Second)
 		})
 
@@ -155,12 +160,15 @@ func TestControllerMutationRate(t *testing.T) {
 	})
 }
 
-// One broker is the active controller, and the other two forward. All must use the same account.
+// TestMutationRateLimitsAutomaticCreation checks that controller_mutation_rate limits automatic topic
+// creation. One broker is the active controller and the other two forward to it, but all three must
+// charge the same quota.
 func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())
-		// The window has 11 s, so the third topic exceeds the quota and is the last one to pass.
+		// The quota window is 11 s long, so it allows 2.2 partitions. The third topic exceeds the
+		// quota and is the last one that is created.
 		bed.connectToBroker(1, "admin").apply(quotaRequest("user", "admin", "controller_mutation_rate", 0.2))
 		time.Sleep(time.Second) // The other nodes read the change.
 		for round, want := range []error{nil, kerr.UnknownTopicOrPartition} {

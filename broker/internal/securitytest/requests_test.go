@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// valueBytes is the size of the record of produceRequest.
+// valueBytes is the size of the record value that produceRequest sends.
 const valueBytes = 4000
 
 func produceRequest(name string) kmsg.Request {
@@ -21,7 +21,8 @@ func produceRequest(name string) kmsg.Request {
 	}}}
 }
 
-// fetchRequest reads a topic from its start. It waits up to a minute for records.
+// fetchRequest returns a request that reads a topic from its start and waits up to a minute for
+// records.
 func fetchRequest(name string) kmsg.Request {
 	return &kmsg.FetchRequest{
 		Version: 11, ReplicaID: -1, SessionEpoch: -1, MaxWaitMillis: 60_000, MinBytes: 1, MaxBytes: 1 << 20,
@@ -55,7 +56,7 @@ func describeConfigsRequest(kind kmsg.ConfigResourceType, name string) kmsg.Requ
 	}
 }
 
-// alterSettingRequest changes a dynamic setting of node 1.
+// alterSettingRequest returns a request that changes a dynamic setting of node 1.
 func alterSettingRequest(name, value string) kmsg.Request {
 	return &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
@@ -63,7 +64,8 @@ func alterSettingRequest(name, value string) kmsg.Request {
 	}}}
 }
 
-// allowRequest allows alice an operation on all resources whose names have a prefix.
+// allowRequest returns a request that creates an ACL. The ACL allows the user alice to perform op on
+// all resources whose names begin with prefix.
 func allowRequest(op kmsg.ACLOperation, kind kmsg.ACLResourceType, prefix string) *kmsg.CreateACLsRequest {
 	return &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{
 		ResourceType: kind, ResourceName: prefix, ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
@@ -82,7 +84,8 @@ func createTokenRequest() kmsg.Request {
 	return &kmsg.CreateDelegationTokenRequest{Version: 3, MaxLifetimeMillis: -1}
 }
 
-// apply sends a request that must succeed, and waits until a single node has applied the change.
+// apply sends a request that must succeed. With a single node, the change has taken effect when the
+// call returns.
 func (c *conn) apply(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	resp := c.expect(req, nil)

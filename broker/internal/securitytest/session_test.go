@@ -13,7 +13,7 @@ import (
 	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// maxSession is the lifetime of a session with reauthSettings.
+// maxSession is the lifetime of a SASL session on a broker that uses reauthSettings.
 const maxSession = 10 * time.Second
 
 var reauthSettings = settings{"connections.max.reauth.ms": "10000"}
@@ -30,7 +30,7 @@ func TestSessionExpiresWithoutReauthentication(t *testing.T) {
 		bob.expectDisconnect(metadataRequest(topic))
 		alice.expect(metadataRequest(topic), nil)
 
-		time.Sleep(2 * maxSession) // An idle client may also log in again after its session.
+		time.Sleep(2 * maxSession) // An idle client may also log in again after its session has expired.
 		alice.mustLogIn(userLogin("alice")).checkUser("alice")
 	})
 }

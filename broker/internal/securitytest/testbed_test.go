@@ -24,7 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// The listeners of singleNodeConfig.
+// These are the listener addresses of a node that uses singleNodeConfig.
 const (
 	saslAddress       = "127.0.0.1:9092"
 	controllerAddress = "127.0.0.1:9093"
@@ -41,10 +41,12 @@ const (
 // settings are broker settings by name.
 type settings = map[string]string
 
-// aclSettings allow everything to admin, and nothing to other users.
+// aclSettings enable the authorizer. They allow everything to the user admin, and nothing to other
+// users.
 var aclSettings = settings{"authorizer.class.name": standardAuthorizer, "super.users": "User:admin"}
 
-// testbed has what the nodes and clients of one test share. Only the test's goroutine may use it.
+// testbed holds the network, the certificate authority and the log that the nodes and clients of one
+// test share. Only the test's goroutine may use it.
 type testbed struct {
 	t      testing.TB
 	listen func(network, address string) (net.Listener, error)
@@ -66,7 +68,7 @@ func newTestbed(t testing.TB) *testbed {
 	return bed
 }
 
-// startSingleNode returns a testbed with a running node of singleNodeConfig.
+// startSingleNode returns a testbed with one running node, which is configured by singleNodeConfig.
 func startSingleNode(t *testing.T, extra settings) *testbed {
 	t.Helper()
 	bed := newTestbed(t)
@@ -103,7 +105,8 @@ func (bed *testbed) newConfig(s settings) broker.Config {
 	}
 }
 
-// singleNodeConfig returns a node with each kind of secured listener, the topic and three users.
+// singleNodeConfig returns the config of a node that has each kind of secured listener, the test
+// topic and three users. The extra settings override the others.
 func (bed *testbed) singleNodeConfig(extra settings) broker.Config {
 	cfg := bed.newConfig(settings{
 		"listeners":                            fmt.Sprintf("SASL_PLAINTEXT://%s,SASL_SSL://%s,SSL://%s,CONTROLLER://%s", saslAddress, saslTLSAddress, tlsAddress, controllerAddress),
@@ -128,7 +131,7 @@ type node struct {
 	stop  func()
 }
 
-// launch starts a node and does not wait for it.
+// launch starts a node and does not wait until it is ready.
 func (bed *testbed) launch(cfg broker.Config) *node {
 	bed.t.Helper()
 	b, err := broker.New(cfg)
@@ -178,7 +181,7 @@ func (bed *testbed) checkLogged(text string, times int) {
 	}
 }
 
-// logBuffer collects a log. Any goroutine may use it.
+// logBuffer collects log output. It is safe for concurrent use.
 type logBuffer struct {
 	mu struct {
 		sync.Mutex

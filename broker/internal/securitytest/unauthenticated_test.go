@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// checkAPIsNeedLogin sends each API that a listener advertises, before and after SaslHandshake.
+// checkAPIsNeedLogin checks that a listener disconnects a client that sends a request without having
+// logged in. It tries each advertised API version, both before and after SaslHandshake.
 func (bed *testbed) checkAPIsNeedLogin(address string) {
 	served := bed.connect(address, nil).expect(&kmsg.ApiVersionsRequest{}, nil).(*kmsg.ApiVersionsResponse).ApiKeys
 	if len(served) < 20 {
@@ -42,7 +43,8 @@ func TestAPIsNeedLogin(t *testing.T) {
 	}
 }
 
-// A controller with an empty directory has other handlers while it waits for the other controllers.
+// TestAPIsNeedLoginBeforeTheClusterExists checks that a new controller requires a login while it
+// waits for the other controllers. During that time it uses different request handlers.
 func TestAPIsNeedLoginBeforeTheClusterExists(t *testing.T) {
 	for name, quorum := range map[string]settings{
 		"with static voters":     nil,

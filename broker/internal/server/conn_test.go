@@ -18,9 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// TestPipelinedRequestsAreAnsweredInOrder is case P15 at this level: requests
-// sent back to back are handled one at a time, in order, and so answered. Their
-// answers leave together.
+// TestPipelinedRequestsAreAnsweredInOrder checks that pipelined requests are handled one at a time
+// and answered in order. This is case P15 in docs/reports/0004-cases.md.
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
@@ -65,8 +64,7 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		synctest.Wait()
-		// All three are in the network's buffer after one write each for the
-		// first bytes of nothing: one read must return them all.
+		// The server must have sent the three responses together, so one read must return them all.
 		b := make([]byte, 1000)
 		if n, err := c.Read(b); err != nil || n != 3*9 {
 			t.Errorf("first read has %d bytes, %v, want 27", n, err)
@@ -74,8 +72,8 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 	})
 }
 
-// TestHeldAnswersDoNotWaitForASlowOne: an answer that is held back leaves when
-// the next request turns out to take its time.
+// TestHeldAnswersDoNotWaitForASlowOne checks that the server sends a buffered response as soon as the
+// handler of the next request begins to wait.
 func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -123,8 +121,8 @@ func TestHangUpEndsTheWait(t *testing.T) {
 	})
 }
 
-// TestReadAheadLosesNothing sends the next requests while a handler waits: the
-// byte that the watch takes from them must reach the parser.
+// TestReadAheadLosesNothing sends more requests while a handler waits. The disconnectWatcher reads
+// their first byte, and the test checks that this byte still reaches the request parser.
 func TestReadAheadLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -154,8 +152,8 @@ func (c *client) wantOpenAfter(d time.Duration) {
 	c.wantOpen()
 }
 
-// TestNoAnswer is case P01 at this level: the next bytes after a request with
-// acks=0 answer the request behind it.
+// TestNoAnswer checks that a request with acks=0 gets no response, so the next response belongs to
+// the following request. This is case P01 in docs/reports/0004-cases.md.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -170,8 +168,9 @@ func TestNoAnswer(t *testing.T) {
 	})
 }
 
-// TestBrokenPeers is cases O03 and O13 and their kin: what cannot be parsed
-// closes its own connection, leaves a line that names the peer, and nothing else.
+// TestBrokenPeers checks that an invalid request closes only its own connection, and that the server
+// logs a warning with the peer's address. This includes the cases O03 and O13 in
+// docs/reports/0004-cases.md.
 func TestBrokenPeers(t *testing.T) {
 	giant := binary.BigEndian.AppendUint32(nil, 1<<31-1)
 	longID := request(kmsg.Metadata, 1, "")
@@ -210,8 +209,8 @@ func TestBrokenPeers(t *testing.T) {
 	}
 }
 
-// TestGoodRequestBeforeABadOneIsAnswered: what was asked properly is answered
-// though the connection is about to be closed.
+// TestGoodRequestBeforeABadOneIsAnswered checks that the server answers a valid request before it
+// closes the connection because of the invalid request that follows.
 func TestGoodRequestBeforeABadOneIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := start(t, echo, nil).dial()
@@ -366,7 +365,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 			switch call.Correlation {
 			case 1:
 				panic("BUG: test: 7 is not 8")
-			case 2: // While the watch reads.
+			case 2: // Panic while the disconnectWatcher reads from the socket.
 				ctx.Done()
 				time.Sleep(time.Second)
 				panic("BUG: test: 7 is not 9")
@@ -394,7 +393,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 }
 
 func TestHalfRequestsLeaveNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // The bubble ends with a panic if a goroutine is left.
+	synctest.Test(t, func(t *testing.T) { // synctest panics if a goroutine leaks.
 		r := start(t, echo, nil)
 		frame := request(kmsg.Metadata, 1, strings.Repeat("x", 100_000))
 		for i := range 1000 {
@@ -421,7 +420,7 @@ func TestAnswerIsReleasedOnce(t *testing.T) {
 			a.Release = func() { released.Add(1) }
 			if call.Key == kmsg.Fetch.Int16() {
 				select {
-				case <-ctx.Done(): // Answers all the same, to nobody.
+				case <-ctx.Done(): // Respond although the client has disconnected.
 				case <-time.After(time.Hour):
 				}
 			}
@@ -430,7 +429,7 @@ func TestAnswerIsReleasedOnce(t *testing.T) {
 		c := r.dial()
 		c.send(request(kmsg.Metadata, 1, ""))
 		c.want(1, string(make([]byte, 100_000)))
-		c.send(request(kmsg.Metadata, 2, "")) // Nobody reads this one to its end.
+		c.send(request(kmsg.Metadata, 2, "")) // The client does not read this response.
 		synctest.Wait()
 		c.Close()
 		c = r.dial()
@@ -438,9 +437,9 @@ func TestAnswerIsReleasedOnce(t *testing.T) {
 		synctest.Wait()
 		c.Close()
 		c = r.dial()
-		c.send(request(kmsg.Produce, 4, string(make([]byte, 1<<20)))[:500_000]) // Answered before it is all there,
+		c.send(request(kmsg.Produce, 4, string(make([]byte, 1<<20)))[:500_000]) // The handler responds to this incomplete request.
 		synctest.Wait()
-		c.Close() // which it never is.
+		c.Close() // The rest of the request never arrives.
 		synctest.Wait()
 		if made.Load() != 4 || released.Load() != 4 {
 			t.Errorf("%d answers, %d released", made.Load(), released.Load())

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// startWithHandshake serves a simplified handshake: the server reads a byte, calls compute, writes
-// the result and reads another byte.
+// startWithHandshake starts a server with a simplified handshake in place of TLS. In that handshake,
+// the server reads a byte, calls compute, writes the result and reads another byte.
 func startWithHandshake(t *testing.T, compute func(hello byte) []byte) *rig {
 	return start(t, echo, func(c *Config) {
 		c.Listeners[0].Upgrade = func(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
@@ -57,7 +57,8 @@ func TestOverloadFinishesStartedHandshakes(t *testing.T) {
 		}
 		clients.Wait()
 		synctest.Wait()
-		// Each slot begins three handshakes within maxHandshakeWait, and one more has passed the entry.
+		// Each CPU slot begins three handshakes within maxHandshakeWait. One more handshake succeeds
+		// because it already holds the entry semaphore when that time ends.
 		if got := int(served.Load()); got != 3*slots+1 {
 			t.Errorf("%d clients were served with %d slots, want %d", got, slots, 3*slots+1)
 		}

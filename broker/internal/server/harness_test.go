@@ -19,20 +19,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// handlerFunc is a Handler made of a func.
+// handlerFunc adapts a function to the Handler interface.
 type handlerFunc func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
 
 func (f handlerFunc) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	return f(ctx, call)
 }
 
-// echo answers with the correlation number and the body of the request.
+// echo is a handler that responds with the correlation id and the body of the request.
 func echo(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	body, err := bodyOf(call)
 	return answerOf(call, body), err
 }
 
-// bodyOf is the body of a request, all of it.
+// bodyOf returns the whole body of a request. If the request is streamed, it reads the rest of the
+// stream.
 func bodyOf(call *api.RawRequest) ([]byte, error) {
 	if call.Stream == nil {
 		return call.Body, nil
@@ -50,7 +51,7 @@ func answerOf(call *api.RawRequest, body []byte) api.EncodedResponse {
 	return api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: append(frame, body...)}}}
 }
 
-// rig is a server on a network in memory.
+// rig is a server under test, with its in-memory network and its log.
 type rig struct {
 	*Server
 	t   *testing.T
@@ -60,7 +61,8 @@ type rig struct {
 
 const brokerAddr = "broker:9092"
 
-// start serves h until the test ends.
+// start starts a server that uses the handler h and runs until the test ends. If change is not nil,
+// it can modify the config first.
 func start(t *testing.T, h handlerFunc, change func(*Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, net: memnet.New(), log: new(lockedBuffer)}
@@ -108,7 +110,7 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// client is the other end of a connection.
+// client is the client side of a connection to the server under test.
 type client struct {
 	net.Conn
 	t *testing.T
@@ -127,7 +129,7 @@ func (r *rig) dialFrom(ip string) *client {
 	return c
 }
 
-// request is a frame with the header of that API and that body.
+// request returns a request frame with the given API key, correlation id and body.
 func request(key kmsg.Key, correlation int32, body string) []byte {
 	h := protocol.RequestHeader{Key: key.Int16(), Correlation: correlation, ClientID: []byte("test")}
 	frame := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
@@ -143,9 +145,9 @@ func (c *client) send(frames ...[]byte) {
 	}
 }
 
-// sendMeanwhile sends while the test goes on, for what the network does not buffer.
-// Only the test's own goroutine may end the test: a failure here is an error, and what
-// the test waits for then does not come.
+// sendMeanwhile sends frames in a new goroutine. Use it for data that does not fit into the network's
+// buffer. A failed write is reported with Errorf, because only the test's own goroutine may call
+// Fatal.
 func (c *client) sendMeanwhile(frames ...[]byte) {
 	go func() {
 		if _, err := c.Write(bytes.Join(frames, nil)); err != nil {
@@ -154,7 +156,7 @@ func (c *client) sendMeanwhile(frames ...[]byte) {
 	}()
 }
 
-// want reads an answer and compares it.
+// want reads one response and checks its correlation id and body.
 func (c *client) want(correlation int32, body string) {
 	c.t.Helper()
 	frame, err := protocol.ReadFrame(c, 100<<20)
@@ -169,8 +171,7 @@ func (c *client) want(correlation int32, body string) {
 	}
 }
 
-// wantClosed reads until the server has closed the connection, and wants
-// nothing before that.
+// wantClosed checks that the server closes the connection without sending more data.
 func (c *client) wantClosed() {
 	c.t.Helper()
 	c.SetReadDeadline(time.Now().Add(time.Hour))

@@ -30,7 +30,7 @@ func TestMaxConnections(t *testing.T) {
 				first, second := r.dial(), r.dial()
 				first.wantOpen()
 				second.wantOpen()
-				third := r.dial() // Waits in the backlog, as Kafka leaves it there.
+				third := r.dial() // As in Kafka, this connection waits in the listen backlog.
 				third.send(request(kmsg.Metadata, 1, "at last"))
 				synctest.Wait()
 				if n := r.ConnectionCount(); n != 2 {
@@ -75,7 +75,7 @@ func TestAcceptRate(t *testing.T) {
 		for range 35 {
 			r.dial().wantOpen()
 		}
-		// Ten at once, and then ten each second.
+		// The server accepts ten connections at once, and then ten each second.
 		if took := time.Since(began).Round(10 * time.Millisecond); took != 2500*time.Millisecond {
 			t.Errorf("35 connections took %v", took)
 		}
@@ -98,7 +98,7 @@ func TestAcceptFailuresPass(t *testing.T) {
 	})
 }
 
-// failing is a listener whose first Accepts fail.
+// failing is a listener whose first calls of Accept fail. left is the number of remaining failures.
 type failing struct {
 	net.Listener
 	left int
@@ -140,7 +140,7 @@ func TestRequestLimits(t *testing.T) {
 				header := len(frame) - 4
 				frame = append(frame, make([]byte, tc.size-header)...)
 				binary.BigEndian.PutUint32(frame, uint32(tc.size))
-				go c.Write(frame) // Fails when it is refused.
+				go c.Write(frame) // The write fails if the server refuses the request.
 				if !tc.ok {
 					c.wantClosed()
 					return
@@ -154,8 +154,8 @@ func TestRequestLimits(t *testing.T) {
 	}
 }
 
-// TestLimitsFollowLogin: once the handler has authenticated a connection, it
-// may send what any other may.
+// TestLimitsFollowLogin checks that the lower size limit for unauthenticated connections no longer
+// applies after a login.
 func TestLimitsFollowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -189,11 +189,11 @@ func TestBudgetIsSharedInOrder(t *testing.T) {
 		}
 		go take(60, time.Second)
 		synctest.Wait()
-		go take(95, time.Second) // Waits for the first.
+		go take(95, time.Second) // Waits until the first reservation is released.
 		synctest.Wait()
-		go take(10, time.Second) // Fits, but comes after the one that waits.
+		go take(10, time.Second) // Would fit, but must queue behind the waiting reservation.
 		synctest.Wait()
-		go take(1000, time.Second) // More than there is: alone.
+		go take(1000, time.Second) // Exceeds the budget, so it runs when nothing else is reserved.
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if got := [4]int64(order); got != [4]int64{60, 95, 10, 1000} {
@@ -213,7 +213,7 @@ func TestBudgetRefusesInTheEnd(t *testing.T) {
 		small := make(chan error)
 		go func() {
 			time.Sleep(time.Second)
-			_, err := b.acquire(t.Context(), 5) // Fits once the one before it gave up.
+			_, err := b.acquire(t.Context(), 5) // Succeeds after the reservation ahead of it times out.
 			small <- err
 		}()
 		if _, err := b.acquire(t.Context(), 10); !errors.Is(err, errNoBudget) || time.Since(began) != 30*time.Second {
@@ -234,8 +234,9 @@ func TestBudgetRefusesInTheEnd(t *testing.T) {
 	})
 }
 
-// TestHalfRequestsCannotHoldAllMemory: large requests that stop arriving take
-// the whole budget, and are closed when others need it; but not before.
+// TestHalfRequestsCannotHoldAllMemory fills the memory budget with large requests that stop arriving
+// halfway. It checks that the server frees that memory when another request needs it, but closes no
+// connection earlier.
 func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, echo, func(c *Config) {
@@ -243,7 +244,7 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 			c.Limits.Produce = 8 << 20
 		})
 		frame := request(kmsg.Produce, 1, strings.Repeat("x", 5<<20))
-		for range 2 { // Four MiB of buffer each.
+		for range 2 { // Each request takes a buffer of 4 MiB.
 			r.dial().send(frame[:2<<20])
 		}
 		time.Sleep(5 * time.Minute)
@@ -261,9 +262,9 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 	})
 }
 
-// TestBufferLargerThanTheBudget: the buffer of a request is rounded up to a size that
-// the pool has. What the reader gives back is what it took, and no request that is
-// allowed waits for more memory than there is.
+// TestBufferLargerThanTheBudget checks requests whose buffer exceeds the memory budget once it is
+// rounded up to a size of the buffer pool. Such a request must not wait for memory, and must release
+// exactly as much as it reserved.
 func TestBufferLargerThanTheBudget(t *testing.T) {
 	for name, size := range map[string]int{
 		"just beyond what a connection has": 90_000,
@@ -298,8 +299,9 @@ func TestBufferLargerThanTheBudget(t *testing.T) {
 	}
 }
 
-// TestWorstArraysStayInTheBudget sends the requests that grow most in decoding,
-// many at once, and wants the decoders to take turns.
+// TestWorstArraysStayInTheBudget sends many concurrent requests of the kind that needs the most
+// memory when decoded. It checks that the requests being decoded at the same time stay within the
+// memory budget.
 func TestWorstArraysStayInTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env := new(api.HandlerEnv)
@@ -314,7 +316,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 		var b *memoryBudget
 		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			add(int64(len(call.Body)) * protocol.DecodeFactor)
-			time.Sleep(time.Second) // As if decoding took long.
+			time.Sleep(time.Second) // Simulate slow decoding.
 			add(-int64(len(call.Body)) * protocol.DecodeFactor)
 			if b.usedBytes() < int64(len(call.Body))*protocol.DecodeFactor {
 				t.Error("decodes more than the budget has set aside")
@@ -322,7 +324,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			return env.Serve(ctx, call)
 		}, func(c *Config) { c.QueuedBytes = 128 << 20 })
 		b = r.decoding
-		// ApiVersions v3 whose tagged fields are as many as fit.
+		// The request is ApiVersions v3 with 100,000 empty tagged fields.
 		tags := bytes.Repeat([]byte{1, 0}, 100_000)
 		body := append([]byte{0, 2, 'a', 2, 'b', 0xa0, 0x8d, 0x06}, tags...)
 		frame := request(kmsg.ApiVersions, 1, string(body))
@@ -396,8 +398,8 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 	write(nil)
 }
 
-// TestRoomForTooMuch: a handler that asks for more than there is in all is refused at
-// once, since it would wait for itself.
+// TestRoomForTooMuch checks that Reserve fails at once if a handler's reservations together exceed
+// the whole memory budget. Otherwise the handler would wait for memory that it holds itself.
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
@@ -419,8 +421,9 @@ func TestRoomForTooMuch(t *testing.T) {
 	})
 }
 
-// TestRoomBesideTheDecodedRequest: what a decoded request holds counts with what its
-// handler asks for; together more than there is would be waited for in vain.
+// TestRoomBesideTheDecodedRequest checks that Reserve also counts the memory of the decoded request.
+// If the sum exceeds the whole budget, Reserve must fail at once, because waiting could never
+// succeed.
 func TestRoomBesideTheDecodedRequest(t *testing.T) {
 	const budget = 8 << 20
 	decoding := int64(len(request(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))-4) * protocol.DecodeFactor
@@ -464,14 +467,14 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 	}
 }
 
-// TestLargeRequestsDoNotDelayOthers: requests that hold all memory for decoding while
-// they wait for news delay neither small requests nor large ones.
+// TestLargeRequestsDoNotDelayOthers checks that other requests are not delayed by large requests that
+// hold the whole decoding budget while they wait for records.
 func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)
 		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-			if call.Correlation == 1 { // A client that reads, and waits for records.
+			if call.Correlation == 1 { // Wait for records, as a consumer's fetch does.
 				select {
 				case <-time.After(10 * time.Second):
 				case <-call.Wanted:

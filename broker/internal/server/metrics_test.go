@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
-// counted is the value of a counter or gauge, summed over its labels.
+// counted returns the value of a counter or gauge, or the sample count of a histogram, summed over
+// all labels.
 func counted(t *testing.T, reg *prometheus.Registry, name string) (sum float64) {
 	t.Helper()
 	families, err := reg.Gather()
@@ -66,19 +67,19 @@ func TestMetricsLint(t *testing.T) {
 	}
 }
 
-// TestRequestDuration holds the histogram to its help text.
+// TestRequestDuration checks that the request duration histogram measures what its help text says.
 func TestRequestDuration(t *testing.T) {
 	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		if _, err := bodyOf(call); err != nil {
 			return api.EncodedResponse{}, err
 		}
 		time.Sleep(time.Second)
-		return answerOf(call, make([]byte, 300_000)), nil // More than the network buffers.
+		return answerOf(call, make([]byte, 300_000)), nil // Too large for the network's buffer.
 	}
 	for name, tc := range map[string]struct {
 		key  kmsg.Key
 		size int
-		want time.Duration // The last byte is sent 10 s after the first, and the answer read after 3.
+		want time.Duration // The client sends the last byte after 10 s, and reads the response 3 s later.
 	}{
 		"a request counts once it is there":     {kmsg.Fetch, 1000, 3 * time.Second},
 		"a Produce that is small does too":      {kmsg.Produce, streamBytes - 100, 3 * time.Second},
@@ -104,7 +105,7 @@ func TestRequestDuration(t *testing.T) {
 	}
 }
 
-// observed is the sum of all request durations.
+// observed returns the sum of all durations in the request duration histogram.
 func observed(t *testing.T, reg *prometheus.Registry) time.Duration {
 	t.Helper()
 	families, err := reg.Gather()

@@ -13,8 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// replicating is a handler that counts its calls. If the body of a request is a duration,
-// its response is pending for that time.
+// replicating is a handler that counts its calls. If the body of a request is a duration, the
+// response is delayed by that time, like a Produce response that waits for replication. A negative
+// duration causes a panic.
 type replicating struct{ calls atomic.Int32 }
 
 func (h *replicating) serve(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -35,7 +36,9 @@ func (h *replicating) serve(_ context.Context, call *api.RawRequest) (api.Encode
 	return answer, nil
 }
 
-// sendAll sends a request for each word: Metadata for "metadata", otherwise Produce.
+// sendAll sends one request for each word, with the word as its body, and returns the number of
+// requests. The word "metadata" gives a Metadata request, and every other word gives a Produce
+// request.
 func (c *client) sendAll(words string) (n int32) {
 	var frames [][]byte
 	for word := range strings.FieldsSeq(words) {
@@ -54,7 +57,7 @@ func (c *client) sendAll(words string) (n int32) {
 func TestPendingResponses(t *testing.T) {
 	for name, tc := range map[string]struct {
 		requests string
-		begun    int32 // Before any time has passed.
+		begun    int32 // The number of requests that reach the handler before any time passes.
 		took     time.Duration
 	}{
 		"five wait together and keep their order": {"5s 4s 3s 2s 1s", 5, 5 * time.Second},

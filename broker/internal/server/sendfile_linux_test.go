@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestFewCallsBeforeAFile: what stands before the bytes of a file takes two system
-// calls, and only the last of it says that more follows. A call that takes some of the
-// bytes only is made again for the rest.
+// TestFewCallsBeforeAFile checks that the buffers before a sendfile call are written with two system
+// calls, and that only the last buffer has MSG_MORE (0x8000). After a partial write, sendmsg must be
+// called again for the rest.
 func TestFewCallsBeforeAFile(t *testing.T) {
 	for name, tc := range map[string]struct {
 		iov  []string

@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// waits answers after d, or fails when the connection ends first.
+// waits returns a handler that echoes the request after d. The handler fails if the connection ends
+// first.
 func waits(d time.Duration) handlerFunc {
 	return func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		select {
@@ -101,7 +102,7 @@ func TestBindBeforeStart(t *testing.T) {
 		if err != nil || again.(*net.TCPAddr).Port == 0 || again.String() != r.Addr("A").String() {
 			t.Errorf("%v, %v", again, err)
 		}
-		if err := r.Start("A"); err != nil { // A second time changes nothing.
+		if err := r.Start("A"); err != nil { // A second Start has no effect.
 			t.Error(err)
 		}
 		if _, err := r.Bind("B"); err == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// TestLargeProduceIsHandledWhileItArrives: the handler sees the first bytes of a
-// large request before the last was sent.
+// TestLargeProduceIsHandledWhileItArrives checks that the handler gets the first bytes of a large
+// Produce request before the client has sent the last bytes.
 func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := 0
@@ -31,7 +31,7 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 				call.Stream.DiscardPeekedBytes(n)
 				seen += n
 			}
-			select { // Waits, and would see the client leave.
+			select { // Waiting on ctx starts the detection of disconnects.
 			case <-time.After(time.Second):
 				return answerOf(call, []byte("done")), nil
 			case <-ctx.Done():
@@ -59,8 +59,9 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	})
 }
 
-// TestHangUpInTheMiddle: a client that leaves in the middle of a large request is
-// seen by who reads it, and one that leaves behind it by who waits.
+// TestHangUpInTheMiddle checks that a handler notices when the client disconnects during or after a
+// large request. During the request, the handler's read fails. After the request, the handler's
+// context is canceled.
 func TestHangUpInTheMiddle(t *testing.T) {
 	for name, tc := range map[string]struct {
 		sent int
@@ -73,7 +74,7 @@ func TestHangUpInTheMiddle(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var saw error
 				r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-					ctx, cancel := context.WithTimeout(ctx, time.Hour) // Asks for Done before the request has arrived.
+					ctx, cancel := context.WithTimeout(ctx, time.Hour) // This calls ctx.Done before the whole request has arrived.
 					defer cancel()
 					if _, saw = bodyOf(call); saw == nil {
 						<-ctx.Done()
@@ -98,8 +99,8 @@ func TestHangUpInTheMiddle(t *testing.T) {
 	}
 }
 
-// TestUnreadRequestIsSkipped: a handler that answers without looking at all of a
-// large request does not confuse the next one.
+// TestUnreadRequestIsSkipped checks that the server parses the next request correctly after a handler
+// has answered a large request without reading its body.
 func TestUnreadRequestIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {

@@ -35,7 +35,8 @@ func (c *observedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// tlsRig is a server with one TLS client. The server returns each request's body as log data.
+// tlsRig is a test server with one TLS client. The server echoes each request as an api.FileRange,
+// the form in which it sends records from a log.
 type tlsRig struct {
 	*rig
 	client                     *client
@@ -72,7 +73,8 @@ func startTLS(t *testing.T) tlsRig {
 	return tlsRig{r, c, serverSocket, clientSocket}
 }
 
-// readerSpan is log data with only the methods that a TLS connection needs.
+// readerSpan is an api.FileRange that reads from a string. It implements only the methods that a TLS
+// connection needs.
 type readerSpan struct {
 	api.FileRange
 	reader *strings.Reader
@@ -102,7 +104,7 @@ func TestTLSRecordsShareSystemCalls(t *testing.T) {
 		r.serverSocket.reads.Store(0)
 		r.serverSocket.writes.Store(0)
 		r.checkEcho(128 * tlsRecordBytes)
-		// The network in memory delivers at most four records in one read.
+		// The in-memory network delivers at most four TLS records in one read.
 		if reads, writes := r.serverSocket.reads.Load(), r.serverSocket.writes.Load(); reads > 40 || writes > 10 {
 			t.Errorf("128 records took %d reads and %d writes, want at most 40 and 10", reads, writes)
 		}

@@ -15,15 +15,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// TestUnreadAnswers: clients that do not read their answers keep a bounded amount of
-// memory, and nobody waits for it. Beyond, the one is cut that has not moved for the
-// longest time, which is not the one that asked first but reads slowly.
+// TestUnreadAnswers checks that unread responses use a bounded amount of memory and do not delay
+// other clients. Above the limit, the server must close the connection that has been stalled longest,
+// and must keep an older connection that reads slowly.
 func TestUnreadAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
 		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			return answerOf(call, body), nil
-		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // A MiB of answers: two.
+		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // The limit for unread responses is 1 MiB, so two fit.
 		slow := r.dial()
 		slow.send(request(kmsg.Metadata, 1, ""))
 		frame := make([]byte, 8+len(body))
@@ -39,7 +39,7 @@ func TestUnreadAnswers(t *testing.T) {
 			synctest.Wait()
 		}
 		var deaf []*client
-		for range 4 { // Each of them but the last is cut for the sake of the next.
+		for range 4 { // Each new client makes the server disconnect the previous stalled one.
 			read()
 			c := r.dial()
 			c.send(request(kmsg.Metadata, 1, ""), request(kmsg.Metadata, 2, ""))
@@ -76,8 +76,8 @@ func TestUnreadAnswers(t *testing.T) {
 	})
 }
 
-// TestAnswersThatComeAtOnce: clients that have had no time to read are not cut until
-// their answers are twice what there is.
+// TestAnswersThatComeAtOnce checks that the server does not disconnect clients that have had no time
+// to read, until their unread responses exceed twice the memory limit.
 func TestAnswersThatComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
@@ -94,11 +94,12 @@ func TestAnswersThatComeAtOnce(t *testing.T) {
 				t.Errorf("%d connections of %d", got, n+1)
 			}
 		}
-		clients[5].want(1, string(body)) // The last is never the one.
+		clients[5].want(1, string(body)) // The server never disconnects the newest client.
 	})
 }
 
-// TestLargeAnswerOverTCP: an answer that is written in pieces arrives whole.
+// TestLargeAnswerOverTCP checks that a response arrives intact if the server writes it in several
+// pieces.
 func TestLargeAnswerOverTCP(t *testing.T) {
 	_, b := content(t, 1<<20)
 	s, err := New(Config{

@@ -17,7 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// fileSpan is a span of a file, with what of it a test wants to offer.
+// fileSpan is an api.FileRange over a part of a real file. A test chooses whether it offers mapped
+// memory, a file descriptor, both or neither.
 type fileSpan struct {
 	file   *os.File
 	off, n int
@@ -32,7 +33,7 @@ func (s fileSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.mapped == nil {
 		return dst, false
 	}
-	half := s.off + s.n/2 // As if it lay in two segments.
+	half := s.off + s.n/2 // Split the range, as if it were in two log segments.
 	return append(dst, s.mapped[s.off:half], s.mapped[half:s.off+s.n]), true
 }
 
@@ -45,7 +46,8 @@ func (s fileSpan) File() (uintptr, int64, bool) {
 	return s.file.Fd(), int64(s.off), s.fd
 }
 
-// content makes a file whose every stretch is unlike any other.
+// content creates a file of n bytes, and returns the open file and its bytes. The byte pattern varies
+// with the position, so that a test notices data from a wrong offset.
 func content(t *testing.T, n int) (*os.File, []byte) {
 	t.Helper()
 	b := make([]byte, n)
@@ -64,7 +66,8 @@ func content(t *testing.T, n int) (*os.File, []byte) {
 	return f, b
 }
 
-// spliced answers with bytes and spans in turn, and says what a client must get.
+// spliced returns response parts that mix plain bytes with ranges of the file f. It also returns the
+// bytes that the client must receive.
 func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.ResponsePart, want []byte) {
 	span := func(off, n int) {
 		s := fileSpan{file: f, off: off, n: n, fd: fd, reads: reads}
@@ -96,13 +99,13 @@ func spliceHandler(parts []api.ResponsePart, size int) handlerFunc {
 	}
 }
 
-// TestSplicedAnswersOverTCP sends files in each of the ways that there are, and
-// wants the same bytes by all of them.
+// TestSplicedAnswersOverTCP checks that the client gets the same bytes whether the server sends file
+// ranges with sendfile, from mapped memory or through a copy buffer.
 func TestSplicedAnswersOverTCP(t *testing.T) {
 	f, b := content(t, 4<<20)
 	for name, tc := range map[string]struct {
 		mapped, fd bool
-		reads      bool // Copied through memory.
+		reads      bool // True if the server must copy the data with ReadAt.
 	}{
 		"mapped, and sendfile where large": {mapped: true, fd: true},
 		"mapped":                           {mapped: true},
@@ -127,7 +130,7 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer nc.Close()
-			for range 2 { // The second uses the connection's list of buffers again.
+			for range 2 { // The second response reuses the connection's list of buffers.
 				if _, err := nc.Write(request(kmsg.Fetch, 1, "")); err != nil {
 					t.Fatal(err)
 				}
@@ -146,7 +149,8 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 	}
 }
 
-// TestSplicedAnswersInMemory is the same for connections that are not sockets.
+// TestSplicedAnswersInMemory checks that the server copies file ranges with ReadAt, and sends the
+// right bytes, if the connection is not a socket.
 func TestSplicedAnswersInMemory(t *testing.T) {
 	f, b := content(t, 4<<20)
 	synctest.Test(t, func(t *testing.T) {
@@ -161,8 +165,9 @@ func TestSplicedAnswersInMemory(t *testing.T) {
 	})
 }
 
-// TestTruncatedFileClosesTheConnection: when a file has become shorter than a
-// span of it, the answer cannot be completed, and its size is out already.
+// TestTruncatedFileClosesTheConnection checks that the server closes the connection if a file is
+// shorter than the range to send. The response cannot be completed, and the client has already
+// received its size.
 func TestTruncatedFileClosesTheConnection(t *testing.T) {
 	for name, fd := range map[string]bool{"sendfile": true, "copied": false} {
 		t.Run(name, func(t *testing.T) {

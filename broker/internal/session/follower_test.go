@@ -7,9 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestBothHalvesAgree lets a follower talk to a cache, with requests and responses that get
-// lost, evicted sessions, and a leader without room. After each request that the leader took,
-// it reads exactly the partitions that the follower wants, at the offsets that it wants.
+// TestBothHalvesAgree runs a follower's fetch session against a leader's session cache. Requests and
+// responses get lost, the leader restarts, and its cache may have no slots. After each accepted
+// request, the leader's session must have exactly the partitions and offsets that the follower wants.
 func TestBothHalvesAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		slots := rapid.SampledFrom([]int{-1, 1, 1, 1}).Draw(t, "slots")
@@ -62,7 +62,8 @@ func TestBothHalvesAgree(t *testing.T) {
 	})
 }
 
-// TestQuietPartitionsAreNotNamed holds what sessions are for.
+// TestQuietPartitionsAreNotNamed checks that an incremental fetch request lists only the partitions
+// that changed or were removed.
 func TestQuietPartitionsAreNotNamed(t *testing.T) {
 	f := NewFollowerFetchSession()
 	for n := range int32(1000) {

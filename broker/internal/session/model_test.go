@@ -7,9 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The model is Kafka's way: a session is a list of partitions, each poll reads
-// all of them in order, those that gave records move to the end. Ours reads only
-// what is ready; both must answer the same.
+// model is a fetch session that works like Kafka's. Each fetch reads all partitions in list order,
+// and partitions that returned records move to the end of the list. FetchSession reads only the
+// partitions that may have changed, but must give the same responses.
 type model struct {
 	list []*modelPart
 }
@@ -20,7 +20,8 @@ type modelPart struct {
 	hw, start int64
 }
 
-// world is what the partitions hold.
+// world is the simulated state of six partition logs: their start and end offsets, and whether
+// reading them fails.
 type world struct {
 	end, start [6]int64
 	failed     [6]bool
@@ -34,8 +35,8 @@ func (w *world) read(n int32, offset int64, limit int) PartitionReadResult {
 	return PartitionReadResult{Bytes: min(have, limit), HighWatermark: w.end[n], LogStart: w.start[n], ReadAgain: have > limit}
 }
 
-// poll reads all in order, up to limit bytes in total, and returns what the
-// answer contains.
+// poll reads all partitions in order, up to limit bytes in total. It returns the partitions that the
+// response includes.
 func (m *model) poll(w *world, limit int) (included []int32) {
 	for _, p := range slices.Clone(m.list) {
 		r := w.read(p.n, p.want, limit)
@@ -67,8 +68,8 @@ func (m *model) update(parts []RequestedPartition, forgotten []PartitionKey) {
 	})
 }
 
-// change lets something happen to a partition, and reports it to the session if
-// that has the partition.
+// change makes a random change to a random partition. It marks the partition as changed in s if s
+// contains it.
 func (w *world) change(t *rapid.T, s *FetchSession) {
 	n := rapid.Int32Range(0, 5).Draw(t, "partition")
 	switch rapid.IntRange(0, 3).Draw(t, "what") {
@@ -134,8 +135,8 @@ func TestSessionIsKafkas(t *testing.T) {
 	})
 }
 
-// drawChanges is what a request changes: partitions that it goes on with, adds or
-// drops.
+// drawChanges returns random changes for an incremental fetch request: partitions to add or update,
+// and partitions to remove.
 func drawChanges(t *rapid.T, w *world) (parts []RequestedPartition, forgotten []PartitionKey) {
 	for n := range int32(6) {
 		switch rapid.IntRange(0, 9).Draw(t, "request") {

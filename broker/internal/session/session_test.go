@@ -21,7 +21,8 @@ func part(topic string, n int32, offset int64) RequestedPartition {
 	return RequestedPartition{key(topic, n), PartitionFetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
 }
 
-// begin opens a session with n partitions at now, and returns its poll.
+// begin opens a session with n partitions at the time now, and returns the context of its finished
+// first fetch.
 func begin(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bool) *FetchContext {
 	t.Helper()
 	f := FetchRequest{Follower: follower}
@@ -45,7 +46,8 @@ func names(asks []PartitionToRead) (s string) {
 	return s
 }
 
-// answer includes every ask with a result and ends the poll.
+// answer records a read result for each partition that the fetch must read, and then finishes the
+// fetch. It returns the partitions that the response includes, and the session id.
 func answer(t *testing.T, p *FetchContext, result func(PartitionToRead) PartitionReadResult) (included string, id int32) {
 	t.Helper()
 	for _, a := range p.PartitionsToRead() {
@@ -60,7 +62,8 @@ func answer(t *testing.T, p *FetchContext, result func(PartitionToRead) Partitio
 	return included, id
 }
 
-// TestResolve: a name is looked up until it is found, and then no more.
+// TestResolve checks that a session looks up the name of a topic id until it finds one, and then
+// keeps that name.
 func TestResolve(t *testing.T) {
 	c, id := NewFetchSessionCache(Config{}), [16]byte{7}
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{PartitionKey: PartitionKey{TopicID: id}}}})
@@ -119,7 +122,7 @@ func TestLifeOfASession(t *testing.T) {
 	if got, same := answer(t, p, nothingNew); got != "c0 " || same != id {
 		t.Errorf("answer has %q, session %d of %d", got, same, id)
 	}
-	// The last one is forgotten: the session ends.
+	// The request removes all remaining partitions, so the session ends.
 	p = next(3, nil, key("a", 0), key("a", 1), key("c", 0))
 	if len(p.Closed) != 1 || c.Stats().Sessions != 0 {
 		t.Error("an empty session lives on")
@@ -153,7 +156,7 @@ func TestBeginErrors(t *testing.T) {
 				t.Errorf("got %v, want %v", err, tc.want)
 			}
 			if tc.want != nil {
-				// The session is as it was.
+				// The failed request must not have changed the session.
 				if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2}); err != nil {
 					t.Errorf("the session suffered: %v", err)
 				}
@@ -187,7 +190,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 	for name, tc := range map[string]struct {
 		result  PartitionReadResult
 		include bool
-		again   bool // Read at the next poll too.
+		again   bool // True if the next fetch reads the partition again.
 	}{
 		"nothing new":       {PartitionReadResult{HighWatermark: 10, LogStart: 2}, false, false},
 		"records":           {PartitionReadResult{Bytes: 1, HighWatermark: 10, LogStart: 2}, true, true},
@@ -215,7 +218,8 @@ func TestWhatAnAnswerContains(t *testing.T) {
 	}
 }
 
-// When an error goes away, the partition is told even if nothing else changed.
+// TestErrorGoesAway checks that the response includes a partition whose error has ended, even if
+// nothing else has changed.
 func TestErrorGoesAway(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
 	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
@@ -235,7 +239,7 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
 	}})
 	_, id := answer(t, p, nothingNew)
-	// The name of the first is known by now, the second was made anew.
+	// The name of the first topic is now known. The second topic was created again with a new id.
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []RequestedPartition{
 		{PartitionKey: PartitionKey{Topic: "s", TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: [16]byte{3}}},
 	}, Forgotten: []PartitionKey{{TopicID: id2}}})
@@ -244,8 +248,8 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 	}
 }
 
-// The same request over two connections: the first to answer has the session, the
-// other is told that its epoch is over.
+// TestOvertakenPoll checks two overlapping fetches in one session. The older fetch must fail with
+// ErrEpoch, and its read results must not affect the response to the newer fetch.
 func TestOvertakenPoll(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
 	id := begin(t, c, t0, 2, false).Session.ID()
@@ -293,7 +297,7 @@ func TestEviction(t *testing.T) {
 		size     int
 		follower bool
 		at       time.Duration
-		evicted  int // Index of old; -1: the new one gets no slot.
+		evicted  int // An index into old, or -1 if the new session gets no slot.
 	}{
 		"stale":                                {[]old{{9, true, 0, 0}, {1, false, 0, s}}, 1, false, 121 * s, 0},
 		"exactly not stale":                    {[]old{{9, false, 0, 0}, {9, false, 0, s}}, 9, false, 120 * s, -1},
@@ -334,7 +338,8 @@ func TestNoSlots(t *testing.T) {
 	}
 }
 
-// A poll over ten thousand quiet partitions costs nothing but what is ready.
+// BenchmarkQuietPoll measures an incremental fetch in a session with 10,000 partitions, of which only
+// one has changed.
 func BenchmarkQuietPoll(b *testing.B) {
 	c := NewFetchSessionCache(Config{})
 	f := FetchRequest{}

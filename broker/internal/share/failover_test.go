@@ -24,7 +24,8 @@ func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queue)) {
 	}
 }
 
-// killLeader kills the leader of a partition and starts it again. In a cluster, the leadership moves.
+// killLeader kills the leader of a partition and restarts it. If the cluster has several nodes, the
+// leadership moves.
 func (q *queue) killLeader(partition int32) {
 	leader := q.Leader(topic, partition)
 	q.Kill(leader)
@@ -39,7 +40,8 @@ func TestStateSurvivesKill(t *testing.T) {
 		a.fetch(4)
 		q.expect(a.acknowledge(1, inflight.Accept, inflight.Release, inflight.Reject), "")
 		q.killLeader(0)
-		// A simulated kill closes the connections first, so the broker may still store the release of the lock.
+		// A simulated kill closes the connections first, so the broker may still store the release of
+		// the record "locked". Its delivery count can therefore be 1 or 2.
 		q.expect(strings.Replace(q.newMember("b").fetch(9), "locked#2", "locked#1", 1), "locked#1 released#2 unread#1")
 	})
 }
@@ -114,8 +116,9 @@ func TestStoppedCoordinatorDoesNotDelayOtherPartitions(t *testing.T) {
 		"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1"))
 }
 
-// TestConsumersFinishQueueDespiteKills uses franz-go's share consumer. It must get every record, and
-// none again after the broker has confirmed its acceptance.
+// TestConsumersFinishQueueDespiteKills checks that the share consumer of franz-go gets every record
+// while leaders are killed. A record must not be delivered again after the broker has confirmed its
+// acceptance.
 func TestConsumersFinishQueueDespiteKills(t *testing.T) {
 	const partitions, records = 3, 60
 	runOnOneAndThreeNodes(t, partitions, func(q *queue) {
@@ -151,7 +154,8 @@ func TestConsumersFinishQueueDespiteKills(t *testing.T) {
 	})
 }
 
-// deadLetters returns a line for each dead letter, with the length of its value and its headers.
+// deadLetters returns one line for each record in the dead-letter topic. The line has the length of
+// the record's value, followed by the values of its headers.
 func (q *queue) deadLetters() string {
 	var text strings.Builder
 	for _, r := range q.Records("dlq.jobs") {

@@ -234,7 +234,7 @@ func TestFetchObeysConsumerByteRate(t *testing.T) {
 			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "consumer_byte_rate", Value: 100}},
 		}}})
 		q.require(err)
-		value := strings.Repeat(".", 1500) // More than the quota of a whole window.
+		value := strings.Repeat(".", 1500) // More than the quota of a whole sampling window.
 		q.produce(0, value)
 		q.produce(0, value)
 		synctest.Wait()

@@ -20,7 +20,8 @@ const (
 	group = "workers"
 )
 
-// queue is a cluster in a synctest bubble, with a topic and a share group that starts at the earliest offset.
+// queue is a test cluster in a synctest bubble. It has one topic, and a share group that starts at
+// the earliest offset.
 type queue struct {
 	*brokertest.Cluster
 	t          *testing.T
@@ -82,7 +83,7 @@ func (q *queue) configure(kind kmsg.ConfigResourceType, name string, settings ..
 	q.require(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
-// produce writes one batch.
+// produce writes the values to the partition as one batch.
 func (q *queue) produce(partition int32, values ...string) {
 	var records []brokertest.Record
 	for _, v := range values {
@@ -91,7 +92,7 @@ func (q *queue) produce(partition int32, values ...string) {
 	q.Produce(topic, records...)
 }
 
-// member sends single requests to the leader of partition 0.
+// member is a share group member that sends raw requests to the leader of partition 0.
 type member struct {
 	q       *queue
 	client  *kgo.Client
@@ -117,7 +118,8 @@ func appendErrorName(words []string, code int16) []string {
 	return append(words, kerr.TypedErrorForCode(code).Message)
 }
 
-// fetch returns the names of errors, and each acquired record as value#deliveries.
+// fetch sends a ShareFetch request and returns the response as text. The text has the names of
+// errors, and each acquired record in the form value#deliveryCount.
 func (m *member) fetch(maxRecords int32) string {
 	req := m.request
 	req.MaxRecords = maxRecords
@@ -153,7 +155,8 @@ func (m *member) acknowledgeWithNextFetch(offset int64, ackType int8) {
 	}
 }
 
-// startFetch returns when the fetch waits at the broker.
+// startFetch sends a fetch in the background, and returns once the fetch has finished or is waiting
+// at the broker. The channel receives the result.
 func (m *member) startFetch(maxRecords int32) <-chan string {
 	result := make(chan string, 1)
 	go func() { result <- m.fetch(maxRecords) }()
@@ -161,7 +164,8 @@ func (m *member) startFetch(maxRecords int32) <-chan string {
 	return result
 }
 
-// resultNow returns the result of a fetch that ends while no time passes, and otherwise "waiting".
+// resultNow returns the result of a background fetch if that fetch can finish without time passing.
+// Otherwise it returns "waiting".
 func resultNow(result <-chan string) string {
 	if synctest.Wait(); len(result) == 0 {
 		return "waiting"

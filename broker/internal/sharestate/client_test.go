@@ -26,7 +26,9 @@ func (s shardOnNode2) CallShard(_ context.Context, _ string, in any) (any, error
 	return s(in.(share.PartitionStateRequest)), nil
 }
 
-// newRemoteClient returns the client of broker 1. network sees each message first, and may fail it.
+// newRemoteClient returns a Client on broker 1 that sends its requests to a shard on broker 2. The
+// function network is called with each request before it is delivered. If it returns an error, the
+// request fails.
 func newRemoteClient(shard shardOnNode2, network func(kmsg.Request) error) *Client {
 	server := NewClient(Options{NodeID: 2, Shares: shard})
 	return NewClient(Options{

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// action is an operation that has found its target.
+// action is a running operation of a plan, together with the broker process that it targets.
 type action struct {
 	operation
 	*process
@@ -37,7 +37,8 @@ var actions = map[situation]func(action){
 	"elect":        func(a action) { a.assign(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 }
 
-// operate carries out an operation, unless its target is down.
+// operate selects the target node of an operation and runs the operation. It does nothing if that
+// node is down.
 func (w *world) operate(op operation) {
 	dice, at := rand.New(rand.NewPCG(op.Dice, 2)), w.history.assigned[op.Part]
 	id := pick(dice, at.Replicas...)
@@ -62,7 +63,8 @@ func (a action) kill() {
 }
 
 func (a action) cutPower() {
-	// If several replicas lose records at once, the run often ends early; see allowedLoss.
+	// If several replicas lose records at once, the run often ends early with allowedLoss. To make
+	// that rarer, sync the logs in half of the cases in which the ISR is too small.
 	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
 		a.syncLogs()
 	}
@@ -71,9 +73,9 @@ func (a action) cutPower() {
 	a.disk, a.hadPowerCut = disk, true
 }
 
-// crashJoiner waits until a leader proposes to add a replica to the ISR. It holds the proposal back
-// while that replica loses its unsynced records and registers again (KIP-903). Independent
-// operations almost never line up like this.
+// crashJoiner waits until a leader proposes to add a replica to the ISR. It then delays the proposal
+// while that replica loses its unsynced records and registers again (KIP-903). This case has its own
+// action because independent random operations almost never produce it.
 func (a action) crashJoiner() {
 	w := a.w
 	w.onJoin = func(leader, joiner int32) {
@@ -94,7 +96,7 @@ func (a action) stop() {
 	a.after(0, func() { a.stepLife(lifecycle.StopRequested{}) })
 }
 
-// syncLogs syncs the partitions, as flush.ms does.
+// syncLogs syncs the logs of all partitions on the node to disk, as the config flush.ms does.
 func (a action) syncLogs() {
 	for _, topic := range parts {
 		if log, ok := a.store.Log(topic, 0); ok {
@@ -103,11 +105,11 @@ func (a action) syncLogs() {
 	}
 }
 
-// straggle delays some messages between all nodes for so long that their senders have retried and
-// done much else when they arrive.
+// straggle delays a random share of the messages between all nodes by up to 15 seconds. When such a
+// message arrives, its sender has usually retried it and sent newer messages.
 func (a action) straggle() {
 	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.95}, anyNode, anyNode)
-	a.Traffic = controlTraffic // These requests are rare.
+	a.Traffic = controlTraffic // These requests are rare, so delay a larger share of them.
 	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.6}, anyNode, anyNode)
 }
 
@@ -119,7 +121,8 @@ func (a action) isolate() {
 	}
 }
 
-// disturb hits the node's links to one other node or to all, in one direction or both.
+// disturb applies f to the links between the target node and either one other node or all nodes. It
+// chooses at random whether f affects incoming messages, outgoing messages or both.
 func (a action) disturb(f linkFault) {
 	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(nodeCount)), pick(a.dice, "in", "out", "both")
 	if directions != "in" {
@@ -137,7 +140,8 @@ func (a action) addFault(f linkFault, from, to int32) {
 
 const replicationFactor = 3
 
-// assign moves the partition to some of the nodes, and then elects the preferred leaders.
+// assign reassigns the partition to a random subset of nodes, and then requests a preferred leader
+// election. It does nothing while an earlier reassignment is still adding replicas.
 func (a action) assign(nodes []int32) {
 	w := a.w
 	if len(w.history.assigned[a.Part].Adding) > 0 {

@@ -14,14 +14,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// history is everything that was ever committed in the cluster. No node can see it.
+// history records everything that was ever committed in the cluster. Only the test uses it; the
+// simulated brokers cannot see it.
 type history struct {
 	metadata  ledger
 	parts     [partCount]ledger
 	sequences map[sequenceKey]int32 // The next sequence of each producer.
 
 	images     *controller.ImageBuilder
-	assigned   [partCount]*controller.Partition // As committed last; nil before the topic exists.
+	assigned   [partCount]*controller.Partition // The last committed state; nil before the topic exists.
 	controller int32                            // The leader of the quorum that was elected last.
 	leaders    map[int32]int32                  // The leaders of the quorum, by epoch.
 }
@@ -32,20 +33,22 @@ type sequenceKey struct {
 	epoch int16
 }
 
-// ledger holds the batches of one log that were below a high watermark at any node.
+// ledger holds the committed batches of one log. A batch counts as committed as soon as it is below
+// the high watermark on any node.
 type ledger struct {
 	batches map[int64]batch.Batch // By base offset.
 	end     int64
 }
 
-// cursor says up to which offset a node's log was found equal to the ledger.
+// cursor remembers up to which offset a node's log has been verified against the committed batches.
 type cursor struct {
 	log *logstore.Log
 	end int64
 }
 
-// compare reports whether a log equals the ledger below an offset. It adds the batches that the
-// ledger lacks, and passes them to added.
+// compare reports whether log matches the committed batches below the offset to. It starts at c and
+// advances c. If log has further batches below that offset, compare stores them as committed and
+// calls added for each.
 func (l *ledger) compare(c *cursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
 	if c.log != log || log.EndPosition().Offset < c.end {
 		*c = cursor{log: log}
@@ -79,7 +82,8 @@ func (l *ledger) contains(text string) bool {
 	return false
 }
 
-// check runs after each event of a process.
+// check verifies the invariants of the quorum and of all partitions. It runs after each event of a
+// broker process.
 func (w *world) check(p *process) {
 	metadataEnd := w.history.metadata.end
 	w.checkQuorum(p)
@@ -89,7 +93,7 @@ func (w *world) check(p *process) {
 		if end == w.history.parts[k].end && metadataEnd == w.history.metadata.end {
 			continue
 		}
-		for _, n := range w.nodes { // More is demanded of the other replicas now.
+		for _, n := range w.nodes { // The new commit affects the other replicas too.
 			w.checkReplica(n.running, k)
 		}
 	}
@@ -184,7 +188,8 @@ func (w *world) checkChange(k part, was, now *controller.Partition) {
 	}
 }
 
-// checkProposal checks the members of an ISR that the controller may accept at any moment.
+// checkProposal checks that each replica in a proposed ISR has all committed records. It skips a
+// proposal with an outdated partition epoch, because the controller must reject that proposal.
 func (w *world) checkProposal(k part, change state.ISRProposal) {
 	if change.PartitionEpoch != w.history.assigned[k].PartitionEpoch {
 		return
@@ -197,8 +202,9 @@ func (w *world) checkProposal(k part, change state.ISRProposal) {
 	}
 }
 
-// allowedLoss ends a run without a failure. If all replicas that could lead have crashed, the
-// controller elects the last leader (KIP-966). After a power cut it may lack committed records.
+// allowedLoss is the panic value that ends a run early without a failure, because Kafka's design
+// allows the data loss. If all replicas that could lead have crashed, the controller elects the last
+// known leader (KIP-966). After a power cut, that replica may lack committed records.
 var allowedLoss = &violation{}
 
 func (w *world) checkReplica(p *process, k part) {
@@ -238,7 +244,8 @@ func (w *world) batchCommitted(k part, b batch.Batch) {
 	w.history.sequences[key] += b.RecordCount()
 }
 
-// checkAcknowledged runs when the leader of an epoch acknowledges a batch with acks=all.
+// checkAcknowledged checks that a batch is committed at the offset base. It is called when the leader
+// in the given epoch acknowledges the batch to a producer with acks=all.
 func (w *world) checkAcknowledged(k part, base int64, sent batch.Batch, epoch int32) {
 	b := w.history.parts[k].batches[base]
 	if b == nil || b.CRC() != sent.CRC() {
@@ -250,10 +257,11 @@ func (w *world) checkAcknowledged(k part, base int64, sent batch.Batch, epoch in
 	}
 }
 
-// healingTime is how long the cluster may need after the last fault has ended.
+// healingTime is the time within which the cluster must recover after the last fault has ended.
 const healingTime = 30 * time.Second
 
-// settle runs until the cluster is whole and idle.
+// settle runs the simulation until the cluster is healthy and idle. The run fails if that takes
+// longer than healingTime.
 func (w *world) settle() {
 	for limit := w.now() + healingTime; w.unsettled() != ""; w.run(250 * time.Millisecond) {
 		if w.now() > limit {
@@ -262,7 +270,7 @@ func (w *world) settle() {
 	}
 }
 
-// unsettled says why the cluster is not whole and idle; "" if it is.
+// unsettled returns the reason why the cluster is not yet healthy and idle, or "" if it is both.
 func (w *world) unsettled() string {
 	for _, n := range w.nodes {
 		if p := n.running; p == nil || p.life.State() != lifecycle.Running || p.image.Offset != w.history.metadata.end {
@@ -288,14 +296,15 @@ func (w *world) unsettled() string {
 	return ""
 }
 
-// checkDisks reads all logs again, stops the nodes, and verifies their files.
+// checkDisks compares all logs with the committed batches again from the start. It also stops each
+// node cleanly and verifies its files.
 func (w *world) checkDisks() {
 	for _, n := range w.nodes {
 		p := n.running
 		p.checked, p.checkedMetadata = [partCount]cursor{}, cursor{}
 		w.check(p)
 		logs := append(p.store.Logs(), p.quorum.log)
-		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // They may have no files.
+		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
 		p.end(true)
 		for _, log := range logs {
 			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {

@@ -17,15 +17,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// load is the state that the clients share with the checks.
+// load is the state of the simulated clients that the invariant checks also need.
 type load struct {
-	stopping     bool // Clients finish their work and begin no more.
+	stopping     bool // If true, clients finish their work and start no new work.
 	busy         int  // The number of clients that have work.
 	consumers    []*consumer
 	transactions map[string]*transaction // By the value of their records.
 }
 
-// outcome is what a client makes of a response.
+// outcome classifies a response by what the client must do next.
 type outcome int8
 
 const (
@@ -66,10 +66,11 @@ func (w *world) repeat(work func(done func())) {
 	})
 }
 
-// findLeader asks any node for the leader of a partition, so the answer may be outdated.
+// findLeader asks a random node for the leader of a partition. The answer may be outdated.
 func (w *world) findLeader(k part) int32 { return w.nodes[w.rand.IntN(nodeCount)].running.leaderOf(k) }
 
-// request sends a client's request to the leader of a partition until the outcome is not retry.
+// request sends a client's request to the leader of a partition. It sends the request again as long
+// as the outcome is "retry", and then calls done.
 func (w *world) request(k part, serve func(at *process, reply func(outcome)), done func(outcome)) {
 	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, reply func(outcome)) {
 		if at.replica(k) == nil {
@@ -94,7 +95,7 @@ func newBatch(meta batch.HeaderFields, value string, records int) batch.Batch {
 	return b.Build()
 }
 
-// produce models the Produce handler for acks=all.
+// produce imitates the broker's Produce handler for acks=all.
 func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.VerificationGuard, reply func(outcome)) {
 	a, err := r.Produce(time.Now(), slices.Clone(b), replica.ProduceOptions{Acks: replica.AcksAll, Guard: guard})
 	if is[*replica.NotEnoughReplicasError](err) {
@@ -149,8 +150,8 @@ func (c *idempotentProducer) send(done func()) {
 	c.w.request(c.part, func(at *process, reply func(outcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o outcome) {
 			if o == outOfOrder {
-				// A deposed leader lacks the newest batches. If the true leader answers this,
-				// the producer never finishes, and the run fails.
+				// A former leader may return this error, because it lacks the newest batches. If the
+				// current leader returns it, the producer retries forever, and the run fails.
 				o = retry
 			}
 			reply(o)
@@ -158,7 +159,8 @@ func (c *idempotentProducer) send(done func()) {
 	}, func(outcome) { done() })
 }
 
-// sendUnsafely sends a batch once with acks=1. Such batches make the logs of replicas differ.
+// sendUnsafely sends a batch with acks=1 and does not retry. Such batches make the logs of replicas
+// diverge.
 func (w *world) sendUnsafely(k part, done func()) {
 	b := newBatch(batch.DefaultHeaderFields(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
 	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
@@ -207,7 +209,8 @@ func (c *consumer) consume(res *readResult) {
 	}
 }
 
-// committer commits rising offsets of a group without being a member, and reads them back.
+// committer is a client that commits increasing offsets for a group without joining it. After each
+// commit, it fetches the offset and checks it.
 type committer struct {
 	w      *world
 	offset int64
@@ -219,7 +222,7 @@ func (c *committer) commit(done func()) {
 	offset, label := c.offset, fmt.Sprintf("<commit %d>", c.offset)
 	c.w.request(offsetsPart, func(at *process, reply func(outcome)) {
 		if offset != c.offset {
-			return // A late commit sets the offset back, in Kafka too.
+			return // Drop a late commit. It would set the offset back, as it does in Kafka.
 		}
 		epoch := at.replica(offsetsPart).LeaderAndISR().LeaderEpoch
 		req := &kmsg.OffsetCommitRequest{Version: 8, Group: "plain", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
@@ -242,8 +245,9 @@ func (c *committer) commit(done func()) {
 	})
 }
 
-// expectOffset fetches a group's offset from a coordinator of the given epoch or a later one. A
-// deposed coordinator may answer with an old offset, in Kafka too.
+// expectOffset fetches the committed offset of the group id and checks that it equals want. It only
+// asks a coordinator whose leader epoch is at least epoch, because a former coordinator may return an
+// old offset, as it may in Kafka.
 func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
 	over := false
 	w.request(offsetsPart, func(at *process, reply func(outcome)) {

@@ -1,12 +1,14 @@
 package sim
 
-// fault is a mistake that the simulation must find.
+// fault is a bug that TestPlantedFaults deliberately adds to the source code. The simulation must
+// detect it.
 type fault struct {
 	name  string
 	edits []edit
 }
 
-// edit holds arguments of planted.FaultInjector.InjectFault, which explains the words CODE and FAULT.
+// edit replaces a piece of code in a source file. In the replacement, CODE stands for the original
+// code, and FAULT for a condition that is true if the bug is switched on.
 type edit struct{ file, code, replacement string }
 
 const (

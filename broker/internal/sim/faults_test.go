@@ -11,12 +11,12 @@ import (
 
 var plant = flag.Bool("sim.faults", false, "build the simulation with planted faults, and expect it to find each")
 
-// faultSeeds is within how many seeds each fault must be found.
+// faultSeeds is the number of seeds within which the simulation must detect each injected bug.
 const faultSeeds = 200
 
-// TestPlantedFaults measures what the simulation is worth. It builds the simulation once, from
-// copies of the sources that have all faults, and switches on one at a time. Without the flag, it
-// checks only that the faults still fit the sources.
+// TestPlantedFaults checks that the simulation detects deliberately injected bugs. It builds one test
+// binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
+// Without -sim.faults, it only checks that the code edits still apply to the sources.
 func TestPlantedFaults(t *testing.T) {
 	sources := planted.NewFaultInjector(t, "../../..")
 	for _, f := range faults {

@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// deliver handles a message of the transaction coordinator.
+// deliver handles an outgoing message of the transaction coordinator: a request to write markers, or
+// a request for a block of producer IDs.
 func (p *process) deliver(epoch int32, m shardMessage) {
 	if end := p.w.history.parts[txnPart].end; m.end > end {
 		violated("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
@@ -51,8 +52,8 @@ func (p *process) stepMarkers(ev any) {
 	}
 }
 
-// writeMarkers calls the real handler once for each marker and topic, because it would write
-// several in an order that Go does not define.
+// writeMarkers calls the real WriteTxnMarkers handler separately for each marker and topic. In a
+// single call, the handler would write the markers in a nondeterministic order.
 func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kmsg.WriteTxnMarkersResponse)) {
 	if p.replicas == nil {
 		return
@@ -74,7 +75,7 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 	}
 }
 
-// groupMarkers is the part of api.GroupCoordinator that api.WriteTxnMarkers uses.
+// groupMarkers implements the only method of api.GroupCoordinator that api.WriteTxnMarkers calls.
 type groupMarkers struct {
 	api.GroupCoordinator
 

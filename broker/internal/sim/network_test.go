@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// traffic is a set of kinds of connection. A fault may hit some kinds only, because each has its
-// own TCP connection.
+// traffic is a bit set of kinds of network traffic. A fault may affect only some kinds, because a
+// real broker uses a separate TCP connection for each kind.
 type traffic uint8
 
 const (
@@ -21,10 +21,10 @@ const (
 // requestTimeout is how long any sender waits for a response.
 const requestTimeout = time.Second
 
-// anyNode matches each end of a link, clients included.
+// anyNode is a wildcard for the sender or the receiver in a linkFault. It also matches the clients.
 const anyNode = -1
 
-// linkFault disturbs messages in one direction.
+// linkFault drops or delays the messages from one node to another until a given time.
 type linkFault struct {
 	from, to int32
 	traffic  traffic
@@ -35,10 +35,12 @@ type linkFault struct {
 	hold     bool          // Messages arrive when the fault ends.
 }
 
-// network holds the faults of links. Messages have no order, as if each had its own connection.
+// network holds the faults of all links. Messages may overtake each other, as if each message had its
+// own connection.
 type network struct{ faults []linkFault }
 
-// transit draws how long a message takes. ok is false if it is lost.
+// transit returns the random time that a message takes from one node to another. ok is false if the
+// message is lost.
 func (w *world) transit(from, to int32, kind traffic) (d time.Duration, ok bool) {
 	if from == to {
 		return time.Microsecond, true
@@ -60,9 +62,9 @@ func (w *world) transit(from, to int32, kind traffic) (d time.Duration, ok bool)
 	return d, true
 }
 
-// call sends a request to a node. serve runs in the process that the node has on arrival, even if
-// the sender has given up or died. done runs once in the sender: with the response, or with the
-// zero value after requestTimeout.
+// call sends a request to the node to. serve runs in the process that is running on that node when
+// the request arrives, even if the sender has timed out or died by then. done runs once in the
+// sender. It gets the response, or the zero value after requestTimeout.
 func call[R any](from *process, to int32, kind traffic, serve func(at *process, reply func(R)), done func(R)) {
 	w, over := from.w, false
 	var none R

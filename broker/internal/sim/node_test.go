@@ -31,7 +31,8 @@ const (
 	clusterID  = "c2ltdWxhdGVkLWNsdXN0ZQ"
 )
 
-// The times are shorter than Kafka's defaults, so that more happens in a run.
+// These intervals and timeouts are short compared with Kafka's defaults, so that more happens in a
+// run.
 const (
 	heartbeatInterval = 500 * time.Millisecond
 	sessionTimeout    = 2500 * time.Millisecond
@@ -40,18 +41,18 @@ const (
 	retryPause        = 150 * time.Millisecond
 )
 
-// part names a partition by its index in parts.
+// part identifies one of the simulated partitions. It is an index into the array parts.
 type part int
 
 const (
-	dataParts        = 2 // The first ones hold the clients' records.
+	dataParts        = 2 // Partitions 0 and 1 hold the clients' records.
 	offsetsPart part = 2
 	txnPart     part = 3
 	partCount   part = 4
 	minISR           = 2
 )
 
-// parts holds the topic of each part. Each topic has one partition.
+// parts holds the topic name of each simulated partition. Each topic has only one partition.
 var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state"}
 
 func partOf(r *replica.Partition) part { return part(slices.Index(parts[:], r.Topic())) }
@@ -67,19 +68,20 @@ func topicConfig(topic string) replica.TopicConfig {
 	}
 }
 
-// node is a machine: everything that outlasts a process.
+// node is a simulated machine. It holds the state that survives a restart of the broker process.
 type node struct {
 	id       int32
 	disk     *vfs.MemFS
-	election kraft.ElectionState // The file quorum-state.
+	election kraft.ElectionState // The content of the file quorum-state.
 	running  *process            // Nil while the node is down.
 
-	// Only the checks use these.
+	// Only the invariant checks and fault actions use these fields.
 	syncedMetadata int64
 	hadPowerCut    bool
 }
 
-// process is one run of the broker on a node. It models package broker.
+// process is a broker process on a node, from its start to its stop or crash. It is a simplified
+// replacement for package broker.
 type process struct {
 	*node
 
@@ -96,7 +98,7 @@ type process struct {
 
 	life      *lifecycle.StateMachine
 	lifeAlarm *event
-	image     *controller.Image   // The newest; nil before the first.
+	image     *controller.Image   // The newest metadata image, or nil if there is none yet.
 	unapplied []*controller.Image // Images that the replicas have not seen yet.
 
 	replicas *replica.Manager // Nil until the logs are loaded.
@@ -174,7 +176,8 @@ func (p *process) stepLife(ev lifecycle.Event) {
 	}
 }
 
-// publish takes a new image. The replicas get it a little later.
+// publish makes im the current metadata image of the process. The replica manager receives the image
+// after a short random delay.
 func (p *process) publish(im *controller.Image) {
 	p.image = im
 	p.unapplied = append(p.unapplied, im)
@@ -237,7 +240,7 @@ func (p *process) leaderOf(k part) int32 {
 	return -1
 }
 
-// halt ends the goroutines of a process.
+// halt marks the process as dead and stops its goroutines.
 func (p *process) halt() {
 	p.dead, p.running = true, nil
 	p.cancel()
@@ -245,13 +248,13 @@ func (p *process) halt() {
 	synctest.Wait()
 }
 
-// end ends a process and schedules the next one.
+// end stops the process, cleanly or as a crash, and schedules the restart of its node.
 func (p *process) end(clean bool) {
 	p.w.note("node %d ends, clean: %v", p.id, clean)
 	p.halt()
 	if clean && p.replicas != nil {
 		must(p.replicas.Close(p.life.BrokerEpoch()))
-		// A clean stop promises that everything is synced.
+		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
 		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
 	} else {
 		must(p.store.CloseWithoutFlush())

@@ -17,19 +17,20 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// plan decides a run. Seed decides what the operations leave open: delays, and the clients' work.
+// plan fully determines one run of the simulation. Seed determines everything that the operations do
+// not specify, such as message delays and the clients' requests.
 type plan struct {
 	Seed       uint64      `json:"seed"`
 	Operations []operation `json:"operations"`
 }
 
-// operation is one fault or one request of an administrator. Each fault ends by itself, so any
-// operation can be left out of a plan.
+// operation is one injected fault or one admin request. Each fault ends by itself, so a plan stays
+// valid if any operation is removed.
 type operation struct {
 	AtMs   int       `json:"at_ms"`
 	Action situation `json:"action"`
-	// Target selects the node when the operation begins: the "controller", or the "leader" or a
-	// "replica" of Part.
+	// Target selects the affected node at the time when the operation begins. It is "controller",
+	// "leader" (of Part) or "replica" (a random replica of Part).
 	Target  string  `json:"target"`
 	Part    part    `json:"part"`
 	ForMs   int     `json:"for_ms"`
@@ -41,11 +42,11 @@ func millis(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-// faultsMs is the time in which operations begin.
+// faultsMs is the length, in milliseconds, of the period in which the operations of a plan start.
 const faultsMs = 30_000
 
-// drawPlan draws a plan. Each plan uses only some actions and aims most of them at one partition,
-// because deep faults need several similar blows in a row.
+// drawPlan generates a random plan from a seed. Each plan uses only a few kinds of actions and aims
+// most of them at one partition, because some bugs only appear after several similar faults in a row.
 func drawPlan(seed uint64) plan {
 	r := rand.New(rand.NewPCG(seed, 0))
 	var chosen []situation
@@ -63,15 +64,15 @@ func drawPlan(seed uint64) plan {
 	return p
 }
 
-// result is the end of a run.
+// result is the outcome of one run of the simulation.
 type result struct {
 	failure     *violation
-	lostRecords bool // The run ended early; see allowedLoss.
+	lostRecords bool // The run ended early with allowedLoss.
 	digest      uint64
 	counts      map[situation]int
 }
 
-// play runs a plan. trace may be nil.
+// play runs the simulation with this plan. trace receives the lines of the trace, and may be nil.
 func (p plan) play(t *testing.T, trace func(string, ...any)) (res result) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, p.Seed) // For topic ids and the names of deleted directories.
@@ -121,8 +122,8 @@ func (w *world) play(operations []operation) {
 	w.checkDisks()
 }
 
-// shorten leaves out operations as long as the plan still fails: first many at once, then single
-// ones until each that is left is needed.
+// shorten removes operations from the plan as long as fails still returns true. It first removes many
+// operations at once, and finally single ones, until every remaining operation is needed.
 func (p plan) shorten(fails func(plan) bool) plan {
 	for n := max(len(p.Operations)/2, 1); n > 0; {
 		before := len(p.Operations)

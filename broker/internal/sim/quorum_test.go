@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// quorumNode models quorum.Node, without snapshots, around the real state machine and log.
+// quorumNode is a simplified replacement for quorum.Node. It uses the real KRaft state machine and
+// the real log, but has no snapshots.
 type quorumNode struct {
 	state     *kraft.StateMachine
 	log       *logstore.Log
@@ -23,8 +24,8 @@ type quorumNode struct {
 	slowUntil time.Duration // No sync ends before this time.
 
 	images *controller.ImageBuilder
-	read   int64          // The offset up to which images has the log.
-	leads  *controllerLog // Nil unless the active controller is here.
+	read   int64          // The log has been replayed into images up to this offset.
+	leads  *controllerLog // Nil unless this node is the active controller.
 }
 
 type quorumResponse struct {
@@ -116,7 +117,8 @@ func (p *process) sendToVoter(s kraft.OutboundRequest) {
 	})
 }
 
-// answerQuorum sends a response. It may hold only some of the records, as if they were large.
+// answerQuorum sends the response to a KRaft request. It may cut a Fetch response short at random, as
+// a size limit would.
 func (p *process) answerQuorum(a kraft.OutboundResponse) {
 	r := quorumResponse{body: a.Response}
 	if f, ok := a.Response.(*kraft.FetchResponse); ok && a.Read != (kraft.OffsetRange{}) {
@@ -135,7 +137,8 @@ func (p *process) answerQuorum(a kraft.OutboundResponse) {
 	delete(p.quorum.replies, a.Ticket)
 }
 
-// followMetadata makes an image of the committed records, and starts or stops the controller.
+// followMetadata builds and publishes a metadata image from the newly committed records. It also
+// starts or stops the controller if this node has gained or lost the leadership of the quorum.
 func (p *process) followMetadata() {
 	q := &p.quorum
 	if q.leads != nil && !q.leads.current() {
@@ -167,7 +170,8 @@ func (p *process) followMetadata() {
 	}
 }
 
-// controllerLog models quorum.LeaderHandle: the metadata log as the active controller sees it.
+// controllerLog is the metadata log as the active controller sees it. It is a simplified replacement
+// for quorum.LeaderHandle.
 type controllerLog struct {
 	p               *process
 	epoch           int32
@@ -207,8 +211,8 @@ func (l *controllerLog) Replay(_ context.Context, f func(batch.Batch) error) err
 	return nil
 }
 
-// askController sends a request to the controller of a node. The response is nil if none comes, or
-// if that controller is not active.
+// askController sends a request to the controller on the node id. done gets nil if no response
+// arrives, or if that controller is not the active one.
 func (p *process) askController(id int32, kind traffic, req kmsg.Request, done func(kmsg.Response)) {
 	call(p, id, kind, func(at *process, reply func(kmsg.Response)) {
 		ask(at, at.shards.controller, controller.ClientRequest{Body: req, Local: at == p}, reply)

@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// This file models package replication and the Fetch handler. Each partition has its own requests,
-// and there are no fetch sessions.
+// This file is a simplified replacement for package replication and for the Fetch handler. Each
+// request covers only one partition, and there are no fetch sessions.
 
 // readResult is the response to a fetch.
 type readResult struct {
@@ -32,8 +32,9 @@ type parkedFetch struct {
 	reply   func(*readResult)
 }
 
-// fetch sends a follower's next fetch. In a new leader epoch it does not wait for the response to
-// the last one, which the replica then gets late.
+// fetch sends a follower's next Fetch request for a partition. If the leader epoch has changed, it
+// does not wait for the response to the previous request. The replica then receives that outdated
+// response later.
 func (p *process) fetch(k part) {
 	r := p.replica(k)
 	if r == nil {
@@ -72,7 +73,8 @@ func (p *process) fetched(r *replica.Partition, f state.FetchRequest, res *readR
 	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: failureOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
-		// No records are ever deleted, and epochs explain every other difference.
+		// The fetch offset must never be out of range. The simulation deletes no records, and the
+		// leader reports any other mismatch as a diverging epoch.
 		violated("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
 	}
 	if r.LogEndOffset() < end {
@@ -110,11 +112,12 @@ func (p *process) serveFetch(k part, req replica.ReadRequest, reply func(*readRe
 		return
 	}
 	req.Follower.Again = true
-	// The driver calls answerFetches after each event, so the event itself does nothing.
+	// The expiry event needs no action, because the event loop calls answerFetches after every event.
 	p.parked = append(p.parked, &parkedFetch{r, req, p.after(fetchWait, func() {}), reply})
 }
 
-// answerFetches answers the parked fetches that have news or have waited long enough.
+// answerFetches answers each waiting fetch whose wait time has expired, or whose partition has a new
+// log end offset or leader epoch.
 func (p *process) answerFetches() {
 	now := p.w.now()
 	p.parked = slices.DeleteFunc(p.parked, func(f *parkedFetch) bool {
@@ -137,7 +140,7 @@ func read(r *replica.Partition, req replica.ReadRequest) *readResult {
 	return &readResult{res, records, err}
 }
 
-// split returns the whole batches at the start of records.
+// split returns the complete batches at the start of records. It ignores a partial batch at the end.
 func split(records []byte) (all []batch.Batch) {
 	for len(records) > 0 {
 		b, rest, err := batch.ParseFirstBatch(records)
@@ -149,7 +152,8 @@ func split(records []byte) (all []batch.Batch) {
 	return all
 }
 
-// propose sends a change of the ISR to the controller.
+// propose sends a proposed ISR to the controller in an AlterPartition request, and passes the
+// response to the replica.
 func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
 	p.w.note("node %d proposes for %s: %+v", p.id, r.Topic(), change)
 	p.w.checkProposal(partOf(r), change)

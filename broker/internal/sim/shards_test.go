@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// shards holds the real coordinators of a process.
+// shards holds the controller, the group coordinator and the transaction coordinator of a process.
+// They run the production code.
 type shards struct {
 	controller, groups, txns *coordinator.Runtime
 
@@ -58,7 +59,8 @@ func (p *process) newRuntime(newShard func() coordinator.Shard) (rt *coordinator
 	})
 }
 
-// errorLog fails the run if the runtime logs an error, because the runtime hides a shard's panic.
+// errorLog is a log writer that fails the run when a coordinator runtime logs an error. It is needed
+// because the runtime recovers from a shard's panic and only logs it.
 type errorLog struct{ p *process }
 
 func (l errorLog) Write(line []byte) (int, error) {
@@ -76,7 +78,7 @@ func ask[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
 	})
 }
 
-// elect loads a shard.
+// elect makes rt the leader of partition 0, and waits while it loads the shard from log.
 func (p *process) elect(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
 	rt.BecomeLeader(0, epoch, &steppedLog{log, p, p.w.nextSerial()})
 	synctest.Wait()
@@ -103,8 +105,8 @@ func (p *process) leadershipChanged(l replica.LeadershipChange) {
 	}
 }
 
-// steppedLog makes each notice of a commit an event. Otherwise the shard would run at the same
-// time as the driver.
+// steppedLog wraps a coordinator's log and turns each commit notification into a simulation event.
+// Otherwise the shard would run concurrently with the event loop.
 type steppedLog struct {
 	coordinator.Log
 
@@ -128,15 +130,17 @@ func (l *steppedLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) err
 	return l.Log.(coordinator.TxnLog).AppendTxnMarker(now, m)
 }
 
-// steppedShard makes the timers of a shard events, so that they have an order and stand still
-// while the process is paused. A timer that is due reaches the shard as an input.
+// steppedShard wraps a coordinator shard and turns its timers into simulation events. The timers
+// therefore fire in a deterministic order, and do not fire while the process is paused. An expired
+// timer reaches the shard as a dueTimer input.
 type steppedShard struct {
 	coordinator.Shard
 
 	p       *process
 	runtime *coordinator.Runtime
 	timers  map[any]*event
-	// pending holds the timers of the last step until the log has accepted its records.
+	// pending holds the timer updates of the last step until the log has accepted the records of that
+	// step.
 	pending []coordinator.TimerUpdate
 }
 
@@ -145,7 +149,8 @@ type dueTimer struct {
 	key   any
 }
 
-// shardMessage is a message of a shard, with the end of its log when it decided to send it.
+// shardMessage is an outgoing message of a shard. end is the end offset of the shard's log after the
+// step that produced the message.
 type shardMessage struct {
 	body any
 	end  int64
@@ -184,7 +189,9 @@ func (s *steppedShard) OnCommitted(committed int64) {
 	}
 }
 
-// intercept takes the timers out of a step's effects, and answers the ticket of a dueTimer.
+// intercept removes the timer updates from eff, so that the simulation can run the timers itself. It
+// also wraps outgoing messages in shardMessage, and adds a reply to due, the request ID of a dueTimer
+// input (0 for other inputs).
 func (s *steppedShard) intercept(m coordinator.ShardCallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
 	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
 	for i, body := range eff.Sends {

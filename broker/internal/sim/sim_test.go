@@ -11,7 +11,8 @@ import (
 
 const (
 	defaultSeeds = 4
-	// coveringSeeds is enough for every situation to happen many times.
+	// coveringSeeds is a number of seeds that is large enough to reach every coverage point many
+	// times.
 	coveringSeeds = 200
 )
 
@@ -52,7 +53,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// explain prints the shortest plan that violates the same invariant.
+// explain shrinks a failing plan to a minimal plan that violates the same invariant, and logs that
+// plan with its trace. With -sim.shorten=false, it only logs the trace of the original plan.
 func explain(t *testing.T, p plan, v *violation) {
 	t.Helper()
 	if !*shorten {
@@ -67,8 +69,8 @@ func explain(t *testing.T, p plan, v *violation) {
 		short.play(t, t.Logf).failure, len(short.Operations), len(p.Operations), short)
 }
 
-// TestPlan replays a plan with its trace. A plan is no regression test, because any change of
-// timing makes it another run.
+// TestPlan replays the plan in the file that -sim.plan names, and logs its trace. A saved plan is not
+// useful as a regression test, because any change of timing in the code leads to a different run.
 func TestPlan(t *testing.T) {
 	if *planFile == "" {
 		t.Skip("needs -sim.plan")

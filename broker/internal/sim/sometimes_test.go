@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// situation is something that must happen in some runs. Otherwise the invariants would hold only
-// because nothing tests them.
+// situation names a coverage point: something that must happen in at least some runs. Without this
+// requirement, an invariant could hold only because no run tests it.
 type situation string
 
-// situations lists all situations except the operations of plans.
+// situations lists all coverage points, except those that count the actions of plans.
 var situations []situation
 
 func newSituation(s situation) situation {
@@ -43,7 +43,8 @@ var (
 
 func (w *world) sometimes(s situation) { w.counts[s]++ }
 
-// reportSituations prints the counts. With all set, a count of 0 is an error.
+// reportSituations logs how often each coverage point was reached. If all is true, a count of 0 fails
+// the test.
 func reportSituations(t *testing.T, counts map[situation]int, all bool) {
 	t.Helper()
 	for _, s := range slices.Concat(slices.Sorted(maps.Keys(actions)), situations) {

@@ -16,20 +16,22 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// transaction writes one batch to each data partition, and its number as the offset of a group.
+// transaction describes one transaction of a simulated producer. The transaction writes one batch to
+// each data partition, and commits its own number as the offset of a group.
 type transaction struct {
-	id         string // The transactional id, and the group's.
+	id         string // The transactional ID, which is also the group ID.
 	number     int64
 	producerID int64
 	epoch      int16
 
 	commitSent, committed bool
-	seen                  int // The batches that read_committed consumers have got.
+	seen                  int // How many of its batches read_committed consumers have received.
 }
 
 func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.number) }
 
-// txnProducer runs transactions with a new epoch for each (KIP-890).
+// txnProducer is a simulated transactional producer. It gets a new producer epoch for each
+// transaction (KIP-890).
 type txnProducer struct {
 	w          *world
 	id         string
@@ -90,7 +92,8 @@ func (c *txnProducer) end(t *transaction, done func()) {
 	})
 }
 
-// changeEpoch sends InitProducerId or EndTxn until the producer has its next epoch or is fenced.
+// changeEpoch sends req, an InitProducerId or EndTxn request. It retries until the producer gets its
+// next epoch or is fenced.
 func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
 	call(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
 		ask(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
@@ -112,7 +115,8 @@ func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
 	})
 }
 
-// join models how a leader adds its partition to a transaction before the first append.
+// join imitates how a partition leader adds its partition to a transaction before the first append.
+// It calls then on success, and fail otherwise.
 func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome), then func(producer.VerificationGuard)) {
 	v := producer.TxnVerificationRequest{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
 	if partOf(r) == offsetsPart {
@@ -143,7 +147,7 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 	})
 }
 
-// commitWithin models the TxnOffsetCommit handler.
+// commitWithin imitates the broker's TxnOffsetCommit handler.
 func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard, reply func(outcome)) {
 	req := &kmsg.TxnOffsetCommitRequest{
 		Version: 5, TransactionalID: t.id, Group: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Generation: -1,
@@ -158,7 +162,8 @@ func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard,
 	})
 }
 
-// sawTransaction checks a transactional batch that a read_committed consumer has got.
+// sawTransaction counts a transactional batch that a read_committed consumer has received. The run
+// fails if the producer has not asked to commit that transaction.
 func (w *world) sawTransaction(b batch.Batch) {
 	it := b.Records(1 << 20)
 	defer it.Close()
@@ -170,8 +175,9 @@ func (w *world) sawTransaction(b batch.Batch) {
 	t.seen++
 }
 
-// checkTransactions runs when the consumers have read everything. It sends requests for the
-// groups' offsets, so the clients are busy afterwards.
+// checkTransactions checks that consumers have read each transaction completely or not at all, and
+// that they have read every committed one. Call it after the consumers have read everything. It also
+// starts requests that check the groups' offsets, so the simulation must keep running afterwards.
 func (w *world) checkTransactions() {
 	offsets := map[string]int64{}
 	for _, name := range slices.Sorted(maps.Keys(w.load.transactions)) {

@@ -14,11 +14,12 @@ import (
 	"time"
 )
 
-// world is one run. It lives in a synctest bubble, which is its clock.
+// world holds the state of one simulation run. It runs in a synctest bubble, which provides its
+// clock.
 //
-// One goroutine, the driver, takes events from a queue. Real code that blocks runs in another
-// goroutine while the driver waits for it (process.await). Anything that happens in an order that
-// Go does not define goes through the mailbox, which the driver sorts.
+// One goroutine, the event loop, takes events from a queue and runs them. Production code that may
+// block runs in another goroutine while the event loop waits for it. Callbacks whose order would be
+// nondeterministic go into the mailbox, and the event loop sorts them before it runs them.
 type world struct {
 	rand    *rand.Rand
 	began   time.Time
@@ -37,12 +38,13 @@ type world struct {
 	load    load
 	onJoin  func(leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
-	trace  func(format string, args ...any) // Nil if the run is silent.
+	trace  func(format string, args ...any) // Nil if tracing is off.
 	digest hash.Hash64
 	counts map[situation]int
 }
 
-// event is something that happens to a process, or to the world if the process is nil.
+// event is a function that runs at a given simulated time. It belongs to one process, or to the
+// simulation itself if process is nil.
 type event struct {
 	at      time.Duration
 	serial  int
@@ -68,7 +70,8 @@ func (q *events) Pop() any {
 	return e
 }
 
-// letter is work for the driver from a callback or another goroutine.
+// letter is an entry in the mailbox: a function that a callback or another goroutine asks the event
+// loop to run.
 type letter struct {
 	order   int
 	process *process
@@ -82,7 +85,7 @@ func (w *world) nextSerial() int {
 	return w.serial
 }
 
-// upTo draws a duration below limit.
+// upTo returns a random duration that is less than limit.
 func (w *world) upTo(limit time.Duration) time.Duration {
 	return time.Duration(w.rand.Int64N(int64(limit)))
 }
@@ -100,10 +103,11 @@ func (e *event) cancel() {
 	}
 }
 
-// maxSerial ends a run in which events cause each other without end.
+// maxSerial limits the number of events in a run, so that an endless chain of events fails the run.
 const maxSerial = 2_000_000
 
-// run plays the events of the next period, and checks the invariants after each.
+// run advances the simulated time by period and runs the events that become due. It checks the
+// invariants after each event of a broker process.
 func (w *world) run(period time.Duration) {
 	over := false
 	w.schedule(nil, period, func() { over = true })
@@ -153,10 +157,12 @@ func (w *world) note(format string, args ...any) {
 	}
 }
 
-// after schedules an event that is dropped if the process ends, and delayed while it is paused.
+// after schedules do to run after d. The event is dropped if the process ends first, and is delayed
+// while the process is paused.
 func (p *process) after(d time.Duration, do func()) *event { return p.w.schedule(p, d, do) }
 
-// setAlarm replaces the event in alarm. The zero time only cancels it.
+// setAlarm cancels the event in *alarm and replaces it with an event that calls do at the given time.
+// If at is the zero time, setAlarm only cancels the old event.
 func (p *process) setAlarm(alarm **event, at time.Time, do func()) {
 	(*alarm).cancel()
 	if !at.IsZero() {
@@ -164,16 +170,16 @@ func (p *process) setAlarm(alarm **event, at time.Time, do func()) {
 	}
 }
 
-// post asks the driver to call do. Any goroutine may call post. Letters whose order of arrival is
-// not defined must differ in order.
+// post asks the event loop to call do. Any goroutine may call it. The event loop sorts the posted
+// functions by order, so calls that can race with each other must pass different values of order.
 func (p *process) post(order int, do func()) {
 	p.w.mailbox.Lock()
 	defer p.w.mailbox.Unlock()
 	p.w.mailbox.letters = append(p.w.mailbox.letters, letter{order, p, do})
 }
 
-// await calls real code that may block, and returns when it blocks or has ended. then becomes an
-// event when it has ended.
+// await calls blocking in a new goroutine, and returns as soon as that goroutine blocks or ends.
+// After blocking has returned, the function then runs as an event.
 func (p *process) await(blocking, then func()) {
 	order := p.w.nextSerial()
 	go func() {
@@ -189,7 +195,7 @@ func (p *process) await(blocking, then func()) {
 	synctest.Wait()
 }
 
-// violation is a broken invariant. It ends the run as a panic.
+// violation describes a violated invariant. The simulation panics with this value to end the run.
 type violation struct{ invariant, detail string }
 
 func (v *violation) String() string { return v.invariant + ": " + v.detail }
@@ -198,7 +204,8 @@ func violated(invariant, format string, args ...any) {
 	panic(&violation{invariant, fmt.Sprintf(format, args...)})
 }
 
-// asViolation converts the value of any panic.
+// asViolation converts a recovered panic value to a violation. Any other kind of value counts as a
+// violation of the invariant "no panic".
 func asViolation(r any) *violation {
 	if v, ok := r.(*violation); ok {
 		return v
@@ -206,7 +213,7 @@ func asViolation(r any) *violation {
 	return &violation{"no panic", fmt.Sprintf("%v\n%s", r, debug.Stack())}
 }
 
-// must ends the run at an error that no simulated fault explains.
+// must fails the run if err is not nil. Use it for errors that no simulated fault can cause.
 func must(err error) {
 	if err != nil {
 		violated("no failure", "%v", err)

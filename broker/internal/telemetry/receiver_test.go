@@ -32,7 +32,8 @@ func nested(number protowire.Number, parts ...[]byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
 }
 
-// encodeSum returns a MetricsData message with one point. Such messages can be concatenated.
+// encodeSum returns an OTLP MetricsData message with one data point of a sum metric. Concatenating
+// such messages gives a valid message.
 func encodeSum(name string, temporality byte, value float64, keysAndValues ...string) []byte {
 	p := protowire.AppendFixed64([]byte{4<<3 | 1}, math.Float64bits(value))
 	for pair := range slices.Chunk(keysAndValues, 2) {
@@ -57,7 +58,8 @@ func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) 
 	return r.HandlePushTelemetry(client, &kmsg.PushTelemetryRequest{SubscriptionID: r.HandleGetSubscriptions(client).SubscriptionID, CompressionType: int8(c), Metrics: data}).ErrorCode
 }
 
-// scrape returns the lines of all series. prometheus.Gatherers checks that they are consistent.
+// scrape scrapes the receiver as Prometheus would, and returns the output lines without comments. It
+// fails the test if prometheus.Gatherers finds the series inconsistent.
 func scrape(t *testing.T, r *Receiver) []string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -101,7 +103,9 @@ func TestOmittedDeltaKeepsItsSum(t *testing.T) {
 	})
 }
 
-// Clients that invent instance ids are not throttled, so they can keep the registry and the decoders busy.
+// TestScrapeDoesNotWaitForRequests checks that a scrape succeeds while the registry is locked and all
+// decoders are busy. Clients can cause this load, because a client that keeps inventing instance IDs
+// is not throttled.
 func TestScrapeDoesNotWaitForRequests(t *testing.T) {
 	r := newSubscribedReceiver(t, "*")
 	subscribeAndPush(r, "c", codec.None, encodeSum("n", 1, 1))
@@ -115,7 +119,9 @@ func TestScrapeDoesNotWaitForRequests(t *testing.T) {
 	}
 }
 
-// encodeDistribution returns a delta of the metric h with count 6, sum 2.5, the attribute k=v and further fields.
+// encodeDistribution returns a MetricsData message with one delta point of the metric "h". The point
+// has count 6, sum 2.5, the attribute k=v and the given extra fields. kind and attributes are the
+// protobuf field numbers of the metric type and of its attributes.
 func encodeDistribution(kind, attributes protowire.Number, fields ...[]byte) []byte {
 	point := nested(1, []byte{4<<3 | 1}, packed(uint64(6)), []byte{5<<3 | 1}, packed(2.5),
 		nested(attributes, nested(1, []byte("k")), nested(2, nested(1, []byte("v")))), slices.Concat(fields...))

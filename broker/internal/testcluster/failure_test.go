@@ -10,16 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// noRoom names the APIs whose answers have no error code, or only beside something
-// that the request does not name, up to which version.
+// noRoom lists the APIs for which an error response cannot be built, each with the last version in
+// which that is so. Their responses have no error code, or have one only for items that the request
+// does not name.
 var noRoom = map[kmsg.Key]int16{
 	kmsg.AlterReplicaLogDirs: 2,
 	kmsg.DescribeLogDirs:     2,
 }
 
-// Every request of a client, in every version of Kafka 4.4, can be made to fail:
-// the code is in the answer as the client decodes it, for each thing that the
-// request is about.
+// TestEveryRequestCanFail checks that buildErrorResponse works for every API and version of Kafka
+// 4.4, except those in noRoom. The response must still contain an error code after it is encoded and
+// decoded.
 func TestEveryRequestCanFail(t *testing.T) {
 	const code = 3
 	kversion.V4_4_0().EachMaxKeyVersion(func(k, maxVersion int16) {
@@ -28,7 +29,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 			q := kmsg.RequestForKey(int16(key))
 			q.SetVersion(v)
 			fill(reflect.ValueOf(q).Elem())
-			// As it arrives: what that version does not have is not there.
+			// Encode and decode the request, to drop the fields that this version does not have.
 			in := kmsg.RequestForKey(int16(key))
 			in.SetVersion(v)
 			if err := in.ReadFrom(q.AppendTo(nil)); err != nil {
@@ -49,7 +50,8 @@ func TestEveryRequestCanFail(t *testing.T) {
 	})
 }
 
-// fill puts something into every field of a request.
+// fill sets the strings, numbers, IDs, pointers and slices of a request to non-zero values,
+// recursively.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -66,14 +68,15 @@ func fill(v reflect.Value) {
 		fill(v.Elem())
 	case reflect.String:
 		v.SetString("x")
-	case reflect.Array: // Ids.
+	case reflect.Array: // Arrays are UUIDs.
 		v.Index(0).SetUint(1)
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		v.SetInt(1)
 	}
 }
 
-// What an answer that is an error is about is what the request was about.
+// TestFailureNamesTheSame checks that an error response names the same topics, partitions or groups
+// as its request.
 func TestFailureNamesTheSame(t *testing.T) {
 	code := kerr.NotLeaderForPartition.Code
 	id := [16]byte{1}

@@ -11,14 +11,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// entry is a record in the log of a test. No two appends write the same value.
+// entry is a record in a simulated log. Each append writes a unique value.
 type entry struct {
 	epoch  int32
 	value  uint32
-	voters *metadata.VotersRecord // nil: not a record of voters.
+	voters *metadata.VotersRecord // Not nil if the record is a VotersRecord.
 }
 
-// votersIn returns the newest voter set in a log; nil if there is none.
+// votersIn returns the newest voter set in a log, or nil if there is none.
 func votersIn(log []entry) *metadata.VotersRecord {
 	for _, e := range slices.Backward(log) {
 		if e.voters != nil {
@@ -28,12 +28,12 @@ func votersIn(log []entry) *metadata.VotersRecord {
 	return nil
 }
 
-// epoch0 is when tests begin.
+// epoch0 is the time at which the tests' clocks start.
 var epoch0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const testListener = "CONTROLLER"
 
-// testVoters are static voters with the ids 0 to n-1.
+// testVoters returns static voters with the ids 0 to n-1.
 func testVoters(n int) []metadata.VoterNode {
 	voters := make([]metadata.VoterNode, n)
 	for i := range voters {
@@ -46,7 +46,7 @@ func testEndpoints(id int) []metadata.VoterEndpoint {
 	return []metadata.VoterEndpoint{{Name: testListener, Host: fmt.Sprintf("node%d", id), Port: 9093}}
 }
 
-// testConfig is the configuration of a node in a quorum of static voters.
+// testConfig returns the configuration of a node in a quorum of static voters.
 func testConfig(id, voters int) Config {
 	return Config{
 		Replica: ReplicaKey{ID: int32(id), DirectoryID: [16]byte{15: byte(id + 1)}}, Controller: id < voters,
@@ -55,7 +55,7 @@ func testConfig(id, voters int) Config {
 	}
 }
 
-// logOf describes entries as a node finds them when it starts. Each is a batch.
+// logOf returns the LogSummary of a fully synced log that has one batch for each entry.
 func logOf(entries []entry) LogSummary {
 	var l LogSummary
 	for _, b := range batchesOf(0, entries) {
@@ -65,7 +65,7 @@ func logOf(entries []entry) LogSummary {
 	return l
 }
 
-// batchesOf describes entries that begin at an offset.
+// batchesOf returns one BatchSummary for each entry, starting at offset base.
 func batchesOf(base int64, entries []entry) []BatchSummary {
 	var out []BatchSummary
 	for i, e := range entries {
@@ -75,8 +75,8 @@ func batchesOf(base int64, entries []entry) []BatchSummary {
 	return out
 }
 
-// clone copies a state, so that both can be stepped. What a state shares with its copy
-// is never changed in place.
+// clone copies a state machine, so that the original and the copy can be stepped independently. The
+// data that they still share is never changed in place.
 func (s *StateMachine) clone() *StateMachine {
 	c := *s
 	c.peers = slices.Clone(s.peers)
@@ -87,8 +87,8 @@ func (s *StateMachine) clone() *StateMachine {
 	return &c
 }
 
-// TestCloneKnowsAllFields fails when a struct of the state gets a field, which clone and
-// appendState may have to know.
+// TestCloneKnowsAllFields fails when a struct of the state machine gains or loses a field, because
+// clone and appendState may then need an update.
 func TestCloneKnowsAllFields(t *testing.T) {
 	for _, known := range []struct {
 		value  any
@@ -116,5 +116,5 @@ func TestCloneKnowsAllFields(t *testing.T) {
 	}
 }
 
-// testRand is a source of chance for tests that do not depend on it.
+// testRand returns a random source with a fixed seed.
 func testRand() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }

@@ -14,13 +14,15 @@ import (
 
 var exploreAll = flag.Bool("kraft.all", false, "explore all states within the full bounds; takes minutes")
 
-// TestExplore steps the real State through every order of events that fits within some
-// bounds, breadth first, so that a failure is shown with the shortest way that leads to
-// it. Time does not count: any timer that is set may fire at any moment.
+// TestExplore is a model check of the real StateMachine. It tries every order of events within given
+// limits. The search is breadth first, so a failure comes with the shortest sequence of events that
+// causes it. Time is not modelled: any timer that is set may fire at any moment.
 //
-// It holds that an epoch has one leader at most, which is elected once; that committed
-// records never change, and that no node without them can be elected; and that two logs
-// agree up to where they have a record of the same epoch at the same offset.
+// It checks these invariants:
+//   - At most one leader is elected in an epoch, and only once.
+//   - Committed records never change, and a node that lacks them cannot be elected.
+//   - If two logs have a record of the same epoch at the same offset, they are equal up to that
+//     offset.
 func TestExplore(t *testing.T) {
 	for name, c := range map[string]struct {
 		start       func(*explorer) world
@@ -63,55 +65,55 @@ func TestExplore(t *testing.T) {
 	}
 }
 
-// bounds limit what is explored.
+// bounds are the limits of the state search.
 type bounds struct {
 	elections uint8 // How often a node may become Prospective.
-	appends   uint8 // By leaders, beside the record that begins each epoch.
-	changes   uint8 // Of the voter set, by leaders.
-	crashes   uint8 // Each removes what is not synced, and the node starts again.
-	messages  int   // On their way at the same time, at most 4. The others get lost.
-	repeats   bool  // Lost messages are sent again.
-	states    int   // Stop after as many; 0: explore all.
+	appends   uint8 // Appends by leaders, not counting the first record of each epoch.
+	changes   uint8 // Changes of the voter set.
+	crashes   uint8 // In each crash, a node loses its unsynced records and restarts.
+	messages  int   // Messages in flight, at most 4. Further messages are dropped.
+	repeats   bool  // Whether lost messages are sent again.
+	states    int   // The search stops after this many states. 0 means no limit.
 }
 
 const nodes = 3
 
-// world is the state of a cluster. Its numbers are indexes into the tables of the
-// explorer, so that worlds can be compared.
+// world is the state of the whole cluster. It refers to nodes, messages and logs by their indexes in
+// the explorer's tables, so that it is comparable.
 type world struct {
 	nodes     [nodes]uint32
-	messages  [4]uint32 // In order; 0 for none.
+	messages  [4]uint32 // Sorted. 0 is a free slot.
 	committed uint32    // The longest log that any node has seen committed.
-	leaders   [10]int8  // Who was elected in an epoch, plus 1.
+	leaders   [10]int8  // By epoch: the leader's id plus 1, or 0 for no leader.
 
-	elections, appends, changes, crashes uint8 // What is left of the bounds.
+	elections, appends, changes, crashes uint8 // How many more of each may happen.
 }
 
-// nodeState is a node with its disk.
+// nodeState is a node's state machine and the contents of its disk.
 type nodeState struct {
 	state     *StateMachine
 	disk      ElectionState
 	log       uint32
 	written   uint32 // How many records it has written as a leader.
-	committed uint32 // What it knows to be committed.
+	committed uint32 // The id of its log up to its high watermark.
 }
 
-// message is a request, or the response to one. From is the node that asks.
+// message is a request or a response. In both cases, from is the node that sent the request.
 type message struct {
 	from, to int
 	request  Request
-	response Response // nil: this is the request.
-	entries  []entry  // Of a FetchResponse.
-	// stale says that the sender no longer waits for the response.
+	response Response // Nil if the message is a request.
+	entries  []entry  // The records of a FetchResponse.
+	// stale is true if the sender no longer waits for the response.
 	stale bool
 }
 
-// event is what happens next in a world. It is a number, so that the outcome of a node's
-// step can be looked up.
+// event is one transition of the cluster state. It contains only numbers, so that it can be part of
+// the key under which the result of a node's step is cached.
 type event struct {
 	kind eventKind
 	node uint8
-	// lost says which messages are lost, if there are more than the bounds allow.
+	// lost selects which messages are dropped if there are more than the limit allows.
 	lost uint8
 	arg  uint32 // A timer, a message, or a node.
 }
@@ -128,7 +130,8 @@ const (
 	sendsAgain
 )
 
-// table numbers values by a key that tells them apart.
+// table interns values: it gives each distinct key a consecutive id, and stores the value under that
+// id.
 type table[T any] struct {
 	values []T
 	byKey  map[string]uint32
@@ -150,28 +153,28 @@ type explorer struct {
 	nodeIDs  map[string]uint32
 	messages table[*message]
 	logs     table[[]entry]
-	steps    map[uint64]*outcome // By stepKey.number.
+	steps    map[uint64]*outcome // Cached results of steps, by packed stepKey.
 	verdicts map[[nodes + 2]uint32]verdict
 
-	voters [nodes + 1]*metadata.VotersRecord // By their number.
-	alike  world                             // The first world, if all its nodes are alike.
+	voters [nodes + 1]*metadata.VotersRecord // Indexed by the number of voters.
+	alike  world                             // The initial state, if all its nodes are identical.
 
 	first   world
-	seen    hashSet // Hashes of worlds.
+	seen    hashSet // Hashes of the visited states.
 	seed    maphash.Seed
 	buffer  []byte
 	all     []uint32
 	worlds  []world
-	goal    func(world) bool // Ends the exploration; nil for none.
-	reached world            // The world that fulfils it.
+	goal    func(world) bool // If not nil, the search ends at the first state that it accepts.
+	reached world            // The state that goal accepted.
 	depth   int
 	found   []found
 	failure string
 }
 
-// found tells how a world came about.
+// found records the parent state and the event from which the search first reached a state.
 type found struct {
-	parent uint32 // Index of the world before.
+	parent uint32 // The index of the previous state.
 	ev     event
 }
 
@@ -181,7 +184,7 @@ func newExplorer(b bounds) *explorer {
 		verdicts: map[[nodes + 2]uint32]verdict{}, seed: maphash.MakeSeed(),
 	}
 	x.messages.byKey, x.logs.byKey = map[string]uint32{}, map[string]uint32{}
-	x.messages.id(nil, nil) // 0 is no message.
+	x.messages.id(nil, nil) // Reserve id 0 for "no message".
 	x.logs.id(appendEntries(nil, nil), nil)
 	return x
 }
@@ -191,9 +194,9 @@ func (x *explorer) empty() world {
 	return x.alike
 }
 
-// lostLeaders is a cluster in which node 0 led epoch 1 and node 2 led epoch 2, and both
-// lost contact before anybody had copied a record. An old record that gets to a majority
-// now can still be overwritten.
+// lostLeaders returns a cluster in which node 0 led epoch 1 and node 2 led epoch 2. Both were
+// disconnected before any follower copied a record. In this cluster, an old record can still be
+// overwritten after it reaches a majority.
 func (x *explorer) lostLeaders() world {
 	w := x.begin([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
 		[nodes]ElectionState{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
@@ -201,8 +204,8 @@ func (x *explorer) lostLeaders() world {
 	return w
 }
 
-// unsyncedCopy is a cluster in which a record is committed, and a follower has a copy of it
-// that is not synced.
+// unsyncedCopy returns a cluster in which a record is committed, but a follower has not yet synced
+// its copy.
 func (x *explorer) unsyncedCopy() world {
 	wanted := x.bounds
 	x.bounds = bounds{elections: 1, crashes: 1, messages: 3}
@@ -221,7 +224,7 @@ func (x *explorer) unsyncedCopy() world {
 	return w
 }
 
-// votersInLog is a cluster with kraft.version 1, whose first record names the voters.
+// votersInLog returns a cluster with kraft.version 1, whose first record names the voters.
 func (x *explorer) votersInLog() world {
 	log := []entry{{epoch: 1, value: 100, voters: x.voterSet(nodes)}}
 	w := x.begin([nodes][]entry{log, log, log}, [nodes]ElectionState{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
@@ -229,7 +232,7 @@ func (x *explorer) votersInLog() world {
 	return w
 }
 
-// voterSet has the first n nodes.
+// voterSet returns a VotersRecord with the first n nodes.
 func (x *explorer) voterSet(n int) *metadata.VotersRecord {
 	if x.voters[n] == nil {
 		v := &metadata.VotersRecord{Voters: testVoters(n)}
@@ -250,11 +253,11 @@ func (x *explorer) begin(logs [nodes][]entry, elections [nodes]ElectionState) wo
 	return w
 }
 
-// explore looks at all worlds that can follow a first one. Only those of the current depth
-// are kept; of the others it keeps a hash, and how they came about.
+// explore searches all states that are reachable from first. It keeps complete states only for the
+// current depth. For earlier states it keeps a hash, the parent and the event.
 func (x *explorer) explore(first world) {
 	x.first = first
-	x.seen = hashSet{} // An earlier search may have stopped before it followed its worlds.
+	x.seen = hashSet{} // An earlier search may have seen states without expanding them.
 	x.seen.add(x.hash(first))
 	x.found = append(x.found, found{})
 	level, from := []world{first}, 0
@@ -305,15 +308,15 @@ func (x *explorer) hash(w world) uint64 {
 	return maphash.Bytes(x.seed, b)
 }
 
-// events lists what can happen in a world.
+// events appends to out all events that can happen in w.
 func (x *explorer) events(w world, out []event) []event {
 	for i, id := range w.nodes {
 		if i > 0 && w == x.alike {
 			break // It does not matter which node acts first.
 		}
 		n, node := &x.nodes[id], uint8(i)
-		// A leader that loses its followers does not notice here, and a pre-vote does not end
-		// without an answer: both make it only harder to go wrong.
+		// Two timers never fire here: that of a leader that has lost its followers, and that of an
+		// unanswered pre-vote. Both only make a violation less likely.
 		for _, t := range []timerKind{electionTimer, fetchTimer} {
 			if w.elections > 0 && !n.state.timers[t].IsZero() && n.state.role != Prospective {
 				out = append(out, event{kind: timerFires, node: node, arg: uint32(t)})
@@ -344,7 +347,7 @@ func (x *explorer) events(w world, out []event) []event {
 		out = append(out, event{kind: arrives, node: uint8(to), arg: id})
 	}
 	if !x.bounds.repeats || w.messages[x.bounds.messages-1] != 0 {
-		return out // No room for a message that was lost, and is sent again.
+		return out // Resending is off, or no message slot is free.
 	}
 	for i, id := range w.nodes {
 		for _, p := range x.nodes[id].state.peers {
@@ -359,15 +362,15 @@ func (x *explorer) events(w world, out []event) []event {
 	return out
 }
 
-// canChangeVoters says whether a leader may change the voters: a record of its epoch must
-// be committed, and the change before, too.
+// canChangeVoters reports whether a leader may change the voters. A record of its epoch and the
+// previous voter change must both be committed.
 func (n *nodeState) canChangeVoters(log []entry) bool {
 	committed := n.state.leader.committed
 	return committed >= 0 && votersIn(log) == votersIn(log[:committed])
 }
 
-// next lists the worlds after an event. There are several if messages have to get lost, and
-// none if the event lies outside the bounds. The result is valid until the next call.
+// next returns the states that can follow an event. There are several if messages must be dropped,
+// and none if the event exceeds the limits. The result is valid until the next call.
 func (x *explorer) next(w world, ev event) []world {
 	ev.lost = 0
 	switch ev.kind {
@@ -409,7 +412,8 @@ func (x *explorer) next(w world, ev event) []world {
 	return x.deliver(w, ev, o)
 }
 
-// deliver removes the message that has arrived, and adds what the node sends.
+// deliver removes the message that has arrived, adds the messages that the node sends, and returns
+// the resulting states.
 func (x *explorer) deliver(w world, ev event, o *outcome) []world {
 	all := x.all[:0]
 	unheard := false // Nobody waits for the response.
@@ -447,8 +451,8 @@ func (x *explorer) deliver(w world, ev event, o *outcome) []world {
 	return x.worlds
 }
 
-// choose adds a world for each way to keep as many messages as the bounds allow, after n
-// are chosen.
+// choose appends a state to x.worlds for each way to fill the free message slots with messages in
+// from. The first n slots of w are already filled.
 func (x *explorer) choose(w world, from []uint32, n int) {
 	room := x.bounds.messages - n
 	if room == 0 || len(from) <= room {

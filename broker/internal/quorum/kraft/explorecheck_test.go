@@ -14,7 +14,8 @@ type verdict struct {
 	failure   string
 }
 
-// judge checks the logs of all nodes, and returns the longest committed log.
+// judge checks the invariants on the logs of all nodes. It returns the longest committed log, and the
+// failure if there is one.
 func (x *explorer) judge(w world) verdict {
 	key := [nodes + 2]uint32{nodes: w.committed, nodes + 1: w.committed}
 	for i, id := range w.nodes {
@@ -33,7 +34,7 @@ func (x *explorer) judge(w world) verdict {
 		return v
 	}
 	for i, id := range w.nodes {
-		// What a node knows to be committed is below its high watermark.
+		// Each node's log below its high watermark must be a prefix of the longest committed log.
 		log, all := x.logs.values[x.nodes[id].committed], x.logs.values[v.committed]
 		if !slices.Equal(log, all[:len(log)]) {
 			v.failure = fmt.Sprintf("node %d takes %v for committed, but %v is", i, log, all)
@@ -42,7 +43,8 @@ func (x *explorer) judge(w world) verdict {
 	return v
 }
 
-// compare checks logs against each other, and against the old and new committed log.
+// compare checks the nodes' logs against each other, and against the previous and the new committed
+// log. It returns a description of the violation, or "" if there is none.
 func (x *explorer) compare(key [nodes + 2]uint32) string {
 	var logs [nodes][]entry
 	for i := range logs {
@@ -90,7 +92,7 @@ func lastEpoch(log []entry) int32 {
 	return log[len(log)-1].epoch
 }
 
-// path tells how the failure came about.
+// path describes the sequence of events that led to the failure.
 func (x *explorer) path() string {
 	var events []event
 	for i := uint32(len(x.found) - 1); i > 0; i = x.found[i].parent {

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// This file writes what tells two states of the explorer apart, and nothing else: the fewer
-// differences count, the fewer states there are.
+// This file builds the keys by which the explorer recognizes equal states. The keys omit irrelevant
+// details, because each detail multiplies the number of states.
 
-// normalize removes from a state what does not matter: times, and the ids of requests.
+// normalize replaces times and request ids with fixed values, and sorts unordered lists, so that
+// equivalent states become equal.
 func (s *StateMachine) normalize() {
 	later := epoch0.Add(time.Hour)
 	for t := range s.timers {
@@ -42,7 +43,7 @@ func (s *StateMachine) normalize() {
 	slices.Sort(s.resigned.told)
 }
 
-// appendState writes all that tells nodes apart.
+// appendState appends to b the key that identifies the state of node i.
 func (n *nodeState) appendState(b []byte, i int) []byte {
 	s := n.state
 	num := func(vs ...int64) {
@@ -96,7 +97,7 @@ func appendEntries(b []byte, entries []entry) []byte {
 	return b
 }
 
-// appendMessage writes what a message says.
+// appendMessage appends to b a key for the contents of a message.
 func appendMessage(b []byte, m *message) []byte {
 	num := func(vs ...int64) {
 		for _, v := range vs {

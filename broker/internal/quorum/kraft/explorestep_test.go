@@ -7,13 +7,13 @@ import (
 
 // This file steps one node of the explorer and carries out the effects of the step.
 
-// outcome is what a node's step leads to.
+// outcome is the result of one step of a node.
 type outcome struct {
 	node     uint32
 	messages []uint32
-	// moved says that the node no longer waits for responses to what it sent before.
+	// moved[i] is true if the node no longer waits for the response to its earlier request to node i.
 	moved    [nodes]bool
-	elected  int32 // The epoch for which the node was elected; 0: it was not.
+	elected  int32 // The epoch in which this step made the node leader, or 0.
 	failure  string
 	campaign bool // The node has become Prospective.
 }
@@ -21,17 +21,18 @@ type outcome struct {
 type stepKey struct {
 	node uint32
 	ev   event
-	// synced says that the log is synced at once: without a crash to come, nothing depends
-	// on when that happens.
+	// synced is true if the log is synced immediately. When no more crashes can happen, the time of a
+	// sync does not matter.
 	synced bool
 }
 
-// number packs the key for a fast look-up. There are far fewer than 2^24 messages.
+// number packs the key into an integer for a fast map lookup. It assumes fewer than 2^24 distinct
+// messages.
 func (k stepKey) number() uint64 {
 	return uint64(k.node)<<32 | uint64(k.ev.arg)<<8 | uint64(k.ev.kind)<<4 | uint64(k.ev.node)<<1 | uint64(boolean(k.synced))
 }
 
-// step lets a node take an event.
+// step applies the event in key to a copy of node i.
 func (x *explorer) step(i int, key stepKey) *outcome {
 	old, ev := x.nodes[key.node], key.ev
 	n := old
@@ -49,7 +50,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 		n.written++
 		added := entry{epoch: s.Epoch(), value: uint32(i*10) + n.written}
 		if ev.kind == changesVoters {
-			// The last node leaves, or returns.
+			// Remove the last node from the voters, or add it back.
 			added.voters = x.voterSet(2*nodes - 1 - len(s.Voters().Voters))
 		}
 		input = BatchesAppended{batchesOf(s.LogEndOffset(), []entry{added})}
@@ -79,17 +80,18 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 		}
 		input = OutboundRequestCompleted{ID: requestID(trigger.to), Response: resp}
 	}
-	s.lastID = 100 // New requests can be told from old ones.
+	s.lastID = 100 // Give new requests ids that no old request has.
 	eff := s.Step(epoch0, testRand(), input)
 	o := x.carryOut(i, &n, log, eff, trigger, key.synced)
 	o.campaign = s.role == Prospective && old.state.role != Prospective
 	return o
 }
 
-// requestID is the id of the only request that may wait for a response of a node.
+// requestID returns the id of the pending request to the given node. At most one such request can be
+// pending.
 func requestID(to int) uint64 { return uint64(to + 1) }
 
-// start starts a node with what is on its disk.
+// start starts node i from the contents of its disk.
 func (x *explorer) start(i int, n nodeState) *outcome {
 	log := x.logs.values[n.log]
 	var eff Effects
@@ -97,7 +99,8 @@ func (x *explorer) start(i int, n nodeState) *outcome {
 	return x.carryOut(i, &n, log, eff, nil, false)
 }
 
-// carryOut does what a step asks for, and numbers the result.
+// carryOut applies the effects of a step, and the immediate syncs if synced is true. It then interns
+// the node's new state.
 func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigger *message, synced bool) *outcome {
 	o := &outcome{}
 	s := n.state
@@ -129,7 +132,8 @@ func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigg
 	return o
 }
 
-// effects does what a step asks for, in the order of Effects, and returns the log.
+// effects applies the effects of one step in the order that Effects documents, and returns the node's
+// new log.
 func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigger *message, o *outcome) []entry {
 	s := n.state
 	if eff.Fatal != nil {
@@ -152,11 +156,12 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 	}
 	for _, send := range eff.Send {
 		if s.role == Unattached {
-			break // It looks for the leader. Here the leader finds it, which leaves fewer messages.
+			break // To save messages, the node does not search for the leader. The leader finds it.
 		}
 		r := send.Request
 		if f, ok := r.(*FetchRequest); ok {
-			// A fetch that waits for news is the same as one that arrives late.
+			// Fetches do not wait here, because a fetch that waits is equivalent to a fetch that
+			// arrives late.
 			c := *f
 			c.MaxWait, c.HighWatermark = 0, 0
 			r = &c
@@ -167,12 +172,13 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 		switch a.Response.(type) {
 		case *BeginQuorumEpochResponse, *EndQuorumEpochResponse:
 			if a.Response.header().Err == nil {
-				continue // It changes nothing at the receiver.
+				continue // This response changes nothing at the receiver.
 			}
 		}
 		m := &message{from: int(a.Ticket), to: i, response: a.Response}
 		if a.Read != (OffsetRange{}) {
-			// One batch at a time is the hardest case: a follower may stop anywhere.
+			// Send only one batch. That is the hardest case, because a follower can then stop at any
+			// offset.
 			m.entries = log[a.Read.From : a.Read.From+1]
 		}
 		o.messages = append(o.messages, x.message(m))

@@ -11,10 +11,11 @@ import (
 	"testing"
 )
 
-// TestPlantedFaults says what the other tests are worth: each of these mistakes loses
-// committed records, elects two leaders, or leaves a cluster without one. The package is
-// built with one of them at a time, and the named test must fail with the message. That
-// takes minutes: go test -tags faults -run TestPlantedFaults.
+// TestPlantedFaults checks that the other tests detect bugs. Each bug in its table loses committed
+// records, elects two leaders, or leaves a cluster without a leader. The test builds the package with
+// one bug at a time, and the named test must fail with the given message. It takes minutes:
+//
+//	go test -tags faults -run TestPlantedFaults
 func TestPlantedFaults(t *testing.T) {
 	for name, f := range map[string]struct {
 		file, code, fault string

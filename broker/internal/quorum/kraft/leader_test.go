@@ -16,9 +16,9 @@ func TestDescribe(t *testing.T) {
 	s.leader.progress = []ReplicaProgress{
 		{Replica: key(8), End: 7, FetchedAt: ago(time.Minute)},
 		{Replica: key(7), End: 9, FetchedAt: ago(time.Second), CaughtUpAt: ago(time.Second)},
-		{Replica: key(6), End: 5, FetchedAt: ago(observerTimeout)}, // Forgotten.
-		{Replica: key(5), heardAt: ago(time.Second)},               // Fetches a snapshot.
-		{Replica: key(1), End: 8, FetchedAt: ago(3 * time.Second)}, // With an earlier directory.
+		{Replica: key(6), End: 5, FetchedAt: ago(observerTimeout)}, // This observer has expired.
+		{Replica: key(5), heardAt: ago(time.Second)},               // This observer is fetching a snapshot.
+		{Replica: key(1), End: 8, FetchedAt: ago(3 * time.Second)}, // Voter 1 with its earlier directory id.
 		{Replica: ReplicaKey{ID: 1}, End: 6, FetchedAt: ago(time.Hour / 2), heardAt: ago(time.Second)},
 	}
 	voters, observers := s.DescribeQuorum(now)

@@ -25,15 +25,17 @@ var (
 	oracleFirst   = flag.Uint64("kraft.script", 0, "the first of them")
 )
 
-// TestApacheAgrees plays drawn scripts of requests, responses and pauses to a State and to
-// Apache Kafka's KafkaRaftClient at the same time. After each event, both must have the same
-// role, epoch, leader, vote and log, must have answered alike, and must have sent the same
-// requests.
+// TestApacheAgrees sends the same random scripts of requests, responses and pauses to a StateMachine
+// and to Apache Kafka's KafkaRaftClient. After each event, both must have the same role, epoch,
+// leader, vote and log end offset, and must have sent the same responses and requests.
 //
-// Where this package differs on purpose, the script ends: see the package's documentation.
+// A script ends early when it reaches one of the intended differences that the package documentation
+// lists.
 //
-// It needs the jars that compat/apache/control tools fetches, and a minute for 500 scripts:
-// go test -tags apache -run TestApacheAgrees.
+// The test needs the jars that "compat/apache/control tools" downloads. It takes a minute for 500
+// scripts:
+//
+//	go test -tags apache -run TestApacheAgrees
 func TestApacheAgrees(t *testing.T) {
 	o := startOracle(t)
 	steps, failed := map[string]int{}, 0
@@ -58,24 +60,25 @@ func TestApacheAgrees(t *testing.T) {
 	t.Logf("%d scripts: %v", *oracleScripts, steps)
 }
 
-// zeroSource makes a rand.Rand draw 0, as the oracle does.
+// zeroSource makes a rand.Rand always draw 0, like the random source of the Java oracle.
 type zeroSource struct{}
 
-// Uint64 is small, but not 0, which a rand.Rand would draw again without end.
+// Uint64 returns a small constant. It cannot return 0, because rand.Rand would reject that value and
+// retry forever.
 func (zeroSource) Uint64() uint64 { return 1 << 20 }
 
-// play is one script: a State, and what the two sides have done.
+// play is one run of a random script against both a StateMachine and Kafka's KafkaRaftClient.
 type play struct {
 	o       *oracle
-	rand    *rand.Rand // Draws the script.
-	zero    *rand.Rand // For the State.
+	rand    *rand.Rand // Generates the script.
+	zero    *rand.Rand // The StateMachine's random source.
 	now     time.Time
 	id      int32
 	voters  int32
 	state   *StateMachine
 	role    Role // After the last event.
 	log     []entry
-	sent    []sentRequest // That both sides have sent, and that wait.
+	sent    []sentRequest // Requests that both sides have sent, and that have no response yet.
 	leaders map[int32]int32
 	ticket  RequestID
 
@@ -89,7 +92,7 @@ func newPlay(o *oracle, seed uint64) *play {
 	r := rand.New(rand.NewPCG(seed, 1))
 	p := &play{o: o, rand: r, zero: rand.New(zeroSource{}), now: epoch0, leaders: map[int32]int32{}, counts: map[string]int{}}
 	p.voters = []int32{3, 3, 3, 5, 1, 2}[r.IntN(6)]
-	p.id = p.voters - 1 // The last: both sides look for the leader at the first other node.
+	p.id = p.voters - 1 // The last voter, so that both sides first ask node 0 for the leader.
 	if r.IntN(8) == 0 {
 		p.id = p.voters // An observer.
 	}
@@ -124,7 +127,7 @@ func newPlay(o *oracle, seed uint64) *play {
 	}
 	var eff Effects
 	cfg := testConfig(int(p.id), int(p.voters))
-	cfg.FirstElectionTimeout = 0 // Apache has none.
+	cfg.FirstElectionTimeout = 0 // Kafka has no such timeout.
 	p.state, eff = New(p.now, p.zero, cfg, PersistedState{e, logOf(p.log)})
 	p.compare("start", eff, nil, "new %d %d %d %d %d %s", p.id, p.voters, e.Epoch, e.LeaderID, e.Voted.ID, list)
 	return p
@@ -136,8 +139,8 @@ func (p *play) fail(format string, args ...any) {
 	}
 }
 
-// compare lets Apache's client take the event that the State has taken, lets the time pass
-// in which either of them tries again, and compares both.
+// compare sends Kafka's client the event that the StateMachine has just handled. It then advances
+// both clocks by the retry backoff, and compares the states, responses and requests of both sides.
 func (p *play) compare(kind string, eff Effects, trigger []entry, format string, args ...any) {
 	p.counts[kind]++
 	line := fmt.Sprintf(format, args...)
@@ -166,12 +169,12 @@ func (p *play) compare(kind string, eff Effects, trigger []entry, format string,
 	p.story = append(p.story, fmt.Sprintf("    %v in epoch %d, leader %d, vote %d, end %d, high watermark %d", s.role, s.election.Epoch, s.election.LeaderID, s.election.Voted.ID, s.log.End, s.hw))
 	last := p.role
 	if p.role = s.role; last == Resigned && s.role == Unattached && theirs.role == "prospective" {
-		p.over = true // Here, a leader that resigned lets the other voters go first.
+		p.over = true // In this package, a resigned leader lets the other voters campaign first.
 		return
 	}
 	vote := s.election.Voted.ID
 	if s.role == Leader || s.role == Resigned {
-		vote = -1 // Apache forgets it then. Nobody gets a vote from either.
+		vote = -1 // Kafka forgets its vote in these roles. Neither side grants votes in them.
 	}
 	want := fmt.Sprintln(theirs.role, theirs.epoch, theirs.leader, theirs.vote, theirs.end)
 	if got := fmt.Sprintln(s.role, s.election.Epoch, s.election.LeaderID, vote, s.log.End); got != want {
@@ -181,7 +184,8 @@ func (p *play) compare(kind string, eff Effects, trigger []entry, format string,
 		p.fail("the high watermark is %d, Apache's %d", s.leader.committed, theirs.hw)
 	}
 	if last == Leader && s.role == Unattached {
-		// Here, a deposed leader answers its waiting fetches at once. Apache's lets them time out.
+		// In this package, a deposed leader answers its waiting fetches at once. Kafka lets them time
+		// out.
 		for ticket, a := range ours.answers {
 			if _, both := theirs.answers[ticket]; !both && a.Response.header().Err == kerr.NotLeaderForPartition {
 				delete(ours.answers, ticket)
@@ -196,13 +200,13 @@ func (p *play) compare(kind string, eff Effects, trigger []entry, format string,
 	p.match(ours.sent, theirs.sent)
 }
 
-// match finds the requests that both sides have sent.
+// match checks that both sides have sent the same requests, and adds those requests to p.sent.
 func (p *play) match(ours, theirs []sentRequest) {
 	for _, o := range ours {
 		i := slices.IndexFunc(theirs, func(t sentRequest) bool {
 			f, fetch := t.request.(*FetchRequest)
 			if own, ok := o.request.(*FetchRequest); ok && fetch && f.HighWatermark < 0 {
-				f.HighWatermark = own.HighWatermark // Apache forgets it when it has led.
+				f.HighWatermark = own.HighWatermark // Kafka forgets the high watermark after it was the leader.
 			}
 			return (t.to == o.to || fetch) && cmp.Equal(t.request, o.request)
 		})
@@ -215,7 +219,7 @@ func (p *play) match(ours, theirs []sentRequest) {
 		theirs = slices.Delete(theirs, i, i+1)
 	}
 	if p.state.role == Prospective {
-		// Apache tries again without a pause, and may have fetched once more before it gave up.
+		// Kafka retries without a backoff, so it may have sent one more fetch before it gave up.
 		theirs = slices.DeleteFunc(theirs, func(t sentRequest) bool { _, fetch := t.request.(*FetchRequest); return fetch })
 	}
 	if len(theirs) > 0 {
@@ -242,20 +246,21 @@ func (p *play) ask(format string, args ...any) oracleReply {
 	return r
 }
 
-// update does what a response to UpdateRaftVoter does at Apache's client. This package does
-// not send that request yet.
+// update gives the StateMachine the effect that an UpdateRaftVoter response has on Kafka's client.
+// This package does not send that request yet.
 func (p *play) update() {
 	p.state.follower.fetched = true
 	p.state.timers[fetchTimer] = p.now.Add(p.state.cfg.FetchTimeout)
 }
 
-// step lets time pass, and the State take an event.
+// step advances the clock, passes an event to the StateMachine, and applies the effects.
 func (p *play) step(after time.Duration, ev Event) oracleReply {
 	p.now = p.now.Add(after)
 	return p.carryOut(p.state.Step(p.now, p.zero, ev), nil)
 }
 
-// carryOut does what a step asks for. Every sync ends at once, as it does at Apache's client.
+// carryOut applies the effects of a step, and returns the requests and responses that were sent.
+// Every sync completes at once, as in Kafka's client.
 func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
 	r := oracleReply{answers: map[RequestID]oracleAnswer{}}
 	for {
@@ -289,7 +294,7 @@ func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
 	}
 }
 
-// next draws an event.
+// next generates a random event and passes it to both sides.
 func (p *play) next() {
 	switch n := p.rand.IntN(10); {
 	case n < 4 && len(p.sent) > 0:
@@ -319,7 +324,8 @@ func (p *play) next() {
 	}
 }
 
-// leaderOf is who leads an epoch, as far as other nodes say; -1 if this node may.
+// leaderOf returns the leader of an epoch. If the epoch has none yet, it picks another node at
+// random. It returns -1 if no other node can be the leader.
 func (p *play) leaderOf(epoch int32) int32 {
 	if l, ok := p.leaders[epoch]; ok {
 		return l
@@ -331,12 +337,12 @@ func (p *play) leaderOf(epoch int32) int32 {
 	return p.leaders[epoch]
 }
 
-// nearEpoch draws an epoch that makes a difference.
+// nearEpoch returns a random epoch that is close to the node's current epoch.
 func (p *play) nearEpoch() int32 {
 	return max(p.state.Epoch()+[]int32{0, 0, 0, 0, 1, 1, -1, 2}[p.rand.IntN(8)], 1)
 }
 
-// request draws a request of another node.
+// request passes a random request from another node to both sides.
 func (p *play) request() {
 	if p.voters == 1 && p.id == 0 {
 		return
@@ -392,7 +398,7 @@ func (p *play) request() {
 	}
 }
 
-// respond draws the response to a request that both sides have sent.
+// respond passes a random response to both sides, for a request that both have sent.
 func (p *play) respond(s sentRequest) {
 	if p.rand.IntN(10) == 0 {
 		p.compare("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)

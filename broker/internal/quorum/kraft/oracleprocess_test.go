@@ -18,7 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// oracle is Apache Kafka's client in a process of its own: compat/apache/RaftOracle.java.
+// oracle is a Java process that runs Apache Kafka's KafkaRaftClient. Its source is
+// compat/apache/RaftOracle.java.
 type oracle struct {
 	in  io.Writer
 	out *bufio.Scanner
@@ -69,7 +70,8 @@ func startOracle(t *testing.T) *oracle {
 	return o
 }
 
-// oracleReply is what Apache's client did.
+// oracleReply is the state of a Raft client after an event, with the requests and responses that it
+// sent.
 type oracleReply struct {
 	role                string
 	epoch, leader, vote int32
@@ -88,13 +90,13 @@ type oracleAnswer struct {
 
 // sentRequest is a request that waits for its response.
 type sentRequest struct {
-	id      uint64 // The State's.
-	apache  uint64 // Apache's.
+	id      uint64 // The request's id in the StateMachine.
+	apache  uint64 // The request's id in Kafka's client.
 	to      int32
 	request Request
 	at      time.Time
-	// elsewhere says that Apache has sent it to another node. Both look for the leader, but
-	// this package asks another node next, Apache the same one again.
+	// elsewhere is true if Kafka has sent the request to a different node. When looking for the
+	// leader, this package tries the next node, but Kafka asks the same node again.
 	elsewhere bool
 }
 

@@ -15,14 +15,14 @@ import (
 
 var simSeeds = flag.Int("kraft.seeds", 50, "how many clusters to simulate")
 
-// TestSimulation runs clusters of 1 to 5 voters and up to 2 observers whose network
-// loses, delays and doubles requests, or lets them pass in one direction only; whose nodes
-// crash, lose what is not synced, and pause. At any time, what was committed must stay, and
-// an epoch must have one leader at most. Within a bounded time, a majority whose nodes reach
-// each other must commit records, whatever the other nodes do; and after the network has
-// healed, all nodes must follow one leader.
+// TestSimulation runs clusters of 1 to 5 voters and up to 2 observers. The network drops, delays and
+// duplicates requests, or passes them in one direction only. Nodes pause, crash and lose unsynced
+// records. The test checks that:
+//   - Committed records are never lost, and an epoch has at most one leader.
+//   - A connected majority commits records within a bounded time, whatever the other nodes do.
+//   - After the network is repaired, all nodes follow one leader.
 //
-// A failure names its seed. The same seed runs the same way.
+// A failure names its seed. Runs with the same seed are identical.
 func TestSimulation(t *testing.T) {
 	var total simStats
 	for seed := range *simSeeds {
@@ -43,11 +43,12 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// simStats count what happened, so that a test cannot pass because nothing did.
+// simStats counts the events of a simulation, so that the test can fail if a kind of event never
+// happened.
 type simStats struct {
 	Steps, Elections, Appended, Crashes, LostTails, Cuts, Snapshots int
-	// SlowestMajority is the longest time until a connected majority committed records, and
-	// Slowest the longest time until all nodes of a healed cluster had the same.
+	// SlowestMajority is the longest time until a connected majority committed records. Slowest is
+	// the longest time until all nodes had the leader's whole log after the faults ended.
 	SlowestMajority, Slowest time.Duration
 }
 
@@ -67,7 +68,7 @@ type simCluster struct {
 	rand      *rand.Rand
 	now       time.Time
 	queue     simQueue
-	order     int // Of the newest event.
+	order     int // The sequence number of the newest event.
 	voters    int
 	nodes     []*simNode
 	links     [][]simLink // By sender and receiver of a request.
@@ -78,18 +79,19 @@ type simCluster struct {
 	failure   string
 }
 
-// simLink is how requests, with their responses, get from one node to another.
+// simLink describes the faults on the path of one node's requests to another node, and of their
+// responses.
 type simLink struct {
 	cut           bool
 	loss, doubled float64
-	delay         time.Duration // At most.
+	delay         time.Duration // The maximum delay.
 }
 
-// simNode is a node with its disk. The log has all records from the first on; those below
-// the state's log start are only in snapshots.
+// simNode is a simulated node with its disk. Its log keeps all records from offset 0, even those that
+// a real node would have only in a snapshot.
 type simNode struct {
 	id       int
-	life     int // Rises with each crash.
+	life     int // Incremented at each crash.
 	down     bool
 	state    *StateMachine
 	election ElectionState
@@ -97,16 +99,16 @@ type simNode struct {
 	oldest   SnapshotID
 	newest   SnapshotID
 	pausedTo time.Time
-	wake     time.Time // When the next Tick is queued.
+	wake     time.Time // The time of the next scheduled Tick.
 	tickets  map[RequestID]func(Response, []entry)
 	ticket   RequestID
 }
 
-// simEvent is something that happens at a time.
+// simEvent is an action that is scheduled for a simulated time.
 type simEvent struct {
 	at    time.Time
 	order int
-	node  int // -1: the cluster's.
+	node  int // -1 if the event belongs to no node.
 	life  int
 	do    func()
 }
@@ -147,7 +149,8 @@ func (c *simCluster) fail(format string, args ...any) {
 	}
 }
 
-// after queues something that happens at a node, unless it has crashed until then.
+// after schedules do to run after the duration d. If n is not nil, the action is dropped if that node
+// crashes first.
 func (c *simCluster) after(d time.Duration, n *simNode, do func()) {
 	c.order++
 	e := simEvent{at: c.now.Add(d), order: c.order, node: -1, do: do}
@@ -157,7 +160,7 @@ func (c *simCluster) after(d time.Duration, n *simNode, do func()) {
 	heap.Push(&c.queue, e)
 }
 
-// run lets time pass.
+// run advances the simulated clock by d, and runs the events that become due.
 func (c *simCluster) run(d time.Duration) {
 	end := c.now.Add(d)
 	for c.failure == "" && len(c.queue) > 0 && !c.queue[0].at.After(end) {
@@ -179,12 +182,12 @@ func (c *simCluster) run(d time.Duration) {
 	c.now = end
 }
 
-// start starts a node with what is on its disk.
+// start starts a node from the contents of its disk.
 func (c *simCluster) start(n *simNode) {
 	n.down = false
 	n.tickets, n.wake = map[RequestID]func(Response, []entry){}, time.Time{}
 	if int64(len(n.log)) < n.newest.End {
-		// The log lost its end, but a snapshot has it.
+		// The log has lost records that a snapshot contains, so the node starts from the snapshot.
 		n.log, n.oldest = c.committed[:n.newest.End], n.newest
 	}
 	log := logOf(n.log)
@@ -202,8 +205,8 @@ func (c *simCluster) step(n *simNode, ev Event, entries []entry) {
 	c.carryOut(n, n.state.Step(c.now, c.rand, ev), entries)
 }
 
-// carryOut does what a step asks for, in the order of Effects. entries are the records of
-// the response that the step got.
+// carryOut applies the effects of a step in the order that Effects documents. entries are the records
+// of the fetch response that caused the step, if any.
 func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 	s := n.state
 	if eff.Fatal != nil {
@@ -274,7 +277,8 @@ func (c *simCluster) append(n *simNode) {
 	n.log = append(slices.Clip(n.log), entry{epoch: n.state.Epoch(), value: c.values})
 }
 
-// send takes a request to another node, and the response back.
+// send schedules the delivery of a request to another node, and of its response, with the faults of
+// their link.
 func (c *simCluster) send(n *simNode, s OutboundRequest) {
 	to := c.nodes[s.To.ID]
 	link := c.links[n.id][to.id]
@@ -296,7 +300,7 @@ func (c *simCluster) send(n *simNode, s OutboundRequest) {
 	}
 	for range copies {
 		if link.cut || c.rand.Float64() < link.loss {
-			if c.rand.IntN(2) == 0 { // The connection is refused, rather than silent.
+			if c.rand.IntN(2) == 0 { // The request fails quickly instead of timing out.
 				c.after(time.Millisecond, n, func() { answer(nil, nil) })
 			}
 			continue
@@ -316,12 +320,12 @@ func (c *simCluster) send(n *simNode, s OutboundRequest) {
 	}
 }
 
-// receive passes a request to a node, and takes its response.
+// receive passes a request to a node. It arranges for the callback to get the node's response.
 func (c *simCluster) receive(n *simNode, r Request, answer func(Response, []entry)) {
 	n.ticket++
 	n.tickets[n.ticket] = func(resp Response, entries []entry) {
 		if f, ok := resp.(*FetchSnapshotResponse); ok && f.Err == nil {
-			// Snapshots have three bytes, which travel one by one.
+			// A simulated snapshot has three bytes, and each response carries one of them.
 			f.Size, f.Bytes = 3, 1
 			if f.Snapshot != n.newest {
 				f.Err = kerr.SnapshotNotFound
@@ -332,7 +336,8 @@ func (c *simCluster) receive(n *simNode, r Request, answer func(Response, []entr
 	c.step(n, RequestReceived{n.ticket, r}, nil)
 }
 
-// check compares a node with what is known to be committed.
+// check verifies that a node's log agrees with the committed records, and extends c.committed to the
+// node's high watermark.
 func (c *simCluster) check(n *simNode) {
 	if int64(len(n.log)) != n.state.LogEndOffset() && n.state.follower.installing == nil {
 		c.fail("node %d has %d records, its state says %d", n.id, len(n.log), n.state.LogEndOffset())
@@ -347,7 +352,7 @@ func (c *simCluster) check(n *simNode) {
 	}
 }
 
-// crash restarts a node, which may lose what is not synced.
+// crash stops a node and schedules its restart. The node may lose unsynced records.
 func (c *simCluster) crash(n *simNode) {
 	c.stats.Crashes++
 	if flushed := n.state.log.Flushed; c.rand.IntN(2) == 0 && flushed < int64(len(n.log)) {
@@ -359,7 +364,7 @@ func (c *simCluster) crash(n *simNode) {
 	c.after(c.upTo(5*time.Second), n, func() { c.start(n) })
 }
 
-// chaos lets things go wrong for a while.
+// chaos injects random faults, writes and snapshots for the duration d.
 func (c *simCluster) chaos(d time.Duration) {
 	for end := c.now.Add(d); c.now.Before(end) && c.failure == ""; c.run(c.upTo(500 * time.Millisecond)) {
 		n := c.nodes[c.rand.IntN(len(c.nodes))]
@@ -395,7 +400,7 @@ func (c *simCluster) chaos(d time.Duration) {
 	}
 }
 
-// write appends records at all nodes that lead.
+// write appends records at every node that considers itself the leader.
 func (c *simCluster) write() {
 	for _, n := range c.nodes {
 		if !c.leads(n) {
@@ -410,12 +415,13 @@ func (c *simCluster) write() {
 	}
 }
 
-// leads says whether a node takes records now.
+// leads reports whether a node is a leader that is neither down nor paused.
 func (c *simCluster) leads(n *simNode) bool {
 	return !n.down && !c.now.Before(n.pausedTo) && n.state.Role() == Leader
 }
 
-// snapshot lets a node write a snapshot, and maybe forget the records that it contains.
+// snapshot makes a node take a snapshot at its high watermark. In half of the cases, the node also
+// deletes the log before the snapshot.
 func (c *simCluster) snapshot(n *simNode) {
 	hw := n.state.HighWatermark()
 	if n.down || hw <= n.newest.End || n.state.follower.installing != nil {
@@ -428,11 +434,12 @@ func (c *simCluster) snapshot(n *simNode) {
 	c.step(n, SnapshotsChanged{Newest: n.newest, Oldest: n.oldest}, nil)
 }
 
-// split leaves a majority of the voters connected. The other links are cut by chance, many
-// in one direction only. The majority must get to commit records, and go on doing so.
+// split keeps a majority of the voters connected, and cuts the links of the other voters at random,
+// often in one direction only. It checks that the majority starts to commit records and keeps
+// committing.
 func (c *simCluster) split() {
 	c.heal()
-	c.run(5 * time.Second) // Until all nodes are up.
+	c.run(5 * time.Second) // Wait until all crashed nodes have restarted.
 	outside := c.rand.Perm(c.voters)[c.voters/2+1:]
 	for i := range c.links {
 		for j := range c.links[i] {
@@ -469,7 +476,7 @@ func (c *simCluster) describe() string {
 	return b.String()
 }
 
-// heal ends all faults.
+// heal repairs all links and resumes all paused nodes.
 func (c *simCluster) heal() {
 	for i := range c.links {
 		clear(c.links[i])
@@ -505,8 +512,8 @@ func (c *simCluster) settled() bool {
 	return c.nodes[first.Leader().ID].state.Role() == Leader
 }
 
-// TestFirstElection starts new clusters. Their voters must elect a leader long before an
-// election timeout has passed, even if several of them stand for election at once.
+// TestFirstElection checks that the voters of a new cluster elect a leader well within one election
+// timeout, even if several of them become candidates at the same time.
 func TestFirstElection(t *testing.T) {
 	var slowest time.Duration
 	for seed := range uint64(200) {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestVotes: who gets the vote of node 2, whose log ends at offset 5 in epoch 3. What Kafka
-// does was seen with TestApacheAgrees.
+// TestVotes checks in which states node 2 grants a vote or a pre-vote. Its log ends at offset 5 in
+// epoch 3. The expected results are Kafka's behavior, as observed with TestApacheAgrees.
 func TestVotes(t *testing.T) {
 	log := make([]entry, 5)
 	for i := range log {
@@ -20,10 +20,10 @@ func TestVotes(t *testing.T) {
 	timeout := func(s *StateMachine) { s.Step(epoch0.Add(10*time.Second), testRand(), Tick{}) }
 	same := func(*StateMachine) {}
 	for name, c := range map[string]struct {
-		election      ElectionState // When node 2 starts.
+		election      ElectionState // The stored state with which node 2 starts.
 		prepare       func(*StateMachine)
 		role          Role
-		preVote, vote bool // Whether a candidate gets them whose log is as long.
+		preVote, vote bool // Whether they are granted to a candidate with an equally long log.
 	}{
 		"no vote yet":                      {ElectionState{4, -1, noReplica, false}, same, Unattached, true, true},
 		"a vote for the candidate":         {ElectionState{4, -1, testKey(1), false}, same, Unattached, true, true},

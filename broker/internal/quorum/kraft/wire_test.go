@@ -24,7 +24,8 @@ var (
 	}
 )
 
-// TestRequestsOnTheWire: in its newest version, a request arrives as it was sent.
+// TestRequestsOnTheWire checks that each request is unchanged after encoding and decoding in its
+// newest version, and that a node of another cluster rejects it.
 func TestRequestsOnTheWire(t *testing.T) {
 	for _, sent := range allRequests {
 		t.Run(fmt.Sprintf("%T", sent), func(t *testing.T) {
@@ -49,7 +50,8 @@ func TestRequestsOnTheWire(t *testing.T) {
 	}
 }
 
-// TestResponsesOnTheWire: in its newest version, a response arrives as it was sent.
+// TestResponsesOnTheWire checks that each response is unchanged after encoding and decoding in its
+// newest version.
 func TestResponsesOnTheWire(t *testing.T) {
 	ok := ResponseHeader{LeaderID: 1, Epoch: 7, LeaderEndpoint: atOne}
 	fenced := ResponseHeader{Err: kerr.FencedLeaderEpoch, LeaderID: -1, Epoch: 9}

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// This file is a cluster in memory around the State of one partition: logs, a
-// controller, and fetches that may be delayed or lost. Scripts and the simulation
-// drive it.
+// This file simulates a cluster around the ReplicaStateMachine of one partition. The cluster has
+// in-memory logs, a controller, and fetches that can be delayed or lost. The script tests and the
+// random simulation both use it.
 
 type record struct {
 	epoch int32
 	value string
 }
 
-// memLog is a replica's log. Records are numbered from base.
+// memLog is the in-memory log of a replica. records[0] has the offset base.
 type memLog struct {
 	base    int64
 	records []record
-	epochs  []EpochEndOffset // End is where the epoch begins.
+	epochs  []EpochEndOffset // Here the End field holds the first offset of the epoch.
 	start   int64
 	hw      int64
 	flushed int64
@@ -110,19 +110,19 @@ func (l *memLog) String() string {
 type member struct {
 	id          int32
 	log         memLog
-	state       *ReplicaStateMachine // nil while it is down.
+	state       *ReplicaStateMachine // nil while the broker is down.
 	brokerEpoch int64
-	savedHW     int64 // As checkpointed; what a restart begins with.
-	cut         bool  // Hears nothing from the controller.
+	savedHW     int64 // The checkpointed high watermark, which a restart loads.
+	cut         bool  // True if the broker gets no metadata from the controller.
 	view        *LeaderAndISR
 	proposal    *ISRProposal
-	asked       bool // For the leader's bounds.
+	asked       bool // True if the broker waits for the leader's log start and end offsets.
 	tickets     map[WaiterID]string
 }
 
 func (m *member) name() string { return string('A' + m.id - 1) }
 
-// request and response travel between a follower and its leader.
+// request is a fetch request on its way from a follower to the leader.
 type request struct {
 	from        int32
 	brokerEpoch int64
@@ -139,7 +139,7 @@ type cluster struct {
 	now     time.Time
 	cfg     Config
 	members []*member
-	// The controller's view.
+	// The controller's metadata.
 	part     PartitionMetadataReceived
 	brokers  RegisteredBrokers
 	serial   int64
@@ -147,7 +147,7 @@ type cluster struct {
 	batch    int // Records per fetch.
 	acked    map[string]int64
 	trace    func(format string, args ...any)
-	sometime map[string]int // Rare things that happened.
+	sometime map[string]int // Counts rare events by name.
 }
 
 func newCluster(n int, cfg Config) *cluster {
@@ -169,20 +169,20 @@ func newCluster(n int, cfg Config) *cluster {
 
 func (c *cluster) member(id int32) *member { return c.members[id-1] }
 
-// start registers a new incarnation of a broker. It learns the partition only
-// with the next publication.
+// start starts a broker and registers it with a new broker epoch. The broker gets the partition's
+// metadata only when the controller next sends it.
 func (c *cluster) start(m *member) {
 	c.serial++
 	m.brokerEpoch = c.serial
 	m.log.hw = max(min(m.savedHW, m.log.end()), m.log.start)
-	m.log.flushed = m.log.end() // A restart scans and flushes.
+	m.log.flushed = m.log.end() // Log recovery flushes the whole log.
 	m.tickets = map[WaiterID]string{}
 	m.proposal, m.asked, m.view = nil, false, nil
 	m.state = New(m.id, c.cfg, &m.log, InitialLogOffsets{Start: m.log.start, End: m.log.end(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
 	c.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch})
 }
 
-// crash stops a broker; lose drops that many unflushed records from its end.
+// crash stops and fences a broker. Its log loses up to lose unflushed records at the end.
 func (c *cluster) crash(m *member, lose int) {
 	m.state = nil
 	m.savedHW = min(m.savedHW, m.log.hw)
@@ -205,7 +205,8 @@ func (c *cluster) broker(id int32) BrokerRegistration {
 	return b
 }
 
-// publish tells every member that listens what the controller decided.
+// publish sends the controller's metadata to every running broker that is connected to the
+// controller.
 func (c *cluster) publish() {
 	for _, m := range c.members {
 		if m.state != nil && !m.cut {
@@ -215,7 +216,8 @@ func (c *cluster) publish() {
 	}
 }
 
-// change is a committed decision of the controller.
+// change sets the leader and the ISR in the controller's metadata, and increments the epochs. The
+// brokers do not learn of the change yet.
 func (c *cluster) change(leader int32, isr []int32) {
 	p := c.part
 	p.PartitionEpoch++
@@ -226,7 +228,7 @@ func (c *cluster) change(leader int32, isr []int32) {
 	c.part = p
 }
 
-// settle answers a member's proposal as Kafka's controller would.
+// settle answers the broker's pending ISR proposal as Kafka's controller would.
 func (c *cluster) settle(m *member) ISRProposalOutcome {
 	p := m.proposal
 	if p == nil {
@@ -267,7 +269,8 @@ func names(ids []int32) string {
 	return b.String()
 }
 
-// step is the shell around a State: it carries effects out and reports back.
+// step passes an event to the broker's state machine and carries out the resulting effects. It
+// reports finished truncations and flushes back to the state machine.
 func (c *cluster) step(m *member, ev Event) Effects {
 	eff := m.state.Step(c.now, ev)
 	if eff.View {
@@ -340,7 +343,7 @@ func (c *cluster) answer(m *member, a OffsetWaitResult) {
 	}
 }
 
-// produce appends a value at a broker that takes itself for the leader.
+// produce appends a value on a broker that believes that it is the leader.
 func (c *cluster) produce(m *member, value string, acksAll bool) error {
 	if err := m.state.CheckAppendAllowed(acksAll); err != nil {
 		return err
@@ -365,7 +368,7 @@ func (c *cluster) ask(m *member) (request, bool) {
 	return request{m.id, m.brokerEpoch, f}, ok
 }
 
-// serve answers a fetch at the broker it was sent to.
+// serve returns the response of the broker to which the fetch request was sent.
 func (c *cluster) serve(q request) response {
 	m := c.member(q.Leader)
 	r := response{to: q.from, fetched: FetchResponseReceived{Request: q.FetchRequest, Failure: Later}}
@@ -419,7 +422,8 @@ func (c *cluster) serve(q request) response {
 	return r
 }
 
-// take gives a follower its response.
+// take delivers a fetch response to its follower, and appends the records if the follower accepts
+// them.
 func (c *cluster) take(r response) {
 	m := c.member(r.to)
 	if m.state == nil {
@@ -438,7 +442,8 @@ func (c *cluster) take(r response) {
 	}
 }
 
-// bounds answers AskBounds of a follower.
+// bounds sends the leader's log start and end offsets to a follower that has requested them with
+// Effects.AskBounds.
 func (c *cluster) bounds(m *member) {
 	m.asked = false
 	epoch, leader := m.state.known.LeaderEpoch, m.state.known.Leader
@@ -452,7 +457,8 @@ func (c *cluster) bounds(m *member) {
 	c.step(m, b)
 }
 
-// fetch is a whole round of a follower.
+// fetch runs one fetch of a follower, from the request to the response. If the follower waits for the
+// leader's log start and end offsets, it gets those offsets instead.
 func (c *cluster) fetch(m *member) {
 	if m.asked {
 		c.bounds(m)

@@ -17,25 +17,25 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the scripts under testdata with what they print now")
 
-// TestScripts plays the histories under testdata. A script's commands stand at
-// the beginning of a line, what they print is indented below. Each is played
-// twice and must print the same.
+// TestScripts runs the scripts in testdata and checks their output. In a script, each command begins
+// a line, and its expected output is indented below it. Each script runs twice and must print the
+// same output both times. The commands are:
 //
-//	cluster N [min M] [flushed]  N brokers A, B, ...; the partition has no leader yet
-//	elect A [ABC]                the controller makes A the leader, with that ISR; all hear of it
-//	publish                      what the controller knows is told again
-//	cut A / mend A               A does not hear the controller / hears it again
-//	produce A x y [acks=1]       x, y are appended at A
-//	fetch B                      B fetches once: request, answer, and what follows
-//	ask B / serve / take         the same in three steps
+//	cluster N [min M] [flushed]  create N brokers A, B, ...; the partition has no leader yet
+//	elect A [ABC]                make A the leader, with that ISR, and send the metadata
+//	publish                      send the controller's metadata to the brokers again
+//	cut A / mend A               disconnect A from the controller / reconnect it
+//	produce A x y [acks=1]       append the records x and y on A
+//	fetch B                      B sends one fetch request and handles the response
+//	ask B / serve / take         one fetch in three steps: send, serve, handle the response
 //	batch N                      a fetch returns at most N records
-//	commit A / lose A            the controller answers A's proposal / the answer is lost
-//	wait 31s                     time passes, and every leader ticks
-//	crash A [N] / start A        A stops, losing its last N records / comes back
-//	checkpoint A                 A's high watermark is written down
-//	delete A N                   DeleteRecords up to N at A, waiting for the others
-//	fence B                      the controller fences B
-//	state                        logs, watermarks and roles
+//	commit A / lose A            the controller answers A's ISR proposal / A gets no answer
+//	wait 31s                     time passes, and every leader checks its ISR
+//	crash A [N] / start A        A stops and loses up to N unflushed records / A restarts
+//	checkpoint A                 A checkpoints its high watermark
+//	delete A N                   A deletes the records below N and waits for its followers
+//	fence B / unfence B          the controller fences / unfences B
+//	state                        print the logs, high watermarks and roles
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {

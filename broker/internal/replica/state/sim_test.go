@@ -10,43 +10,44 @@ import (
 	"pgregory.net/rapid"
 )
 
-// op is one thing that happens in a simulated run. A run is a list of them, so
-// that a failing one can be shortened and kept.
+// op is one operation of a simulated run. A run is a list of operations, so that a failing run can be
+// shortened and saved.
 type op struct {
 	Kind opKind
-	Who  int // A member, or which of the messages on their way.
-	N    int // How much.
+	Who  int // Selects a broker, or one of the messages in transit.
+	N    int // An amount or a random choice, depending on Kind.
 }
 
 type opKind int
 
 const (
-	opProduce   opKind = iota // Who appends, if it takes itself for the leader.
-	opAsk                     // Who sends a fetch.
-	opServe                   // A request arrives, maybe late, maybe for a second time.
-	opTake                    // A response arrives.
-	opDrop                    // A message is lost.
-	opTime                    // Time passes for N tenths of a second.
-	opPublish                 // Who hears what the controller knows.
-	opSettle                  // The controller answers Who's proposal.
-	opForgetISR               // That answer is lost.
-	opKill                    // kill -9 of Who: nothing written is lost.
-	opPower                   // Who loses power, and what it had not flushed.
-	opStart                   // Who comes back.
-	opElect                   // The controller moves the leadership to Who.
-	opDelete                  // DeleteRecords at Who.
-	opBounds                  // Who learns of the leader's offsets.
-	opSave                    // Who writes down its high watermark.
+	opProduce   opKind = iota // The broker appends a record if it believes that it is the leader.
+	opAsk                     // The broker sends a fetch request.
+	opServe                   // A fetch request arrives, possibly late or for a second time.
+	opTake                    // A fetch response arrives.
+	opDrop                    // A fetch response is lost.
+	opTime                    // N tenths of a second pass.
+	opPublish                 // The broker receives the controller's metadata.
+	opSettle                  // The controller answers the broker's ISR proposal.
+	opForgetISR               // The broker's ISR proposal gets no response.
+	opKill                    // The broker is killed, and loses no written records.
+	opPower                   // The broker loses power, and with it unflushed records.
+	opStart                   // The broker restarts.
+	opElect                   // The controller makes the broker the leader.
+	opDelete                  // The broker handles a DeleteRecords request.
+	opBounds                  // The broker receives the leader's log start and end offsets.
+	opSave                    // The broker checkpoints its high watermark.
 	opKinds
 )
 
-// Much more is done than broken: else nothing is ever committed.
+// weights is the relative frequency of each kind of operation. Faults are rare, because otherwise no
+// record would ever be committed.
 var weights = [opKinds]int{
 	opProduce: 16, opAsk: 40, opServe: 40, opTake: 40, opDrop: 1, opTime: 8, opPublish: 40,
 	opSettle: 20, opForgetISR: 1, opKill: 2, opPower: 1, opStart: 16, opElect: 2, opDelete: 1, opBounds: 8, opSave: 3,
 }
 
-// bag holds each kind as often as it weighs.
+// bag contains each kind of operation as many times as its weight, for weighted random choice.
 var bag = func() (bag []opKind) {
 	for k, w := range weights {
 		for range w {
@@ -56,15 +57,15 @@ var bag = func() (bag []opKind) {
 	return bag
 }()
 
-// simulation runs ops on three replicas and checks the invariants of semantics
-// B.9 after each.
+// simulation runs operations on three replicas, and checks the invariants of replication after each
+// operation.
 type simulation struct {
 	*cluster
 	asks    []request
 	answers []response
-	damaged int32              // Who lost records and is not back in the ISR; 0.
-	exposed map[int64]record   // Everything ever below a high watermark.
-	top     map[[2]int32]int64 // High watermark by member and leader epoch.
+	damaged int32              // The broker that lost records and has not rejoined the ISR, or 0.
+	exposed map[int64]record   // Records that were ever below a high watermark.
+	top     map[[2]int32]int64 // High watermark by broker epoch and leader epoch.
 	starts  map[int32]int64
 	values  int
 }
@@ -95,7 +96,7 @@ func (s *simulation) run(o op) error {
 	case o.Kind == opServe && len(s.asks) > 0:
 		i := o.Who % len(s.asks)
 		q := s.asks[i]
-		if o.N%8 != 0 { // Else it will come again, as from a connection thought dead.
+		if o.N%8 != 0 { // Otherwise the request stays queued and arrives a second time.
 			s.asks = slices.Delete(s.asks, i, i+1)
 		}
 		s.answers = append(s.answers, s.serve(q))
@@ -153,14 +154,15 @@ func (s *simulation) run(o op) error {
 	return s.check()
 }
 
-// elect is any election: the leader epoch goes up even if the leader stays.
+// elect makes the given broker the leader. The leader epoch increases even if that broker is already
+// the leader.
 func (s *simulation) elect(id int32) {
 	s.part.Leader = -2
 	s.change(id, s.part.ISR)
 }
 
-// fence takes a broker out: of the leadership, and of the ISR unless it is the
-// last in it.
+// fence fences a broker and takes the leadership from it. It also removes the broker from the ISR,
+// unless the broker is the last member.
 func (s *simulation) fence(m *member) {
 	s.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
 	isr := slices.Clone(s.part.ISR)
@@ -180,8 +182,9 @@ func (s *simulation) fence(m *member) {
 	s.change(leader, isr)
 }
 
-// powerLoss is only survived by records that another machine has: it comes when
-// another replica in the ISR is up and nobody else has lost records.
+// powerLoss crashes a broker, which loses up to lose unflushed records. Those records survive only if
+// another replica has them. So nothing happens unless another ISR member is running and no replica is
+// still recovering from a power loss.
 func (s *simulation) powerLoss(m *member, lose int) {
 	others := slices.ContainsFunc(s.part.ISR, func(id int32) bool {
 		return id != m.id && s.member(id).state != nil
@@ -197,7 +200,7 @@ func (s *simulation) powerLoss(m *member, lose int) {
 
 func (s *simulation) comeBack(m *member, n int) {
 	if s.part.Leader == m.id || n%2 == 0 && slices.Contains(s.part.ISR, m.id) {
-		s.fence(m) // A new incarnation ends the session of the old one.
+		s.fence(m) // A restart ends the broker's old session with the controller.
 	}
 	s.start(m)
 	if s.part.Leader < 0 && slices.Contains(s.part.ISR, m.id) {
@@ -219,8 +222,9 @@ func (s *simulation) check() error {
 	return s.checkLeader()
 }
 
-// checkMember: what was ever below a high watermark stays as it is (I3, I9), and
-// watermark and log start only rise while a replica lives (I3, I7).
+// checkMember verifies that a record never changes once it was below a high watermark. It also
+// verifies that the log start offset never decreases, and that the high watermark of a running broker
+// never decreases within a leader epoch.
 func (s *simulation) checkMember(m *member) error {
 	if m.log.start > m.log.end() || m.log.start < s.starts[m.id] {
 		return fmt.Errorf("%s: log start %d was %d, end %d", m.name(), m.log.start, s.starts[m.id], m.log.end())
@@ -249,8 +253,8 @@ func (s *simulation) checkMember(m *member) error {
 	return nil
 }
 
-// checkMatching: logs that have the same epoch at an offset are the same up to
-// there (I1), which two leaders in one epoch would break too (I5).
+// checkMatching verifies that two logs with the same leader epoch at an offset are equal up to that
+// offset. Two leaders in one epoch would also break this rule.
 func checkMatching(a, b *member) error {
 	from := max(a.log.start, b.log.start)
 	same := false
@@ -264,8 +268,8 @@ func checkMatching(a, b *member) error {
 	return nil
 }
 
-// checkLeader: the leader has everything acknowledged (I2), and each replica in
-// the controller's ISR has everything below its high watermark (I3).
+// checkLeader verifies that the leader has every acknowledged record. It also verifies that each
+// replica in the controller's ISR has all records below the leader's high watermark.
 func (s *simulation) checkLeader() error {
 	if s.part.Leader < 0 {
 		return nil
@@ -290,10 +294,11 @@ func (s *simulation) checkLeader() error {
 	return nil
 }
 
-// heal ends all faults; soon every replica must be in sync with the same log.
+// heal restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
+// end up in the ISR with the same log.
 func (s *simulation) heal() error {
 	s.asks, s.answers = nil, nil
-	for range 3 { // The last of the ISR may have to come back first.
+	for range 3 { // The last ISR member may have to restart first.
 		for _, m := range s.members {
 			if m.state == nil {
 				s.comeBack(m, 1)
@@ -356,8 +361,8 @@ func simulate(ops []op, flushedOnly bool) (*simulation, error) {
 	return s, s.heal()
 }
 
-// TestSimulation throws random faults at three replicas. A failure is shortened
-// by rapid, which prints how to repeat it.
+// TestSimulation checks the invariants of replication while three replicas suffer random faults. The
+// rapid library shortens a failing run and prints how to repeat it.
 func TestSimulation(t *testing.T) {
 	gen := rapid.Custom(func(t *rapid.T) op {
 		return op{
@@ -374,8 +379,9 @@ func TestSimulation(t *testing.T) {
 	})
 }
 
-// TestSimulationReaches runs long histories from fixed seeds: each must hold, and
-// together they must reach the rare branches, or the simulation shows little.
+// TestSimulationReaches checks the invariants in long runs with fixed seeds. It also checks that
+// these runs reach the rare cases, such as truncation and power loss, because otherwise the
+// simulation would prove little.
 func TestSimulationReaches(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(60) {

@@ -17,8 +17,8 @@ func testConfig() Config {
 	return Config{MinISR: 1, LagTime: 30 * time.Second, Backoff: time.Second}
 }
 
-// leading returns broker 1 as leader of epoch 1 over an empty log, replicas 1 to
-// n, with the given ISR.
+// leading returns the state machine of broker 1 as the leader in epoch 1. The log is empty, and the
+// replicas are the brokers 1 to n.
 func leading(t *testing.T, cfg Config, n int, isr ...int32) *ReplicaStateMachine {
 	t.Helper()
 	s := New(1, cfg, &memLog{}, InitialLogOffsets{})
@@ -60,7 +60,7 @@ func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	if eff := s.Step(epoch0, LogFlushed{To: 3}); eff.HighWatermark != 3 {
 		t.Errorf("flushed to 3: high watermark %d", eff.HighWatermark)
 	}
-	// The switch back counts everything at once; forward, it asks for a flush.
+	// Turning FlushedOnly off commits all records at once. Turning it on again requests a flush.
 	if eff := s.Step(epoch0, ConfigChanged{testConfig()}); eff.HighWatermark != 5 {
 		t.Errorf("flush.messages unset: high watermark %d", eff.HighWatermark)
 	}
@@ -163,8 +163,9 @@ func TestAnswered(t *testing.T) {
 	}
 }
 
-// The answer to a proposal may tell the partition epoch before the metadata does.
-// What was proposed after it, on that epoch, must survive the metadata.
+// TestMetadataOfKnownEpochKeepsPending checks that a pending ISR proposal survives metadata whose
+// partition epoch the leader already knows. The leader can learn that epoch earlier, from an
+// AlterPartition response.
 func TestMetadataOfKnownEpochKeepsPending(t *testing.T) {
 	s := leading(t, testConfig(), 3, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
@@ -186,8 +187,8 @@ func TestMetadataOfKnownEpochKeepsPending(t *testing.T) {
 	}
 }
 
-// TestIdleFollowerJoins checks that a follower joins the ISR although its only fetch came while
-// another change was pending, however that change ends.
+// TestIdleFollowerJoins checks that the leader proposes to add a follower to the ISR, although the
+// follower's only fetch came while another ISR change was pending.
 func TestIdleFollowerJoins(t *testing.T) {
 	replicas := []int32{1, 2, 3}
 	for name, tc := range map[string]struct {
@@ -221,8 +222,9 @@ func TestIdleFollowerJoins(t *testing.T) {
 	}
 }
 
-// A new leader whose ISR is below the minimum tells who waits for records that
-// are committed, and commits nothing more.
+// TestMinISRAfterAppend checks a leader whose ISR becomes smaller than min.insync.replicas after an
+// append. A producer that waits for the commit gets NotEnoughReplicasError, and the high watermark
+// stops advancing.
 func TestMinISRAfterAppend(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
 	s.Step(epoch0, LeaderLogAppended{End: 2})
@@ -271,8 +273,8 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 	}
 }
 
-// A follower outside of the ISR that is caught up holds the watermark back, but
-// not for ever.
+// TestFollowerStopsHoldingBack checks that a caught-up follower outside the ISR holds back the high
+// watermark, but only for Config.LagTime.
 func TestFollowerStopsHoldingBack(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
@@ -300,8 +302,8 @@ func TestShrinkBoundary(t *testing.T) {
 	}
 }
 
-// following returns broker 2 as follower of 1 in epoch 3, its log holding
-// [start, end) of epoch 2, committed up to hw.
+// following returns the state machine of broker 2 as a follower of broker 1 in leader epoch 3. Its
+// log has the offsets [start, end), all from epoch 2, and its high watermark is hw.
 func following(start, hw, end int64) *ReplicaStateMachine {
 	l := &memLog{base: start, start: start}
 	for range end - start {
@@ -316,7 +318,7 @@ func TestBounds(t *testing.T) {
 	for name, tc := range map[string]struct {
 		bounds LeaderOffsetsReceived
 		want   LogTruncationRequest
-		next   bool // Fetches again at once, after the truncation.
+		next   bool // True if the follower fetches again without a backoff.
 	}{
 		"leader ends below us":        {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 15}, LogTruncationRequest{Kind: To, Offset: 15}, true},
 		"leader ends below our start": {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 5}, LogTruncationRequest{Kind: Fully, Offset: 5, BelowHW: true}, true},
@@ -354,8 +356,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// A log without epochs, of a foreign broker, cannot be compared: only what is
-// committed stays.
+// TestNoEpochsTruncatesToHighWatermark checks that a follower truncates to its high watermark if its
+// log has no leader epochs. Such a log cannot be compared with the leader's log.
 func TestNoEpochsTruncatesToHighWatermark(t *testing.T) {
 	s := New(2, testConfig(), &memLog{}, InitialLogOffsets{End: 9, HighWatermark: 4})
 	eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1}})
@@ -400,7 +402,7 @@ func TestFetchFailures(t *testing.T) {
 }
 
 func TestCompare(t *testing.T) {
-	// Epoch 1 at 0, 3 at 10, 5 at 20; the log ends at 30.
+	// The epochs 1, 3 and 5 begin at the offsets 0, 10 and 20. The log ends at 30.
 	l := &memLog{records: make([]record, 30), epochs: []EpochEndOffset{{1, 0}, {3, 10}, {5, 20}}}
 	for name, tc := range map[string]struct {
 		last      int32
@@ -451,10 +453,11 @@ func TestViewChecks(t *testing.T) {
 	}
 }
 
-// The hot path costs no allocation.
+// TestAppendedDoesNotAllocate checks that the leader handles an append and a follower's fetch without
+// allocating memory.
 func TestAppendedDoesNotAllocate(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1, 2)
-	end := int64(1000) // Small integers would not be put on the heap anyway.
+	end := int64(1000) // Go never allocates for small integers, which would hide an allocation.
 	if n := testing.AllocsPerRun(100, func() {
 		end++
 		s.Step(epoch0, LeaderLogAppended{End: end})

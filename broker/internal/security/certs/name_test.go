@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestDistinguishedName follows RFC 2253. Java also escapes each = and #.
+// TestDistinguishedName checks that subjects are formatted as RFC 2253 specifies. As in Java, each =
+// and # in a value is also escaped.
 func TestDistinguishedName(t *testing.T) {
 	attribute := func(value any, oid ...int) pkix.RelativeDistinguishedNameSET {
 		return pkix.RelativeDistinguishedNameSET{{Type: oid, Value: value}}

@@ -15,7 +15,8 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// provider is an identity provider without a network.
+// provider is a fake identity provider. It serves its key set as an http.RoundTripper, without a
+// network.
 type provider struct {
 	status, fetches int
 	keys            []any

@@ -35,7 +35,8 @@ func generateKey(id string) jose.JSONWebKey {
 	return jose.JSONWebKey{KeyID: id, Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
 }
 
-// signToken returns a valid token of alice with changed claims. A nil value removes a claim.
+// signToken returns a signed token for the user alice. The entries of changes override the valid
+// default claims, and a nil value removes a claim.
 func signToken(key jose.JSONWebKey, changes claimSet) string {
 	claims := claimSet{"sub": "alice", "iss": "issuer", "aud": "kafka", "exp": nowSeconds + 60}
 	maps.Copy(claims, changes)
@@ -52,7 +53,8 @@ func removeSignature(token string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(token, ".")[1] + "."
 }
 
-// checkResult expects "user NAME", or a part of the error.
+// checkResult validates token and checks the result. want is "user NAME" for a valid token, or else a
+// part of the error message.
 func checkResult(t *testing.T, v *TokenValidator, name, token, want string) {
 	t.Helper()
 	user, _, err := v.Validate(t.Context(), testNow, token)
@@ -95,7 +97,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// TestSignatures has attacks from RFC 8725.
+// TestSignatures checks signature verification, including attacks that RFC 8725 describes.
 func TestSignatures(t *testing.T) {
 	valid, forged := signToken(firstKey, nil), signToken(firstKey, claimSet{"sub": "admin"})
 	shared := jose.JSONWebKey{KeyID: "shared", Key: make([]byte, 32)}

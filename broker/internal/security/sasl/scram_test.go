@@ -23,7 +23,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// testStore is a CredentialStore. It also has two tokens of alice: valid and expired.
+// testStore is a CredentialStore with the listed SCRAM credentials. It also has two delegation tokens
+// of the user alice, with the ids "valid" and "expired".
 type testStore []*metadata.UserScramCredentialRecord
 
 func (s testStore) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
@@ -60,7 +61,8 @@ func tokenAuth(secret, id string) scramclient.Auth {
 	return scramclient.Auth{User: id, Pass: base64.StdEncoding.EncodeToString(scram.DelegationTokenHMAC(secret, id)), IsToken: true}
 }
 
-// runSCRAMClient logs in with franz-go, which also verifies the broker's signature. It returns nil if the last message fails.
+// runSCRAMClient logs in with the SCRAM client of franz-go, which also verifies the broker's
+// signature. It returns nil if the broker rejects the client's final message.
 func runSCRAMClient(t *testing.T, s *Session, m scram.Mechanism, auth scramclient.Auth) *Identity {
 	t.Helper()
 	mechanism := auth.AsSha256Mechanism()
@@ -114,14 +116,16 @@ func TestSCRAMLogin(t *testing.T) {
 	}
 }
 
-// signFinalMessage appends alice's proof, for the client nonce abc.
+// signFinalMessage appends the SCRAM proof of the user alice to a client's final message. It assumes
+// that the client nonce is "abc".
 func signFinalMessage(serverFirst, final string) string {
 	key := scram.SHA256.HMAC(saltedAlice, "Client Key")
 	subtle.XORBytes(key, key, scram.SHA256.HMAC(scram.SHA256.Hash(key), "n=alice,r=abc,"+serverFirst+","+final))
 	return final + ",p=" + base64.StdEncoding.EncodeToString(key)
 }
 
-// TestSCRAMFinalMessage signs each message correctly, so that only the other checks can reject it.
+// TestSCRAMFinalMessage checks which final messages of a client the broker accepts. Each message has
+// a correct proof, so a rejection must come from another check.
 func TestSCRAMFinalMessage(t *testing.T) {
 	for name, tc := range map[string]struct{ signed, suffix, want string }{
 		"as in the RFC":              {"c=biws,r=NONCE", "", "user alice"},

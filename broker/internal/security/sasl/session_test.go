@@ -14,7 +14,7 @@ import (
 
 var testNow = time.Unix(1_000_000, 0)
 
-// checkTestToken accepts the tokens hunter2.USER for an hour.
+// checkTestToken accepts every token of the form hunter2.USER. The token expires after an hour.
 func checkTestToken(_ context.Context, now time.Time, token string) (string, time.Time, error) {
 	if user, ok := strings.CutPrefix(token, "hunter2."); ok {
 		return user, now.Add(time.Hour), nil
@@ -32,7 +32,8 @@ func newTestSession(users *UserAuthenticator, maxSession time.Duration) *Session
 	}}).NewSession()
 }
 
-// logIn sends a handshake and messages. It returns "user NAME", the client's error, or the last reply.
+// logIn sends a SASL handshake and then the messages. It returns "user NAME" if the login succeeds,
+// the error message for the client if it fails, and otherwise the last reply.
 func logIn(t *testing.T, s *Session, now time.Time, mechanism string, messages ...string) (result string) {
 	t.Helper()
 	if refusal := s.Handshake(now, mechanism, false); refusal != nil {
@@ -46,7 +47,8 @@ func logIn(t *testing.T, s *Session, now time.Time, mechanism string, messages .
 	return result
 }
 
-// send is like logIn, for one more message.
+// send sends one SASL message. It returns "user NAME" if the login succeeds, the error message for
+// the client if it fails, and otherwise the reply.
 func send(t *testing.T, s *Session, now time.Time, message string) string {
 	t.Helper()
 	reply, failure := s.Authenticate(t.Context(), now, []byte(message))
@@ -69,7 +71,8 @@ const (
 	wrongPassword  = "Authentication failed: Invalid username or password"
 )
 
-// firstMessages follows RFC 4616, RFC 7628 and RFC 5802. want is a part of the result of logIn.
+// firstMessages has test cases for a client's first SASL message, based on RFC 4616, RFC 7628 and RFC
+// 5802. The result of logIn must contain want.
 var firstMessages = map[string]struct{ mechanism, message, want string }{
 	"a password":                   {"PLAIN", plainAlice, "user alice"},
 	"a password for oneself":       {"PLAIN", "alice" + plainAlice, "user alice"},
@@ -131,7 +134,7 @@ func TestSessionEndsWithTokenOrLimit(t *testing.T) {
 	}
 }
 
-// TestReauthentication follows KIP-368.
+// TestReauthentication checks when a client may authenticate again on an open connection (KIP-368).
 func TestReauthentication(t *testing.T) {
 	for name, tc := range map[string]struct {
 		limit, after             time.Duration
@@ -161,8 +164,9 @@ func TestReauthentication(t *testing.T) {
 	}
 }
 
-// FuzzMessages checks that no messages cause a panic or log in without a secret, and that a failure
-// ends the exchange. NONCE stands for the broker's nonce, so that the input reaches the check of the proof.
+// FuzzMessages checks that no input causes a panic or logs in without a secret, and that a failure
+// ends the exchange. The word NONCE in the input is replaced by the broker's nonce, so that the input
+// can reach the verification of the SCRAM proof.
 func FuzzMessages(f *testing.F) {
 	for _, tc := range firstMessages {
 		f.Add(tc.message, "c=biws,r=NONCE,p="+base64.StdEncoding.EncodeToString(make([]byte, 32)))

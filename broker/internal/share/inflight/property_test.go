@@ -15,21 +15,23 @@ type modelRecord struct {
 	owner           string // Empty if no member may acknowledge the record.
 	lockExpiry      time.Duration
 	deliveries      int16
-	givenUp         bool // A member has rejected the record, or has had its last attempt.
+	givenUp         bool // A member has rejected the record, or the record has reached the delivery limit.
 	accepted        bool // A member has sent Accept.
 	confirmed       bool // A member has learned that its Accept or Reject was stored.
 	deadLettered    bool
 	stored          StateBatch
 }
 
-// pendingAck is an acknowledgement whose member waits for a write.
+// pendingAck is an acknowledgement whose member waits until the new state is written to the share
+// coordinator.
 type pendingAck struct {
 	record  *modelRecord
 	member  string
 	isFinal bool
 }
 
-// simulation drives a Window as its owner does, and checks it against one model record per offset.
+// simulation calls a Window in the same way as a share partition does. It compares the results with a
+// model that has one modelRecord for each offset.
 type simulation struct {
 	window          *Window
 	rules           DeliveryPolicy
@@ -43,9 +45,14 @@ type simulation struct {
 
 var anyMember = rapid.SampledFrom([]string{"a", "b"})
 
-// TestDeliveryGuarantees checks, with failing writes and crashes: no record is with two members, a
-// finished or aborted record is not delivered, delivery counts rise by one up to the limit, only the
-// owner can acknowledge, and in the end each record is accepted or has a dead letter.
+// TestDeliveryGuarantees checks these rules while state writes fail and the broker crashes:
+//   - Two members never hold the same record.
+//   - A record is not delivered if its transaction was aborted, or after its Accept or Reject was
+//     confirmed.
+//   - Each delivery increases the delivery count by one, up to the limit.
+//   - Only the member that holds a record can acknowledge it.
+//   - In the end, each record is accepted, rejected or out of attempts. If dead letters are enabled,
+//     each record that was not accepted has one.
 func TestDeliveryGuarantees(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &simulation{window: new(Window), rules: DeliveryPolicy{

@@ -20,7 +20,7 @@ func equalBatches(count, records int64) (batches []LogBatch) {
 	return batches
 }
 
-// formatDeliveries writes each delivery as first-last#count.
+// formatDeliveries formats each range as firstOffset-lastOffset#deliveryCount.
 func formatDeliveries(deliveries []AcquiredRange) string {
 	var parts []string
 	for _, d := range deliveries {
@@ -98,7 +98,9 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	}
 }
 
-// A write for earlier records keeps the start offset below the deleted records.
+// TestDeletedRecordsDoNotFailAnAcknowledgement checks that a member can acknowledge records that were
+// deleted from the log after it acquired them. In the test, an unfinished state write for earlier
+// records keeps the start offset below the deleted records.
 func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
 	for name, c := range map[string]struct {
 		ack     Acknowledgement

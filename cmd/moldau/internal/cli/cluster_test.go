@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// screens passes on each write of a command.
+// screens is an io.Writer that sends the text of each Write call to a channel.
 type screens chan string
 
 func (s screens) Write(p []byte) (int, error) {
@@ -21,7 +21,8 @@ func (s screens) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// The watch follows a cluster through the loss of its bootstrap node and of its quorum.
+// TestWatchCluster checks that "cluster --watch" keeps showing the current state while the cluster
+// loses its bootstrap node, loses its quorum, and recovers.
 func TestWatchCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 21))
@@ -69,7 +70,8 @@ func TestWatchCluster(t *testing.T) {
 	})
 }
 
-// The metadata still names the killed leader when the command begins.
+// TestConsumeWaitsForNewLeader checks that "consume" waits for a new leader if the metadata still
+// names a killed leader when the command starts.
 func TestConsumeWaitsForNewLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Records("orders", brokertest.Record{Value: []byte("tea")}))

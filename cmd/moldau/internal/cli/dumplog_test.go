@@ -29,7 +29,8 @@ func TestDumpLogHidesSecrets(t *testing.T) {
 	}
 }
 
-// Apache Kafka 4.4.0 wrote the values in this test.
+// TestDumpLogDecodesShareStates checks that dump-log decodes the records of __share_group_state.
+// Apache Kafka 4.4.0 wrote the record values in this test.
 func TestDumpLogDecodesShareStates(t *testing.T) {
 	const (
 		name     = "state of share group g for AAAAAAAAAAAAAAAAAAAAAA:0"

@@ -14,13 +14,13 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// TestProduceToASilentBroker: --timeout ends the waiting for acknowledgements too,
-// whether the records never reach the address that the client was told, or reach it
-// and are not answered.
+// TestProduceToASilentBroker checks that --timeout also limits the wait for acknowledgements. It
+// covers an advertised address that cannot be reached, and a broker that receives the records but
+// does not respond.
 func TestProduceToASilentBroker(t *testing.T) {
 	for name, tc := range map[string]struct {
-		delay   time.Duration // Of a Produce's answer.
-		dials   int           // Connections that come about; later ones hang.
+		delay   time.Duration // The delay of each Produce response.
+		dials   int           // How many dials succeed; later dials hang.
 		timeout time.Duration
 	}{
 		"an address that does not answer":         {dials: 1, timeout: 5 * time.Second},

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// consume runs `moldau consume` against a broker in a bubble.
+// consume runs `moldau consume` against mb and returns its output. It works inside a synctest bubble.
 func consume(t *testing.T, mb *brokertest.Cluster, args ...string) (string, error) {
 	t.Helper()
 	cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
@@ -28,7 +28,8 @@ func consume(t *testing.T, mb *brokertest.Cluster, args ...string) (string, erro
 	return out.String(), err
 }
 
-// orders are n records in each of two partitions, and what consume prints of them.
+// orders returns broker options that create the topic "orders" with two partitions of n records each.
+// It also returns the lines that `moldau consume` prints for these records.
 func orders(n int) (opts []brokertest.Option, lines []string) {
 	opts = []brokertest.Option{brokertest.Topic("orders", 2)}
 	for p := range int32(2) {
@@ -41,7 +42,7 @@ func orders(n int) (opts []brokertest.Option, lines []string) {
 	return opts, lines
 }
 
-// printed compares without regard to the order of partitions.
+// printed checks that got consists of the lines in want, in any order.
 func printed(t *testing.T, got string, want []string) {
 	t.Helper()
 	lines := strings.Fields(got)
@@ -51,7 +52,8 @@ func printed(t *testing.T, got string, want []string) {
 	}
 }
 
-// TestConsumeOfASlowBroker: if the command succeeds, it has printed every record.
+// TestConsumeOfASlowBroker checks that "consume" prints every record even if the broker delays each
+// Fetch response.
 func TestConsumeOfASlowBroker(t *testing.T) {
 	for name, args := range map[string][]string{"alone": {"orders"}, "group": {"orders", "-g", "readers"}} {
 		t.Run(name, func(t *testing.T) {
@@ -69,7 +71,8 @@ func TestConsumeOfASlowBroker(t *testing.T) {
 	}
 }
 
-// TestConsumeOfASilentBroker: what did not come is named, and it is an error.
+// TestConsumeOfASilentBroker checks that "consume" fails if the broker does not answer Fetch
+// requests. The error must name the partition and the offset that was reached.
 func TestConsumeOfASilentBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opts, _ := orders(3)
@@ -82,8 +85,8 @@ func TestConsumeOfASilentBroker(t *testing.T) {
 	})
 }
 
-// TestConsumeToAnEndWithoutRecords: what was deleted, or compacted away, or never
-// is given out, is not waited for.
+// TestConsumeToAnEndWithoutRecords checks that "consume" does not wait for offsets that it will never
+// receive, such as deleted or compacted records, aborted records and transaction markers.
 func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 	for name, tc := range map[string]struct {
 		spoil func(t *testing.T, mb *brokertest.Cluster)
@@ -106,7 +109,7 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 						left += len(p.RecordBatches)
 					}
 				}
-				if left == 0 { // As a broker that has nothing.
+				if left == 0 { // Wait like a broker that has no records to return.
 					wait := time.NewTimer(time.Duration(r.Body.(*kmsg.FetchRequest).MaxWaitMillis) * time.Millisecond)
 					defer wait.Stop()
 					select {
@@ -169,7 +172,8 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 	}
 }
 
-// transact writes a record to partition 1 in a transaction, and ends it.
+// transact writes a record to partition 1 of "orders" in a transaction, and then commits or aborts
+// the transaction.
 func transact(t *testing.T, mb *brokertest.Cluster, how kgo.TransactionEndTry) {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(mb.Addr()), kgo.Dialer(mb.Dial), kgo.TransactionalID("tx"),
@@ -187,11 +191,11 @@ func transact(t *testing.T, mb *brokertest.Cluster, how kgo.TransactionEndTry) {
 	if err := cl.EndTransaction(t.Context(), how); err != nil {
 		t.Fatal(err)
 	}
-	synctest.Wait() // The markers are written after the answer.
+	synctest.Wait() // The broker writes the markers after it has answered EndTxn.
 }
 
-// TestConsumeInAGroupGoesOn: a group reads each record once, and at its end there
-// is nothing to wait for.
+// TestConsumeInAGroupGoesOn checks that successive runs of "consume" in one group print each record
+// exactly once. A run that starts at the end of the topic must succeed and print nothing.
 func TestConsumeInAGroupGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opts, want := orders(3)

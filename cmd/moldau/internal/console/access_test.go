@@ -21,7 +21,7 @@ const otherMachine = "192.0.2.1:1234"
 
 func TestOnlyLocalRequestsWithoutCredentials(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
-		b := openConsole(t, c, "moldau.console.remote=true") // Without SASL, this setting opens nothing.
+		b := openConsole(t, c, "moldau.console.remote=true") // Without SASL, this setting has no effect.
 		b.get("topics").shows()
 		b.remoteAddr = otherMachine
 		b.get("topics").expect(http.StatusForbidden, "moldau.console.password")
@@ -134,7 +134,9 @@ func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
 	}, ordersTopic, brokertest.Users(map[string]string{"admin": "a"}), brokertest.ACLs("admin"))
 }
 
-// The broker has an open inter-broker listener, and advertises an address that it cannot reach, as in a container.
+// TestBrokerConnectsItsConsoleToTheProtectedListener checks that the console uses the SASL listener,
+// although the broker also has an inter-broker listener without authentication. The broker advertises
+// an address that it cannot reach itself, as in a container.
 func TestBrokerConnectsItsConsoleToTheProtectedListener(t *testing.T) {
 	b := newBrowser(t, startBroker(t, readWrite, "moldau.users=admin:a", "moldau.tls=true",
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=SASL_SSL://unreachable.invalid:1",
@@ -146,7 +148,9 @@ func TestBrokerConnectsItsConsoleToTheProtectedListener(t *testing.T) {
 	b.get("topics").expect(http.StatusForbidden, "moldau.console.remote=true")
 }
 
-// The console must use neither the broker's certificate nor the open listener.
+// TestConsoleDoesNotBypassClientCertificates checks that the console shows no data if the broker
+// requires client certificates. The console must use neither the broker's own certificate nor the
+// plaintext listener.
 func TestConsoleDoesNotBypassClientCertificates(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)

@@ -101,7 +101,8 @@ func must(t *testing.T, err error) {
 func (b *browser) get(path string) response        { return b.send(http.MethodGet, path, "") }
 func (b *browser) post(path, form string) response { return b.send(http.MethodPost, path, form) }
 
-// act posts the form of an action, expects success, and returns the next page.
+// act submits the form of the named console action, expects a redirect, and returns the page that the
+// redirect leads to.
 func (b *browser) act(name, form string) response {
 	b.t.Helper()
 	return b.get(b.post("actions/"+name, form).expect(http.StatusSeeOther).Header().Get("Location"))
@@ -147,7 +148,8 @@ func (r response) shows(phrases ...string) response {
 	return r.expect(http.StatusOK, phrases...)
 }
 
-// attribute returns the quoted value between two pieces of HTML.
+// attribute returns the first quoted value in the page that stands directly between the HTML
+// fragments before and after.
 func (r response) attribute(before, after string) string {
 	r.browser.t.Helper()
 	match := regexp.MustCompile(regexp.QuoteMeta(before) + `"([^"]*)"` + regexp.QuoteMeta(after)).FindStringSubmatch(r.Body.String())

@@ -22,7 +22,8 @@ const readWrite = "moldau.console=read-write"
 
 var ordersTopic = brokertest.Topic("orders", 2)
 
-// produceOrders writes order-000 to order-119 to two partitions in turn, one for each of the last 120 seconds.
+// produceOrders writes the records order-000 to order-119 to the topic "orders", alternating between
+// two partitions. Their timestamps are one second apart and cover the last 120 seconds.
 func produceOrders(c *brokertest.Cluster) {
 	var all []brokertest.Record
 	for i := range 120 {
@@ -105,7 +106,7 @@ func TestTopicActions(t *testing.T) {
 	})
 }
 
-// applyReset posts the form of a preview.
+// applyReset submits the form on the preview page of an offset reset.
 func (r response) applyReset() response {
 	return r.browser.post(r.attribute("action=", ""), "offsets="+url.QueryEscape(r.attribute(`name="offsets" value=`, "")))
 }
@@ -148,7 +149,8 @@ func TestResetAppliesAllPagesOfThePreview(t *testing.T) {
 	}, brokertest.Topic("orders", 60))
 }
 
-// A failed lookup must not look like "no record is that new", because the reset would then skip all records.
+// TestResetFailsIfALookupFails checks that an offset reset to a timestamp fails if ListOffsets fails.
+// If the error were treated as "no record is that new", the reset would skip all records.
 func TestResetFailsIfALookupFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "g", 0)

@@ -13,12 +13,12 @@ import (
 func TestNames(t *testing.T) {
 	for variable, want := range map[string]string{
 		"KAFKA_NODE_ID": "node.id",
-		// Two underscores are one, three a dash; a dash itself stays.
+		// Two underscores become one underscore, and three become a dash. A dash stays a dash.
 		"KAFKA_LISTENER_NAME_SASL__SSL_SSL_KEY":                         "listener.name.sasl_ssl.ssl.key",
 		"KAFKA_LISTENER_NAME_TC___0_SSL_KEY":                            "listener.name.tc-0.ssl.key",
 		"KAFKA_LISTENER_NAME_SECURE_SCRAM-SHA-256_SASL_JAAS_CONFIG":     "listener.name.secure.scram-sha-256.sasl.jaas.config",
 		"KAFKA_LISTENER_NAME_SECURE_SCRAM___SHA___512_SASL_JAAS_CONFIG": "listener.name.secure.scram-sha-512.sasl.jaas.config",
-		// Every KAFKA_ goes, not only the first.
+		// Every occurrence of "KAFKA_" is removed, not only the prefix.
 		"KAFKA_MY_KAFKA_THING": "my.thing",
 		"KAFKA_":               "",
 	} {
@@ -37,8 +37,9 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// The variables are those of the images' own compose files and of the modules of
-// Testcontainers; what must come of each is what their images make of it.
+// TestRead checks that environment variables lead to the same settings as in the common Kafka
+// container images. The variables come from the compose files of those images and from the
+// Testcontainers modules.
 func TestRead(t *testing.T) {
 	logs := map[string]string{"log.dirs": "/var/lib/kafka/data"}
 	with := func(more map[string]string, base ...map[string]string) map[string]string {
@@ -51,7 +52,7 @@ func TestRead(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		environ []string
-		src     ConfigSources // Without Environ.
+		src     ConfigSources // The test sets src.Environ from environ.
 		want    StartupConfig
 	}{
 		"nothing": {want: StartupConfig{Settings: with(containerImageDefaults())}},
@@ -196,8 +197,8 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// A listener for clients that is bound to loopback is warned about, with the line
-// that mends it, under the name by which it was set.
+// TestBoundToLoopback checks that a client listener on a loopback address causes a warning. The
+// warning must show the corrected value, under the variable or config name that the user has set.
 func TestBoundToLoopback(t *testing.T) {
 	const why = " listens on loopback only, so clients outside the container cannot reach it " +
 		"(unless the container uses the host's network); set "
@@ -266,7 +267,7 @@ func TestDataDir(t *testing.T) {
 func TestRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
 		environ []string
-		want    []string // Each part of the error.
+		want    []string // Substrings that the error must contain.
 	}{
 		"a topic without a name":    {[]string{"KAFKA_CREATE_TOPICS=:3"}, []string{"KAFKA_CREATE_TOPICS", "the name is empty", "orders:3:1:compact"}},
 		"a topic of no partition":   {[]string{"KAFKA_CREATE_TOPICS=a:0"}, []string{"0 is not a number of at least 1"}},

@@ -11,8 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
-// containerWith returns a container with variables that are separated by white space. Each file
-// contains its own base name and a line break.
+// containerWith returns the ConfigSources of a fake container. variables holds NAME=VALUE pairs,
+// separated by white space. paths lists the container's files; each file contains its own base name
+// and a line break.
 func containerWith(variables string, paths ...string) ConfigSources {
 	files := fstest.MapFS{"empty": {}}
 	for _, path := range paths {
@@ -115,7 +116,8 @@ func TestSecurityVariables(t *testing.T) {
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("settings (-want +got):\n%s", diff)
 			}
-			// Confluent's scripts convert the variables again, with the first result as the file.
+			// Confluent's scripts convert the variables a second time, with the first result as the
+			// settings file. The result must not change.
 			tc.src.File = start.Settings
 			again, err := BuildStartupConfig(tc.src)
 			if diff := cmp.Diff(start.Settings, again.Settings); diff != "" {

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// A host that does not resolve is warned about once, and the tool goes on with the
-// others.
+// TestUnresolvableHost checks that each tool warns exactly once about a bootstrap host that does not
+// resolve, and then continues with the other hosts.
 func TestUnresolvableHost(t *testing.T) {
 	addr := brokertest.Start(t, brokertest.Topic("orders", 1)).Addr()
 	for _, line := range []string{

@@ -18,9 +18,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// TestSessions plays testdata/*.session and compares what is printed with golden
-// files. That Kafka's own tools print the same is tested in the module integration,
-// with the same sessions. Commands of others are in testdata/*.commands.
+// TestSessions runs the command lines in testdata/*.session and testdata/*.commands, and compares the
+// output with golden files. The module "integration" checks that Kafka's own tools print the same
+// output for the .session files. The .commands files hold commands that are not part of that
+// comparison.
 func TestSessions(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.[sc]*[sn]")
 	if err != nil || len(files) == 0 {
@@ -84,7 +85,8 @@ func playSession(t *testing.T, name, file string) {
 	}
 }
 
-// sessionDir makes the folder that a session calls $DIR, and the files in it.
+// sessionDir creates the directory that $DIR stands for in a session file, and the files that the
+// sessions use.
 func sessionDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -106,8 +108,9 @@ func sessionDir(t *testing.T) string {
 	return dir
 }
 
-// parseLine reads a line of a session: words, of which those in single quotes stay
-// whole, and printf in front of a pipe.
+// parseLine splits a line of a session file into the tool, its arguments and its standard input. Text
+// in single quotes is one argument. A prefix of the form "printf 'TEXT' | " provides the standard
+// input.
 func parseLine(t *testing.T, line, addr, dir string) (tool string, args []string, stdin string) {
 	t.Helper()
 	if input, rest, ok := strings.Cut(line, " | "); ok {
@@ -134,12 +137,13 @@ var (
 	// Quorum output that varies between runs: offsets, epochs, ids and fetch times.
 	quorum = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch|ClusterId): +|"directoryId": |(?m:^1 +\t\S+\t))(\S{20,}|\d+ *)`)
 	ago    = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *|\bT?[A-Za-z0-9_-]{22}\t`)
-	// A port in a column of its own.
+	// portColumn matches the broker's port in a table, where the port has its own column.
 	portColumn = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`)
 	id         = regexp.MustCompile(`(TopicId: |directory.id=|Cluster ID: |(?m:^))[A-Za-z0-9_-]{22}((?m:$)|[\t,])`)
 )
 
-// normalize replaces what differs from run to run.
+// normalize replaces the parts of a tool's output that differ between runs, such as addresses, IDs
+// and times, with placeholders.
 func normalize(s, addr, dir string) string {
 	s = quorum.ReplaceAllString(s, "${1}N")
 	s = ago.ReplaceAllString(s, "T")

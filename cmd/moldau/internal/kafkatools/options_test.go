@@ -6,7 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The parser behaves as joptsimple, which scripts for Kafka were written against.
+// TestParseOptions checks that the option parser behaves like joptsimple, the Java library that many
+// of Kafka's tools use. Existing scripts rely on that behavior.
 func TestParseOptions(t *testing.T) {
 	known := []optionSpec{
 		{name: "list"},
@@ -68,7 +69,8 @@ func TestParseOptions(t *testing.T) {
 	}
 }
 
-// The parser behaves as argparse4j, but for the layout of its messages.
+// TestParseSubcommands checks that the subcommand parser behaves like the Java library argparse4j,
+// except for the layout of its messages.
 func TestParseSubcommands(t *testing.T) {
 	tool := &commandSpec{prog: "tool", params: []argumentSpec{{long: "--server", required: true}}, subs: []*commandSpec{{
 		prog: "tool do", params: []argumentSpec{

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Only brokers are found among the processes, and each with its settings.
+// TestRunningServers checks that findBrokerProcesses finds only the brokers in a fake /proc
+// directory, and reads the settings of each.
 func TestRunningServers(t *testing.T) {
 	proc := t.TempDir()
 	config := filepath.Join(proc, "server.properties")

@@ -17,7 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// shell runs lines as in a session. $C stands for the options that connect with the last login.
+// shell runs command lines of Kafka tools, in the syntax of the session files. $C expands to the
+// options that connect to the broker with the credentials of the last login.
 type shell struct {
 	t         *testing.T
 	addr, dir string
@@ -46,7 +47,8 @@ func (s shell) login(mechanism, options string, overrides ...string) {
 		filepath.ToSlash(s.dir), mechanism, jaas.SCRAMModule, options, strings.Join(overrides, "\n")))
 }
 
-// expect checks the exit code, that the output contains part, and that it has no password. It returns the output.
+// expect runs a command line and returns its output. It checks the exit code, and that the output
+// contains part and no password.
 func (s shell) expect(line string, code int, part string) string {
 	s.t.Helper()
 	tool, args, stdin := parseLine(s.t, strings.ReplaceAll(line, "$C", "--bootstrap-server $B --command-config $DIR/client"), s.addr, s.dir)
@@ -152,7 +154,8 @@ func TestDelegationTokens(t *testing.T) {
 	s.expect("kafka-delegation-tokens $C --describe --owner-principal User:admin", 0, "Total number of tokens : 0")
 }
 
-// A password and its salted form give the same credential, and the formatted directory has it.
+// TestFormatAddsSCRAMCredential checks that "kafka-storage format" writes a SCRAM credential to the
+// first metadata snapshot. A password and its salted form must give the same credential.
 func TestFormatAddsSCRAMCredential(t *testing.T) {
 	salted, err := scram.SHA256.SaltPassword("hunter2", []byte("salt"), scram.MinIterations)
 	if err != nil {

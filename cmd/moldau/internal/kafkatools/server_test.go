@@ -13,14 +13,15 @@ import (
 	"time"
 )
 
-// testEnv is a tool's world, and what the tool prints on standard error.
+// testEnv returns an Env with the given standard input, and the buffer that collects its standard
+// error.
 func testEnv(stdin string) (*Env, *bytes.Buffer) {
 	errs := &bytes.Buffer{}
 	return &Env{In: strings.NewReader(stdin), Out: io.Discard, Err: errs}, errs
 }
 
-// kafka-server-start serves on the file and the overrides, and has Kafka's
-// directory where neither names one.
+// TestServerStart checks that kafka-server-start starts the broker with the given file and overrides.
+// If neither sets a log directory, the tool must use Kafka's default, /tmp/kafka-logs.
 func TestServerStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "server.properties")
 	if err := os.WriteFile(file, []byte("node.id=3\n"), 0o644); err != nil {

@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// What waits for a ZooKeeper's port finds it there until the tool is ended.
+// TestZooKeeperPort checks that zookeeper-server-start accepts connections on its client port until
+// it is stopped. Scripts that wait for ZooKeeper's port need this.
 func TestZooKeeperPort(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "zookeeper.properties")
 	free, err := net.Listen("tcp", "127.0.0.1:0")

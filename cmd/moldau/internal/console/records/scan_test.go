@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// fetchFromMemory serves one log for each partition, with at most maxBatches in a response.
+// fetchFromMemory returns a FetchFunc that serves partition i from logs[i], with at most maxBatches
+// batches in each response.
 func fetchFromMemory(maxBatches int, logs ...[]batch.Batch) FetchFunc {
 	return func(_ context.Context, partition int32, offset int64, _ int32) (found []Batch, _ error) {
 		for _, b := range logs[partition] {
@@ -27,8 +28,9 @@ func fetchFromMemory(maxBatches int, logs ...[]batch.Batch) FetchFunc {
 	}
 }
 
-// drawLog returns a log with markers and gaps from compaction. It also returns the offsets
-// in the range that a search for "hit" must return. Timestamps equal offsets.
+// drawLog generates a random log with transaction markers and with gaps from compaction. It also
+// returns the offsets in the given range that a search for "hit" must find. The timestamp of each
+// record equals its offset.
 func drawLog(t *rapid.T, within OffsetRange) (log []batch.Batch, hits []int64) {
 	for next := int64(0); next < 60; next = log[len(log)-1].NextOffset() {
 		header := batch.DefaultHeaderFields(next+rapid.SampledFrom([]int64{0, 0, 1, 20}).Draw(t, "gap"), 0)
