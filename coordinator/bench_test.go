@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// BenchmarkAsk is one input to an idle shard, and to one that all posters share.
-// The log is in memory: what is measured is the runtime.
+// BenchmarkAsk measures the cost of one input to a shard, with one caller and with concurrent
+// callers. The log is in memory, so the benchmark measures only the runtime.
 func BenchmarkAsk(b *testing.B) {
 	rt := coordinator.New(coordinator.Options{
 		Name:     "toy",

@@ -9,7 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestElections goes through what an image of the cluster may say, in any order.
+// TestElections checks how the runtime handles leadership changes. It must ignore changes with an
+// outdated epoch, fail waiting callers when it resigns, and start with empty state after the topic is
+// recreated.
 func TestElections(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -45,9 +47,9 @@ func TestElections(t *testing.T) {
 	})
 }
 
-// TestElectionWaitsForTheLastAppend: an append of the election before may still
-// be under way, and what it writes must be in the load, whether or not the
-// leadership was elsewhere in between.
+// TestElectionWaitsForTheLastAppend checks that a newly elected shard does not load while the shard
+// of an earlier epoch is still in a step. That step may append records, which the new shard must
+// read. This also applies if another broker was the leader in between.
 func TestElectionWaitsForTheLastAppend(t *testing.T) {
 	for name, elect := range map[string]func(*rig){
 		"elected again": func(r *rig) { r.rt.BecomeLeader(0, 2, r.log) },

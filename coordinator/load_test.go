@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// gatedLog is a log whose Replay waits.
+// gatedLog is a log whose Replay method blocks until it can receive from gate.
 type gatedLog struct {
 	*coordtest.Log
 	gate chan struct{}
@@ -61,8 +61,8 @@ func TestLoading(t *testing.T) {
 	})
 }
 
-// TestLoadsAreBounded: a broker that leads thousands of partitions must not read
-// all of their logs at once.
+// TestLoadsAreBounded checks that the runtime reads at most LoadLimit logs at the same time. A broker
+// may lead thousands of partitions.
 func TestLoadsAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *rig) {
 		rt := coordinator.New(coordinator.Options{
@@ -90,7 +90,7 @@ func TestLoadsAreBounded(t *testing.T) {
 	})
 }
 
-// countedLog counts how many are being read.
+// countedLog is a gatedLog that counts the Replay calls in progress.
 type countedLog struct {
 	gatedLog
 	reading *atomic.Int32

@@ -34,7 +34,7 @@ func TestMetrics(t *testing.T) {
 		r.rt.SubmitAndWait(t.Context(), 0, put{"a", "2"})
 		r.rt.SubmitAndWait(t.Context(), 0, boom{})
 		r.ready()
-		r.log.FailNextAppend(coordinator.ErrNotCoordinator) // That is nobody's failure.
+		r.log.FailNextAppend(coordinator.ErrNotCoordinator) // Lost leadership does not count as a failure.
 		r.fails(put{"a", "2"}, coordinator.ErrNotCoordinator)
 	})
 	if families, err = reg.Gather(); err != nil {

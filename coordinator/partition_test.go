@@ -2,8 +2,8 @@ package coordinator
 
 import "testing"
 
-// TestPartition compares with values of Java's String.hashCode, worked by hand
-// from its definition.
+// TestPartition checks that PartitionForKey agrees with Java's String.hashCode. The expected values
+// were calculated by hand from the definition of that method.
 func TestPartition(t *testing.T) {
 	for name, tc := range map[string]struct {
 		key  string
@@ -24,7 +24,8 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// negated computes the wanted partition in 64 bits, for ASCII keys.
+// negated returns the expected partition of an ASCII key: the absolute value of its Java hash code,
+// modulo n. It takes the absolute value in 64 bits to avoid an overflow.
 func negated(key string, n int64) int32 {
 	var h int64
 	for _, c := range []byte(key) {

@@ -16,14 +16,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// asked is an input of a property test, and what is known about it.
+// asked is an input that the property test has submitted, together with its result.
 type asked struct {
 	in     any
 	result result
-	rests  int64 // The end of the log when it was taken.
+	rests  int64 // The log end offset after the shard processed the input.
 }
 
-// history drives one runtime with random events and holds it to its promises.
+// history applies random events to one runtime and checks the runtime's guarantees.
 type history struct {
 	t    *rapid.T
 	rt   *coordinator.Runtime
@@ -33,15 +33,17 @@ type history struct {
 	puts int
 }
 
-// TestHistories: whatever happens, nothing is answered before all that it rests
-// on is committed, everything is answered once all is committed, a refused input
-// leaves the state as it was, and the state is what the log says.
+// TestHistories checks these guarantees for random sequences of events:
+//   - No input is answered before the records that it depends on are committed.
+//   - Every input is answered after all records are committed.
+//   - An input whose append is rejected does not change the state.
+//   - The state always equals the result of replaying the log.
 func TestHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) { inBubble(t, func() { runHistory(rt) }) })
 }
 
-// inBubble runs f in a bubble of its own. rapid ends a failing run by a panic,
-// which must not end in the bubble's goroutine.
+// inBubble runs f in a new synctest bubble. If f panics, inBubble repeats the panic outside the
+// bubble, because rapid ends a failing run with a panic and must recover it in its own goroutine.
 func inBubble(t *testing.T, f func()) {
 	var failed any
 	synctest.Test(t, func(*testing.T) {
@@ -85,7 +87,8 @@ func runHistory(rt *rapid.T) {
 
 func key(rt *rapid.T) string { return rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "key") }
 
-// ask takes an input to the shard; the shard has taken it when ask returns.
+// ask submits an input in the background, and returns after the shard has processed it. The reply may
+// come later.
 func (h *history) ask(in any) *asked {
 	a := &asked{in: in}
 	h.all = append(h.all, a)
@@ -118,7 +121,7 @@ func (h *history) refuse(rt *rapid.T) {
 }
 
 func (h *history) breakLog(rt *rapid.T) {
-	time.Sleep(2 * time.Hour) // So that it is not the second failure within one.
+	time.Sleep(2 * time.Hour) // A second failure within an hour would take the shard offline.
 	synctest.Wait()
 	fail := h.log.FailNextAppend
 	if rapid.Bool().Draw(rt, "wrote") {
@@ -140,7 +143,7 @@ func (h *history) breakLog(rt *rapid.T) {
 func (h *history) check() {
 	for _, a := range h.all {
 		if a.result.done && a.result.err == nil && a.rests > h.log.CommittedOffset() {
-			if _, asleep := a.in.(sleep); !asleep { // It rests on less: no promise broken.
+			if _, asleep := a.in.(sleep); !asleep { // The reply to a sleep input may depend on fewer records.
 				h.t.Fatalf("%#v answered at commit %d, rests on %d", a.in, h.log.CommittedOffset(), a.rests)
 			}
 		}
@@ -154,8 +157,9 @@ func (h *history) check() {
 	}
 }
 
-// atRest is called when all is committed and no timer is left. A sleeper that
-// another has replaced waits for ever: that is the toy's own doing.
+// atRest checks that all inputs were answered and that the shard was notified of the last commit.
+// Call it when all records are committed and no timer is left. It ignores sleep inputs, because the
+// test shard never answers a sleep input that another one has replaced.
 func (h *history) atRest() {
 	h.check()
 	for _, a := range h.all {

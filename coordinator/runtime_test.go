@@ -12,8 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// bubble runs a test in a synctest bubble: it fails if a goroutine outlives it,
-// so a test that does not close its runtime shows that idle shards have none.
+// bubble runs f with a new test runtime in a synctest bubble. The bubble fails if a goroutine is left
+// at the end. A test that does not close its runtime therefore also proves that idle shards have no
+// goroutines.
 func bubble(t *testing.T, f func(*testing.T, *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, newRig(t)) })
@@ -32,8 +33,8 @@ func TestAsk(t *testing.T) {
 	})
 }
 
-// TestReadsWaitToo: an answer that rests on records which may still be lost must
-// not be given, and a read rests on all that came before it.
+// TestReadsWaitToo checks that a read is not answered until all earlier writes are committed.
+// Otherwise the reply could show records that are lost later.
 func TestReadsWaitToo(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -53,8 +54,8 @@ func TestReadsWaitToo(t *testing.T) {
 	})
 }
 
-// TestSends: what a shard sends leaves once it is committed, and not at all when
-// the election ends before that.
+// TestSends checks that a shard's outgoing message is delivered only after its records are committed.
+// The message must be dropped if the leader epoch ends before the commit.
 func TestSends(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -79,8 +80,8 @@ func TestSends(t *testing.T) {
 	})
 }
 
-// TestTransactions: what is written in a transaction counts when its marker says
-// so, now and after the next load; a marker that the log refuses does nothing.
+// TestTransactions checks that transactional records take effect only with their commit marker, both
+// immediately and after a reload. A marker that the log rejects must have no effect.
 func TestTransactions(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -117,8 +118,8 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
-// TestPublished: the shard hears of a commit before those who wait for it, so
-// that what they ask next, elsewhere, finds it.
+// TestPublished checks that the shard's OnCommitted method is called for each new committed offset,
+// and that only the callers whose records are committed get a reply.
 func TestPublished(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -143,8 +144,8 @@ func TestPublished(t *testing.T) {
 	})
 }
 
-// TestPublishedAfterFailure: a shard that was loaded again knows nothing of what
-// its forerunner was told.
+// TestPublishedAfterFailure checks that a shard that is reloaded after a failure is notified of the
+// committed offset, even though the previous shard already knew that offset.
 func TestPublishedAfterFailure(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -159,7 +160,8 @@ func TestPublishedAfterFailure(t *testing.T) {
 	})
 }
 
-// TestRefused: an append that wrote nothing fails its input and no other.
+// TestRefused checks that a rejected append fails only its own input, and neither changes nor reloads
+// the shard.
 func TestRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -187,8 +189,8 @@ func TestRefused(t *testing.T) {
 	})
 }
 
-// TestBrokenAppend: when it is unknown what was written, the shard is what its
-// log says, and who waits is told that the outcome is open.
+// TestBrokenAppend checks an append that fails with an unknown outcome. All waiting callers must get
+// ErrUnavailable, and the shard must be reloaded from the log.
 func TestBrokenAppend(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -230,8 +232,9 @@ func TestLostLeadershipIsNotAFailure(t *testing.T) {
 	})
 }
 
-// TestFailsAgain: the first failure loads the shard anew, one soon after puts it
-// offline until the next election, one much later is a first one again.
+// TestFailsAgain checks that a shard is reloaded after its first failure. A second failure within an
+// hour takes the shard offline until the next election. A failure after an hour or more counts as a
+// first failure again.
 func TestFailsAgain(t *testing.T) {
 	for name, tc := range map[string]struct {
 		in     any // What makes the shard fail.
@@ -246,7 +249,7 @@ func TestFailsAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {
 				r.elect()
-				r.ask(get{"a"}) // Ticket 1.
+				r.ask(get{"a"}) // This input gets request ID 1.
 				fail := func() {
 					t.Helper()
 					if tc.broken != nil {
@@ -257,7 +260,7 @@ func TestFailsAgain(t *testing.T) {
 				}
 				fail()
 				if tc.in == (put{"unreadable", ""}) {
-					// It is in the log now, and no load gets past it.
+					// The unreadable record is now in the log, so every reload fails.
 					r.fails(get{"a"}, coordinator.ErrUnavailable)
 					return
 				}
@@ -276,8 +279,9 @@ func TestFailsAgain(t *testing.T) {
 	}
 }
 
-// TestCloseWaitsForTheLastAppend: nothing is written once Close has returned, not
-// even by a shard whose leadership had gone before.
+// TestCloseWaitsForTheLastAppend checks that Close waits for a shard that is still in a step, even if
+// the shard has already lost its leadership. Otherwise the shard could append after Close has
+// returned.
 func TestCloseWaitsForTheLastAppend(t *testing.T) {
 	for name, before := range map[string]func(*rig){
 		"leading":  func(*rig) {},
@@ -330,7 +334,8 @@ func TestQueueIsBounded(t *testing.T) {
 	})
 }
 
-// TestGivingUp: who stops waiting is not missed when the answer comes.
+// TestGivingUp checks that a caller can cancel its wait, and that the shard keeps working when it
+// later replies to that caller.
 func TestGivingUp(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
@@ -386,7 +391,7 @@ func TestTimers(t *testing.T) {
 	})
 }
 
-// TestDueInOrder: timers for the same time go off in the order they were set.
+// TestDueInOrder checks that timers with the same deadline fire in the order in which they were set.
 func TestDueInOrder(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		var fired []any
@@ -449,7 +454,8 @@ func TestBroadcast(t *testing.T) {
 	})
 }
 
-// TestNextOffset: what a shard decides by the offset of its records holds.
+// TestNextOffset checks that ShardCallContext.NextOffset is the offset of the next record. Reads and
+// rejected appends must not advance it.
 func TestNextOffset(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		var offsets []int64
@@ -468,8 +474,8 @@ func TestNextOffset(t *testing.T) {
 	})
 }
 
-// TestCommitTimeout: the caller gets an error once its reply has waited for the limit,
-// and what is committed later is not answered again.
+// TestCommitTimeout checks that a caller gets ErrNotCommitted after its reply has waited for
+// CommitTimeout. A later commit must still take effect and answer the other waiting callers.
 func TestCommitTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect().log.PauseCommits()
@@ -498,8 +504,8 @@ func TestCommitTimeout(t *testing.T) {
 	})
 }
 
-// TestFailedSync: a log that fails while the shard waits for it ends the waiting at
-// once, and the shard is not loaded again before the next election.
+// TestFailedSync checks that waiting callers get an error immediately if the log fails to sync. The
+// shard must not be reloaded before the next election.
 func TestFailedSync(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect().log.PauseCommits()

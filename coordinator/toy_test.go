@@ -15,17 +15,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// toy is a shard that keeps a map. It is as small as a shard can be that uses
-// all that the runtime offers.
+// toy is a minimal shard that stores keys and values in a map. It uses every feature of the runtime.
 type toy struct {
-	values  map[string]string                    // Hard.
-	pending map[int64]map[string]string          // Hard: open transactions.
-	sleeper map[any]coordinator.RequestID        // Soft.
-	told    []int64                              // What OnCommitted said.
-	owed    []any                                // Sent by OnLoaded.
-	onStep  func(m coordinator.ShardCallContext) // For tests to look in.
-	loaded  []coordinator.TimerUpdate            // Effects of OnLoaded.
-	fired   func(key any, now time.Time)         // Told of timers.
+	values  map[string]string                    // Rebuilt from the log.
+	pending map[int64]map[string]string          // The writes of open transactions; rebuilt from the log.
+	sleeper map[any]coordinator.RequestID        // The waiting sleep inputs; only in memory.
+	told    []int64                              // The offsets that OnCommitted received.
+	owed    []any                                // The messages that OnLoaded sends.
+	onStep  func(m coordinator.ShardCallContext) // Called at the start of each step, if set.
+	loaded  []coordinator.TimerUpdate            // The timers that OnLoaded sets.
+	fired   func(key any, now time.Time)         // Called when a timer fires, if set.
 }
 
 func newToy() *toy {
@@ -36,20 +35,20 @@ func newToy() *toy {
 	}
 }
 
-// The inputs of a toy.
+// These types are the inputs of the key-value test shard.
 type (
 	put   struct{ key, value string } // Answered with the value.
 	get   struct{ key string }        // Answered with the value.
-	sleep struct {                    // Answered with "awake" after d, unless woken.
+	sleep struct {                    // Answered with "awake" after d, unless it is canceled or replaced.
 		key any
 		d   time.Duration
 	}
-	cancel struct{ key any }                      // Cancels the timer of a sleeper.
+	cancel struct{ key any }                      // Cancels the timer of a sleep input.
 	boom   struct{}                               // Panics.
-	reply  struct{ to coordinator.RequestID }     // Answers a ticket of somebody else.
-	block  struct{ until, entered chan struct{} } // Holds the shard.
-	notify struct{ key, value string }            // As put, and sends the value.
-	within struct {                               // As put, in a transaction.
+	reply  struct{ to coordinator.RequestID }     // Replies to the given request ID instead of its own.
+	block  struct{ until, entered chan struct{} } // Closes entered, then blocks the shard until the channel until is closed.
+	notify struct{ key, value string }            // Like put, but also sends the value as a message.
+	within struct {                               // Like put, but in a transaction.
 		key, value string
 		producerID int64
 	}
@@ -138,15 +137,15 @@ func (s *toy) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
 
 func (s *toy) OnCommitted(committed int64) { s.told = append(s.told, committed) }
 
-// rig is a runtime with toys for shards.
+// rig is a coordinator runtime with key-value test shards, together with the log of partition 0.
 type rig struct {
 	t    *testing.T
 	rt   *coordinator.Runtime
-	log  *coordtest.Log // That of partition 0.
+	log  *coordtest.Log // The log of partition 0.
 	mu   sync.Mutex     // Guards toys while several shards load.
-	toys []*toy         // Every toy made, in order.
-	prep func(*toy)     // Called on every toy made.
-	sent []string       // What was delivered, by whom and when.
+	toys []*toy         // All shards, in the order of creation.
+	prep func(*toy)     // Called with each new shard, if set.
+	sent []string       // The delivered messages, as "PARTITION/EPOCH MESSAGE".
 }
 
 func newRig(t *testing.T) *rig {
@@ -174,7 +173,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// elect makes the runtime the leader of partition 0 in epoch 1, and waits.
+// elect makes the runtime the leader of partition 0 in epoch 1, and waits until the shard is loaded.
 func (r *rig) elect() *rig {
 	r.rt.BecomeLeader(0, 1, r.log)
 	r.ready()
@@ -188,10 +187,10 @@ func (r *rig) ready() {
 	}
 }
 
-// toy is the newest toy.
+// toy returns the most recently created shard.
 func (r *rig) toy() *toy { return r.toys[len(r.toys)-1] }
 
-// ask asks and wants an answer without an error.
+// ask submits an input to partition 0 and returns the reply. It fails the test on an error.
 func (r *rig) ask(in any) any {
 	r.t.Helper()
 	body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in)
@@ -201,7 +200,7 @@ func (r *rig) ask(in any) any {
 	return body
 }
 
-// fails asks and wants an error.
+// fails submits an input to partition 0 and checks that the error matches want.
 func (r *rig) fails(in any, want error) {
 	r.t.Helper()
 	if body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in); !errors.Is(err, want) {
@@ -209,8 +208,8 @@ func (r *rig) fails(in any, want error) {
 	}
 }
 
-// atWork leaves the shard in the middle of a step until release, with a second
-// input behind it.
+// atWork submits an input that blocks the shard in the middle of a step, and queues a second input.
+// The shard stays blocked until release is called.
 func (r *rig) atWork() (first, second *result, release func()) {
 	hold := block{make(chan struct{}), make(chan struct{})}
 	first = r.begin(r.t.Context(), hold)
@@ -220,14 +219,15 @@ func (r *rig) atWork() (first, second *result, release func()) {
 	return first, second, func() { close(hold.until) }
 }
 
-// result is what an SubmitAndWait in the background came to.
+// result is the outcome of a SubmitAndWait call that runs in the background.
 type result struct {
 	done bool
 	body any
 	err  error
 }
 
-// begin asks in the background. Read the result after synctest.Wait.
+// begin submits an input to partition 0 in the background. Call synctest.Wait before you read the
+// result.
 func (r *rig) begin(ctx context.Context, in any) *result {
 	res := new(result)
 	go func() {

@@ -50,7 +50,8 @@ func TestRegistrationErrors(t *testing.T) {
 	}
 }
 
-// TestRegistrationTwice: the same incarnation keeps its epoch, and is not fenced.
+// TestRegistrationTwice checks that a broker keeps its epoch and stays unfenced if it registers again
+// with the same incarnation ID.
 func TestRegistrationTwice(t *testing.T) {
 	c := newCluster(t, 1)
 	resp := ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1))
@@ -62,7 +63,8 @@ func TestRegistrationTwice(t *testing.T) {
 	}
 }
 
-// TestBrokerEpochIsOffset: an epoch is the offset at which it was decided.
+// TestBrokerEpochIsOffset checks that a broker's epoch is the offset of its registration record, and
+// that a new broker starts fenced.
 func TestBrokerEpochIsOffset(t *testing.T) {
 	c := newCluster(t, 0)
 	end := c.Log.LogEndOffset()
@@ -74,8 +76,9 @@ func TestBrokerEpochIsOffset(t *testing.T) {
 	}
 }
 
-// TestLocalBrokerRegistersAtOnce: after kill -9 of a node that is broker and
-// controller, the session of its own last incarnation still runs.
+// TestLocalBrokerRegistersAtOnce checks that the broker in the controller's own process can register
+// while the session of its previous incarnation is still active. This happens after kill -9 of a
+// combined node. All other duplicate registrations must be rejected.
 func TestLocalBrokerRegistersAtOnce(t *testing.T) {
 	for name, tc := range map[string]struct {
 		id    int32
@@ -97,7 +100,8 @@ func TestLocalBrokerRegistersAtOnce(t *testing.T) {
 	}
 }
 
-// TestUnfencing: a broker serves once it has seen its own registration.
+// TestUnfencing checks that a broker is unfenced only after it has read its own registration record
+// from the metadata log.
 func TestUnfencing(t *testing.T) {
 	c := newCluster(t, 0)
 	c.epochs[1] = ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1)).BrokerEpoch
@@ -122,8 +126,8 @@ func TestUnfencing(t *testing.T) {
 	}
 }
 
-// TestSessionExpires: without heartbeats a broker is fenced after its session, to
-// the moment, and its leaderships move.
+// TestSessionExpires checks that a broker without heartbeats is fenced when its session expires, and
+// that its partitions get new leaders.
 func TestSessionExpires(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(newTopic("t", 4, 2))
@@ -143,7 +147,7 @@ func TestSessionExpires(t *testing.T) {
 			t.Errorf("partition %+v", p)
 		}
 	}
-	c.beat(2) // It is back: unfenced, but not in the ISR before it has caught up.
+	c.beat(2) // Broker 2 is unfenced again, but joins the ISR only after it has caught up.
 	if p := c.partition("t", 0); p.Leader != 1 || len(p.ISR) != 1 {
 		t.Errorf("partition %+v", p)
 	}
@@ -161,7 +165,8 @@ func TestSessionHoldsOutItsTime(t *testing.T) {
 	}
 }
 
-// TestFailoverGivesFullSessions: the time without a controller is no broker's fault.
+// TestFailoverGivesFullSessions checks that a new controller gives each broker a full session
+// timeout, because brokers cannot send heartbeats while there is no controller.
 func TestFailoverGivesFullSessions(t *testing.T) {
 	c := newCluster(t, 1)
 	c.AdvanceClock(8 * time.Second)
@@ -176,8 +181,8 @@ func TestFailoverGivesFullSessions(t *testing.T) {
 	}
 }
 
-// TestControlledShutdown: leaderships move, then the broker may stop once the others
-// have seen that.
+// TestControlledShutdown checks that the controller first moves the leaderships away from a stopping
+// broker. The broker may shut down only after the other brokers have read those changes.
 func TestControlledShutdown(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(newTopic("t", 4, 2))
@@ -206,9 +211,9 @@ func TestControlledShutdown(t *testing.T) {
 	}
 }
 
-// TestLastBrokerStopsAndComesBack is one node's life: its partitions have no leader
-// while it is away, and itself again when it is back. The records of the shutdown
-// are those that Apache Kafka 4.2.2 wrote.
+// TestLastBrokerStopsAndComesBack checks that the partitions of a single-broker cluster have no
+// leader while the broker is down, and that the broker leads them again after a restart. The expected
+// state after the shutdown matches the records that Apache Kafka 4.2.2 wrote.
 func TestLastBrokerStopsAndComesBack(t *testing.T) {
 	for name, tc := range map[string]struct {
 		clean      bool
@@ -266,7 +271,8 @@ func TestUnregister(t *testing.T) {
 	}
 }
 
-// TestDirectoryFails: replicas in a failed directory leave their ISRs.
+// TestDirectoryFails checks that a replica leaves the ISR when its broker reports its log directory
+// as offline.
 func TestDirectoryFails(t *testing.T) {
 	c := newCluster(t, 1)
 	req := registration(2, 1)

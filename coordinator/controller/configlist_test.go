@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The cases follow ConfigurationControlManager.incrementalAlterConfigResource in Kafka.
+// TestApplyToList checks the APPEND and SUBTRACT operations on list configs. The expected results
+// follow Kafka's ConfigurationControlManager.incrementalAlterConfigResource.
 func TestApplyToList(t *testing.T) {
 	const add, subtract = kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract
 	for name, tc := range map[string]struct {

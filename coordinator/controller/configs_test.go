@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// edit is one change in a request: its operation is 0 SET, 1 DELETE, 2 APPEND, 3
-// SUBTRACT, as on the wire. A value of "<null>" is null.
+// edit is one change in an IncrementalAlterConfigs request. op has the values of the wire protocol: 0
+// is SET, 1 is DELETE, 2 is APPEND, 3 is SUBTRACT. The value "<null>" stands for null.
 type edit struct {
 	key   string
 	op    kmsg.IncrementalAlterConfigOp
@@ -33,14 +33,15 @@ func editRequest(kind ConfigResourceType, name string, edits ...edit) *kmsg.Incr
 	return req
 }
 
-// edit changes the settings of a resource and returns how that ended.
+// edit sends an IncrementalAlterConfigs request for one resource and returns the error code and
+// message.
 func (c *cluster) edit(kind ConfigResourceType, name string, edits ...edit) refusal {
 	c.t.Helper()
 	r := ask[*kmsg.IncrementalAlterConfigsResponse](c, editRequest(kind, name, edits...)).Resources[0]
 	return refusal{r.ErrorCode, text(r.ErrorMessage)}
 }
 
-// TestIncrementalAlterConfigsErrors holds codes and messages to those of Apache
+// TestIncrementalAlterConfigsErrors checks that the error codes and messages equal those of Apache
 // Kafka 4.2.2.
 func TestIncrementalAlterConfigsErrors(t *testing.T) {
 	const topic = "golden.one"
@@ -92,7 +93,8 @@ func TestIncrementalAlterConfigsErrors(t *testing.T) {
 	}
 }
 
-// TestAppendAndSubtract is A09: lists change by their items, numbers do not.
+// TestAppendAndSubtract checks that APPEND and SUBTRACT add and remove single items of a list config
+// (case A09 in docs/reports/0004-cases.md).
 func TestAppendAndSubtract(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("t", 1, 1, "cleanup.policy=compact"))
@@ -105,7 +107,7 @@ func TestAppendAndSubtract(t *testing.T) {
 		{edit{"cleanup.policy", 3, "delete"}, "compact"},
 		{edit{"cleanup.policy", 3, "delete"}, "compact"},
 		{edit{"cleanup.policy", 1, "<null>"}, ""},
-		{edit{"cleanup.policy", 2, "compact"}, "delete,compact"}, // The default comes first.
+		{edit{"cleanup.policy", 2, "compact"}, "delete,compact"}, // APPEND starts from the default value.
 	} {
 		if got := c.edit(KindTopic, "t", step.edit); got.Code != 0 {
 			t.Fatalf("%+v: %v", step.edit, got)
@@ -116,8 +118,8 @@ func TestAppendAndSubtract(t *testing.T) {
 	}
 }
 
-// TestAlterIsAllOrNothing: one bad setting keeps a resource as it was, and another
-// resource of the request changes.
+// TestAlterIsAllOrNothing checks that one invalid config leaves its whole resource unchanged, while
+// other resources in the same request still change.
 func TestAlterIsAllOrNothing(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("a", 1, 1), newTopic("b", 1, 1))
@@ -144,7 +146,8 @@ func TestResourceTwice(t *testing.T) {
 	}
 }
 
-// TestAlterConfigsReplaces: the old request takes back what it does not name.
+// TestAlterConfigsReplaces checks that the non-incremental AlterConfigs request removes all configs
+// of the resource that it does not name.
 func TestAlterConfigsReplaces(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("t", 1, 1, "retention.ms=5", "segment.bytes=1048576"))
@@ -188,7 +191,8 @@ func TestAlterConfigsReplaces(t *testing.T) {
 	}
 }
 
-// TestBrokerConfigs: a broker's setting is written even if it stays the same.
+// TestBrokerConfigs checks that setting a broker config writes a record even if the value does not
+// change.
 func TestBrokerConfigs(t *testing.T) {
 	c := newCluster(t, 1)
 	for range 2 {
@@ -205,7 +209,8 @@ func TestBrokerConfigs(t *testing.T) {
 	}
 }
 
-// TestMinISRChangeForgetsELR: the eligible leaders were found with another bound.
+// TestMinISRChangeForgetsELR checks that a change of min.insync.replicas clears the eligible leader
+// replicas (ELR), because they were determined with the old value.
 func TestMinISRChangeForgetsELR(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(newTopic("t", 1, 2, "min.insync.replicas=2"))
@@ -222,7 +227,8 @@ func TestMinISRChangeForgetsELR(t *testing.T) {
 	}
 }
 
-// TestUpdateFeaturesErrors holds messages to those of Apache Kafka 4.2.2.
+// TestUpdateFeatures checks that the error codes and messages of UpdateFeatures match those of Apache
+// Kafka 4.2.2, and that only a successful request changes the feature level.
 func TestUpdateFeatures(t *testing.T) {
 	const failed = "The update failed for all features since the following feature had an error: "
 	for name, tc := range map[string]struct {

@@ -8,14 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// refusals is a topic in the answer: its code and message.
+// refusal is the error code and message in a response. The code 0 means success.
 type refusal struct {
 	Code    int16
 	Message string
 }
 
-// TestCreateTopicsErrors holds codes and messages to those that Apache Kafka 4.2.2
-// answered to the same requests, with one broker whose id is 1.
+// TestCreateTopicsErrors checks that the error codes and messages equal those that Apache Kafka 4.2.2
+// returned for the same requests. That cluster had one broker, with ID 1.
 func TestCreateTopicsErrors(t *testing.T) {
 	ones := map[int32][]int32{0: {1}, 1: {1}, 2: {1}}
 	for name, tc := range map[string]struct {
@@ -81,7 +81,8 @@ func TestCreateTopicsAssignmentAndCounts(t *testing.T) {
 	}
 }
 
-// TestCreateTopicsDuplicates: a topic named twice is answered once, last.
+// TestCreateTopicsDuplicates checks that a topic that appears twice in a request gets one error
+// entry, at the end of the response.
 func TestCreateTopicsDuplicates(t *testing.T) {
 	c := newCluster(t, 1)
 	resp := ask[*kmsg.CreateTopicsResponse](c, createRequest(newTopic("dup", 1, 1), newTopic("ok", 1, 1), newTopic("dup", 1, 1)))
@@ -94,8 +95,9 @@ func TestCreateTopicsDuplicates(t *testing.T) {
 	}
 }
 
-// TestCreateTopicsDefaults: -1 and -1 are the broker's defaults (A05), and the
-// answer tells them.
+// TestCreateTopicsDefaults checks that a partition count and a replication factor of -1 select the
+// broker's defaults, and that the response shows the actual values (case A05 in
+// docs/reports/0004-cases.md).
 func TestCreateTopicsDefaults(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) { cfg.NumPartitions, cfg.ReplicationFactor = 4, 2 })
 	resp := ask[*kmsg.CreateTopicsResponse](c, createRequest(newTopic("t", -1, -1, "retention.ms=5")))
@@ -152,8 +154,8 @@ func TestCreateTopicsValidateOnly(t *testing.T) {
 	}
 }
 
-// TestTopicIDs draws many ids: they are UUIDs of version 4, and no text of one
-// begins with a dash.
+// TestTopicIDs checks that generated topic IDs are unique UUIDs of version 4, and that their base64
+// form never begins with a dash.
 func TestTopicIDs(t *testing.T) {
 	c := newCluster(t, 1)
 	seen := map[[16]byte]bool{}
@@ -182,7 +184,8 @@ func uniqueNames(topics []kmsg.CreateTopicsRequestTopic) []kmsg.CreateTopicsRequ
 	return out
 }
 
-// TestDeleteTopics compares with Apache Kafka 4.2.2, which shuffles its answers.
+// TestDeleteTopics checks that the error codes and messages equal those of Apache Kafka 4.2.2. The
+// expected order is this controller's own, because Kafka shuffles the entries of its response.
 func TestDeleteTopics(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("a", 2, 1, "retention.ms=5"), newTopic("b", 1, 1), newTopic("c", 1, 1))
@@ -206,7 +209,7 @@ func TestDeleteTopics(t *testing.T) {
 	add(nil, [16]byte{3})
 	add(new("a"), none)
 	add(nil, b.ID)
-	add(nil, third.ID) // Named by its name as well.
+	add(nil, third.ID) // The next entry names the same topic.
 	add(new("c"), none)
 	resp := ask[*kmsg.DeleteTopicsResponse](c, req)
 	var got []refusal
@@ -252,7 +255,8 @@ func TestDeleteTopicsDisabled(t *testing.T) {
 	}
 }
 
-// A topic's name becomes part of a directory's name.
+// TestTopicNameCannotBeAPath checks that topic names that look like file paths are rejected, because
+// a topic's name becomes part of a directory name.
 func TestTopicNameCannotBeAPath(t *testing.T) {
 	for _, name := range []string{".", "..", "../a", "/a", `..\a`, "c:a", "a\x00"} {
 		if CheckTopicName(name) == "" {

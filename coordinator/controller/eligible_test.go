@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// A broker deletes a replica that moved away. If the replica stayed eligible and later moved back,
-// it could be elected with an empty log.
+// TestRemovedReplicaIsNotEligible checks that a replica that a reassignment removes does not become
+// an eligible leader replica (ELR). Its broker deletes the log. If the replica stayed eligible and
+// later moved back, it could be elected with an empty log.
 func TestRemovedReplicaIsNotEligible(t *testing.T) {
 	p := &Partition{Replicas: []int32{3, 1}, Adding: []int32{3}, Removing: []int32{1}, ISR: []int32{1}, Leader: 1}
 	c := &partitionChange{

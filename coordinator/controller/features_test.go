@@ -22,8 +22,8 @@ func (c *cluster) feature(name string, level int16, kind int8, adjust ...func(*k
 	return refusal{resp.ErrorCode, text(resp.ErrorMessage)}
 }
 
-// TestBootstrapLevels: what a new cluster finalizes follows from its
-// metadata.version, as Kafka's formatter has it.
+// TestBootstrapLevels checks that the initial feature levels of a new cluster follow from its
+// metadata.version, as they do with "kafka-storage format".
 func TestBootstrapLevels(t *testing.T) {
 	for level, want := range map[metadata.VersionLevel]string{
 		21: "metadata.version=21",
@@ -47,8 +47,8 @@ func TestBootstrapLevels(t *testing.T) {
 	}
 }
 
-// TestELRBegins: going over to eligible leaders makes the ISR bound the same for
-// all brokers first.
+// TestELRBegins checks that enabling eligible leader replicas (ELR) sets min.insync.replicas for the
+// whole cluster and removes the values of single brokers.
 func TestELRBegins(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) {
 		cfg.Bootstrap = slices.DeleteFunc(BootstrapRecords(metadata.Level42IV1), func(r metadata.Record) bool {
@@ -76,7 +76,8 @@ func TestELRBegins(t *testing.T) {
 	}
 }
 
-// TestWithoutELR: the last member of an ISR stays in it, fenced or not.
+// TestWithoutELR checks that the last member of an ISR stays in the ISR when it is fenced, if
+// eligible leader replicas (ELR) are disabled. Only that replica may become the leader again.
 func TestWithoutELR(t *testing.T) {
 	c := newCluster(t, 2)
 	if got := c.feature(metadata.FeatureELR, 0, safeDowngrade); got.Code != 0 {
@@ -141,8 +142,9 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 	})
 }
 
-// TestUpdateFeaturesIsAllOrNothing, and validating changes nothing. Version 1
-// answers each feature.
+// TestUpdateFeaturesIsAllOrNothing checks that a request writes no records if one of its features is
+// invalid or if it has ValidateOnly set. It also checks that a version 0 response has a result for
+// each feature.
 func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 	c := newCluster(t, 1)
 	end := c.Log.LogEndOffset()
@@ -161,7 +163,8 @@ func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 	}
 }
 
-// TestELRNeedsItsLevel: a feature that depends on another is refused without it.
+// TestELRNeedsItsLevel checks that eligible leader replicas (ELR) cannot be enabled while
+// metadata.version is below 23.
 func TestELRNeedsItsLevel(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Bootstrap = BootstrapRecords(22) })
 	got := c.feature(metadata.FeatureELR, 1, upgrade)

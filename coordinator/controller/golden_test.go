@@ -18,8 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// kafkaLog reads the metadata log of Apache Kafka 4.2.2 that protocol/metadata's
-// golden test explains.
+// kafkaLog returns the offsets and records of a metadata log that Apache Kafka 4.2.2 wrote. The
+// golden test of package protocol/metadata describes this log.
 func kafkaLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 	t.Helper()
 	f, err := os.Open("../../protocol/metadata/testdata/kafka-4.2.2-log.txt")
@@ -46,7 +46,7 @@ func kafkaLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 	return offsets, records
 }
 
-// TestKafkaLog replays a log that Kafka wrote, and looks at what it says.
+// TestKafkaLog replays a metadata log that Kafka wrote, and checks the resulting image.
 func TestKafkaLog(t *testing.T) {
 	offsets, records := kafkaLog(t)
 	r := NewImageBuilder(testCluster, nil)
@@ -73,7 +73,8 @@ func TestKafkaLog(t *testing.T) {
 	if e, has := b.Endpoint("PLAINTEXT"); !ok || !b.Fenced || b.Epoch != 129 || !has || e.Port != 19192 {
 		t.Errorf("broker %+v", b)
 	}
-	// The broker was stopped when the log was taken: no leader, but an eligible one.
+	// The broker was stopped before the log was copied. The partition therefore has no leader, but
+	// has an eligible leader replica.
 	if p, _ := im.Partition("second-topic", 1); p.Leader != -1 || !cmp.Equal(p.ELR, []int32{1}) || !cmp.Equal(p.LastKnownELR, []int32{1}) {
 		t.Errorf("partition %+v", p)
 	}
@@ -88,7 +89,8 @@ func TestKafkaLog(t *testing.T) {
 	}
 }
 
-// TestKafkaLogIsTakenOver: a controller that loads Kafka's log goes on from there.
+// TestKafkaLogIsTakenOver checks that a controller can load a metadata log that Kafka wrote, and
+// appends no records when it starts.
 func TestKafkaLogIsTakenOver(t *testing.T) {
 	offsets, records := kafkaLog(t)
 	s := New(Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}})
@@ -102,10 +104,11 @@ func TestKafkaLogIsTakenOver(t *testing.T) {
 	}
 }
 
-// told is a record without what chance and place decide: ids, epochs, addresses.
+// told formats metadata records so that the logs of two clusters can be compared. It replaces or
+// omits the values that differ between clusters, such as IDs, broker epochs and addresses.
 type told struct {
-	topics map[[16]byte]string // Names the topics in the order in which they were made.
-	epochs map[int64]int       // Numbers the brokers' epochs in theirs.
+	topics map[[16]byte]string // Placeholders for topic IDs, in order of appearance.
+	epochs map[int64]int       // Placeholders for broker epochs, in order of appearance.
 }
 
 func (n *told) topic(id [16]byte) string {
@@ -122,8 +125,7 @@ func (n *told) epoch(epoch int64) int {
 	return n.epochs[epoch]
 }
 
-// line prints a record; "" for kinds that this controller does not write, or not
-// yet.
+// line formats a record as one line. It returns "" for the record types that the comparison ignores.
 func (n *told) line(r metadata.Record) string {
 	switch r := r.(type) {
 	case *metadata.TopicRecord:
@@ -153,8 +155,8 @@ func (n *told) line(r metadata.Record) string {
 	return ""
 }
 
-// story tells a log. Settings of one request are in an order that means nothing
-// (Kafka's is that of a hash): they are sorted.
+// story formats a metadata log as one line for each record, so that two logs can be compared. It
+// sorts consecutive config records, because Kafka writes them in the order of a hash map.
 func story(t *testing.T, records []coordinator.Record) []string {
 	t.Helper()
 	n := told{map[[16]byte]string{}, map[int64]int{}}
@@ -180,8 +182,8 @@ func story(t *testing.T, records []coordinator.Record) []string {
 	return lines
 }
 
-// TestSameRecordsAsKafka asks what Apache Kafka 4.2.2 was asked when it wrote the
-// golden log, and compares what was written, record by record.
+// TestSameRecordsAsKafka checks that the controller writes the same records as Apache Kafka 4.2.2. It
+// repeats the requests that produced Kafka's golden log, and compares the two logs record by record.
 func TestSameRecordsAsKafka(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("golden.one", 3, 1, "cleanup.policy=compact", "min.insync.replicas=1", "retention.ms=1000000"))

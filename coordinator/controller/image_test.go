@@ -34,7 +34,7 @@ func (c *cluster) delete(name string) {
 	}
 }
 
-// TestDelta: an image says what differs from the one before.
+// TestDelta checks that each image reports how it differs from the previous image.
 func TestDelta(t *testing.T) {
 	c := newCluster(t, 2)
 	if d := c.images[0].DeltaFromPreviousImage(); !d.Full || d.Since != -1 {
@@ -64,8 +64,8 @@ func TestDelta(t *testing.T) {
 	}
 }
 
-// TestOnlyCommittedIsPublished: an image never shows what could still be lost, and
-// what was published never changes.
+// TestOnlyCommittedIsPublished checks that an image contains only committed records, and that an
+// image never changes after it is published.
 func TestOnlyCommittedIsPublished(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("a", 1, 1))
@@ -81,7 +81,7 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 		t.Fatalf("%d images were published of what is not committed", len(c.images)-before)
 	}
 	c.Log.CommitUpTo(first)
-	c.SubmitAndGetReply(ClientRequest{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
+	c.SubmitAndGetReply(ClientRequest{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Any request makes the shard notice the commit.
 	if im := c.image(); len(c.images) != before+1 || im.Offset != first || im.TopicCount() != 2 || im.ResourceConfig(KindTopic, "a") != nil {
 		t.Errorf("%d images, the last at %d with %d topics", len(c.images)-before, im.Offset, im.TopicCount())
 	}
@@ -98,7 +98,8 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	}
 }
 
-// TestTransactionIsHidden: no image shows a part of a metadata transaction.
+// TestTransactionIsHidden checks that no image shows the records of an open or aborted metadata
+// transaction.
 func TestTransactionIsHidden(t *testing.T) {
 	r := NewImageBuilder(testCluster, nil)
 	var offset int64
@@ -135,7 +136,8 @@ func TestTransactionIsHidden(t *testing.T) {
 	}
 }
 
-// TestOpenTransactionIsAborted: a successor ends what its predecessor left open.
+// TestOpenTransactionIsAborted checks that a new controller aborts a metadata transaction that the
+// previous controller left open.
 func TestOpenTransactionIsAborted(t *testing.T) {
 	s := New(Config{ClusterID: testCluster, Schema: KafkaConfigSchema{}})
 	for i, rec := range []metadata.Record{
@@ -157,8 +159,8 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 	}
 }
 
-// TestReplayRefuses: a log that contradicts itself, or that is from the future, is
-// not followed.
+// TestReplayRefuses checks that Replay returns an error for a record that contradicts the earlier
+// records, or that needs a newer version of the controller.
 func TestReplayRefuses(t *testing.T) {
 	id := [16]byte{1}
 	change := metadata.NewPartitionChangeRecord(id, 1)
@@ -195,7 +197,8 @@ func TestReplayRefuses(t *testing.T) {
 	}
 }
 
-// big makes an image of many partitions: topics of 100.
+// big returns a cluster with three brokers and the given number of partitions, in topics of 100
+// partitions each.
 func big(b *testing.B, partitions int) *cluster {
 	c := newCluster(b, 3)
 	for i := 0; i < partitions; i += 1000 {
@@ -209,8 +212,8 @@ func big(b *testing.B, partitions int) *cluster {
 	return c
 }
 
-// BenchmarkCreateTopic creates one topic, and publishes its image, in clusters of
-// two sizes: the larger one must not take longer in proportion.
+// BenchmarkCreateTopic measures creating one topic and publishing the new image, in a small and in a
+// large cluster. The time should not grow in proportion to the size of the cluster.
 func BenchmarkCreateTopic(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprintf("partitions=%d", n), func(b *testing.B) {
@@ -223,7 +226,7 @@ func BenchmarkCreateTopic(b *testing.B) {
 	}
 }
 
-// BenchmarkImage takes an image of 100,000 partitions.
+// BenchmarkImage measures building an image of a cluster with 100,000 partitions.
 func BenchmarkImage(b *testing.B) {
 	s := big(b, 100_000).shard()
 	b.ReportAllocs()
@@ -232,8 +235,8 @@ func BenchmarkImage(b *testing.B) {
 	}
 }
 
-// BenchmarkFollow looks at 100,000 partitions for those that a broker leads: what
-// each heartbeat of a broker in controlled shutdown costs.
+// BenchmarkFollow measures searching 100,000 partitions for one that a given broker leads. The
+// controller does this for each heartbeat of a broker in controlled shutdown.
 func BenchmarkFollow(b *testing.B) {
 	s := big(b, 100_000).shard()
 	for b.Loop() {
@@ -261,8 +264,8 @@ func BenchmarkReplay(b *testing.B) {
 	}
 }
 
-// TestImagesAreReadWhileOthersAreMade: readers need no lock. (It is the race
-// detector that would fail it.)
+// TestImagesAreReadWhileOthersAreMade checks that goroutines can read images without a lock while the
+// controller builds new ones. It relies on the race detector.
 func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 	var latest atomic.Pointer[Image]
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Publish = func(im *Image) { latest.Store(im) } })
@@ -303,8 +306,9 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 	readers.Wait()
 }
 
-// TestNewFromReplica: a shard that begins with what a ImageBuilder knows, at any offset, is the
-// shard that has read the whole log, and shares nothing with the replica that either changes.
+// TestNewFromReplica checks that a shard can start from the state of an ImageBuilder at any offset,
+// and then reaches the same state as a shard that has replayed the whole log. The shard and the
+// ImageBuilder must not share mutable state.
 func TestNewFromReplica(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(newTopic("a", 3, 3, "retention.ms=5"), newTopic("b", 1, 1))

@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// propose sends an AlterPartition of partition 0 of topic t from a broker.
+// propose sends an AlterPartition request from the given broker, which proposes isr for partition 0
+// of the topic "t".
 func (c *cluster) propose(broker int32, isr []int32, adjust ...func(*kmsg.AlterPartitionRequestTopicPartition)) kmsg.AlterPartitionResponseTopicPartition {
 	c.t.Helper()
 	topic, _ := c.image().Topic("t")
@@ -30,8 +31,9 @@ func (c *cluster) propose(broker int32, isr []int32, adjust ...func(*kmsg.AlterP
 	return ask[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0]
 }
 
-// TestAlterPartitionChecks goes through the checks in their order: each case fails
-// all later ones too, where that is possible.
+// TestAlterPartitionChecks checks the order in which AlterPartition validates a request. Where
+// possible, the request of each case also violates all later rules, so the error code shows which
+// rule came first.
 func TestAlterPartitionChecks(t *testing.T) {
 	type part = kmsg.AlterPartitionRequestTopicPartition
 	for name, tc := range map[string]struct {
@@ -95,8 +97,9 @@ func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 	}
 }
 
-// TestELRKeepsCleanLeaders: a replica that left the ISR while it was below
-// min.insync.replicas has all acknowledged records, so it may lead again without loss.
+// TestELRKeepsCleanLeaders checks that a replica becomes an eligible leader replica (ELR) if the ISR
+// is smaller than min.insync.replicas after the replica has left it. Such a replica has all
+// acknowledged records, so it can become the leader without data loss.
 func TestELRKeepsCleanLeaders(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))
@@ -123,8 +126,9 @@ func TestELRKeepsCleanLeaders(t *testing.T) {
 	check("3 has caught up", 2, []int32{2, 3}, nil, nil)
 }
 
-// TestUncleanElection: where a topic allows it, a replica that lags leads rather
-// than none, on its own and marked as recovering.
+// TestUncleanElection checks that an out-of-sync replica becomes the leader of a leaderless partition
+// if the topic allows unclean elections. The new leader must be the only member of the ISR, and must
+// be marked as recovering.
 func TestUncleanElection(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
@@ -139,7 +143,7 @@ func TestUncleanElection(t *testing.T) {
 		t.Errorf("preferred election: error %d, want 80", got)
 	}
 	c.edit(KindTopic, "t", edit{"unclean.leader.election.enable", 0, "true"})
-	for range 200 { // The timer's turn comes within 5 minutes.
+	for range 200 { // The periodic unclean election runs within 5 minutes.
 		c.AdvanceClock(2 * time.Second)
 		c.beat(2)
 	}
@@ -196,7 +200,8 @@ func TestElectLeaders(t *testing.T) {
 	}
 }
 
-// TestBalance: leadership goes back to the preferred replica by itself.
+// TestBalance checks that the controller periodically moves the leadership back to the preferred
+// replica.
 func TestBalance(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))

@@ -24,8 +24,9 @@ func (c *cluster) leading(id int32) int {
 	return n
 }
 
-// TestManyPartitions is one node's life with more partitions than the log takes
-// changes at once: whatever happens to the broker happens in several steps, and ends.
+// TestManyPartitions checks a broker with more partitions than one batch of metadata records can
+// change. Shutdown, registration, fencing and unfencing must each complete in several batches of at
+// most maxRecords records.
 func TestManyPartitions(t *testing.T) {
 	const partitions = 12_000
 	c := newCluster(t, 1)
@@ -104,8 +105,8 @@ func TestManyPartitions(t *testing.T) {
 	}
 }
 
-// TestRegistrationOvertaken: of two incarnations that register at once, the later
-// one is it, and the other is told.
+// TestRegistrationOvertaken checks that the later registration wins if two incarnations of a broker
+// register at the same time. The earlier one must get DUPLICATE_BROKER_REGISTRATION.
 func TestRegistrationOvertaken(t *testing.T) {
 	c := newCluster(t, 1)
 	for i := range 3 {

@@ -23,8 +23,8 @@ func (c *cluster) grow(topic string, count int32, assignment ...[]int32) refusal
 	return refusal{r.ErrorCode, text(r.ErrorMessage)}
 }
 
-// TestCreatePartitionsErrors holds codes and messages to those of Apache Kafka
-// 4.2.2: a topic of 5 partitions on broker 1.
+// TestCreatePartitionsErrors checks that the error codes and messages equal those of Apache Kafka
+// 4.2.2, for a topic with 5 partitions on broker 1.
 func TestCreatePartitionsErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
 		count      int32
@@ -55,8 +55,9 @@ func TestCreatePartitionsErrors(t *testing.T) {
 	}
 }
 
-// TestCreatePartitions: the count is how many there shall be (A01), and their ids go
-// on where they ended (A03).
+// TestCreatePartitions checks that the count in the request is the new total number of partitions,
+// and that the new partition IDs follow the existing ones without gaps (cases A01 and A03 in
+// docs/reports/0004-cases.md).
 func TestCreatePartitions(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(newTopic("t", 2, 2))

@@ -14,15 +14,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// op is one thing that happens to a random cluster. What its numbers mean depends
-// on the kind; all of them are taken modulo what there is.
+// op is one random operation on a test cluster. The meaning of a, b and c depends on kind. Most
+// operations use them modulo the number of choices, for example to select a topic.
 type op struct {
 	kind    string
 	a, b, c int
 	flag    bool
 }
 
-// opKinds lists the kinds, the frequent ones more than once.
+// opKinds lists the kinds of operations. A kind that is listed several times is chosen more often.
 var opKinds = []string{
 	"create", "create", "delete", "grow", "set", "set", "register", "register", "beat", "beat", "beat",
 	"fence", "stop", "propose", "propose", "propose", "elect", "reassign", "cancel", "ids", "feature",
@@ -36,7 +36,7 @@ func drawOps(t *rapid.T) []op {
 	}), 5, 60).Draw(t, "ops")
 }
 
-// world plays operations on a cluster, and checks what must always hold.
+// world applies random operations to a test cluster and checks the invariants.
 type world struct {
 	*cluster
 	fail   func(format string, args ...any)
@@ -53,7 +53,8 @@ func newWorld(t testing.TB, fail func(string, ...any)) *world {
 	}
 }
 
-// topic picks one of the topics there are.
+// topic returns the existing topic with the index n, modulo the number of topics. It returns false if
+// there are no topics.
 func (w *world) topic(n int) (*Topic, bool) {
 	all := w.shard().topics.Values()
 	if len(all) == 0 {
@@ -91,8 +92,8 @@ func (w *world) play(o op) {
 	}
 }
 
-// request makes the request of an operation; nil if there is nothing it could be
-// about.
+// request builds the request for an operation. It returns nil if the operation is skipped, for
+// example because no topic or broker exists.
 func (w *world) request(o op) kmsg.Request {
 	switch o.kind {
 	case "create":
@@ -144,7 +145,7 @@ func (w *world) brokerRequest(o op) kmsg.Request {
 	}
 	if o.kind == "unregister" {
 		if o.b%4 != 0 {
-			return nil // Rare, or nothing else would happen.
+			return nil // Unregister rarely, so that brokers remain for the other operations.
 		}
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = b.ID
@@ -197,7 +198,8 @@ func (w *world) topicRequest(o op) kmsg.Request {
 	return req
 }
 
-// proposal is a leader's, of some of its replicas.
+// proposal builds an AlterPartition request from the leader of p. The proposed ISR has the leader and
+// a subset of the other replicas, which o selects.
 func (w *world) proposal(t *Topic, p *Partition, o op) kmsg.Request {
 	rp := kmsg.NewAlterPartitionRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = p.ID, p.LeaderEpoch, p.PartitionEpoch
@@ -212,7 +214,7 @@ func (w *world) proposal(t *Topic, p *Partition, o op) kmsg.Request {
 	return req
 }
 
-// check holds the state and the images to what must always be true.
+// check verifies the invariants of the controller's state and of the newly published images.
 func (w *world) check() {
 	s := w.shard()
 	for t := range btreeValues(s.topics) {
@@ -255,11 +257,11 @@ func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 	w.epochs[key] = p.LeaderEpoch
 }
 
-// checkDelta compares an image's delta with what a look at all of both images says.
+// checkDelta checks the delta of im against a full comparison of old and im.
 func (w *world) checkDelta(old, im *Image) {
 	d := im.DeltaFromPreviousImage()
 	if d.Full {
-		return // After a failover.
+		return // The first image after a failover has no incremental delta.
 	}
 	if d.Since != old.Offset {
 		w.fail("delta from %d, the image before is at %d", d.Since, old.Offset)
@@ -292,7 +294,9 @@ func (w *world) checkDelta(old, im *Image) {
 	}
 }
 
-// end checks what a whole history must leave behind.
+// end commits all records and runs the final checks. Replaying the log, loading a snapshot and the
+// last image must all give the current state, and no published image may have changed. It returns
+// that state as text.
 func (w *world) end() string {
 	w.Log.ResumeCommits()
 	w.CommitAll()
@@ -321,8 +325,8 @@ func (w *world) end() string {
 	return live
 }
 
-// TestHistories plays random histories, twice each: both must end the same, and so
-// must a new shard from the log, and one from a snapshot.
+// TestHistories runs each random sequence of operations twice, and checks that both runs end in the
+// same state. Replaying the log and loading a snapshot must also give that state.
 func TestHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := drawOps(rt)
@@ -341,8 +345,9 @@ func TestHistories(t *testing.T) {
 	})
 }
 
-// TestPlacement holds the placement of replicas to what it is for, with any set of
-// brokers and racks.
+// TestPlacement checks replica placement for random sets of brokers and racks. The replicas must be
+// on different brokers and on as many racks as possible, and the leader must be unfenced. Without
+// racks, the leaders must also be spread over the brokers.
 func TestPlacement(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 9).Draw(t, "brokers")

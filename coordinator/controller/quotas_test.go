@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// quotaChange returns a change of one quota. entity is like "user=a,client-id", where a part without a name is the default.
+// quotaChange returns a request entry that sets one quota. entity has the form "user=a,client-id",
+// where a type without a name means the default entity of that type.
 func quotaChange(entity, key string, value float64) kmsg.AlterClientQuotasRequestEntry {
 	e := kmsg.AlterClientQuotasRequestEntry{Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value}}}
 	for _, part := range config.SplitList(entity) {

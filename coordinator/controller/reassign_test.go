@@ -22,7 +22,7 @@ func (c *cluster) reassign(topic string, partition int32, replicas []int32, adju
 	return refusal{r.ErrorCode, text(r.ErrorMessage)}
 }
 
-// TestReassignErrors holds codes and messages to those of Apache Kafka 4.2.2.
+// TestReassignErrors checks that the error codes and messages equal those of Apache Kafka 4.2.2.
 func TestReassignErrors(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("t", 1, 1))
@@ -51,8 +51,8 @@ func TestReassignErrors(t *testing.T) {
 	}
 }
 
-// TestReassign moves a partition from 1,2 to 3,2: it is done when 3 has caught up,
-// and the leader that goes is told that it no longer leads.
+// TestReassign checks a reassignment from brokers 1,2 to brokers 3,2. It must complete when broker 3
+// joins the ISR, and the old leader must get NEW_LEADER_ELECTED.
 func TestReassign(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
@@ -80,8 +80,8 @@ func TestReassign(t *testing.T) {
 	}
 }
 
-// TestReassignCanceled: canceling removes the replica that was being added. The leader epoch
-// rises, which stops that replica's fetches.
+// TestReassignCanceled checks that canceling a reassignment removes the replica that was being added.
+// The leader epoch must increase, which stops the fetches of that replica.
 func TestReassignCanceled(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
@@ -95,7 +95,8 @@ func TestReassignCanceled(t *testing.T) {
 	}
 }
 
-// TestReassignBack: a new target that is the old one ends the move.
+// TestReassignBack checks that a reassignment ends if a new request sets the original replicas as the
+// target.
 func TestReassignBack(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
@@ -109,20 +110,21 @@ func TestReassignBack(t *testing.T) {
 	}
 }
 
-// TestReassignCanceledLate: canceling removes an added replica even if it has caught up.
+// TestReassignCanceledLate checks that canceling a reassignment removes an added replica even if that
+// replica is already in the ISR.
 func TestReassignCanceledLate(t *testing.T) {
 	c := newCluster(t, 4)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
 	c.reassign("t", 0, []int32{3, 4})
-	c.propose(1, []int32{1, 2, 3}) // 4 has not caught up: the move is not done.
+	c.propose(1, []int32{1, 2, 3}) // Broker 4 has not caught up, so the reassignment continues.
 	c.reassign("t", 0, nil)
 	if p := c.partition("t", 0); !cmp.Equal(p.ISR, []int32{1, 2}) || !cmp.Equal(p.Replicas, []int32{1, 2}) || p.Leader != 1 || p.isReassigning() {
 		t.Errorf("%+v", p)
 	}
 }
 
-// TestReassignShrinks: with fewer replicas the move waits until all that stay are in
-// sync: ending it earlier would leave an ISR smaller than it was.
+// TestReassignShrinks checks that a reassignment to fewer replicas waits until all remaining replicas
+// are in sync. Completing it earlier would make the ISR smaller than it was.
 func TestReassignShrinks(t *testing.T) {
 	c := newCluster(t, 4)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))

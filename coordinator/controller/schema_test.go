@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// TestSchemaChecks covers the kinds of resources that configs_test.go does not go
-// through.
+// TestSchemaChecks checks the validation of client metrics, group, broker and topic configs, in cases
+// that configs_test.go does not cover.
 func TestSchemaChecks(t *testing.T) {
 	for name, tc := range map[string]struct {
 		resource      ConfigResource
 		before, after map[string]string
-		code          int16 // 40 unless the error says otherwise; 0 is no error.
+		code          int16 // 0 means no error. An error without its own code counts as 40 (INVALID_CONFIG).
 		text          string
 	}{
 		"client metrics":            {ConfigResource{KindClientMetrics, "s"}, nil, map[string]string{"metrics": "org.apache.kafka", "interval.ms": "3600000", "match": "client_id=a.*,client_source_port=1"}, 0, ""},
@@ -53,7 +53,8 @@ func TestSchemaChecks(t *testing.T) {
 	}
 }
 
-// TestStaticSettings: what the node's file says is the default of topics.
+// TestStaticSettings checks that the node's static configs provide the defaults of topic configs, and
+// that dynamic configs override them.
 func TestStaticSettings(t *testing.T) {
 	s := KafkaConfigSchema{Static: map[string]string{"min.insync.replicas": "3", "log.retention.hours": "2"}}
 	none := map[string]string(nil)
@@ -73,8 +74,8 @@ func TestStaticSettings(t *testing.T) {
 	}
 }
 
-// TestDroppedSettings: a setting that Kafka took out in 4.0 is accepted from old
-// tools, and not kept.
+// TestDroppedSettings checks that a topic config that Kafka removed in 4.0 is accepted, because old
+// tools still send it, but is not stored.
 func TestDroppedSettings(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("t", 1, 1, "message.format.version=2.8", "retention.ms=5"))
@@ -83,8 +84,8 @@ func TestDroppedSettings(t *testing.T) {
 	}
 }
 
-// TestGroupSessionsOutlastHeartbeats: what is checked is what would hold, the
-// group's own or else the broker's.
+// TestGroupSessionsOutlastHeartbeats checks that a group's session timeout must be longer than its
+// heartbeat interval. If the group does not set one of the two values, the broker's value is used.
 func TestGroupSessionsOutlastHeartbeats(t *testing.T) {
 	s := KafkaConfigSchema{Static: map[string]string{
 		"group.consumer.min.session.timeout.ms": "1000", "group.consumer.max.heartbeat.interval.ms": "50000",

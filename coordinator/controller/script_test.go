@@ -16,15 +16,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestScripts plays testdata/*.txt. The commands are those of coordtest and
+// TestScripts runs the scripts in testdata/*.txt. A script may use the commands of package coordtest
+// and these commands:
 //
-//	register ID RUN [clean]           a broker's incarnation registers
-//	beat ID [fence] [stop] [at=N]     its heartbeat, at the end of the log unless told
-//	create NAME COUNT FACTOR [K=V...] a topic; COUNT 1:2,2:1 assigns its replicas
-//	delete NAME
-//	isr NAME-N ID[,ID]                the leader proposes an ISR
-//	move NAME-N ID[,ID]               a reassignment; none cancels
-//	set NAME K=V
+//	register ID RUN [clean]           registers incarnation number RUN of a broker
+//	beat ID [fence] [stop] [at=N]     sends a heartbeat at offset N (default: end of the log)
+//	create NAME COUNT FACTOR [K=V...] creates a topic; a COUNT like 1:2;2:1 assigns replicas
+//	delete NAME                       deletes a topic
+//	isr NAME-N ID[,ID]                proposes an ISR as the leader of partition N
+//	move NAME-N ID[,ID]               starts a reassignment, or cancels it if no ID is given
+//	set NAME K=V                      sets a topic config
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -45,7 +46,8 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// scripted reads commands against the shard that was made last.
+// scripted translates script commands into requests, and formats the results. It looks up brokers and
+// topics in the most recently created shard.
 type scripted struct {
 	shard *Shard
 }
@@ -161,7 +163,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 	return ClientRequest{Body: req}, nil
 }
 
-// showRecord prints what a reader of a script wants to know of a record.
+// showRecord formats the relevant fields of a record for the output of a script.
 func (p *scripted) showRecord(rec coordinator.Record) string {
 	r, err := metadata.DecodeRecord(rec.Value)
 	if err != nil {
@@ -245,7 +247,8 @@ func showReply(r coordinator.Reply) string {
 	return fmt.Sprintf("%v", r.Err)
 }
 
-// showState prints brokers, topics and settings: features stay as they began.
+// showState formats the brokers, partitions and configs of a shard. It omits the feature levels,
+// because scripts do not change them.
 func (p *scripted) showState(sh coordinator.Shard) string {
 	s := &sh.(*Shard).clusterState
 	var out strings.Builder

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestSecurityRecords: what this controller does not yet decide it still keeps: it
-// may load a log that Kafka wrote, and no snapshot may lose it.
+// TestSecurityRecords checks that replaying ACL, SCRAM, delegation token and quota records gives the
+// right image, and that a snapshot preserves them.
 func TestSecurityRecords(t *testing.T) {
 	acl := &metadata.AccessControlEntryRecord{ID: [16]byte{1}, Principal: "User:a"}
 	scram := &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 1, Iterations: 4096}
@@ -24,7 +24,7 @@ func TestSecurityRecords(t *testing.T) {
 		acl, &metadata.AccessControlEntryRecord{ID: [16]byte{2}}, &metadata.RemoveAccessControlEntryRecord{ID: [16]byte{2}},
 		scram, &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 2}, &metadata.RemoveUserScramCredentialRecord{Name: "a", Mechanism: 2},
 		token, &metadata.DelegationTokenRecord{TokenID: "u"}, &metadata.RemoveDelegationTokenRecord{TokenID: "u"},
-		quota(1, user, client), quota(2, client, user), // The same entity: the order of its parts means nothing.
+		quota(1, user, client), quota(2, client, user), // Both name the same entity, because the order of its parts does not matter.
 		quota(3, user), &metadata.ClientQuotaRecord{Entity: []metadata.QuotaEntity{user}, Name: "producer_byte_rate", Remove: true},
 	}
 	r := NewImageBuilder(testCluster, nil)
@@ -70,9 +70,8 @@ func TestSecurityRecords(t *testing.T) {
 	}
 }
 
-// FuzzReplay feeds any bytes as records: a log may be damaged, and must then be
-// refused, not crash the node. After what was accepted the state must still be one
-// that a snapshot can hold.
+// FuzzReplay replays arbitrary bytes as records. A damaged record must cause an error, not a panic.
+// If all records are accepted, a snapshot of the state must load back to the same state.
 func FuzzReplay(f *testing.F) {
 	_, golden := kafkaLog(f)
 	for _, rec := range golden[:40] {

@@ -16,11 +16,12 @@ import (
 
 const testCluster = "4L6g3nShT-eMCtK--X86sw"
 
-// cluster is a controller on a log in memory, and the brokers that talk to it.
+// cluster is a controller with an in-memory log. Its methods send requests as brokers and clients
+// would.
 type cluster struct {
 	*coordtest.ShardSimulator
 	t      testing.TB
-	images []*Image // As published.
+	images []*Image // All published images, oldest first.
 	epochs map[int32]int64
 }
 
@@ -43,7 +44,7 @@ func newCluster(t testing.TB, n int, adjust ...func(*Config)) *cluster {
 
 func (c *cluster) shard() *Shard { return c.Shard().(*Shard) }
 
-// image is the last image published.
+// image returns the most recently published image.
 func (c *cluster) image() *Image {
 	if len(c.images) == 0 {
 		c.t.Fatal("no image was published")
@@ -51,7 +52,8 @@ func (c *cluster) image() *Image {
 	return c.images[len(c.images)-1]
 }
 
-// ask asks and returns the answer, which must come at once.
+// ask sends a request to the controller and returns the response. It fails the test if the response
+// does not come immediately.
 func ask[R kmsg.Response](c *cluster, req kmsg.Request) R {
 	c.t.Helper()
 	return askAs[R](c, ClientRequest{Body: req})
@@ -66,8 +68,8 @@ func askAs[R kmsg.Response](c *cluster, req ClientRequest) R {
 	return reply.Body.(R)
 }
 
-// registration is what broker id registers with; the first byte of its incarnation
-// is run.
+// registration returns a registration request for the broker id. run becomes the first byte of the
+// incarnation ID.
 func registration(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
@@ -86,7 +88,8 @@ func registration(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// beat is a heartbeat of a broker that has seen everything.
+// beat sends a heartbeat from the broker id, which reports that it has read the whole metadata log.
+// The adjust functions may change the request.
 func (c *cluster) beat(id int32, adjust ...func(*kmsg.BrokerHeartbeatRequest)) *kmsg.BrokerHeartbeatResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
@@ -111,7 +114,8 @@ func (c *cluster) start(id int32) {
 	}
 }
 
-// newTopic describes a topic to be created.
+// newTopic returns a topic for a CreateTopics request. Each config has the form KEY=VALUE, or only
+// KEY for a null value.
 func newTopic(name string, partitions int32, factor int16, configs ...string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, factor
@@ -126,7 +130,8 @@ func newTopic(name string, partitions int32, factor int16, configs ...string) km
 	return t
 }
 
-// assigned describes a topic whose partitions are given.
+// assigned returns a topic with a manual replica assignment for a CreateTopics request. parts maps
+// partition IDs to replicas, and order lists the partition IDs that the request contains.
 func assigned(name string, parts map[int32][]int32, order ...int32) kmsg.CreateTopicsRequestTopic {
 	t := newTopic(name, -1, -1)
 	for _, id := range order {
@@ -144,7 +149,7 @@ func createRequest(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRe
 	return req
 }
 
-// create creates topics, which must succeed.
+// create creates topics, and fails the test on an error.
 func (c *cluster) create(topics ...kmsg.CreateTopicsRequestTopic) {
 	c.t.Helper()
 	for _, t := range ask[*kmsg.CreateTopicsResponse](c, createRequest(topics...)).Topics {
@@ -170,7 +175,7 @@ func text(s *string) string {
 	return *s
 }
 
-// show prints what a state's snapshot holds, one record a line.
+// show formats the records of a snapshot of s, one record on each line.
 func show(s *clusterState) string {
 	var out strings.Builder
 	for r := range s.snapshotRecords() {
@@ -181,19 +186,19 @@ func show(s *clusterState) string {
 
 func showRecord(r metadata.Record) string {
 	body, err := json.Marshal(r)
-	if err != nil { // A quota that is not a number.
+	if err != nil { // JSON cannot encode a quota that is NaN.
 		body = fmt.Appendf(nil, "%x", metadata.EncodeRecord(r, r.RecordType().MaxVersion()))
 	}
 	return r.RecordType().String() + " " + string(body)
 }
 
-// dump prints all of a state, without the detour by records: what a snapshot forgets
-// must show.
+// dump formats all fields of s as text. It reads the fields directly instead of using snapshot
+// records, so that a comparison reveals anything that a snapshot omits.
 func dump(s *clusterState) string {
 	var out strings.Builder
 	line := func(v any) {
 		text, err := json.Marshal(v)
-		if err != nil { // A quota that is not a number.
+		if err != nil { // JSON cannot encode a quota that is NaN.
 			text = fmt.Appendf(nil, "%+v", v)
 		}
 		fmt.Fprintf(&out, "%T %s\n", v, text)
@@ -212,7 +217,7 @@ func dump(s *clusterState) string {
 	for t := range btreeValues(s.topics) {
 		line([]any{t.Name, t.ID, len(t.Partitions)})
 		for _, p := range t.Partitions {
-			n := *p // Null and empty are the same to a partition.
+			n := *p // Treat nil and empty lists as equal.
 			n.ISR, n.Adding, n.Removing = nilIfEmpty(n.ISR), nilIfEmpty(n.Adding), nilIfEmpty(n.Removing)
 			n.ELR, n.LastKnownELR = nilIfEmpty(n.ELR), nilIfEmpty(n.LastKnownELR)
 			line(n)
@@ -236,8 +241,9 @@ func dump(s *clusterState) string {
 	return out.String()
 }
 
-// TestBootstrap compares a new cluster's first records with those of Apache Kafka
-// 4.2.2 (its golden log is protocol/metadata/testdata/kafka-4.2.2-log.txt).
+// TestBootstrap checks that a new cluster starts with the same records as Apache Kafka 4.2.2, and
+// that a failover does not write them again. Kafka's records are in
+// protocol/metadata/testdata/kafka-4.2.2-log.txt.
 func TestBootstrap(t *testing.T) {
 	c := newCluster(t, 0)
 	want := strings.Join([]string{
@@ -252,7 +258,7 @@ func TestBootstrap(t *testing.T) {
 	if got := show(&c.image().state); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	if got := c.Log.LogEndOffset(); got != 9 { // With the transaction around them.
+	if got := c.Log.LogEndOffset(); got != 9 { // The 7 records, plus the begin and end of their transaction.
 		t.Errorf("the log ends at %d, want 9", got)
 	}
 	c.Failover()

@@ -50,7 +50,9 @@ func TestCreateToken(t *testing.T) {
 	}
 }
 
-// TestRenewAndExpireToken counts milliseconds from the creation of a token that expires at 1000, and at 1500 at the latest.
+// TestRenewAndExpireToken checks who may renew or expire a delegation token, and the resulting expiry
+// time. All times are milliseconds since the creation of the token. The token initially expires at
+// 1000, and its maximum lifetime ends at 1500.
 func TestRenewAndExpireToken(t *testing.T) {
 	const removed = -1
 	mismatch, expired := kerr.DelegationTokenOwnerMismatch.Code, kerr.DelegationTokenExpired.Code

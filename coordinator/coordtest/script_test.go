@@ -9,11 +9,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// counter is a shard that counts, and says so a second later.
+// counter is a minimal shard for testing the script runner. It answers the input "later" after one
+// second. Any other input increments a number, which it stores in the log.
 type counter struct {
-	n      int                   // Hard.
-	waiter coordinator.RequestID // Soft.
-	told   []int64               // Soft.
+	n      int                   // Persistent state.
+	waiter coordinator.RequestID // In-memory state.
+	told   []int64               // In-memory state: the offsets passed to OnCommitted.
 }
 
 func (c *counter) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
@@ -65,11 +66,11 @@ func counterScript() ScriptRunner {
 	}
 }
 
-// TestRun plays a script that uses every command.
+// TestRun checks the script runner with a script that uses every built-in command.
 func TestRun(t *testing.T) { RunScriptFile(t, counterScript(), "testdata/counter.script") }
 
-// TestPlayReplacesOutput: what stands in a script does not matter to what comes
-// out, so that a wrong line is found.
+// TestPlayReplacesOutput checks that the expected output in a script does not influence the actual
+// output. Otherwise the runner could miss a wrong line.
 func TestPlayReplacesOutput(t *testing.T) {
 	clean, _ := counterScript().runCommands(t, "count\nstate\n")
 	wrong, _ := counterScript().runCommands(t, "count\n  reply to 1: 99\nstate\n  n=7\n  n=8\n")

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// BenchmarkHeartbeat is what a broker does most often for an idle consumer.
+// BenchmarkHeartbeat measures a Heartbeat request in a stable classic group of 100 members.
 func BenchmarkHeartbeat(b *testing.B) {
 	s, m := stableGroup(b, 100)
 	req := kmsg.NewPtrHeartbeatRequest()
@@ -22,7 +22,8 @@ func BenchmarkHeartbeat(b *testing.B) {
 	}
 }
 
-// BenchmarkCommit is one commit of ten partitions, decided and replayed.
+// BenchmarkCommit measures one OffsetCommit request for ten partitions, including the replay of its
+// records.
 func BenchmarkCommit(b *testing.B) {
 	s, m := stableGroup(b, 100)
 	req := kmsg.NewPtrOffsetCommitRequest()
@@ -41,7 +42,7 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-// BenchmarkRebalance takes a group of 1000 members through one rebalance.
+// BenchmarkRebalance measures the first rebalance of a classic group of 1000 members.
 func BenchmarkRebalance(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
@@ -57,7 +58,7 @@ func replay(tb testing.TB, s *Shard, eff coordinator.Effects) {
 	}
 }
 
-// stableGroup is a shard with one stable group.
+// stableGroup returns a shard with the stable classic group "g", which has size members.
 func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext) {
 	s := New(DefaultConfig())
 	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
@@ -81,8 +82,8 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext)
 	return s, m
 }
 
-// stableConsumers is a shard with a group of the consumer protocol of n members,
-// who read a topic of n partitions.
+// stableConsumers returns a shard in which n members have joined the consumer group "g" (KIP-848).
+// They subscribe to one topic with n partitions.
 func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext, image) {
 	s := New(DefaultConfig())
 	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
@@ -96,7 +97,8 @@ func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext
 	return s, m, im
 }
 
-// BenchmarkConsumerHeartbeat is a heartbeat of a member that has nothing to do.
+// BenchmarkConsumerHeartbeat measures a ConsumerGroupHeartbeat request that reports no change, in a
+// group of 1000 members.
 func BenchmarkConsumerHeartbeat(b *testing.B) {
 	s, m, im := stableConsumers(b, 1000)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -108,7 +110,7 @@ func BenchmarkConsumerHeartbeat(b *testing.B) {
 	}
 }
 
-// BenchmarkConsumerJoin is the join of one more member to a group of 1000.
+// BenchmarkConsumerJoin measures how one more member joins a consumer group of 1000 members.
 func BenchmarkConsumerJoin(b *testing.B) {
 	s, m, im := stableConsumers(b, 1000)
 	b.ReportAllocs()

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// check says what of the shard's invariants does not hold.
+// check returns an error if an invariant of the shard is broken.
 func (s *Shard) check() error {
 	for id, g := range s.groups {
 		if g.id != id {
@@ -116,7 +116,8 @@ func (g *group) checkState() error {
 	return nil
 }
 
-// checkStored: a failover of a stable group changes nothing.
+// checkStored returns an error if a stable group differs from its stored metadata record. The two
+// must agree, so that a failover does not change the group.
 func (g *group) checkStored() error {
 	if g.state != stable {
 		return nil

@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// again writes a record of a consumer group from what was read of it.
+// again encodes a record of the type typ from the current state of the consumer group. The parameter
+// "about" is the member id or the regular expression in the record's key.
 func (g *group) again(typ int16, about string) coordinator.Record {
 	c := g.consumers
 	switch typ {
@@ -33,7 +34,8 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	return resolvedRegexRecord(g.id, about, c.regexes[about])
 }
 
-// keyAbout is what a key names after the group.
+// keyAbout returns the string that follows the group id in a record key: a member id or a regular
+// expression. It returns "" if the key ends after the group id.
 func keyAbout(k []byte) string {
 	key := flex.NewReader(k[2:])
 	_ = key.String()
@@ -43,8 +45,9 @@ func keyAbout(k []byte) string {
 	return key.String()
 }
 
-// TestKafkasConsumerRecords reads what Kafka wrote for three consumer groups: the
-// same bytes are written for it again, and the invariants hold all the way.
+// TestKafkasConsumerRecords replays the records that Apache Kafka wrote for three consumer groups. It
+// checks that encoding the state after each record gives the same bytes, and that the shard's
+// invariants hold at the end.
 func TestKafkasConsumerRecords(t *testing.T) {
 	for _, release := range []string{"kafka-4.2", "kafka-4.4"} {
 		t.Run(release, func(t *testing.T) { checkConsumerRecords(t, "testdata/"+release+"/consumer-groups.txt") })
@@ -100,7 +103,8 @@ func checkConsumerRecords(t *testing.T, path string) {
 	}
 }
 
-// TestTopicsHash compares with what Kafka wrote for groups that read these topics.
+// TestTopicsHash checks that combinedTopicMetadataHash gives the hashes that Apache Kafka wrote for
+// groups that subscribe to the same topics.
 func TestTopicsHash(t *testing.T) {
 	im := image{topics: make(map[string]Topic)}
 	for _, topic := range []struct {
@@ -133,8 +137,8 @@ func TestTopicsHash(t *testing.T) {
 	}
 }
 
-// TestXXH3 compares with hash4j 0.22.0, the library of Kafka, at lengths on both
-// sides of each limit.
+// TestXXH3 checks that xxh3 gives the same hashes as hash4j 0.22.0, the library that Kafka uses. The
+// input lengths lie on both sides of each length at which the algorithm changes its method.
 func TestXXH3(t *testing.T) {
 	b := make([]byte, 2100)
 	for i := range b {
@@ -147,7 +151,7 @@ func TestXXH3(t *testing.T) {
 	}
 }
 
-// xxh3Vectors holds hashes by length.
+// xxh3Vectors maps an input length to the expected hash.
 var xxh3Vectors = map[int]uint64{
 	0:    0x2d06800538d394c2,
 	1:    0xc44bdff4074eecdb,

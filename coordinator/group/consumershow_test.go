@@ -15,11 +15,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// image is a cluster of a test. A topic's id is its name, padded.
+// image implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as
+// the topic id.
 type image struct {
 	version int64
 	topics  map[string]Topic
-	configs map[string]string // Of every group.
+	configs map[string]string // The group config, which is the same for all groups.
 }
 
 func topicID(name string) (id assign.TopicID) {
@@ -49,7 +50,9 @@ func (im image) GroupConfig(string) map[string]string { return im.configs }
 
 func (im image) TopicNames() iter.Seq[string] { return maps.Keys(im.topics) }
 
-// image parses "7 a=3 b=2@r1": version 7, b's replicas in rack r1.
+// image parses the arguments of the script command "topics". For example, "7 a=3 b=2@r1" means
+// metadata version 7, topic a with 3 partitions, and topic b with 2 partitions whose replicas are in
+// rack r1.
 func (p *parser) image(args []string) image {
 	im := image{version: int64(p.parseInt(args[0])), topics: make(map[string]Topic), configs: make(map[string]string)}
 	for _, name := range []string{settingSession, settingInterval, settingAssignmentInterval} {
@@ -69,7 +72,8 @@ func (p *parser) image(args []string) image {
 	return im
 }
 
-// visible is what "hides:=a,b" leaves to be seen.
+// visible returns a function that reports whether the client may see a topic. The setting
+// "hides:=a,b" hides the topics a and b. The result is nil if the command hides no topic.
 func (p *parser) visible() func(string) bool {
 	hidden := p.list("hides")
 	if hidden == nil {
@@ -78,8 +82,9 @@ func (p *parser) visible() func(string) bool {
 	return func(topic string) bool { return !slices.Contains(hidden, topic) }
 }
 
-// consumerBeat parses "hb g member:=m epoch:=1 topics:=a+b owned:=a/0+1,b/0". Without owned,
-// a joining member sends an empty list of partitions and any other member sends null.
+// consumerBeat builds a ConsumerGroupHeartbeat request from a command such as "hb g member:=m
+// epoch:=1 topics:=a+b owned:=a/0+1,b/0". If the setting "owned" is missing, a joining member sends
+// an empty list of partitions and any other member sends null.
 func (p *parser) consumerBeat(group string) kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID = int16(p.num("v", 1)), group, p.member()
@@ -253,7 +258,7 @@ func showSend(message any) string {
 	return fmt.Sprintf("resolve %s %s version=%d", r.Group, strings.Join(r.Regexes, " "), r.Cluster.Version())
 }
 
-// showConsumers prints the hard state of a consumer group.
+// showConsumers formats the persistent state of a consumer group.
 func showConsumers(g *group) string {
 	var out strings.Builder
 	c := g.consumers
@@ -270,7 +275,8 @@ func showConsumers(g *group) string {
 	return out.String()
 }
 
-// checkConsumers says what of a consumer group's invariants does not hold.
+// checkConsumers returns an error if g is a consumer group (KIP-848) and one of its invariants is
+// broken.
 func (g *group) checkConsumers() error {
 	c := g.consumers
 	if c == nil {

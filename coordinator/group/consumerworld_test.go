@@ -18,8 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// client is a consumer as KIP-848 asks clients to behave: it reads what it was
-// told to until it is told otherwise, or that it is out.
+// client models a consumer that behaves as KIP-848 requires. It keeps its assigned partitions until
+// it receives a new assignment or learns that it is no longer a member.
 type client struct {
 	id       string
 	instance *string
@@ -28,11 +28,11 @@ type client struct {
 	assignor *string
 	epoch    int32
 	owned    assign.PartitionSet
-	fresh    bool // What it says of itself, and has, must be sent.
-	classic  bool // It speaks the classic protocol; fresh: it has to join.
+	fresh    bool // The next heartbeat must carry all fields. A classic client must join.
+	classic  bool // The client uses the classic protocol.
 }
 
-// consumerWorld is a group of clients that is driven at random.
+// consumerWorld simulates one consumer group whose clients act at random.
 type consumerWorld struct {
 	t       *rapid.T
 	machine *coordtest.ShardSimulator
@@ -83,7 +83,8 @@ func (w *consumerWorld) do(f func(*coordtest.ShardSimulator)) {
 	f(w.machine)
 }
 
-// ask sends a request; the answer is nil if it was lost on the way.
+// ask sends a request to the shard and returns the response body, or nil if the shard has not
+// replied.
 func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
 	cluster := w.cluster
 	w.do(func(m *coordtest.ShardSimulator) {
@@ -95,7 +96,8 @@ func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
 	return resp
 }
 
-// join makes a client, or has one that is away for a while come back.
+// join creates a client and sends its first heartbeat. If the client has an instance id, it may
+// replace a static member that has left temporarily.
 func (w *consumerWorld) join(t *rapid.T) {
 	w.made++
 	c := &client{id: fmt.Sprintf("m%d", w.made), fresh: true}
@@ -114,8 +116,8 @@ func (w *consumerWorld) subscribe(t *rapid.T, c *client) {
 	c.fresh = true
 }
 
-// joinClassic makes a client that speaks the classic protocol, if there are
-// consumers to join.
+// joinClassic creates a client that joins with the classic protocol. It does nothing unless the group
+// is a consumer group (KIP-848) with members.
 func (w *consumerWorld) joinClassic(t *rapid.T) {
 	if !w.hasConsumers() {
 		return
@@ -132,15 +134,15 @@ func (w *consumerWorld) hasConsumers() bool {
 	return g != nil && g.consumers != nil && len(g.consumers.members) > 0
 }
 
-// beat is a heartbeat of a client, whose answer may be lost.
+// beat sends a heartbeat of the client. The response is sometimes lost.
 func (w *consumerWorld) beat(t *rapid.T, c *client) {
 	lost := rapid.IntRange(0, 5).Draw(t, "lost") == 0
 	w.heartbeat(c, lost)
 }
 
-// classicBeat is what a client of the classic protocol does in place of a heartbeat
-// of the new one. When the group has become a classic one, it vanishes: the classic
-// protocol has a world of its own.
+// classicBeat performs the next step of a client of the classic protocol. The client sends JoinGroup
+// and SyncGroup if it has to join, and Heartbeat otherwise. If the group is no longer a consumer
+// group with members, the client is dropped, because TestWorld covers classic groups.
 func (w *consumerWorld) classicBeat(c *client, lost bool) {
 	if !w.hasConsumers() {
 		w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
@@ -183,8 +185,9 @@ func (w *consumerWorld) classicBeat(c *client, lost bool) {
 	}
 }
 
-// heard says whether a classic client may go on; if not, it has to join, and has
-// lost what it had unless it is only told to.
+// heard applies the error code of a response to a classic client, and reports whether the request
+// succeeded. After an error the client has to join again. It also loses its partitions, unless the
+// error is REBALANCE_IN_PROGRESS.
 func (w *consumerWorld) heard(c *client, code int16) bool {
 	if code == 0 {
 		return true
@@ -219,7 +222,7 @@ func (w *consumerWorld) heartbeat(c *client, lost bool) {
 	resp, ok := answer.(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {
 	case lost || !ok:
-		c.fresh = true // A client says all of it again then.
+		c.fresh = true // After a lost response, a client sends all fields again.
 	case resp.ErrorCode == 0:
 		c.epoch, c.fresh = resp.MemberEpoch, false
 		if resp.Assignment != nil {
@@ -228,9 +231,9 @@ func (w *consumerWorld) heartbeat(c *client, lost bool) {
 			for _, topic := range resp.Assignment.Topics {
 				c.owned[topic.TopicID] = slices.Clone(topic.Partitions)
 			}
-			c.fresh = !before.Equal(c.owned) // It tells that it has given up, or taken.
+			c.fresh = !before.Equal(c.owned) // The next heartbeat acknowledges the change.
 		}
-	default: // It is out: it drops everything and may join again.
+	default: // After an error the client drops its partitions and joins again.
 		c.epoch, c.owned, c.fresh = 0, nil, true
 	}
 }
@@ -264,8 +267,8 @@ func (w *consumerWorld) leave(t *rapid.T) {
 	w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
 }
 
-// stray sends a heartbeat from a client that is not a member or has forgotten its
-// membership.
+// stray sends a heartbeat with random, often invalid fields. Its member id belongs to none of the
+// simulated clients.
 func (w *consumerWorld) stray(t *rapid.T) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.RebalanceTimeoutMillis = 1, "g", pick(t, "rebalance", int32(-1), 5000)
@@ -281,14 +284,14 @@ func (w *consumerWorld) stray(t *rapid.T) {
 		}
 	}
 	if slices.ContainsFunc(w.clients, func(c *client) bool { return c.id == req.MemberID }) {
-		return // It would take the real client's response, and that client would wait for ever.
+		return // The simulated client with this id would miss the response.
 	}
 	w.ask(req)
 }
 
 func (w *consumerWorld) change(t *rapid.T) {
 	switch name := pick(t, "topic", "a", "b", "new"); name {
-	case "new": // It comes and goes.
+	case "new": // This topic is created and deleted in turn.
 		if _, ok := w.cluster.topics[name]; ok {
 			w.topic(name, 0)
 		} else {
@@ -366,10 +369,10 @@ func (w *consumerWorld) check(t *rapid.T) {
 	for _, c := range w.clients {
 		m := g.consumers.members[c.id]
 		if m == nil {
-			continue // It is out, and has the session time to find out.
+			continue // The client was removed, and may not know it yet.
 		}
 		if c.classic && c.fresh {
-			continue // It may have been out, and joins under its old id as if it were new.
+			continue // The client may have been removed and have rejoined with its old id.
 		}
 		for topic, list := range c.owned {
 			for _, n := range list {
@@ -381,7 +384,8 @@ func (w *consumerWorld) check(t *rapid.T) {
 	}
 }
 
-// converge lets everybody heartbeat until nothing changes any more.
+// converge runs 30 rounds of heartbeats without faults. Then it checks that the group is stable and
+// that each client owns its target assignment.
 func (w *consumerWorld) converge(t *rapid.T) {
 	for range 30 {
 		for _, c := range slices.Clone(w.clients) {
@@ -407,10 +411,13 @@ func (w *consumerWorld) converge(t *rapid.T) {
 	}
 }
 
-// TestConsumerWorld: whatever consumers do, no partition is two members', a member
-// never reads what is not its own, the hard state is what the log says, a refused
-// append changes nothing, quiet members get their targets, and doing the same again
-// does the same.
+// TestConsumerWorld runs random actions of consumers against one consumer group, and checks that:
+//   - no partition belongs to two members;
+//   - a client reads only partitions that the coordinator records as its own;
+//   - replaying the log gives the same persistent state;
+//   - a rejected append does not change the persistent state;
+//   - each member gets its target assignment once the faults end;
+//   - a second run with the same inputs gives the same events.
 func TestConsumerWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		interval := rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "assignment interval")

@@ -22,11 +22,10 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// TestScriptsAgainstControl plays the scripts against a real broker and compares
-// its replies with those that stand in them. It needs a broker on MOLDAU_CONTROL
-// that is configured as newScript says (group.max.size=4,
-// offset.metadata.max.bytes=10) and is run with -tags control: it takes the time
-// that the scripts take.
+// TestScriptsAgainstControl runs the test scripts against a real Apache Kafka broker, and checks that
+// its replies equal those in the scripts. MOLDAU_CONTROL must hold the address of a broker with the
+// limits that newScript sets (group.max.size=4, offset.metadata.max.bytes=10). The test needs the
+// build tag "control", and is slow because the scripts wait in real time.
 func TestScriptsAgainstControl(t *testing.T) {
 	addr := os.Getenv("MOLDAU_CONTROL")
 	if addr == "" {
@@ -37,7 +36,7 @@ func TestScriptsAgainstControl(t *testing.T) {
 	paths, _ := filepath.Glob("testdata/*.script")
 	for _, path := range paths {
 		if strings.HasPrefix(filepath.Base(path), "consumer-") {
-			continue // Their cluster is the script's own.
+			continue // These scripts define their own cluster metadata.
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".script"), func(t *testing.T) {
 			t.Parallel()
@@ -48,11 +47,11 @@ func TestScriptsAgainstControl(t *testing.T) {
 
 type control struct{ addr string }
 
-// pass lets real time pass: a broker of its own process is in no bubble, and what
-// the scripts wait for is its clock.
+// pass waits for d in real time. The scripts wait for the clock of the broker, and testing/synctest
+// cannot control the clock of another process.
 func pass(d time.Duration) { <-time.After(d) }
 
-// ask sends one request on a connection of its own.
+// ask sends one request on a new connection and returns the response.
 func (c *control) ask(client string, req kmsg.Request) (kmsg.Response, error) {
 	conn, err := net.Dial("tcp", c.addr)
 	if err != nil {
@@ -79,7 +78,8 @@ func (c *control) ask(client string, req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(body)
 }
 
-// prepare makes the topics of the scripts, and waits for the coordinator.
+// prepare creates the topics that the scripts use, and waits until the group coordinator is
+// available.
 func (c *control) prepare(t *testing.T) {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version = 5
@@ -105,14 +105,16 @@ func (c *control) prepare(t *testing.T) {
 	t.Fatal("no coordinator")
 }
 
-// replies collects what comes back, by ticket.
+// replies collects the broker's responses. The key of both maps is the number of the request in the
+// script.
 type replies struct {
 	sync.Mutex
-	fresh map[int]any    // Not shown yet.
-	shown map[int]string // As they stand in scripts.
+	fresh map[int]any    // Responses that are not formatted yet.
+	shown map[int]string // Responses as scripts print them.
 }
 
-// show gives the fresh replies the names of scripts, in the order of tickets.
+// show formats the newly received responses as scripts print them, with short member ids. It handles
+// them in the order of their requests.
 func (r *replies) show(ids *names) {
 	r.Lock()
 	defer r.Unlock()
@@ -128,9 +130,10 @@ func (r *replies) show(ids *names) {
 	clear(r.fresh)
 }
 
-// play runs one script up to the first command that a real broker cannot be
-// given, and compares the reply to each command. When it came does not count, nor
-// do the replies of which the script says that control differs.
+// play runs one script against the broker and compares the reply to each request with the script. It
+// stops at "# control stops here", at a wait of more than 90 seconds, or at a command that only the
+// simulator supports. It ignores when a reply arrives, and skips the replies that the script marks
+// with "# control differs in N".
 func (c *control) play(t *testing.T, path string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -198,7 +201,7 @@ func (c *control) send(t *testing.T, p *parser, line, prefix string, ticket int,
 	go func() {
 		resp, err := c.ask(rq.ClientID, rq.Body)
 		if err != nil {
-			return // Parked until the test's end.
+			return // A missing response is compared as an empty reply.
 		}
 		unname(resp, prefix)
 		got.Lock()
@@ -207,14 +210,16 @@ func (c *control) send(t *testing.T, p *parser, line, prefix string, ticket int,
 	}()
 }
 
-// sorted drops what need not be the same: our address, and the order of words.
+// sorted normalizes a formatted reply for comparison. It replaces the client's real address with the
+// address in the scripts, and sorts the words.
 func sorted(s string) string {
 	words := strings.Fields(strings.ReplaceAll(s, "/127.0.0.1", "/10.0.0.1"))
 	slices.Sort(words)
 	return strings.Join(words, " ")
 }
 
-// rename gives a request's groups names that no other script uses.
+// rename adds prefix to the group ids in a request, so that scripts that run in parallel use
+// different groups.
 func rename(req kmsg.Request, prefix string) {
 	name := func(s *string) {
 		if *s != "" {
@@ -252,7 +257,8 @@ func rename(req kmsg.Request, prefix string) {
 	}
 }
 
-// unname is the reverse for a response; groups of other scripts are left out.
+// unname removes prefix from the group ids in a response. It also removes the groups of other scripts
+// from a ListGroups response.
 func unname(resp kmsg.Response, prefix string) {
 	switch r := resp.(type) {
 	case *kmsg.ListGroupsResponse:

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/coordinator-records.md to what a shard reads from each
-// golden record and what it writes.
+// TestFormatPage checks the golden records of docs/format/coordinator-records.md. A shard must decode
+// the documented field values from each record, and must encode the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(g *group, n *formattest.FieldNameValueList) coordinator.Record{
 		"offset-commit.hex":  againOffset,

@@ -17,7 +17,8 @@ import (
 // kafkasLog is a partition of __consumer_offsets as Apache Kafka 4.2 wrote it.
 const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__consumer_offsets-0/00000000000000000000.log"
 
-// TestLoadsKafkasLog compares with what kafka-dump-log prints of it, read by hand
+// TestLoadsKafkasLog checks that a shard loads a log of Apache Kafka into the state in
+// testdata/kafka-4.2.state. That file was compared by hand with the output of kafka-dump-log
 // (logstore/testdata/kafka-4.2/clean.__consumer_offsets.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
@@ -41,8 +42,8 @@ func TestLoadsKafkasLog(t *testing.T) {
 	}
 }
 
-// TestWritesAsKafka: reading one of Kafka's records and writing it again gives the
-// same bytes.
+// TestWritesAsKafka checks that decoding a record of Apache Kafka and encoding it again gives the
+// same bytes. Only the order of the topics in an assignment may differ.
 func TestWritesAsKafka(t *testing.T) {
 	groups, offsets, modern := 0, 0, 0
 	coordtest.ForEachBatchInSegmentFile(t, kafkasLog, func(b batch.Batch) {
@@ -95,8 +96,8 @@ func TestWritesAsKafka(t *testing.T) {
 	}
 }
 
-// readsAs says whether a record gives the state of s. It stands in for the bytes
-// where Kafka writes topics in the order of its hash maps.
+// readsAs reports whether replaying r into a new shard gives the same persistent state as s. Tests
+// use it where they cannot compare bytes, because Kafka writes topics in the order of its hash maps.
 func readsAs(t *testing.T, r coordinator.Record, s *Shard) bool {
 	t.Helper()
 	other := New(DefaultConfig())

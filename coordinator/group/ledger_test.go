@@ -10,16 +10,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// ledger is a second account of the committed offsets, kept from what goes into the
-// log and not from what the shard makes of it.
+// ledger is an independent model of the committed offsets. It is built from the records that go into
+// the log, so tests can compare the shard's state with it.
 type ledger struct {
 	committed map[offsetKey]saved
-	open      map[int64]map[offsetKey]saved // By producer.
+	open      map[int64]map[offsetKey]saved // The offsets of open transactions, by producer id.
 }
 
-// saved is an offset in the ledger.
+// saved is a committed offset as the test's model stores it.
 type saved struct {
-	offset, at         int64 // at: that of its record.
+	offset, at         int64 // at is the log offset of the record.
 	commitMs, expireMs int64
 }
 
@@ -27,7 +27,8 @@ func newLedger() *ledger {
 	return &ledger{make(map[offsetKey]saved), make(map[int64]map[offsetKey]saved)}
 }
 
-// record enters what e says. mayForget is asked before an offset is forgotten.
+// record applies the record in e to the model, and ignores records that are not offset commits. For a
+// tombstone it calls mayForget before it deletes the offset, and returns the error of that call.
 func (l *ledger) record(e coordtest.SimulationEvent, mayForget func(k offsetKey, s saved, open bool) error) error {
 	if binary.BigEndian.Uint16(e.Record.Key) > keyOffset {
 		return nil
@@ -75,7 +76,8 @@ func (l *ledger) isOpen(k offsetKey) bool {
 	return false
 }
 
-// marker ends a producer's transaction.
+// marker applies a transaction marker to the model: it commits or discards the producer's pending
+// offsets.
 func (l *ledger) marker(producer int64, commit bool) {
 	for k, s := range l.open[producer] {
 		if old, ok := l.committed[k]; commit && (!ok || old.at < s.at) {
@@ -85,7 +87,7 @@ func (l *ledger) marker(producer int64, commit bool) {
 	delete(l.open, producer)
 }
 
-// check holds a shard to the ledger.
+// check returns an error if the committed or pending offsets of the shard differ from the model.
 func (l *ledger) check(s *Shard) error {
 	has := newLedger()
 	for id, g := range s.groups {
@@ -110,7 +112,9 @@ func (l *ledger) check(s *Shard) error {
 	return nil
 }
 
-// fetched holds an answer to OffsetFetch to the ledger; ids are left aside.
+// fetched returns an error if the topics of an OffsetFetch response disagree with the model. It
+// ignores topic ids. The flags say whether the request had RequireStable set, and whether it asked
+// for all offsets of the group.
 func (l *ledger) fetched(group string, stable, all bool, topics []kmsg.OffsetFetchResponseGroupTopic) error {
 	n := 0
 	for _, t := range topics {

@@ -16,12 +16,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// bench is a machine that is given commands in the language of scripts.
+// bench is a ShardSimulator that accepts the commands of the test scripts.
 type bench struct {
 	t *testing.T
 	*coordtest.ShardSimulator
 	parser  parser
-	records int // How many were written since the last take.
+	records int // The number of records written so far.
 }
 
 func newBench(t *testing.T, cfg *Config) *bench {
@@ -35,7 +35,8 @@ func newBench(t *testing.T, cfg *Config) *bench {
 	return b
 }
 
-// run gives one command and returns its reply as scripts show it; "" is none yet.
+// run submits one script command and returns the reply as scripts print it. It returns "" if the
+// shard has not replied yet.
 func (b *bench) run(command string) string {
 	b.t.Helper()
 	in, err := b.parser.parse(command)
@@ -58,8 +59,9 @@ func (b *bench) want(command, want string) {
 
 func (b *bench) shard() *Shard { return b.Shard().(*Shard) }
 
-// TestLiveGroupKeepsWhatItReads: a stable consumer group loses the offsets of
-// topics that nobody subscribes to, any other live group loses none.
+// TestLiveGroupKeepsWhatItReads checks which offsets expire in a classic group that has members. A
+// stable group of consumers loses the offsets of topics that no member subscribes to. A group with
+// another protocol type or with an unreadable subscription loses none.
 func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
@@ -92,8 +94,8 @@ func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 	b.want("fetch connect", all)
 }
 
-// TestOverCapacity: a limit that was lowered makes a group rebalance at the next
-// load, and the last to come back are turned away.
+// TestOverCapacity checks that a group rebalances after a failover if it has more members than a
+// lowered size limit allows. The member that rejoins last is rejected.
 func TestOverCapacity(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxSize = 3
@@ -115,9 +117,9 @@ func TestOverCapacity(t *testing.T) {
 	}
 }
 
-// TestCleaningIsCutUp: tombstones go in batches that any log takes, others get
-// their turn between them, and nothing is forgotten, whether the offsets are those
-// of many groups or of one.
+// TestCleaningIsCutUp checks that the cleanup of offsets splits its tombstones into batches of
+// limited size, and still deletes every offset. It covers expired offsets and deleted topics, both in
+// many small groups and in one large group.
 func TestCleaningIsCutUp(t *testing.T) {
 	expire := func(b *bench) { b.AdvanceClock(2 * DefaultConfig().OffsetsRetention) }
 	forget := func(b *bench) { b.want("topics-deleted t", ""); b.AdvanceClock(0) }
@@ -173,8 +175,8 @@ func TestCleaningIsCutUp(t *testing.T) {
 	}
 }
 
-// TestRefusedInTheMiddle: if the log refuses a later batch of the cleanup for deleted
-// topics, the caller gets the error, and the next cleanup can proceed.
+// TestRefusedInTheMiddle checks the cleanup for deleted topics when the log rejects a batch after the
+// first. The caller must get the error, and the next cleanup must delete the remaining offsets.
 func TestRefusedInTheMiddle(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
@@ -197,8 +199,9 @@ func TestRefusedInTheMiddle(t *testing.T) {
 	}
 }
 
-// TestRefusedCleaning: a round that is refused does not end the rounds, and is not
-// tried again before the next is due, even if it had not come to its end.
+// TestRefusedCleaning checks that the periodic expiration of offsets continues after the log has
+// rejected its records. The shard must try again only at the next check interval, even if the
+// rejected run had more offsets to delete.
 func TestRefusedCleaning(t *testing.T) {
 	for name, partitions := range map[string]int{"one step": 1, "more than one": 5000} {
 		t.Run(name, func(t *testing.T) {
@@ -232,7 +235,7 @@ func TestRefusedCleaning(t *testing.T) {
 	}
 }
 
-// TestCommitVersions: what each version stores, as Kafka 4.4 does.
+// TestCommitVersions checks that each version of OffsetCommit stores the same fields as in Kafka 4.4.
 func TestCommitVersions(t *testing.T) {
 	id := [16]byte{7}
 	for version := int16(2); version <= 10; version++ {
@@ -265,7 +268,8 @@ func TestCommitVersions(t *testing.T) {
 	}
 }
 
-// TestDeletedTopicsByID: the offsets of a topic that was made again stay.
+// TestDeletedTopicsByID checks that the deletion of a topic keeps the offsets of a newer topic with
+// the same name and another id.
 func TestDeletedTopicsByID(t *testing.T) {
 	s := New(DefaultConfig())
 	m := coordinator.ShardCallContext{Now: coordtest.Start}
@@ -288,7 +292,8 @@ func TestDeletedTopicsByID(t *testing.T) {
 	}
 }
 
-// TestTooLarge: what no retry can help has errors of its own.
+// TestTooLarge checks that requests fail with non-retriable error codes if their records are too
+// large for the log.
 func TestTooLarge(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
@@ -308,8 +313,8 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestUnreadable: a record of a type that a newer release wrote is skipped; one
-// that is damaged stops the load.
+// TestUnreadable checks that Replay skips a record of an unknown type, which a newer release may have
+// written, and returns an error for a damaged record.
 func TestUnreadable(t *testing.T) {
 	typed := func(typ uint16, body ...byte) []byte { return append(binary.BigEndian.AppendUint16(nil, typ), body...) }
 	good := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{expireMs: -1})
@@ -343,7 +348,7 @@ func TestClassicMembersGetAllPartitionsIfDowngradeIsDisabled(t *testing.T) {
 	b := newBench(t, &cfg)
 	b.run("topics 1 a=2")
 	b.run("hb g member:=new topics:=a")
-	b.run("join g member:=old protocols:=range:a") // Within the assignment interval.
+	b.run("join g member:=old protocols:=range:a") // The assignment interval has not passed yet.
 	b.run("hb g member:=new epoch:=-1")
 	b.want("beat g member:=old gen:=2", "ok REBALANCE_IN_PROGRESS")
 	b.run("join g member:=old protocols:=range:a")

@@ -13,16 +13,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// mixedWorld is a world whose clients speak both protocols, to the same groups, and
-// whose topics come and go.
+// mixedWorld extends the simulation of classic groups. Its clients use both the classic and the
+// consumer protocol in the same groups, and its topics are created and deleted.
 type mixedWorld struct {
 	*world
 	image  image
-	made   int // Topics that were made.
+	made   int // The number of topics created so far.
 	groups map[string]seenGroup
 }
 
-// seenGroup is a group as the last check saw it.
+// seenGroup is a summary of a group, which is kept for comparison at the next invariant check.
 type seenGroup struct {
 	epoch, assignmentEpoch int32
 	members, consumers     bool
@@ -36,7 +36,7 @@ func newMixedWorld(t *rapid.T) *mixedWorld {
 	return w
 }
 
-// makeTopic makes a topic, with another id than one before of that name.
+// makeTopic creates a topic. Its id differs from the id of any earlier topic with that name.
 func (w *mixedWorld) makeTopic(name string, count int32) {
 	w.made++
 	w.setTopic(Topic{ID: topicID(fmt.Sprintf("%s%d", name, w.made)), Name: name, Partitions: count})
@@ -77,7 +77,7 @@ func (w *mixedWorld) change(t *rapid.T) {
 	}
 }
 
-// consumerBeat is a heartbeat of anybody.
+// consumerBeat sends a ConsumerGroupHeartbeat request with a random member id and random fields.
 func (w *mixedWorld) consumerBeat(t *rapid.T) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group = rapid.Int16Range(0, 1).Draw(t, "version"), w.group(t)
@@ -102,7 +102,8 @@ func (w *mixedWorld) consumerBeat(t *rapid.T) {
 	w.askVisible(t, req)
 }
 
-// askVisible is ask, of a principal who may not know of all topics.
+// askVisible sends a request to the shard. In some calls, chosen at random, the client is not
+// authorized to see the topic "u".
 func (w *mixedWorld) askVisible(t *rapid.T, body kmsg.Request) {
 	var visible func(string) bool
 	if rapid.IntRange(0, 3).Draw(t, "hidden") == 0 {
@@ -114,7 +115,8 @@ func (w *mixedWorld) askVisible(t *rapid.T, body kmsg.Request) {
 	})
 }
 
-// holds is what the coordinator has a member read.
+// holds returns the partitions that the coordinator has assigned to a member, in the form of a
+// heartbeat request.
 func (w *mixedWorld) holds(group, member string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	list := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if g := w.machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
@@ -127,7 +129,7 @@ func (w *mixedWorld) holds(group, member string) []kmsg.ConsumerGroupHeartbeatRe
 	return list
 }
 
-// follow has the members of a group take their next step, as real ones do.
+// follow makes the members of a random group send the requests that correct clients would send next.
 func (w *mixedWorld) follow(t *rapid.T) {
 	id := w.group(t)
 	g := w.machine.Shard().(*Shard).groups[id]
@@ -152,8 +154,8 @@ func (w *mixedWorld) follow(t *rapid.T) {
 	}
 }
 
-// followClassic joins and syncs as a member of the classic protocol does that was
-// told to.
+// followClassic sends JoinGroup and then SyncGroup for a member of a consumer group that uses the
+// classic protocol.
 func (w *mixedWorld) followClassic(id string, m *consumerMember) {
 	said := kmsg.NewConsumerMemberMetadata()
 	said.Version, said.Topics = 1, m.topics
@@ -176,8 +178,8 @@ func (w *mixedWorld) followClassic(id string, m *consumerMember) {
 	w.ask(sync)
 }
 
-// resolve answers what patterns match, in any order, now and then of a group that
-// did not ask.
+// resolve answers a random pending ResolveRegexRequest. If none is pending, it submits a result that
+// no group asked for.
 func (w *mixedWorld) resolve(t *rapid.T) {
 	in := ResolveRegexResult{Group: w.group(t), Version: w.image.version, Topics: map[string][]string{"t|u": {"t"}}}
 	if n := len(w.asked); n > 0 {
@@ -220,7 +222,7 @@ func (w *mixedWorld) check(t *rapid.T) {
 	w.groups = groups
 }
 
-// seen is what the log says of a group.
+// seen returns a summary of the group's persistent state.
 func (g *group) seen() seenGroup {
 	switch {
 	case g.consumers != nil:
@@ -263,9 +265,9 @@ func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 	return nil
 }
 
-// TestMixedWorld is TestWorld for groups whose members speak one protocol, the
-// other, or both, and move between them. Also, the epoch of a group with members
-// never falls, and a new target gives each partition to one who subscribes to it.
+// TestMixedWorld checks the same properties as TestWorld, for groups whose members use the classic
+// protocol, the consumer protocol, or both. It also checks that the epoch of a group with members
+// never decreases, and that a new target assignment gives each subscribed partition to a subscriber.
 func TestMixedWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newMixedWorld(t)

@@ -17,24 +17,26 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// world is a machine that is driven at random, and what its clients know.
+// world simulates a shard with clients that act at random. It also holds what the clients have
+// learned from responses.
 type world struct {
 	t       *rapid.T
 	machine *coordtest.ShardSimulator
-	log     strings.Builder       // What happened, for comparing two runs.
-	since   coordinator.RequestID // Tickets up to here were lost in a failover.
-	last    coordinator.RequestID // The newest.
-	ids     []string              // Member ids that were ever told.
-	cluster ClusterMetadata       // What requests see; nil: nothing.
+	log     strings.Builder       // All events, for comparing two runs.
+	since   coordinator.RequestID // The last request before the latest failover.
+	last    coordinator.RequestID // The newest request.
+	ids     []string              // The member ids that requests may use.
+	cluster ClusterMetadata       // The metadata passed with each request; may be nil.
 	asked   []ResolveRegexRequest // Sent and not yet answered.
 	ledger  *ledger
-	forgets bool  // What is being done may forget offsets.
-	broken  error // What of the ledger does not hold.
-	// done is what was done to the machine, to be done again to another.
+	forgets bool  // The current action may delete any offset.
+	broken  error // The first deletion of an offset that was not allowed.
+	// done lists all operations on the simulator, so that a second run can repeat them.
 	done []func(*coordtest.ShardSimulator)
 }
 
-// retention is how long offsets are kept here: members can outlive them.
+// retention is the offset retention time in the simulations. It is short, so that offsets can expire
+// while their group has members.
 const retention = time.Minute
 
 func newWorld(t *rapid.T) *world {
@@ -65,7 +67,7 @@ func (w *world) event(e coordtest.SimulationEvent) {
 	}
 }
 
-// told learns a member id that a client is told.
+// told remembers the member id in a response, so that later requests can use it.
 func (w *world) told(body any) {
 	switch r := body.(type) {
 	case *kmsg.JoinGroupResponse:
@@ -79,7 +81,7 @@ func (w *world) told(body any) {
 	}
 }
 
-// mayForget says why an offset must not be forgotten now.
+// mayForget returns an error if the shard is not allowed to delete the offset now.
 func (w *world) mayForget(k offsetKey, s saved, open bool) error {
 	nowMs := w.machine.Now().UnixMilli()
 	g, sinceMs := w.machine.Shard().(*Shard).groups[k.group], s.commitMs
@@ -105,7 +107,7 @@ func pick[T any](t *rapid.T, label string, from ...T) T {
 
 func (w *world) group(t *rapid.T) string { return pick(t, "group", "g", "g", "g", "h", "h", "h", "") }
 
-// member is an id that some client may use, most often a fresh one.
+// member returns a random member id for a request, usually one that the shard has recently given out.
 func (w *world) member(t *rapid.T) string {
 	if n := len(w.ids); n > 2 && rapid.IntRange(0, 3).Draw(t, "fresh") > 0 {
 		return w.ids[rapid.IntRange(max(0, n-4), n-1).Draw(t, "recent")]
@@ -113,7 +115,8 @@ func (w *world) member(t *rapid.T) string {
 	return pick(t, "member", w.ids...)
 }
 
-// generation is most often the one that the group has.
+// generation returns a generation for a request: usually the group's current one, sometimes one more
+// or one less.
 func (w *world) generation(t *rapid.T, id string) int32 {
 	var gen int32
 	if g := w.machine.Shard().(*Shard).groups[id]; g != nil {
@@ -136,14 +139,15 @@ func (w *world) ask(body kmsg.Request) {
 	})
 }
 
-// another is a request like req, which the shard may keep and change.
+// another returns a shallow copy of req, which the shard may keep and change.
 func another(req kmsg.Request) kmsg.Request {
 	is := reflect.New(reflect.TypeOf(req).Elem())
 	is.Elem().Set(reflect.ValueOf(req).Elem())
 	return is.Interface().(kmsg.Request)
 }
 
-// answered is ask, and the answer: nil if it waits, or was refused.
+// answered sends a request to the shard and returns the response body. It returns nil if the reply is
+// still pending or carries no body.
 func (w *world) answered(body kmsg.Request) any {
 	w.ask(body)
 	return w.machine.Replies[w.last].Body
@@ -220,7 +224,8 @@ func (w *world) commit(t *rapid.T) {
 	}
 }
 
-// memberEpoch is generation for a member of either protocol.
+// memberEpoch returns an epoch for a request: the member epoch in a consumer group, or else the
+// group's generation. The result is sometimes wrong by one, on purpose.
 func (w *world) memberEpoch(t *rapid.T, group, member string) int32 {
 	if g := w.machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
 		if m := g.consumers.members[member]; m != nil {
@@ -250,13 +255,13 @@ func (w *world) txnCommit(t *rapid.T) {
 	w.ask(req)
 }
 
-// marker ends a transaction, or one that is not open.
+// marker submits a commit or abort marker for a random producer, which may have no open transaction.
 func (w *world) marker(t *rapid.T) {
 	in := coordinator.TxnMarker{ProducerID: rapid.Int64Range(1, 3).Draw(t, "producer"), Epoch: 3, Commit: rapid.Bool().Draw(t, "commit")}
 	end := w.machine.Log.LogEndOffset()
 	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 	if w.machine.Log.LogEndOffset() == end {
-		return // The log refused it.
+		return // The log rejected the marker.
 	}
 	w.ledger.marker(in.ProducerID, in.Commit)
 	if s := w.machine.Shard().(*Shard); s.pending[in.ProducerID] != nil {
@@ -264,7 +269,7 @@ func (w *world) marker(t *rapid.T) {
 	}
 }
 
-// fetch asks for offsets and holds the answer to the ledger.
+// fetch sends a random OffsetFetch request and compares the response with the model of the offsets.
 func (w *world) fetch(t *rapid.T) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.RequireStable = pick(t, "version", int16(1), 6, 7, 8, 9, 10), rapid.Bool().Draw(t, "stable")
@@ -304,7 +309,7 @@ func (w *world) fetch(t *rapid.T) {
 	}
 }
 
-// forgetting does something by which offsets may be forgotten.
+// forgetting runs f, and allows the shard to delete any offset while f runs.
 func (w *world) forgetting(f func()) {
 	w.forgets = true
 	defer func() { w.forgets = false }()
@@ -345,8 +350,8 @@ func (w *world) tools(t *rapid.T) {
 	}
 }
 
-// settle has the members of a group do what the protocol asks of them next, as
-// real clients do most of the time.
+// settle makes the members of a random classic group send the requests that correct clients would
+// send next.
 func (w *world) settle(t *rapid.T) {
 	id := w.group(t)
 	g := w.machine.Shard().(*Shard).groups[id]
@@ -388,7 +393,8 @@ func (w *world) settle(t *rapid.T) {
 	}
 }
 
-// restart has a static member come back without its id.
+// restart simulates the restart of a static member, which joins again with its instance id but
+// without a member id.
 func (w *world) restart(t *rapid.T) {
 	id := w.group(t)
 	g := w.machine.Shard().(*Shard).groups[id]
@@ -415,8 +421,8 @@ func (w *world) failover(*rapid.T) {
 	w.do((*coordtest.ShardSimulator).Failover)
 }
 
-// refuse has the next append refused, and what a client does next must leave the
-// hard state as it is.
+// refuse makes the log reject the next append and performs a random action. If nothing was written,
+// the persistent state must be unchanged. The parameter "more" adds actions to choose from.
 func (w *world) refuse(t *rapid.T, more ...func(*rapid.T)) {
 	shard := w.machine.Shard().(*Shard)
 	before := shard.hard()
@@ -441,7 +447,8 @@ func release(m *coordtest.ShardSimulator) {
 	m.CommitAll()
 }
 
-// seldom makes an action rare: it ends what had come about.
+// seldom wraps an action so that only some of the calls run it. It is for disruptive actions, which
+// would otherwise keep groups from making progress.
 func seldom(f func(*rapid.T)) func(*rapid.T) {
 	return func(t *rapid.T) {
 		if rapid.IntRange(0, 3).Draw(t, "seldom") == 0 {
@@ -485,16 +492,19 @@ func (w *world) check(t *rapid.T) {
 	}
 }
 
-// do does something to the machine, and remembers it.
+// do runs f on the simulator, and records f so that a second run can repeat it.
 func (w *world) do(f func(*coordtest.ShardSimulator)) {
 	w.done = append(w.done, f)
 	f(w.machine)
 }
 
-// TestWorld: whatever clients do, the shard does not panic, its invariants hold,
-// its hard state is what its log says, no committed offset is lost, a refused
-// append changes nothing, everybody gets an answer in the end, and doing the same
-// again does the same.
+// TestWorld runs random requests and faults against a shard with classic groups, and checks that:
+//   - the shard does not panic and its invariants hold;
+//   - replaying the log gives the same persistent state;
+//   - no committed offset is lost;
+//   - a rejected append does not change the persistent state;
+//   - every request since the last failover gets a reply in the end;
+//   - a second run with the same inputs gives the same events.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
@@ -503,7 +513,9 @@ func TestWorld(t *testing.T) {
 	})
 }
 
-// end lets all come to its end, and does it all again to another world.
+// end lets two hours pass, and checks that all requests since the last failover have a reply and all
+// members have expired. Then it repeats all operations in a second simulation, which must give the
+// same events.
 func (w *world) end(t *rapid.T, again *world) {
 	w.do(release)
 	w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(2 * time.Hour) })
@@ -519,7 +531,7 @@ func (w *world) end(t *rapid.T, again *world) {
 			t.Fatalf("nobody was heard of for two hours, and group %q has members: %s", id, shard.soft())
 		}
 	}
-	again.forgets = true // Its log was looked at already.
+	again.forgets = true // The first run has already checked the deletions.
 	for _, f := range w.done {
 		f(again.machine)
 	}

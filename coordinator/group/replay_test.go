@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestRecordVersions reads every version that Kafka ever wrote; what a version
-// does not carry has the value that Kafka gives it.
+// TestRecordVersions checks that Replay reads versions 0 to 4 of the group metadata and offset commit
+// records. A field that a version lacks must get the same default as in Kafka.
 func TestRecordVersions(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
 		t.Run(fmt.Sprint("group v", version), func(t *testing.T) {
@@ -80,7 +80,8 @@ func TestRecordVersions(t *testing.T) {
 	}
 }
 
-// TestTransactions replays what transactional producers wrote.
+// TestTransactions checks the result of OffsetFetch after a shard has replayed offsets and markers of
+// transactional producers.
 func TestTransactions(t *testing.T) {
 	const a, b = int64(1), int64(2)
 	key := offsetKey{"g", "t", 0}
@@ -104,7 +105,7 @@ func TestTransactions(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		write  func(l *log)
-		stable string // What OffsetFetch with RequireStable says.
+		stable string // The expected reply to OffsetFetch with RequireStable.
 	}{
 		"open": {func(l *log) { save(l, a, 1) }, `offsets t/0=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`},
 		"open over an older commit": {
@@ -157,8 +158,9 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
-// TestPendingHoldsTheGroup: while a transaction is open its offsets are the
-// group's: neither it nor they expire, and deleting the group deletes them.
+// TestPendingHoldsTheGroup checks that a group does not expire while a transaction has a pending
+// offset in it, and keeps the committed offset of that partition. It also checks that deleting the
+// group deletes the pending offset.
 func TestPendingHoldsTheGroup(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
@@ -182,8 +184,8 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 	}
 }
 
-// TestConsumersOutliveTheirOffsets: a group of consumers stays when it is loaded
-// from a log that takes its last offset back, in whatever way.
+// TestConsumersOutliveTheirOffsets checks that a consumer group with members survives a failover
+// after its last offset was deleted, or was discarded by an aborted transaction.
 func TestConsumersOutliveTheirOffsets(t *testing.T) {
 	for name, offset := range map[string]func(*bench){
 		"a transaction that was aborted": func(b *bench) {

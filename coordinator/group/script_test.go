@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestScripts plays testdata/*.script; commands are those of coordtest.RunScriptFile and
-// of parser.parse.
+// TestScripts runs the scripts in testdata/*.script and checks their output. The scripts use the
+// commands of coordtest.RunScriptFile and those that this file parses.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.script")
 	if err != nil || len(paths) == 0 {
@@ -47,13 +47,14 @@ func newScript() coordtest.ScriptRunner {
 	}
 }
 
-// names writes c-1 for the first member id of client c, and so on. The same seed
-// makes the same ids in every run, so the numbers stay.
+// names replaces the UUID in a member id with a small number, counted in the order of first
+// appearance. For example, the first member id becomes c-1 if its client id is c. The numbers are the
+// same in every run, because the random seed is fixed.
 type names struct {
-	numbers map[string]string // By UUID.
+	numbers map[string]string // The short number of each UUID.
 }
 
-// uuid is a random UUID, in hexadecimal digits or as Kafka writes its own.
+// uuid matches a random UUID, either in hexadecimal form or in the base64 form that Kafka uses.
 var uuid = regexp.MustCompile(`\b[0-9A-Za-z_]{8}[QRST][0-9A-Za-z_]{13}\b|[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
 
 func (n *names) short(s string) string {
@@ -67,7 +68,8 @@ func (n *names) short(s string) string {
 
 var shortID = regexp.MustCompile(`^(.*-|)([0-9]+)$`)
 
-// long is the member id that is shown as s.
+// long returns the full member id for a short id such as c-1. It returns s unchanged if s is not a
+// known short id.
 func (n *names) long(s string) string {
 	if m := shortID.FindStringSubmatch(s); m != nil {
 		for u, number := range n.numbers {
@@ -79,8 +81,8 @@ func (n *names) long(s string) string {
 	return s
 }
 
-// parser makes requests of commands. A command is a word, the group, and
-// settings: "join g v=4 protocols=range:a,rr".
+// parser converts script commands into inputs for the shard. Most commands consist of a verb, a group
+// id and settings, for example "join g v:=4 protocols:=range:a,rr".
 type parser struct {
 	ids     *names
 	cluster ClusterMetadata
@@ -102,7 +104,7 @@ func (p *parser) parse(line string) (any, error) {
 	switch words[0] {
 	case "topics-deleted":
 		return TopicsDeletedEvent{Names: args}, nil
-	case "topics": // From now on the cluster is this: a version, and topics as a=3.
+	case "topics": // Sets the cluster metadata for all later commands.
 		p.cluster = p.image(args)
 		return TopicsDeletedEvent{}, p.err
 	case "resolve": // The answer to a ResolveRegexRequest.
@@ -194,8 +196,9 @@ func (p *parser) join(group string) kmsg.Request {
 	return req
 }
 
-// subscription is a consumer's metadata for the topics "a+b", and what it has:
-// "a|a/0+1". "!" is damage.
+// subscription encodes a consumer's subscription metadata. The argument "a+b" subscribes to the
+// topics a and b. "a|a/0+1" subscribes to a and also reports its partitions 0 and 1 as owned. "!"
+// gives damaged bytes.
 func subscription(topics string) []byte {
 	if topics == "!" {
 		return []byte{0, 1, 0, 0, 0, 9}
@@ -234,7 +237,8 @@ func (p *parser) sync(group string) kmsg.Request {
 	return req
 }
 
-// assignment is a consumer's assignment "a/0+1;b/0", with user data if it ends in !.
+// assignment encodes a consumer's assignment from a text such as "a/0+1;b/0". If the text ends in
+// "!", the assignment also has user data.
 func (p *parser) assignment(parts string) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	parts, custom := strings.CutSuffix(parts, "!")
@@ -261,7 +265,8 @@ func (p *parser) leave(group string) kmsg.Request {
 	return req
 }
 
-// commit parses "t/0=5" and "t/0=5=metadata".
+// commit builds an OffsetCommit request. Each argument has the form "topic/partition=offset" or
+// "topic/partition=offset=metadata".
 func (p *parser) commit(group string, args []string) kmsg.Request {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group = int16(p.num("v", 9)), group
@@ -312,7 +317,8 @@ func (p *parser) optional(name string) *string {
 	return nil
 }
 
-// name is a setting that is null if it is set to nothing.
+// name returns the value of a nullable setting. It returns nil if the value is empty, and the default
+// "unset" if the command lacks the setting.
 func (p *parser) name(name, unset string) *string {
 	v, ok := p.set[name]
 	switch {

@@ -28,7 +28,8 @@ func or(s *string) string {
 	return *s
 }
 
-// onTheWire is a response as the client decodes it.
+// onTheWire encodes and decodes a response, so that the result has only the fields that a client
+// receives in that version.
 func onTheWire(body any) any {
 	resp, ok := body.(kmsg.Response)
 	if !ok {
@@ -197,7 +198,7 @@ func showStored(v *kmsg.GroupMetadataValue) string {
 	return s
 }
 
-// hard prints a shard's hard state: all that its log says.
+// hard formats the shard's persistent state, which is everything that it stores in the log.
 func (s *Shard) hard() string {
 	var out strings.Builder
 	for _, id := range sortedKeys(s.groups) {
@@ -239,7 +240,8 @@ func sortedProducers(m map[int64]struct{}) []int64 {
 	return ids
 }
 
-// soft prints the state machines.
+// soft formats the in-memory state of each group, such as its rebalance state and its waiting
+// members.
 func (s *Shard) soft() string {
 	var out strings.Builder
 	for _, id := range sortedKeys(s.groups) {

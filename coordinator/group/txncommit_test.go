@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// txnCommit asks to commit an offset of t/0 for group "g" in a producer's
-// transaction, and returns the code.
+// txnCommit sends a TxnOffsetCommit request of producer 7 for partition t/0 of group "g", and returns
+// the error code of the first partition. If change is not nil, it modifies the request first.
 func txnCommit(t *testing.T, m *coordtest.ShardSimulator, change func(*kmsg.TxnOffsetCommitRequest)) int16 {
 	t.Helper()
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
@@ -32,8 +32,8 @@ func txnCommit(t *testing.T, m *coordtest.ShardSimulator, change func(*kmsg.TxnO
 	return r.Body.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
-// fetchOne says what is committed for t/0 of group "g", as a stable reader sees it
-// and as any does.
+// fetchOne fetches the committed offset of partition t/0 in group "g" twice: with RequireStable and
+// without it.
 func fetchOne(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
 	t.Helper()
 	var out []string
@@ -48,8 +48,8 @@ func fetchOne(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
 	return out[0], out[1]
 }
 
-// TestTxnCommit: offsets that are committed in a transaction count when its marker
-// commits them, before and after a failover.
+// TestTxnCommit checks that an offset in a transaction becomes visible only when the commit marker of
+// its producer arrives, both with and without failovers.
 func TestTxnCommit(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		for _, failover := range []bool{true, false} {
@@ -64,7 +64,7 @@ func TestTxnCommit(t *testing.T) {
 				if stable, any := fetchOne(t, m); stable != "-1 UNSTABLE_OFFSET_COMMIT" || any != "-1" {
 					t.Errorf("open: stable %q, any %q", stable, any)
 				}
-				m.SubmitInput(coordinator.TxnMarker{ProducerID: 8, Epoch: 1, Commit: !commit}) // Somebody else's.
+				m.SubmitInput(coordinator.TxnMarker{ProducerID: 8, Epoch: 1, Commit: !commit}) // Another producer.
 				m.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 2, Commit: commit})
 				if failover {
 					m.Failover()
@@ -117,7 +117,7 @@ func TestTxnCommitIsRefused(t *testing.T) {
 	}
 }
 
-// joinAlone makes group "g" of one member, in its first generation.
+// joinAlone creates the group "g" with one member, in generation 1, and returns the member id.
 func joinAlone(m *coordtest.ShardSimulator) (member string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
@@ -128,8 +128,8 @@ func joinAlone(m *coordtest.ShardSimulator) (member string) {
 	return m.Replies[ticket].Body.(*kmsg.JoinGroupResponse).MemberID
 }
 
-// TestTxnCommitRefusedByLog: what the log finds wrong with the producer is for the
-// caller to say.
+// TestTxnCommitRefusedByLog checks that the shard passes the error on to its caller if the log
+// rejects a transactional commit, for example because the producer is fenced.
 func TestTxnCommitRefusedByLog(t *testing.T) {
 	m := coordtest.NewShardSimulator(newScript().NewShard, 1)
 	fenced := errors.New("producer was fenced")
@@ -142,8 +142,8 @@ func TestTxnCommitRefusedByLog(t *testing.T) {
 	}
 }
 
-// TestTxnCommitOfTooMuchMetadata is case T11: an offset that is turned away for its
-// metadata leaves nothing open, and the others of its request count.
+// TestTxnCommitOfTooMuchMetadata checks that an offset that is rejected for too much metadata does
+// not stay pending, and that the other offsets of the request are committed (KAFKA-16371).
 func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
@@ -161,7 +161,8 @@ func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 	b.want("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=10 epoch=-1 ""`)
 }
 
-// TestTxnCommitUnwritten: of a commit of which nothing was written the group is left.
+// TestTxnCommitUnwritten checks a transactional commit whose only offset is rejected. Without a
+// generation, the request still creates the group. With a generation, it does not.
 func TestTxnCommitUnwritten(t *testing.T) {
 	for _, generation := range []int32{-1, 1} {
 		m := coordtest.NewShardSimulator(newScript().NewShard, 1)

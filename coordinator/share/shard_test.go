@@ -21,7 +21,7 @@ type testShard struct {
 
 	cfg        Config
 	partitions int32
-	records    []coordinator.Record // By offset.
+	records    []coordinator.Record // Indexed by log offset.
 	prunedEnd  int64
 }
 
@@ -63,7 +63,8 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	}
 }
 
-// modelState stores a state offset by offset.
+// modelState is a simple model of a share partition's state. It stores each offset separately instead
+// of in batches.
 type modelState struct {
 	stateEpoch, leaderEpoch int32
 	start                   int64
@@ -118,8 +119,8 @@ func drawRequest(t *rapid.T) PartitionStateRequest {
 	return req
 }
 
-// TestStatesFollowModel compares the shard with a model, and also a shard that has replayed only the
-// part of the log that is not pruned.
+// TestStatesFollowModel checks that the shard agrees with a simple model after each random request. A
+// second shard, which has replayed only the unpruned part of the log, must agree too.
 func TestStatesFollowModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, model := newTestShard(rapid.IntRange(0, 4).Draw(t, "updates per snapshot")), map[PartitionKey]*modelState{}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// check says which invariant of Shard is broken.
+// check returns an error if an invariant of the shard is broken.
 func (s *Shard) check() error {
 	for id, e := range s.ids {
 		_, open := s.ongoing[id]
@@ -47,7 +47,7 @@ func (s *Shard) check() error {
 	return nil
 }
 
-// hard is what the log says, a line for each id.
+// hard formats the shard's persistent state, with one line for each transactional id.
 func (s *Shard) hard() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
@@ -56,7 +56,7 @@ func (s *Shard) hard() string {
 	return b.String()
 }
 
-// soft is the rest.
+// soft formats the shard's in-memory state, which is not stored in the log.
 func (s *Shard) soft() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {

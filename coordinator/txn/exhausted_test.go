@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// at returns a script's machine in which id "a" has come to the given epoch of
-// producer 100 by its last transaction.
+// at returns a simulator in which the transactional id "a" has producer id 100 and the given epoch
+// and status. The parameter "level" is the transaction.version.
 func at(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordtest.ShardSimulator {
 	t.Helper()
 	m := coordtest.NewShardSimulator(newScript(level).NewShard, 1)
@@ -30,9 +30,9 @@ func at(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordte
 	return m
 }
 
-// TestExhausted: a producer id has 32767 epochs for clients, 0 to 32766, and one
-// for fencing the last of them. Each case is played line by line; a line that begins
-// with > is what comes of the one before it, without records.
+// TestExhausted checks what happens when a producer id runs out of epochs. Clients get the epochs 0
+// to 32766, and epoch 32767 only fences the last of them. Each case is a script. A line that begins
+// with ">" is a reply or a message that the preceding command must cause.
 func TestExhausted(t *testing.T) {
 	for name, tc := range map[string]struct {
 		level, epoch int16
@@ -46,7 +46,7 @@ func TestExhausted(t *testing.T) {
 		"initializing changes the producer": {2, 32766, completeCommit, []string{
 			"init a", "> want 10 ids",
 			"ids 200 10", "> ok 200/0", "> done",
-			"init a 100/32766", "> PRODUCER_FENCED -1/-1", // Somebody else had asked.
+			"init a 100/32766", "> PRODUCER_FENCED -1/-1", // The new producer id went to another client.
 		}},
 		"and it may ask again": {2, 32766, completeAbort, []string{
 			"ids 200 10", "> done",
@@ -58,7 +58,7 @@ func TestExhausted(t *testing.T) {
 		"committing changes the producer": {2, 32766, ongoing, []string{
 			"end a 100/32766 commit", "> want 10 ids",
 			"ids 200 10", "> ok 200/0", "> done", "> markers a commit 100/32767 v2 t[0]",
-			// The client goes on with the new one while the markers bear the old.
+			// The client already has the new producer id, while the markers still carry the old one.
 			"add a 200/0 t/0", "> t/0:CONCURRENT_TRANSACTIONS",
 			"end a 200/0 commit", "> CONCURRENT_TRANSACTIONS -1/-1",
 			"init a 200/0", "> CONCURRENT_TRANSACTIONS -1/-1",
@@ -102,7 +102,8 @@ func TestExhausted(t *testing.T) {
 	}
 }
 
-// play does the lines of a script to m and compares what comes of each.
+// play runs the script commands in lines on m. It compares the replies and messages that they cause
+// with the lines that begin with ">".
 func play(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
 	t.Helper()
 	var got []string

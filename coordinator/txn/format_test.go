@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/coordinator-records.md to what a shard reads from the
-// golden record and what it writes.
+// TestFormatPage checks the golden transaction record of docs/format/coordinator-records.md. A shard
+// must decode the documented field values from it, and must encode the same bytes again.
 func TestFormatPage(t *testing.T) {
 	in, want := coordtest.ReadGoldenRecord(t, "transaction.hex")
 	s := New(Config{})

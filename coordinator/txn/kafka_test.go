@@ -15,7 +15,8 @@ import (
 // kafkasLog is a partition of __transaction_state as Apache Kafka 4.2 wrote it.
 const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__transaction_state-0/00000000000000000000.log"
 
-// TestLoadsKafkasLog compares with what kafka-dump-log prints of it, read by hand
+// TestLoadsKafkasLog checks that a shard loads a log of Apache Kafka into the state in
+// testdata/kafka-4.2.state. That file was compared by hand with the output of kafka-dump-log
 // (logstore/testdata/kafka-4.2/clean.__transaction_state.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
@@ -36,7 +37,7 @@ func TestLoadsKafkasLog(t *testing.T) {
 	}
 }
 
-// TestWritesAsKafka: reading one of Kafka's records and writing it again gives the
+// TestWritesAsKafka checks that decoding a record of Apache Kafka and encoding it again gives the
 // same bytes.
 func TestWritesAsKafka(t *testing.T) {
 	seen := make(map[string]int)

@@ -36,7 +36,8 @@ func TestNewFilter(t *testing.T) {
 	}
 }
 
-// If NewListFilter compares all pairs of names, this test runs into the timeout of go test.
+// TestFilterWithManyStates checks that NewListFilter handles 800,000 state names. If NewListFilter
+// compared all pairs of names, the test would reach the timeout of go test.
 func TestFilterWithManyStates(t *testing.T) {
 	names := make([]string, 800_000)
 	for i := range names {

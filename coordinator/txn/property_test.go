@@ -15,27 +15,28 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// world is a machine that is driven at random, and what those around it know.
+// world simulates a shard that receives random inputs. It also holds what the clients and the marker
+// sender have learned from the shard.
 type world struct {
-	begun    int16 // The level in the beginning.
+	begun    int16 // The transaction.version at the start.
 	level    int16
 	machine  *coordtest.ShardSimulator
-	ops      []func(*coordtest.ShardSimulator) // All that was done, to be done again.
-	log      strings.Builder                   // What came of it.
-	since    coordinator.RequestID             // Tickets up to here were lost in a failover.
-	last     coordinator.RequestID             // The newest.
-	known    []told                            // Producers that some client was told of.
-	owed     []WriteMarkersRequest             // Sent and not yet known to be written.
-	wants    int                               // Producer ids asked for.
+	ops      []func(*coordtest.ShardSimulator) // All operations, for the second run.
+	log      strings.Builder                   // All events, for comparing two runs.
+	since    coordinator.RequestID             // The last request before the latest failover.
+	last     coordinator.RequestID             // The newest request.
+	known    []told                            // Producer ids and epochs given to clients.
+	owed     []WriteMarkersRequest             // The markers that the shard has requested.
+	wants    int                               // The number of producer ids requested.
 	nextID   int64
-	owner    map[int64]string                // The id that each producer id was given to.
-	decided  map[coordinator.RequestID]error // What an EndTxn must not be told to be done.
-	acked    map[MarkersWrittenEvent]bool    // Markers said to be written.
-	newest   map[string]*transaction         // Newest record by id.
+	owner    map[int64]string                // The transactional id of each producer id.
+	decided  map[coordinator.RequestID]error // EndTxn requests that must fail, and why.
+	acked    map[MarkersWrittenEvent]bool    // Markers that were reported as written.
+	newest   map[string]*transaction         // The newest record of each transactional id.
 	problems []string
 }
 
-// told is a producer as a client knows it.
+// told is a transactional id with a producer id and epoch, as a client knows them.
 type told struct {
 	id string
 	producerIDAndEpoch
@@ -55,8 +56,8 @@ func newWorld(t *rapid.T) *world {
 	return w
 }
 
-// newMachine has an id that has but a few epochs left, and one with none, whose
-// transaction is open.
+// newMachine returns a simulator with two transactional ids. The id "old" has only three epochs left.
+// The id "worn" has none left, and has an open transaction.
 func (w *world) newMachine() *coordtest.ShardSimulator {
 	w.level = w.begun
 	cfg := DefaultConfig()
@@ -80,7 +81,7 @@ func (w *world) newMachine() *coordtest.ShardSimulator {
 	return m
 }
 
-// do does something to the machine, and remembers it.
+// do runs op on the simulator, and records op so that a second run can repeat it.
 func (w *world) do(op func(*coordtest.ShardSimulator)) {
 	w.ops = append(w.ops, op)
 	op(w.machine)
@@ -120,8 +121,9 @@ func describeEvent(log *strings.Builder, e coordtest.SimulationEvent) {
 	}
 }
 
-// record checks a record against the one before it of its id: a decided outcome is
-// carried out, and only when its markers are written.
+// record checks a new record against the previous record of the same transactional id. Above all, a
+// prepared commit or abort must complete with the same outcome, and only after its markers are
+// written.
 func (w *world) record(r coordinator.Record) {
 	var key kmsg.TxnMetadataKey
 	must(key.ReadFrom(r.Key))
@@ -161,7 +163,8 @@ func (w *world) record(r coordinator.Record) {
 	}
 }
 
-// reply learns from an answer, and checks that it may be given.
+// reply checks that a successful InitProducerId or EndTxn response is allowed, and remembers the
+// producer id and epoch in it.
 func (w *world) reply(r coordinator.Reply) {
 	switch b := r.Body.(type) {
 	case *kmsg.InitProducerIDResponse:
@@ -198,7 +201,8 @@ func pick[T any](t *rapid.T, label string, from ...T) T {
 	return rapid.SampledFrom(from).Draw(t, label)
 }
 
-// client is one that a client may say it is, most often a recent one.
+// client returns a random producer identity for a request, usually one that the shard has recently
+// given out.
 func (w *world) client(t *rapid.T) told {
 	if n := len(w.known); n > 0 && rapid.IntRange(0, 9).Draw(t, "known") > 0 {
 		c := w.known[rapid.IntRange(max(0, n-3), n-1).Draw(t, "client")]
@@ -255,7 +259,8 @@ func (w *world) end(t *rapid.T) {
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	req.Commit = rapid.Bool().Draw(t, "commit")
 	w.ask(ClientRequest{Body: req})
-	// The answer may come later; what it rests on is now, unless it waits for an id.
+	// The reply may come later, but the shard decides it from the current state. The exception is a
+	// request that waits for a new producer id.
 	s := w.machine.Shard().(*Shard)
 	if slices.ContainsFunc(s.waiting, func(q pendingRequest) bool { return q.ticket == w.last }) {
 		return
@@ -265,7 +270,7 @@ func (w *world) end(t *rapid.T) {
 	}
 }
 
-// written says that markers are written, mostly of those that are owed.
+// written submits a MarkersWrittenEvent, usually for markers that the shard has requested.
 func (w *world) written(t *rapid.T) {
 	in := MarkersWrittenEvent{TransactionalID: "a", ProducerID: 1000, Epoch: 0}
 	if n := len(w.owed); n > 0 && rapid.IntRange(0, 9).Draw(t, "owed") > 0 {
@@ -307,8 +312,8 @@ func (w *world) failover(*rapid.T) {
 	w.do((*coordtest.ShardSimulator).Failover)
 }
 
-// refuse has the next append refused; what is done then must leave the hard state
-// as it is.
+// refuse makes the log reject the next append and performs a random action. If nothing was written,
+// the persistent state must be unchanged.
 func (w *world) refuse(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
 	before, end := shard.hard(), w.machine.Log.LogEndOffset()
@@ -375,8 +380,8 @@ func (w *world) check(t *rapid.T) {
 	}
 }
 
-// settle lets everything come to its end: ids are had, markers written, and open
-// transactions outlive their timeouts.
+// settle lets all pending work finish. It supplies producer ids, confirms all requested markers, and
+// advances the clock until open transactions time out.
 func (w *world) settle(t *rapid.T) {
 	w.release()
 	for range 4 {
@@ -394,10 +399,14 @@ func (w *world) settle(t *rapid.T) {
 	w.check(t)
 }
 
-// TestWorld: whatever clients do, the shard does not panic, its invariants hold, its
-// hard state is what its log says, a refused append changes none of it, no outcome
-// is ever changed, everybody gets an answer in the end, no transaction stays open,
-// and doing the same again comes to the same.
+// TestWorld runs random requests and faults against a shard, and checks that:
+//   - the shard does not panic and its invariants hold;
+//   - replaying the log gives the same persistent state;
+//   - a rejected append does not change the persistent state;
+//   - a decision to commit or abort never changes;
+//   - every request since the last failover gets a reply in the end;
+//   - no transaction stays open;
+//   - a second run with the same inputs gives the same events.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)

@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// value is a record of id "a" with something changed.
+// value returns a record for the transactional id "a". The function change modifies the record's
+// value before it is encoded.
 func value(change func(*kmsg.TxnMetadataValue)) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version, v.ProducerID, v.TimeoutMillis = 1, 100, 60_000
@@ -24,11 +25,11 @@ func value(change func(*kmsg.TxnMetadataValue)) coordinator.Record {
 func TestReplay(t *testing.T) {
 	for name, tc := range map[string]struct {
 		record coordinator.Record
-		err    string // Part of it.
-		ids    int    // Known afterwards.
+		err    string // A substring of the expected error.
+		ids    int    // The expected number of transactional ids.
 	}{
 		"plain": {value(func(*kmsg.TxnMetadataValue) {}), "", 1},
-		// It would be completed without markers.
+		// If Replay accepted this record, the transaction would complete without markers.
 		"preparing without partitions": {value(func(v *kmsg.TxnMetadataValue) { v.State = prepareCommit }), "without the transaction's partitions", 0},
 		"preparing with none": {value(func(v *kmsg.TxnMetadataValue) {
 			v.State, v.Topics = prepareAbort, []kmsg.TxnMetadataValueTopic{}
@@ -55,8 +56,9 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestSweeps: what is found in a sweep is written in batches that the log takes,
-// all of it, and at once.
+// TestSweeps checks the periodic scans for timed-out transactions and expired ids, with 3000 long
+// ids. The shard must split the aborts over several steps without waiting for the next scan, and must
+// later expire every id.
 func TestSweeps(t *testing.T) {
 	const ids = 3000
 	m := coordtest.NewShardSimulator(newScript(epochBump).NewShard, 1)
@@ -98,8 +100,8 @@ func TestSweeps(t *testing.T) {
 	}
 }
 
-// FuzzReplay: bytes of a log that is not ours make an error and no panic, and what
-// is read is read again the same.
+// FuzzReplay checks that Replay does not panic on arbitrary bytes. If Replay accepts a record,
+// encoding the state and replaying it again must give the same state.
 func FuzzReplay(f *testing.F) {
 	plain := value(func(*kmsg.TxnMetadataValue) {})
 	f.Add(plain.Key, plain.Value)

@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestScripts plays testdata/*.script; commands are those of coordtest.RunScriptFile and of
-// parse. A script whose name begins with v0 or v1 runs under that
-// transaction.version, the others under 2.
+// TestScripts runs the scripts in testdata/*.script and checks their output. The scripts use the
+// commands of coordtest.RunScriptFile and those that this file parses. A script whose name begins
+// with v0 or v1 runs with transaction.version 0 or 1. All others run with version 2.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.script")
 	if err != nil || len(paths) == 0 {
@@ -52,7 +52,7 @@ func newScript(level int16) coordtest.ScriptRunner {
 	}
 }
 
-// parse makes an input of one of
+// parse converts a script command into an input for the shard. The commands are:
 //
 //	init ID [PID/EPOCH] [timeout=1m] [v=4]
 //	add ID PID/EPOCH TOPIC/PARTITION... [tv=2]
@@ -138,7 +138,8 @@ func parseList(a *args) (any, error) {
 	return ListTransactionsRequest{Filter: f}, a.err
 }
 
-// args are a command's words in order, and those of the form name=value.
+// args holds the arguments of a script command: the positional words, and the settings of the form
+// name=value.
 type args struct {
 	words []string
 	named map[string]string
@@ -157,7 +158,8 @@ func newArgs(rest string) *args {
 	return a
 }
 
-// next is the next word; - stands for an empty one.
+// next consumes and returns the next positional argument. The argument "-" stands for the empty
+// string.
 func (a *args) next() string {
 	if len(a.words) == 0 {
 		a.err = fmt.Errorf("too few words")

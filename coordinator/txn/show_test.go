@@ -11,7 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// showTransaction prints an id; times are in seconds since the script began.
+// showTransaction formats the state of a transactional id. Times are in seconds since the start of
+// the script.
 func showTransaction(t *transaction) string {
 	s := fmt.Sprintf("%s %v %d/%d", t.id, t.status, t.producerID, t.epoch)
 	if t.prevProducerID != noID {

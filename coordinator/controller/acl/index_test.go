@@ -67,7 +67,8 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// exampleBinding returns the ACL number i. Ten principals share a resource, and every fourth resource is a prefix.
+// exampleBinding returns the i-th ACL of a generated set. Each resource has ten ACLs for ten
+// different principals, and every fourth resource is a prefix pattern.
 func exampleBinding(i int) *Binding {
 	b := allowReading(fmt.Sprintf("User:service-%d", i%1000), fmt.Sprintf("team-%d.orders-%d", i/1000, i/10))
 	if i/10%4 == 0 {
@@ -95,7 +96,8 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// BenchmarkDecide uses all of 10,000 ACLs in a scattered order.
+// BenchmarkDecide measures Authorize on an index of 10,000 ACLs. The requests match all of the ACLs,
+// in a scattered order.
 func BenchmarkDecide(b *testing.B) {
 	const size = 10_000
 	x, actions, names := exampleIndex(size), make([]AccessRequest, size), make([]string, size)

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The values of a Binding, as numbers of Kafka's protocol.
+// These constants are the numbers that Kafka's protocol uses for the fields of a Binding or a Filter.
 const (
 	anyValue                                      = 1
 	topicType                                     = 2
@@ -20,13 +20,15 @@ const (
 	allOperations, read, write                    = 2, 3, 4
 )
 
-// impliedBy lists the operations that an ACL may allow instead of the key.
+// impliedBy maps an operation to the other operations that imply it. For example, an ACL that allows
+// Read also allows Describe.
 var impliedBy = map[kmsg.ACLOperation][]kmsg.ACLOperation{
 	kmsg.ACLOperationDescribe:        {kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter},
 	kmsg.ACLOperationDescribeConfigs: {kmsg.ACLOperationAlterConfigs},
 }
 
-// naiveList applies the rules of Kafka's StandardAuthorizer to one ACL after the other.
+// naiveList is a simple model of Index. It applies the rules of Kafka's StandardAuthorizer to one ACL
+// after the other.
 type naiveList []*Binding
 
 func coversName(b *Binding, name string) bool {
@@ -70,7 +72,8 @@ func (l naiveList) filter(f *Filter) (out naiveList) {
 	return out
 }
 
-// The names share prefixes, so that nodes of the trees split and merge. Both ä and ö begin with the same byte.
+// resourceNames share prefixes, so that the nodes of the index's prefix trees split and merge. In
+// UTF-8, ä and ö begin with the same byte.
 var resourceNames = []string{"ab", "a", "abcd", "abce", "abc", "ac", "b", "*", "a*", "ä", "ö"}
 
 func pick[T any](t *rapid.T, values ...T) T { return rapid.SampledFrom(values).Draw(t, "choice") }
@@ -83,7 +86,9 @@ func drawBinding(t *rapid.T, id int) *Binding {
 	}
 }
 
-// TestIndexAgainstList keeps a copy of the index after each change, and checks all copies at the end.
+// TestIndexAgainstList checks that an Index gives the same results as a plain list of ACLs, while
+// random ACLs are added and removed. It copies the index after each change and checks all copies at
+// the end, so a later change must not affect an earlier copy.
 func TestIndexAgainstList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var x Index

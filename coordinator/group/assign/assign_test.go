@@ -13,8 +13,9 @@ import (
 
 func topic(n byte) TopicID { return TopicID{n} }
 
-// groupOf makes a group of lines "member[@instance] topics: partitions", where
-// topics are digits and a partition is topic/number.
+// groupOf builds a Group from text. Topics are named by digits. The string "counts" gives the
+// partition count of each topic, as in "1=3 2=1". Each line describes one member as "id[@instance]
+// topics: assigned partitions", as in "a 1 2: 1/0 2/0".
 func groupOf(counts string, lines ...string) Group {
 	g := Group{Counts: make(map[TopicID]int32)}
 	for _, c := range strings.Fields(counts) {
@@ -110,7 +111,8 @@ func TestRange(t *testing.T) {
 	}
 }
 
-// drawGroup draws a group whose members may have anything from before.
+// drawGroup generates a random group. The members' previous assignments are arbitrary: they may
+// overlap or contain partitions that do not exist.
 func drawGroup(t *rapid.T) Group {
 	g := Group{Counts: make(map[TopicID]int32)}
 	topics := byte(rapid.IntRange(1, 4).Draw(t, "topics"))
@@ -133,8 +135,9 @@ func drawGroup(t *rapid.T) Group {
 	return g
 }
 
-// TestAssignors: each subscribed partition goes to exactly one subscriber, and nothing else
-// is assigned. The order of the members does not matter. A second run changes nothing.
+// TestAssignors checks that the uniform and range assignors give each subscribed partition to exactly
+// one subscriber, and assign nothing else. The order of the members must not matter, and a second run
+// on the result must change nothing.
 func TestAssignors(t *testing.T) {
 	for name, assignor := range map[string]Assignor{UniformName: UniformAssignor, RangeName: RangeAssignor} {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
@@ -186,7 +189,8 @@ func checkComplete(t *rapid.T, g Group, out map[string]PartitionSet) {
 	}
 }
 
-// checkEven: no partition could move to a subscriber that has two fewer.
+// checkEven fails the test if a member has a partition that could move to another subscriber with at
+// least two partitions fewer.
 func checkEven(t *rapid.T, g Group, out map[string]PartitionSet) {
 	for _, m := range g.Members {
 		for id := range out[m.ID] {
@@ -199,8 +203,8 @@ func checkEven(t *rapid.T, g Group, out map[string]PartitionSet) {
 	}
 }
 
-// TestSticky: of the partitions that members had, as many stay as their shares
-// allow.
+// TestSticky checks that, when a member joins, the uniform assignor moves only the partitions that
+// the new member receives.
 func TestSticky(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := Group{Counts: map[TopicID]int32{topic(0): rapid.Int32Range(1, 30).Draw(t, "partitions")}}

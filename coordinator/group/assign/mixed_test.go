@@ -2,7 +2,8 @@ package assign
 
 import "testing"
 
-// The expected assignment is the one that Apache Kafka 4.4 computes.
+// TestUniformTieGoesToMemberThatBeganWithFewer checks that the uniform assignor breaks a tie between
+// two members as Apache Kafka 4.4 does.
 func TestUniformTieGoesToMemberThatBeganWithFewer(t *testing.T) {
 	onlyA, onlyB, shared := TopicID{1}, TopicID{2}, TopicID{3}
 	got := UniformAssignor(Group{

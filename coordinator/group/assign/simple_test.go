@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestSimpleIsBalancedAndStable changes the members and partitions of a group several times.
+// TestSimpleIsBalancedAndStable changes the members and partitions of a group several times. It
+// checks that each result of SimpleAssignor is balanced, and that a second run changes nothing.
 func TestSimpleIsBalancedAndStable(t *testing.T) {
 	topics := []TopicID{{1}, {2}}
 	rapid.Check(t, func(t *rapid.T) {

@@ -52,7 +52,7 @@ func (c testCluster) findTopic(wanted func(group.Topic) bool) (group.Topic, bool
 type testCoordinator struct {
 	*coordtest.ShardSimulator
 
-	groups          *Manager // Of the newest shard.
+	groups          *Manager // The Manager of the newest shard.
 	groupID         string
 	cluster         testCluster
 	records         []coordinator.Record

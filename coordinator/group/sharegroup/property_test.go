@@ -16,8 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// world adds a model of the share coordinator. Initializations and their results are delayed for any
-// time, or lost. A deletion is delayed, but not beyond the retry interval.
+// world combines a test coordinator with a model of the share coordinator. The model may delay
+// initialization requests and their results for any time, or lose them. It may also delay a deletion
+// request, but not beyond the retry interval.
 type world struct {
 	*testCoordinator
 
@@ -143,8 +144,8 @@ func (w *world) checkCompactedLog() {
 	}
 }
 
-// TestRandomHistories checks the invariants of the package, and that a member gets all partitions
-// once the failures end.
+// TestRandomHistories runs random sequences of requests and failures. It checks the invariants of the
+// package, and that a member gets all partitions once the failures end.
 func TestRandomHistories(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

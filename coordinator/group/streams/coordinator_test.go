@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// testCluster has every topic, each with the same number of partitions.
+// testCluster is cluster metadata in which a topic of any name exists. All topics have the same
+// number of partitions.
 type testCluster struct {
 	group.ClusterMetadata
 
@@ -57,7 +58,8 @@ func (s *testShard) send(req kmsg.Request) any {
 	return reply.Body
 }
 
-// testClient is a member. Its fields are those of its next heartbeat.
+// testClient is a member of a streams group. The embedded request holds the fields of its next
+// heartbeat.
 type testClient struct {
 	kmsg.StreamsGroupHeartbeatRequest
 
@@ -93,7 +95,7 @@ func (s *testShard) sendHeartbeat(c *testClient) *HeartbeatReply {
 	return s.send(&req).(*HeartbeatReply)
 }
 
-// exchangeHeartbeat sends a heartbeat, and the client obeys the response.
+// exchangeHeartbeat sends a heartbeat and applies the response to the client.
 func (s *testShard) exchangeHeartbeat(c *testClient) *HeartbeatReply {
 	reply := s.sendHeartbeat(c)
 	switch reply.ErrorCode {

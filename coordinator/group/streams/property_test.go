@@ -25,7 +25,8 @@ type simulation struct {
 	clients []*testClient
 	// compacted holds the newest record for each key, in the order of the log.
 	compacted []coordinator.Record
-	// lastRuns holds the last time that a client ran each active task.
+	// lastRuns holds, for each active task, the client that ran it last and that client's offset
+	// commit.
 	lastRuns map[taskWithRole]taskRun
 	// finishedRuns holds the runs after which another client got the task.
 	finishedRuns []taskRun

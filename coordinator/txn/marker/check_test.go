@@ -2,7 +2,7 @@ package marker
 
 import "fmt"
 
-// check says which invariant of Sender is broken.
+// check returns an error if an invariant of the Sender is broken.
 func (s *Sender) check() error {
 	places := make(map[*pendingTxn]map[topicPartition]int)
 	count := func(it queuedMarkers) {

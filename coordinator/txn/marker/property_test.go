@@ -12,16 +12,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// world is a cluster that answers a Sender at random.
+// world simulates a cluster whose brokers give random responses to a Sender.
 type world struct {
 	s        *Sender
 	now      time.Time
 	leaders  map[topicPartition]int32
 	requests []OutboundRequest
-	written  map[markerKey]bool           // By producer id, which no two transactions share.
-	open     map[int64]map[markerKey]bool // What each transaction that is not done owes.
-	epoch    int32                        // That of the coordinator.
-	log      strings.Builder              // What happened.
+	written  map[markerKey]bool           // Each transaction has its own producer id.
+	open     map[int64]map[markerKey]bool // The markers of each unfinished transaction.
+	epoch    int32                        // The coordinator epoch.
+	log      strings.Builder              // All events and actions, for failure messages.
 	wake     time.Time
 	nextPID  int64
 	t        *rapid.T
@@ -49,7 +49,7 @@ func (w *world) newSender() *Sender {
 }
 
 func (w *world) step(event any) {
-	for _, owes := range w.open { // What is gone once need not be written, even if it comes again.
+	for _, owes := range w.open { // A deleted partition needs no marker, even if it is created again.
 		for m := range owes {
 			if _, exists := w.leaders[m.topicPartition]; !exists {
 				w.written[m] = true
@@ -92,7 +92,8 @@ func (w *world) owe(t *rapid.T) {
 	w.step(SendMarkersEvent{0, w.epoch, m})
 }
 
-// answer answers some request, or not.
+// answer responds to a random pending request with random error codes. Sometimes it reports instead
+// that no response arrived.
 func (w *world) answer(t *rapid.T) {
 	if len(w.requests) == 0 {
 		return
@@ -120,7 +121,8 @@ func (w *world) answer(t *rapid.T) {
 	w.step(answer(q.ID, codes))
 }
 
-// reelect makes the coordinator start again and owe all that is not done.
+// reelect simulates a new election of the coordinator. The coordinator resigns, and then requests the
+// markers of all unfinished transactions again in the next epoch.
 func (w *world) reelect(*rapid.T) {
 	w.step(CoordinatorResignedEvent{0, w.epoch})
 	w.epoch++
@@ -158,8 +160,9 @@ func (w *world) due(*rapid.T) {
 	}
 }
 
-// TestWorld: whatever brokers answer, each transaction is done once, when all its
-// markers are written or its partitions are gone, and none is forgotten.
+// TestWorld checks a Sender against random responses, leader changes and coordinator elections. The
+// Sender must report each transaction as done exactly once, and only when each of its partitions has
+// the marker or was deleted.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
@@ -175,7 +178,7 @@ func TestWorld(t *testing.T) {
 			w.leaders[p] = max(leader, 0)
 		}
 		w.step(LeadersChangedEvent{})
-		w.reelect(t) // What was turned away is sent again.
+		w.reelect(t) // The new coordinator sends the fenced markers again.
 		for range 1000 {
 			if len(w.requests) == 0 && w.wake.IsZero() {
 				break

@@ -15,12 +15,12 @@ import (
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// rig is a Sender and the cluster around it.
+// rig is a Sender together with a fake clock and fake partition leaders.
 type rig struct {
 	t       *testing.T
 	s       *Sender
 	now     time.Time
-	leaders map[topicPartition]int32 // Of those that exist.
+	leaders map[topicPartition]int32 // A partition without an entry does not exist.
 	wake    time.Time
 }
 
@@ -41,7 +41,8 @@ func (r *rig) lead(broker int32, topic string, n int32) {
 	}
 }
 
-// step does a step and compares what it wants done.
+// step passes one event to the Sender, and fails the test unless the resulting actions match the
+// lines in want.
 func (r *rig) step(event any, want ...string) {
 	r.t.Helper()
 	eff := r.s.Step(r.now, event)
@@ -71,12 +72,14 @@ func show(eff SenderActions) (lines []string) {
 	return lines
 }
 
-// owed is what partition 3 of __transaction_state owes in an epoch.
+// owed returns an event that requests commit markers for a transaction. It comes from the coordinator
+// of partition 3 of __transaction_state, in the given coordinator epoch.
 func owed(epoch int32, id string, pid int64, topics ...txn.TopicPartitions) SendMarkersEvent {
 	return SendMarkersEvent{3, epoch, txn.WriteMarkersRequest{TransactionalID: id, ProducerID: pid, Epoch: 1, Commit: true, Version: 2, Topics: topics}}
 }
 
-// answer answers a request; each code is for one partition of one producer.
+// answer returns the response event for a request. Each entry of codes is the error code for one
+// producer in one partition.
 func answer(request uint64, codes map[markerKey]int16) ResponseEvent {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for m, code := range codes {
@@ -104,7 +107,7 @@ func TestMarkersGoToLeaders(t *testing.T) {
 		"request 2 to 2: 100/1 commit=true by 7 v2 t[1] u[0]")
 	r.step(answer(1, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 2): 0}))
 	r.step(answer(2, map[markerKey]int16{of(100, "t", 1): 0, of(100, "u", 0): 0}), "done 3: a 100/1")
-	r.step(answer(2, nil)) // Once more: nothing.
+	r.step(answer(2, nil)) // A duplicate response has no effect.
 }
 
 func TestWhatFailsIsTriedAgain(t *testing.T) {
@@ -142,13 +145,13 @@ func TestLeaderMoves(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(-1, "t", 1)
 	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0}}))
-	r.step(LeadersChangedEvent{}) // Not this one.
+	r.step(LeadersChangedEvent{}) // The partition still has no leader.
 	r.lead(4, "t", 1)
 	r.step(LeadersChangedEvent{}, "request 1 to 4: 100/1 commit=true by 7 v2 t[0]")
 }
 
-// TestLeaderHangs checks that markers go to a new leader at once, also if the last one has not
-// answered. Its late answer changes nothing.
+// TestLeaderHangs checks that markers go to a new leader at once, even if the previous leader has not
+// answered. The late response of the previous leader must not affect those markers.
 func TestLeaderHangs(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(1, "t", 2)
@@ -166,13 +169,13 @@ func TestDeletedTopic(t *testing.T) {
 	r.lead(1, "u", 1)
 	r.step(owed(7, "b", 101, txn.TopicPartitions{Name: "t", Partitions: []int32{0}}, txn.TopicPartitions{Name: "u", Partitions: []int32{0}}),
 		"request 1 to 1: 101/1 commit=true by 7 v2 t[0] u[0]")
-	delete(r.leaders, topicPartition{"u", 0}) // While its marker is on the way.
+	delete(r.leaders, topicPartition{"u", 0}) // The topic is deleted while its marker is in flight.
 	r.step(answer(1, map[markerKey]int16{of(101, "t", 0): 0, of(101, "u", 0): kerr.UnknownTopicOrPartition.Code}))
 	r.step(LeadersChangedEvent{}, "done 3: b 101/1")
 }
 
-// TestFenced: a marker that was rejected ends the sending of its
-// transaction, and of that one alone.
+// TestFenced checks that the Sender drops a transaction if a broker rejects one of its markers
+// because of an old producer or coordinator epoch. Other transactions must continue.
 func TestFenced(t *testing.T) {
 	for _, code := range []int16{kerr.InvalidProducerEpoch.Code, kerr.TransactionCoordinatorFenced.Code} {
 		r := newRig(t, Config{InFlight: 1})
@@ -191,8 +194,9 @@ func TestFenced(t *testing.T) {
 	}
 }
 
-// TestElections: a later election's markers take the place of an earlier one's,
-// whose answers mean nothing any more.
+// TestElections checks that the markers of a later coordinator epoch replace those of an earlier
+// epoch. The Sender must ignore responses for replaced markers, and responses that arrive after the
+// coordinator has resigned.
 func TestElections(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(1, "t", 1)
@@ -213,7 +217,8 @@ func TestElections(t *testing.T) {
 	}
 }
 
-// TestLimits: requests hold as much as they may, and as many are on the way.
+// TestLimits checks that the Sender fills each request up to Config.RequestPartitions, and has at
+// most Config.InFlight requests in flight to a broker.
 func TestLimits(t *testing.T) {
 	r := newRig(t, Config{RequestPartitions: 3, InFlight: 2})
 	r.lead(1, "t", 9)

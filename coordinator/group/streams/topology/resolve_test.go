@@ -9,10 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestResolve has the cases in which Kafka fails or has no limit. The compatibility suite has the others.
+// TestResolve checks BuildExecutionPlan with topologies for which Apache Kafka fails or sets no
+// limit. The compatibility suite covers the other topologies.
 func TestResolve(t *testing.T) {
 	source := Subtopology{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"a", "b", "c"}}
-	// The second subtopology reads a, b and c with the given sizes, and joins the topics at the indexes.
+	// join returns two subtopologies. The second reads the topics a, b and c, which have the given
+	// partition counts. The topics at the given indexes form a copartition group.
 	join := func(a, b, c int32, indexes ...int16) []Subtopology {
 		return []Subtopology{source, {
 			SubtopologyID: "1", CopartitionGroups: []CopartitionGroup{{RepartitionSourceTopics: indexes}},
