@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// BenchmarkAppend appends batches of the size that producers send, to files.
+// BenchmarkAppend appends batches of typical producer sizes to a log on the real file system.
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{1 << 10, 16 << 10, 128 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
@@ -28,7 +28,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkReadTail reads the newest batch, as consumers that keep up do.
+// BenchmarkReadTail reads the newest batch, as a consumer without lag does.
 func BenchmarkReadTail(b *testing.B) {
 	_, l := onDisk(b, Options{}, Config{})
 	for range 100 {
@@ -44,8 +44,8 @@ func BenchmarkReadTail(b *testing.B) {
 	}
 }
 
-// BenchmarkReadRandom reads at random offsets of a log of few and of very many
-// segments: finding the place must not grow with their number.
+// BenchmarkReadRandom reads at random offsets of a log with 10 segments and of one with 100,000. The
+// time to find an offset must not grow with the number of segments.
 func BenchmarkReadRandom(b *testing.B) {
 	for _, segments := range []int{10, 100_000} {
 		b.Run(fmt.Sprintf("%d_segments", segments), func(b *testing.B) {
@@ -66,7 +66,7 @@ func BenchmarkReadRandom(b *testing.B) {
 
 // manySegments makes a log of n segments of two batches each.
 func manySegments(tb testing.TB, n int) *Log {
-	// In memory: making so many files takes minutes.
+	// The log is in memory, because creating so many real files takes minutes.
 	_, l := openLog(tb, vfs.NewMemFS(), Config{SegmentBytes: 200, IndexIntervalBytes: 1 << 20})
 	for range 2 * n {
 		mustAppend(tb, l, records(2, t0, "value"))

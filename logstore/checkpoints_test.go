@@ -10,13 +10,14 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// unsyncedRename makes the next sync of the data directory fail. A checkpoint written there
-// has its new content, but may lose it in a power cut.
+// unsyncedRename makes the next sync of the data directory fail. A checkpoint file that is then
+// renamed into place has its new content, but a power cut may bring back the old content.
 func unsyncedRename(fs *vfs.FaultFS) {
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
 }
 
-// pointOf reads what a checkpoint says of the log of the tests.
+// pointOf returns the offset of partition t-0 in the named checkpoint file, or 0 if the file has no
+// such entry.
 func pointOf(t *testing.T, fs vfs.FS, name string) int64 {
 	t.Helper()
 	list, err := checkpoint.ReadOffsets(fs, dataDir+"/"+name)
@@ -31,10 +32,12 @@ func pointOf(t *testing.T, fs vfs.FS, name string) int64 {
 	return 0
 }
 
-// A checkpoint was renamed into place, and the sync of the directory failed. The tests
-// then make smaller what it tells of: no file that a power cut may leave stands above.
+// In the tests below, a checkpoint file is renamed into place, but the sync of its directory fails. A
+// power cut may then leave the old file or the new one. If the log later lowers the checkpointed
+// offset, no file with the higher offset may come back.
 
-// TestUnsyncedRecoveryPoint: what is truncated and written again is scanned.
+// TestUnsyncedRecoveryPoint checks that a truncation lowers the recovery point on disk, even if the
+// last write of the checkpoint was not synced. Otherwise recovery would skip new records.
 func TestUnsyncedRecoveryPoint(t *testing.T) {
 	for name, cut := range map[string]func(*Log) error{
 		"truncate": func(l *Log) error { return l.Truncate(1) },
@@ -69,7 +72,8 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 	}
 }
 
-// TestUnsyncedLogStart: a log that starts anew below its old start keeps its records.
+// TestUnsyncedLogStart checks that a log that restarts below its old start offset keeps its new
+// records after a power cut, even if an unsynced checkpoint had the old start offset.
 func TestUnsyncedLogStart(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -103,9 +107,9 @@ func TestUnsyncedLogStart(t *testing.T) {
 	}
 }
 
-// TestUnsyncedStartKeepsFiles: segments that retention took out of the log go when the
-// new start is durable: not as long as its checkpoint could not be synced, though it was
-// written and says the same ever since.
+// TestUnsyncedStartKeepsFiles checks that retention deletes segment files only after the new start
+// offset is durable. If the sync of the checkpoint failed, the store must write it again, although
+// the offset has not changed since.
 func TestUnsyncedStartKeepsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -138,8 +142,9 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 	})
 }
 
-// TestUnsyncedValueComesBack: a checkpoint was written and not synced, and what it tells
-// of is again as it was before. The file is written all the same: it says otherwise.
+// TestUnsyncedValueComesBack checks that the store rewrites a checkpoint file when the high watermark
+// returns to its last synced value. The rewrite is needed because a failed write in between left
+// another value in the file.
 func TestUnsyncedValueComesBack(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)

@@ -20,10 +20,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// table is a compacted topic as its writer sees it: every record ever written.
+// table is the model of a compacted topic. It holds every record that was ever written.
 type table struct {
 	rows    []row
-	aborted map[string]bool // Transactions.
+	aborted map[string]bool // By transaction name.
 	txn     map[int64]string
 	count   int
 }
@@ -31,16 +31,16 @@ type table struct {
 type row struct {
 	offset     int64
 	key, value string
-	txn        string // Empty if of none.
+	txn        string // Empty if the record is not in a transaction.
 }
 
-// draw is where choices come from: chance with a seed, or rapid.
+// draw returns a random number in [0, n). It is backed by a seeded generator or by rapid.
 type draw func(n int) int
 
-// newTable returns a table without rows.
+// newTable returns a model without records.
 func newTable() *table { return &table{aborted: map[string]bool{}, txn: map[int64]string{}} }
 
-// append adds a batch of some kind to the log and the table.
+// append adds a random batch to the log and to the model.
 func (m *table) append(t testing.TB, l *Log, pick draw) {
 	t.Helper()
 	m.count++
@@ -49,7 +49,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	meta.Codec = codec.Codec(pick(5))
 	pid := int64(-1)
 	if kind := pick(10); kind < 4 {
-		pid = int64(kind % 2) // 0 is idempotent, 1 transactional.
+		pid = int64(kind % 2) // Producer 0 is idempotent, producer 1 is transactional.
 		meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence = pid, 0, 0
 		for _, e := range l.ProducerStates() {
 			if e.ProducerID == pid {
@@ -87,9 +87,8 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	mustAppend(t, l, bl.Build())
 }
 
-// checkEmptied fails for a batch without records that compaction had no reason to keep:
-// nothing but such batches in an answer makes some clients give up. It is for the moment
-// after a round.
+// checkEmptied fails the test if compaction kept an empty batch without need. Some clients give up if
+// a fetch response has only empty batches. Call it directly after a compaction round.
 func checkEmptied(t testing.TB, l *Log) {
 	t.Helper()
 	for b, err := range l.Batches(l.StartOffset(), l.cleaned.Load()) {
@@ -110,7 +109,8 @@ func checkEmptied(t testing.TB, l *Log) {
 	}
 }
 
-// latest is what a consumer that reads from start on must end up with.
+// latest returns the value of each key that a consumer must have after it reads from offset start to
+// the end.
 func (m *table) latest(start int64) map[string]string {
 	values := make(map[string]string)
 	for _, r := range m.rows {
@@ -125,9 +125,9 @@ func (m *table) latest(start int64) map[string]string {
 	return values
 }
 
-// TestCompactModel works on a log in all ways beside compaction: whatever was done, a
-// consumer that reads it from its start sees the latest value of every key, and the
-// producers are those that wrote.
+// TestCompactModel mixes compaction with random appends, record deletions and restarts. It checks
+// that a consumer that reads the whole log sees the latest value of every key, and that restarts keep
+// the producer state.
 func TestCompactModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		cfg := compacted
@@ -191,9 +191,9 @@ func TestCompactModel(t *testing.T) {
 	})
 }
 
-// known is what a log must know of its producers even if it has to read them from its
-// batches: the last marker of one that has written data since may go, and with it the
-// epoch of the coordinator, as in Kafka.
+// known clears the coordinator epoch and the timestamp of each producer, because a log cannot always
+// rebuild them from its batches. As in Kafka, compaction may remove a producer's last transaction
+// marker, which holds the coordinator epoch, if the producer wrote data after it.
 func known(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for i := range list {
 		list[i].CoordinatorEpoch, list[i].TimestampMs = -1, 0
@@ -201,9 +201,9 @@ func known(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 	return list
 }
 
-// TestCrashWhileCompacting cuts the power before every call that changes the disk, but
-// for some writes, while a log is compacted, in every way that the model of the disk knows. Each future must
-// open with the old segments or the new, with every key and producer, and go on.
+// TestCrashWhileCompacting simulates a power cut in every crash mode before the disk changes of a
+// compaction. After each cut, the log must open with the old segments or the new ones, have every key
+// and producer, and finish the compaction.
 func TestCrashWhileCompacting(t *testing.T) {
 	for seed := *crashSeed; seed < *crashSeed+1+uint64(*crashOps/100); seed++ {
 		rng := rand.New(rand.NewPCG(seed, 9))
@@ -223,7 +223,8 @@ func TestCrashWhileCompacting(t *testing.T) {
 			commitAll(l)
 			want, producers, end := m.latest(0), known(l.ProducerStates()), l.EndPosition().Offset
 			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
-				// Of the many small writes a few will do: none is synced yet.
+				// Test only a sample of the many opens and writes, because none of them is synced
+				// yet.
 				if !e.IsMutation() || (e.Op == vfs.OpWrite || e.Op == vfs.OpOpen) && rng.IntN(8) > 0 {
 					return
 				}
@@ -254,7 +255,8 @@ func TestCrashWhileCompacting(t *testing.T) {
 	}
 }
 
-// crashAgain cuts the power while a start completes a swap.
+// crashAgain simulates a crash during a segment swap, and then power cuts while the next start
+// completes that swap.
 func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
 	first := disk.SimulateCrash(rng, vfs.CrashKeepAll)
@@ -278,10 +280,11 @@ func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want 
 	}
 }
 
-// inspectFuture opens what a power cut left.
+// inspectFuture opens the log on a disk after a power cut. It checks the keys, the producers and the
+// end offset, then compacts the log and checks the keys again.
 func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
-	if !compacts { // The policy was changed before the power came back.
+	if !compacts { // Simulate a change of cleanup.policy before the restart.
 		cfg.Compact, cfg.Delete = false, true
 	}
 	s, err := tryOpen(disk, cfg)
@@ -293,8 +296,8 @@ func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, comp
 		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.EndPosition().Offset, end)
 	}
 	for i, segs := 0, l.state.Load().segments; i+1 < len(segs); i++ {
-		// Both of a source and its replacement would show here only: a reader from the
-		// beginning passes the source by.
+		// Only this check finds an old segment that exists next to its compacted replacement, because
+		// a reader that starts at the beginning skips the old segment.
 		if end, err := segs[i].ScanForEndOffset(); err != nil || end > segs[i+1].BaseOffset() {
 			t.Fatalf("%s: segment %d ends at %d, the next begins at %d: %v", where, segs[i].BaseOffset(), end, segs[i+1].BaseOffset(), err)
 		}
@@ -306,7 +309,7 @@ func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, comp
 		t.Fatalf("%s: producers (-want +got)\n%s", where, diff)
 	}
 	l.SetHighWatermark(math.MaxInt64)
-	compactNow(s) // What was interrupted is done again.
+	compactNow(s) // Repeat the interrupted compaction.
 	if compacts {
 		checkEmptied(t, l)
 	}

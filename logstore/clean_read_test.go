@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// firstBatch reads the batch that a fetch at offset begins with.
+// firstBatch returns the first batch that a fetch at offset gets.
 func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	t.Helper()
 	span, err := l.Read(offset, 1, l.EndPosition(), true)
@@ -32,7 +32,8 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	return b
 }
 
-// TestFetchAtGap is C07: a fetch of an offset whose record went gives the next batch.
+// TestFetchAtGap checks that a fetch of an offset that compaction removed returns the next batch. It
+// is case C07 in docs/reports/0004-cases.md.
 func TestFetchAtGap(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
@@ -48,7 +49,8 @@ func TestFetchAtGap(t *testing.T) {
 	}
 }
 
-// TestPinnedReaderSurvives holds a span of a segment that compaction replaces.
+// TestPinnedReaderSurvives checks that the bytes of a BatchSpan stay readable and unchanged when
+// compaction replaces their segment.
 func TestPinnedReaderSurvives(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
@@ -75,14 +77,14 @@ func TestPinnedReaderSurvives(t *testing.T) {
 	}
 }
 
-// TestReadWhileCompacted reads a log while compaction replaces its files. They stay for
-// FileDeleteDelay after that, however long the round took; a reader that takes longer goes on
-// in the new files.
+// TestReadWhileCompacted reads a log while compaction replaces its files. The old files must stay for
+// FileDeleteDelay after the round, however long the round took. A slower reader must continue in the
+// new files.
 func TestReadWhileCompacted(t *testing.T) {
 	for name, tc := range map[string]struct {
 		bytesPerSecond float64
 		pause          time.Duration
-		wantKept       bool // Replaced files are still there.
+		wantKept       bool // Whether the replaced files still exist.
 	}{
 		"a quick round":        {0, time.Second, true},
 		"a round of minutes":   {50, time.Second, true},

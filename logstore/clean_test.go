@@ -19,13 +19,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// compacted is the configuration of logs that are compacted at every chance.
+// compacted configures a log that is compacted whenever possible.
 var compacted = Config{
 	Compact: true, SegmentBytes: 600, IndexIntervalBytes: 150, MinCleanableRatio: -1, RetentionAge: -1,
 	ProducerIDExpiry: math.MaxInt64, DeleteRetention: time.Hour,
 }
 
-// keyed makes a batch of keys with the same value; an empty one is a tombstone.
+// keyed returns a batch with one record for each key, all with the same value. An empty value makes
+// the records tombstones.
 func keyed(at time.Time, c codec.Codec, value string, keys ...string) batch.Batch {
 	m := plainMeta
 	m.Codec = c
@@ -44,15 +45,15 @@ func keyedOf(m batch.HeaderFields, at time.Time, value string, keys ...string) b
 	return bl.Build()
 }
 
-// commitAll makes all of the log committed.
+// commitAll moves the high watermark to the end of the log.
 func commitAll(l *Log) { l.SetHighWatermark(l.EndPosition().Offset) }
 
-// compactNow runs the rounds that are due.
+// compactNow runs all compaction rounds that are due.
 func compactNow(s *Store) { s.compactAll(context.Background(), CleanerConfig{}.withDefaults()) }
 
-// latest reads the log from its start as a consumer that replays it does, and returns
-// the value of each key, without those whose last record is a tombstone. Headers must be
-// those of their records. Aborted transactions are left out.
+// latest reads the whole log as a consumer does, and returns the last value of each key. It omits
+// deleted keys and aborted transactions. It fails the test if a record has the header of another
+// record.
 func latest(t testing.TB, l *Log) map[string]string {
 	t.Helper()
 	values := make(map[string]string)
@@ -125,7 +126,7 @@ func TestCompact(t *testing.T) {
 	if got := latest(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	// A second look has nothing to do, and touches nothing.
+	// A second compaction has nothing to do, and must change nothing.
 	list, size := l.state.Load().segments, l.Size()
 	compactNow(s)
 	if !slices.Equal(l.state.Load().segments, list) || l.Size() != size {
@@ -146,7 +147,8 @@ func TestCompact(t *testing.T) {
 	}
 }
 
-// TestCompactSmallMap takes a map that holds two keys: many rounds, the same end.
+// TestCompactSmallMap checks that compaction finishes with the right values if the offset map holds
+// only two keys, so that it needs many rounds.
 func TestCompactSmallMap(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
@@ -170,8 +172,8 @@ func TestCompactSmallMap(t *testing.T) {
 	}
 }
 
-// TestTombstone is C03: readable until delete.retention.ms has passed since the first
-// round that kept it, then gone.
+// TestTombstone checks that a tombstone stays readable for delete.retention.ms after the first
+// compaction round that kept it, and is then removed. It is case C03 in docs/reports/0004-cases.md.
 func TestTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := openLog(t, vfs.NewMemFS(), compacted)
@@ -210,9 +212,9 @@ func TestTombstone(t *testing.T) {
 	})
 }
 
-// TestCrashRevivesNothing cuts the power while a round takes a value away together with
-// its tombstone, whose time is over, and nothing that lies above them in the same new
-// segment: whichever of the files that go are still there, the value must not be back.
+// TestCrashRevivesNothing checks that a power cut during compaction never brings back a deleted
+// value. The round removes the value together with its expired tombstone, and the new segment has no
+// record above them. Any subset of the old files may survive the cut.
 func TestCrashRevivesNothing(t *testing.T) {
 	for seed := range uint64(8) {
 		disk := vfs.NewMemFS()
@@ -229,7 +231,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		cfg.SegmentBytes = 1 << 20 // What was four segments becomes two.
+		cfg.SegmentBytes = 1 << 20 // Compaction now merges the three closed segments.
 		l.SetConfig(cfg)
 		commitAll(l)
 		if err := l.Flush(); err != nil {
@@ -248,14 +250,14 @@ func TestCrashRevivesNothing(t *testing.T) {
 		})
 		compactNow(s)
 		fault.SetBeforeCallHook(nil)
-		if n := l.SegmentCount(); n != 3 { // What is left, an empty one that ends it, and the open one.
+		if n := l.SegmentCount(); n != 3 { // The remaining record, an empty segment that ends the range, and the active segment.
 			t.Errorf("%d segments", n)
 		}
 		closeStore(t, s)
 	}
 }
 
-// tombstone makes a batch of a tombstone that may be dropped since a time.
+// tombstone returns a batch with one tombstone whose delete horizon is the time since.
 func tombstone(since time.Time, key string) batch.Batch {
 	bl := batch.NewBuilder(plainMeta)
 	bl.Append(since.UnixMilli(), []byte(key), nil)
@@ -266,9 +268,9 @@ func tombstone(since time.Time, key string) batch.Batch {
 	return b
 }
 
-// TestCompactedByAnother opens a log that is not compacted any more after a crash that
-// left no recovery point, as when another Kafka compacted it: what it knows to be
-// compacted has gaps, and none is taken for a loss.
+// TestCompactedByAnother checks that recovery does not mistake the offset gaps of an earlier
+// compaction for lost data. The topic is no longer compacted and has no recovery point, which can
+// happen if another Kafka broker compacted it.
 func TestCompactedByAnother(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
@@ -291,8 +293,9 @@ func TestCompactedByAnother(t *testing.T) {
 	}
 }
 
-// TestTruncateIntoGap cuts a log inside of what compaction took away, goes on behind it,
-// and follows a leader over the gap that this leaves.
+// TestTruncateIntoGap truncates a log to an offset that compaction removed. It checks that the log
+// then accepts an append at that offset and a leader's batch after a gap, and keeps both after a
+// restart.
 func TestTruncateIntoGap(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
@@ -331,7 +334,8 @@ func TestTruncateIntoGap(t *testing.T) {
 	}
 }
 
-// TestCompactLeavesUndecided is A-12: nothing at or above the last stable offset.
+// TestCompactLeavesUndecided checks that compaction changes nothing at or above the last stable
+// offset.
 func TestCompactLeavesUndecided(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
@@ -357,7 +361,8 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	}
 	commitAll(l)
 	compactNow(s)
-	// The aborted batch is emptied, as the producer's last; its marker is there, and in the index.
+	// The aborted batch stays as an empty batch, because it is the producer's last one. The
+	// transaction index still lists the transaction.
 	if b := firstBatch(t, l, open); b.BaseOffset() != open || b.RecordCount() != 0 || b.ProducerID() != 1 {
 		t.Errorf("aborted batch: %d at %d", b.RecordCount(), b.BaseOffset())
 	}
@@ -369,7 +374,8 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	}
 }
 
-// TestPolicyChanges is C05, and the other ways round.
+// TestPolicyChanges checks that compaction and retention follow changes of cleanup.policy. The change
+// from compact to delete is case C05 in docs/reports/0004-cases.md.
 func TestPolicyChanges(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 600, MinCleanableRatio: -1, RetentionAge: -1})
 	defer closeStore(t, s)
@@ -405,7 +411,8 @@ func TestPolicyChanges(t *testing.T) {
 	}
 }
 
-// TestStartInOpenSegment is C11: the start has passed all that could be compacted.
+// TestStartInOpenSegment checks that compaction still works after the log start offset has moved into
+// the active segment (KAFKA-9133, case C11 in docs/reports/0004-cases.md).
 func TestStartInOpenSegment(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
@@ -430,8 +437,8 @@ func TestStartInOpenSegment(t *testing.T) {
 	}
 }
 
-// TestCompactionStops cuts, deletes and closes a log in the middle of its round: the
-// round ends, and nothing of it is left.
+// TestCompactionStops truncates, deletes or reconfigures a log during a compaction round. It checks
+// that the round stops and leaves no temporary files.
 func TestCompactionStops(t *testing.T) {
 	for name, act := range map[string]func(*Store, *Log) error{
 		"truncated":   func(_ *Store, l *Log) error { return l.Truncate(25) },
@@ -486,7 +493,8 @@ func segmentFile(name, suffix string) bool {
 	return len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix
 }
 
-// TestPacer holds compaction to its rate, and lets it end in a nap.
+// TestPacer checks that the rate limiter of compaction keeps its rate, and that canceling the context
+// interrupts its wait.
 func TestPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &byteRateLimiter{bytesPerSecond: 1000}
@@ -507,7 +515,8 @@ func TestPacer(t *testing.T) {
 	})
 }
 
-// TestCompactLoop runs the loop as the broker does: it finds work by itself, in time.
+// TestCompactLoop checks that RunCleaner finds a log that needs compaction as soon as its backoff
+// time has passed, and not before.
 func TestCompactLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := openLog(t, vfs.NewMemFS(), compacted)

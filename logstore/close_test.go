@@ -56,8 +56,9 @@ func syncTree(t *testing.T, fsys vfs.FS, dir string, into map[string]string) {
 	}
 }
 
-// closeMany closes a store with many changed logs and cuts the power. It returns the files that
-// are left, and the number of single syncs. Call number failAt of SyncAll fails.
+// closeMany closes a store with many changed logs and simulates a power cut. It returns the surviving
+// files and the number of syncs of single files or directories. Call number failAt of SyncAll fails.
+// If foreign is true, the logs appear to be on another volume.
 func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string, syncs int64) {
 	t.Helper()
 	mem, calls := vfs.NewMemFS(), 0
@@ -81,11 +82,12 @@ func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string,
 	closeStore(t, s)
 	files = map[string]string{}
 	syncTree(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), dataDir, files)
-	delete(files, filepath.Join(dataDir, manifestName)) // It has the times of files.
+	delete(files, filepath.Join(dataDir, manifestName)) // It contains modification times, which vary.
 	return files, count.Load()
 }
 
-// Syncing the file system must leave the same durable files as syncing each log.
+// TestManyLogsAreSyncedTogether checks that one sync of the whole file system leaves the same durable
+// files as a sync of each log.
 func TestManyLogsAreSyncedTogether(t *testing.T) {
 	want, oneByOne := closeMany(t, true, 0)
 	for name, failAt := range map[string]int{"both syncs work": 0, "the first fails": 1, "the second fails": 2} {

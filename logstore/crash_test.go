@@ -20,16 +20,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// A night's run: go test -run Crash ./logstore -crash.ops=10000 -crash.seed=...
+// For a long run, use: go test -run Crash ./logstore -crash.ops=10000 -crash.seed=...
 var (
 	crashOps  = flag.Int("crash.ops", 60, "operations in TestCrashAtEverySync")
 	crashSeed = flag.Uint64("crash.seed", 1, "seed of TestCrashAtEverySync")
 )
 
-// TestCrashAtEverySync works on a log and cuts the power before every sync of a file
-// or directory, in every way that the model of the disk knows. Each future must open:
-// with every acknowledged batch, with nothing that was never appended or was truncated,
-// with indexes and producer state that fit, and ready to go on.
+// TestCrashAtEverySync runs random operations on a log, and simulates a power cut in every crash mode
+// before every sync. After each cut, the log must:
+//   - have every acknowledged batch;
+//   - have no batch that was truncated or never appended;
+//   - have indexes and producer state that match its batches;
+//   - accept new appends.
 func TestCrashAtEverySync(t *testing.T) {
 	for seed := *crashSeed; seed < *crashSeed+2; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
@@ -46,7 +48,7 @@ func TestCrashAtEverySync(t *testing.T) {
 	}
 }
 
-// crasher works on a log and knows what a crash may leave of it.
+// crasher runs random operations on a log, and tracks what the log may contain after a crash.
 type crasher struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -57,10 +59,11 @@ type crasher struct {
 	log   *Log
 	now   time.Time
 
-	// What a crash now may show: a prefix of one of these.
+	// After a crash, the log must be a prefix of one of these lists of batches. There are two lists
+	// during a truncation, and otherwise one.
 	timelines [][]batch.Batch
-	acked     int64 // Everything below was acknowledged.
-	start     int64 // Nothing at or above may be missing at the beginning.
+	acked     int64 // All offsets below this one were acknowledged.
+	start     int64 // The highest start offset that the log may have.
 	cuts      int
 	op        string
 }
@@ -80,7 +83,7 @@ func newCrasher(t *testing.T, seed uint64) *crasher {
 	return c
 }
 
-// current is the log as it is in memory.
+// current returns the batches that the log has when no crash happens.
 func (c *crasher) current() *[]batch.Batch { return &c.timelines[len(c.timelines)-1] }
 
 func (c *crasher) step() {
@@ -95,13 +98,13 @@ func (c *crasher) step() {
 		c.start = max(c.start, c.log.StartOffset()+c.rng.Int64N(hw-c.log.StartOffset()+1))
 		c.must(c.log.AdvanceStartOffset(c.start))
 	case p < 90:
-		// Retention moves the start by itself; where to is not known before.
+		// Retention may move the start offset to any point up to the high watermark.
 		c.start = c.log.HighWatermark().Offset
 		_, err := c.log.ApplyRetention(c.now)
 		c.must(err)
 		c.start = c.log.StartOffset()
 	case p < 98:
-		c.start = c.log.HighWatermark().Offset // It retains, too.
+		c.start = c.log.HighWatermark().Offset // Maintenance also applies retention.
 		c.maintain()
 		c.start = c.log.StartOffset()
 	default:
@@ -110,9 +113,8 @@ func (c *crasher) step() {
 	}
 }
 
-// maintain does the upkeep, now and then on a disk that refuses to sync a directory once:
-// what was written there is seen, and may be gone after a power cut. A log that takes this
-// for its failure is opened anew.
+// maintain runs the store's maintenance. Sometimes it makes one directory sync fail, so that a
+// visible change may be lost in a power cut. If the log fails because of that, it reopens the store.
 func (c *crasher) maintain() {
 	if c.rng.IntN(2) == 0 {
 		c.now = c.now.Add(c.store.opt.PointsInterval)
@@ -138,7 +140,7 @@ func (c *crasher) must(err error) {
 	}
 }
 
-// append adds a batch of some kind and acknowledges it, mostly.
+// append adds a random batch. In most cases it also flushes and acknowledges the batch.
 func (c *crasher) append() {
 	pid := int64(c.rng.IntN(3))
 	e := producer.SnapshotEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
@@ -166,7 +168,8 @@ func (c *crasher) append() {
 	if b.IsControl() {
 		o = producer.Coordinator
 	}
-	// A crash may show the batch from its first byte on; its stamps are known before.
+	// Record the batch before the append, with the offset and leader epoch that it will get, because
+	// a crash during the append may already leave it on disk.
 	stamped := bytes.Clone(b)
 	batch.Batch(stamped).SetBaseOffset(c.log.EndPosition().Offset)
 	batch.Batch(stamped).SetLeaderEpoch(int32(len(c.op)))
@@ -188,8 +191,8 @@ func (c *crasher) truncate() {
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
 		cut = cut[:len(cut)-1]
 	}
-	// While it goes on, the old log may be seen as well as the cut one. A batch that was
-	// cut off in whole because to lies inside it leaves a gap that no restart knows of.
+	// A crash during the truncation may leave the old log or the truncated one. If the target offset
+	// is inside a batch, the whole batch is removed, so a restarted log ends below that offset.
 	c.acked = min(c.acked, to)
 	if n := len(cut); n > 0 {
 		c.acked = min(c.acked, cut[n-1].NextOffset())
@@ -201,7 +204,7 @@ func (c *crasher) truncate() {
 	c.timelines = c.timelines[1:]
 }
 
-// cut looks at the futures of this moment.
+// cut simulates a power cut at this moment in every crash mode, and checks each resulting log.
 func (c *crasher) cut() {
 	for _, mode := range vfs.CrashModes() {
 		c.cuts++
@@ -222,7 +225,7 @@ func (c *crasher) cut() {
 	}
 }
 
-// inspect compares the log of a future with what may be there.
+// inspect checks the log of a store that was opened after a power cut. It also appends to the log.
 func (c *crasher) inspect(where string, s *Store) {
 	l, ok := s.Log("t", 0)
 	if !ok {
@@ -248,7 +251,7 @@ func (c *crasher) inspect(where string, s *Store) {
 		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndPosition().Offset, len(got))
 	}
 	c.inspectProducers(where, l, got)
-	// It must be ready to go on.
+	// The log must accept new writes.
 	if _, err := l.Append(c.now, records(2, c.now, "after"), math.MaxInt32, producer.Client); err != nil {
 		c.t.Fatalf("%s: append: %v", where, err)
 	}
@@ -257,7 +260,8 @@ func (c *crasher) inspect(where string, s *Store) {
 	}
 }
 
-// possible says whether the batches are a piece of a timeline, without a hole.
+// possible reports whether got is a gapless sequence of batches from one of c.timelines, beginning at
+// offset start.
 func (c *crasher) possible(got []batch.Batch, start int64) bool {
 	if len(got) == 0 {
 		return true
@@ -281,7 +285,7 @@ func (c *crasher) possible(got []batch.Batch, start int64) bool {
 	return false
 }
 
-// inspectProducers compares the producer state with one made from the batches alone.
+// inspectProducers compares the log's producer state with a state that it rebuilds from the batches.
 func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 	p := producer.New(math.MaxInt64)
 	var aborted []producer.AbortedTxn
@@ -292,7 +296,7 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 			aborted = append(aborted, done.ToAbortedTxn())
 		}
 	}
-	if l.StartOffset() == 0 { // Else it knows of more than is left to read.
+	if l.StartOffset() == 0 { // Otherwise the log also remembers batches that were deleted.
 		if diff := cmp.Diff(p.ListProducers(), l.ProducerStates()); diff != "" {
 			c.t.Fatalf("%s: producers (-batches +log)\n%s", where, diff)
 		}
@@ -305,7 +309,7 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 	for _, want := range p.ListProducers() {
 		found := false
 		for _, e := range l.ProducerStates() {
-			// A marker alone tells less than what was known when the data was removed.
+			// If only a marker of the producer is left, the rebuilt state has no sequence to compare.
 			known := want.LastOffset < 0 || e.LastSequence == want.LastSequence && e.LastOffset == want.LastOffset
 			found = found || e.ProducerID == want.ProducerID && known
 		}
@@ -315,8 +319,8 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 	}
 }
 
-// TestFlushWhileNamesAreSynced: a flush that comes while a truncation is syncing the
-// directory must not be done before the names of its own segments are durable.
+// TestFlushWhileNamesAreSynced calls Flush while a truncation syncs the directory. It checks that
+// Flush returns only when the directory entries of the segments are durable.
 func TestFlushWhileNamesAreSynced(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -343,7 +347,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 			t.Errorf("a power cut after the flush left a log up to %d, want %d", got, to)
 		}
 	})
-	if err := l.Truncate(to); err != nil { // Syncs the directory as the last segment goes.
+	if err := l.Truncate(to); err != nil { // Syncs the directory after it removes the last segment.
 		t.Fatal(err)
 	}
 	if flushes == 0 {
@@ -352,9 +356,9 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 	closeStore(t, s)
 }
 
-// TestCrashInRecovery: the power goes while a start cuts a log in the middle. The start
-// after that must find a prefix of the log as well, in a compacted topic too, where a
-// segment that ends before the next one begins is nothing unusual.
+// TestCrashInRecovery simulates power cuts while recovery truncates a log at a damaged batch. The
+// next start must still find a gapless prefix of the log. The topic is compacted, so recovery would
+// accept a gap between segments as normal.
 func TestCrashInRecovery(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, Compact: true}
@@ -395,9 +399,9 @@ func TestCrashInRecovery(t *testing.T) {
 	closeStore(t, s)
 }
 
-// TestSealedAgainWhileSynced: a segment that waits to be synced becomes the newest by a
-// truncation, and is sealed once more while a flush syncs it. The flush must not take
-// what was written to its indexes after for synced.
+// TestSealedAgainWhileSynced checks that a flush does not mark index entries as durable if they were
+// written after its sync. A truncation makes an unsynced segment active again, and the log seals that
+// segment a second time while the flush runs.
 func TestSealedAgainWhileSynced(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -414,7 +418,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	add()
 	sealedAgain := false
 	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
-		if strings.HasSuffix(e.Path, ".snapshot") && !sealedAgain { // The indexes are synced.
+		if strings.HasSuffix(e.Path, ".snapshot") && !sealedAgain { // The flush has already synced the indexes.
 			sealedAgain = true
 			for l.SegmentCount() < 2 {
 				add()
@@ -443,9 +447,9 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	closeStore(t, s)
 }
 
-// TestCrashWhileRecovering is the disk's half of case ST03: the power is cut, and cut
-// again at every change that the recovery makes to the disk. No future of that is taken
-// for a clean stop, and each opens as one of the first cut does.
+// TestCrashWhileRecovering simulates a power cut, and then a second one before every disk change of
+// the recovery. The next start must find a valid log, and must not report a clean shutdown. It is the
+// storage part of case ST03 in docs/reports/0004-cases.md (KAFKA-10471).
 func TestCrashWhileRecovering(t *testing.T) {
 	c := newCrasher(t, *crashSeed)
 	c.fs.SetBeforeCallHook(nil)
@@ -464,8 +468,8 @@ func TestCrashWhileRecovering(t *testing.T) {
 	}
 }
 
-// recover opens the log as a power cut leaves it, and looks at the futures of every
-// change on the way.
+// recover opens the log after a power cut in the given mode. Before each disk change of that
+// recovery, it simulates another power cut and checks the result.
 func (c *crasher) recover(first vfs.CrashMode) {
 	disk := c.disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), first)
 	fs := vfs.NewFaultFS(disk)
@@ -496,9 +500,9 @@ func (c *crasher) recover(first vfs.CrashMode) {
 	c.must(s.CloseWithoutFlush())
 }
 
-// TestStopSyncsSealedIndexes: a log that was cut to where its last segment begins has
-// nothing to flush, and still the indexes of the one before must be durable when it
-// stops, for the next start trusts them.
+// TestStopSyncsSealedIndexes checks that a clean shutdown syncs the indexes of sealed segments,
+// because the next start trusts them. The log has no records to flush, because it was truncated to
+// the start of its active segment.
 func TestStopSyncsSealedIndexes(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
@@ -520,8 +524,8 @@ func TestStopSyncsSealedIndexes(t *testing.T) {
 	}
 }
 
-// TestStopSyncsRepairedIndexes: indexes that a start made anew are trusted by the one
-// after the next stop, and by the manifest, so their names must be durable then.
+// TestStopSyncsRepairedIndexes checks that a clean shutdown makes the directory entries of rebuilt
+// indexes durable, because the shutdown manifest and the next start trust those indexes.
 func TestStopSyncsRepairedIndexes(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
@@ -547,7 +551,7 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	}
 }
 
-// readNames returns the files of a directory.
+// readNames returns the content of each file in a directory, by file name.
 func readNames(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
 	entries, err := fs.ReadDir(dir)

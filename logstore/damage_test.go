@@ -16,12 +16,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// bootDisk is a file system of a machine that is not restarted.
+// bootDisk is a file system with a constant boot id, as on a machine that never reboots.
 type bootDisk struct{ *vfs.MemFS }
 
 func (bootDisk) BootID() string { return "boot" }
 
-// harms are the ways in which TestDamagedFiles changes a file; nil deletes it.
+// harms lists the ways in which TestDamagedFiles damages a file. A nil function deletes the file.
 var harms = map[string]func(b []byte) []byte{
 	"shorter": func(b []byte) []byte { return b[:max(len(b)-10, 0)] },
 	"emptied": func([]byte) []byte { return []byte{} },
@@ -39,12 +39,13 @@ var harms = map[string]func(b []byte) []byte{
 	"deleted":        nil,
 }
 
-// flipHeader changes a byte in the header of a batch in the middle.
+// flipHeader flips a bit in a batch near the middle of the segment b. at is the position of the byte
+// in the batch header.
 func flipHeader(b []byte, at int) []byte {
 	for rest := b; ; {
 		_, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
-			return b // No .log.
+			return b // b is not a .log file.
 		}
 		if rest = after; len(rest) < len(b)/2 && len(rest) > at {
 			rest[at] ^= 0x10
@@ -53,9 +54,9 @@ func flipHeader(b []byte, at int) []byte {
 	}
 }
 
-// TestDamagedFiles harms one file at a time while the broker is stopped. Every batch outside
-// of the harmed bytes must be read, with its leader epoch and the aborted transactions, and
-// a new one must outlive a crash.
+// TestDamagedFiles damages one file at a time while the store is closed. Every batch outside the
+// damaged bytes must stay readable, with its leader epoch and aborted transactions. A new batch must
+// survive a kill of the process.
 func TestDamagedFiles(t *testing.T) {
 	cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	for _, stop := range []string{"clean stop", "kill -9"} {
@@ -100,10 +101,10 @@ func TestDamagedFiles(t *testing.T) {
 		for _, file := range files {
 			for name, harm := range harms {
 				if strings.HasSuffix(file, segment.TxnIndexSuffix) && stop == "kill -9" && (harm == nil || name == "emptied") {
-					continue // Nothing tells that there was one, as in Kafka.
+					continue // As in Kafka, the loss of a transaction index cannot be detected.
 				}
 				if strings.HasSuffix(name, " flipped") && stop == "kill -9" && !strings.HasSuffix(file, segment.FileName(69, segment.LogSuffix)) {
-					continue // Flushed segments are not scanned after a kill: readers get what is there.
+					continue // Recovery after a kill does not scan flushed segments, so readers get the damage.
 				}
 				t.Run(fmt.Sprintf("%s/%s/%s", stop, filepath.Base(file), name), func(t *testing.T) {
 					disk := bootDisk{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
@@ -139,7 +140,8 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// harmFile changes a file, and returns which bytes of it are harmed.
+// harmFile changes a file, or deletes it if harm is nil. It returns the start and the end of the
+// changed byte range.
 func harmFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) (harmed [2]int) {
 	t.Helper()
 	before, err := vfs.ReadFile(disk, path)
@@ -166,7 +168,7 @@ func harmFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) 
 	return [2]int{first, last}
 }
 
-// found is what a reader sees of a batch.
+// found is a batch as a reader got it, with its position, leader epoch and aborted transactions.
 type found struct {
 	segment, position int64
 	base              int64
@@ -175,8 +177,7 @@ type found struct {
 	bytes             string
 }
 
-// readAll reads a log from its start as a consumer does that skips batches with a wrong
-// checksum.
+// readAll reads the whole log, and skips batches with a wrong checksum.
 func readAll(t *testing.T, l *Log) (all []found) {
 	t.Helper()
 	for from := l.StartOffset(); ; {
@@ -214,8 +215,8 @@ func readAll(t *testing.T, l *Log) (all []found) {
 	}
 }
 
-// compareDamaged holds what is read to what was there, except for the batches that lay in
-// the harmed bytes of file.
+// compareDamaged checks that the log still has the batches in whole, except those that overlap the
+// damaged byte range of file.
 func compareDamaged(t *testing.T, l *Log, whole []found, file string, harmed [2]int) {
 	t.Helper()
 	want := slices.DeleteFunc(slices.Clone(whole), func(b found) bool {

@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// TestKafkaDumpLog has Apache Kafka's kafka-dump-log judge a directory that was written
-// here. KAFKA_DUMP_LOG names the script; without it the test is skipped.
+// TestKafkaDumpLog checks that Apache Kafka's kafka-dump-log tool finds no errors in files that this
+// package wrote. It is skipped unless KAFKA_DUMP_LOG is the path of that script.
 func TestKafkaDumpLog(t *testing.T) {
 	script := os.Getenv("KAFKA_DUMP_LOG")
 	if script == "" {
@@ -32,8 +32,8 @@ func TestKafkaDumpLog(t *testing.T) {
 	}
 }
 
-// judge has the tool look at the log t-0 in a data directory. dense says that no offset
-// may be missing.
+// judge runs kafka-dump-log on partition t-0 in dir, and fails the test if the tool reports a
+// problem. If dense is true, a gap in the offsets is a problem too.
 func judge(t *testing.T, script, dir string, dense bool) {
 	var files []string
 	for _, pattern := range []string{"*.log", "*.index", "*.timeindex", "*.txnindex", "*.snapshot"} {
@@ -62,7 +62,7 @@ func judge(t *testing.T, script, dir string, dense bool) {
 		}
 		for _, bad := range []string{"Mismatches in", "Found timestamp mismatch", "Found out of order", "not found in", "Non-consecutive", "invalid bytes", "isvalid: false"} {
 			if bad == "Non-consecutive" && !dense {
-				continue // It says so of every compacted log.
+				continue // The tool reports this for every compacted log.
 			}
 			if strings.Contains(complaints.String()+string(out), bad) {
 				t.Errorf("%v complains:\n%s", mode, complaints.String())
@@ -72,7 +72,7 @@ func judge(t *testing.T, script, dir string, dense bool) {
 	}
 }
 
-// writeTraffic fills the log t-0 with all kinds of batches, cuts and restarts.
+// writeTraffic fills the log t-0 with all kinds of batches, and restarts the store several times.
 func writeTraffic(t *testing.T, dir string) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	cfg := Config{SegmentBytes: 20000, IndexIntervalBytes: 1000, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
@@ -125,7 +125,7 @@ func writeTraffic(t *testing.T, dir string) {
 		}
 		if i%400 == 399 {
 			if i == 799 {
-				// A crash: the next start scans.
+				// Simulate a crash, so that the next start runs recovery.
 				if err := s.CloseWithoutFlush(); err != nil {
 					t.Fatal(err)
 				}

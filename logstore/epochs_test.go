@@ -8,10 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestOlderEpochAfterCrash: a follower cuts off what it wrote as a leader and goes on
-// with records of an epoch before that one. When it is killed before the epoch file is
-// written, the file tells of the newer epoch; the scan must take that out of the history
-// and nothing else, for by it the replica finds where its log and another's part.
+// TestOlderEpochAfterCrash checks that recovery removes a stale epoch from the leader epoch history,
+// and keeps all others. Replicas need this history to find where their logs diverge.
+//
+// A former leader truncates its own records, and then appends records of an older epoch as a
+// follower. It is killed before it writes the epoch file, so that file still has the newer epoch.
 func TestOlderEpochAfterCrash(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
@@ -25,7 +26,7 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	appendAt(3)
 	appendAt(3)
 	appendAt(5)
-	if err := l.Flush(); err != nil { // Writes the file.
+	if err := l.Flush(); err != nil { // Writes the leader epoch file.
 		t.Fatal(err)
 	}
 	if err := l.Truncate(3); err != nil {
@@ -53,9 +54,8 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	}
 }
 
-// TestEpochOfTailThatWasCut: the file still tells of an epoch that began where a batch of
-// an older one has its middle now, when the process is killed. Every record of the batch
-// has the epoch that the batch bears.
+// TestEpochOfTailThatWasCut checks that recovery drops a stale leader epoch whose start offset is now
+// in the middle of a batch of an older epoch. Every record must have the epoch of its batch.
 func TestEpochOfTailThatWasCut(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
@@ -64,7 +64,7 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.RunMaintenance(t0); err != nil { // It writes the epochs.
+	if err := s.RunMaintenance(t0); err != nil { // Writes the leader epoch file.
 		t.Fatal(err)
 	}
 	if err := l.Truncate(0); err != nil {
@@ -88,8 +88,8 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 	}
 }
 
-// TestFreshLogsAreNotSynced: the first records of a partition cost no sync, in whatever
-// number partitions are written to. After a crash their leader epochs are still known.
+// TestFreshLogsAreNotSynced checks that maintenance syncs nothing after the first appends to new
+// partitions, and that their leader epochs still survive a kill of the process.
 func TestFreshLogsAreNotSynced(t *testing.T) {
 	disk := vfs.NewMemFS()
 	trace := vfs.NewFaultFS(disk)

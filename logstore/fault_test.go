@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestFullDisk: an append that does not fit leaves the log as it was, on disk too, and
-// the next one that fits is appended.
+// TestFullDisk checks that an append that fails on a full disk leaves the log and its files
+// unchanged, and that the next append succeeds.
 func TestFullDisk(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -39,7 +39,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFullDiskIsTold: once when it begins, with the directory, and once when it is over.
+// TestFullDiskIsTold checks that the store logs one message when appends begin to fail and one when
+// they succeed again. Both must name the directory.
 func TestFullDiskIsTold(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	var text strings.Builder
@@ -67,7 +68,8 @@ func TestFullDiskIsTold(t *testing.T) {
 	}
 }
 
-// TestTornWrite: what was half written and could not be cut off must not be appended to.
+// TestTornWrite checks that a log refuses appends after a partial write that it could not truncate.
+// The log must stay readable, and the next start must recover it.
 func TestTornWrite(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -93,8 +95,8 @@ func TestTornWrite(t *testing.T) {
 	}
 }
 
-// TestFailedSync: after a sync failed, what it covered may be lost while a second one
-// would report success. The log stays failed and nothing more counts as durable.
+// TestFailedSync checks that a log stays failed after a failed sync, and that its flushed offset no
+// longer moves. A second sync could report success although the data is lost.
 func TestFailedSync(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -121,8 +123,8 @@ func TestFailedSync(t *testing.T) {
 	}
 }
 
-// TestFailedRoll: when the next segment cannot be made the append fails, and the log
-// goes on when it can.
+// TestFailedRoll checks that an append fails if the log cannot roll to a new segment, and that the
+// next append succeeds.
 func TestFailedRoll(t *testing.T) {
 	for _, rule := range []vfs.FaultRule{
 		{Op: vfs.OpOpen, Path: "00000000000000000003.log"},
@@ -151,7 +153,7 @@ func TestFailedRoll(t *testing.T) {
 	}
 }
 
-// TestSharedFlush: all callers that arrive during a sync share the next sync.
+// TestSharedFlush checks that all Flush calls that arrive during a sync share the next sync.
 func TestSharedFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFaultFS(vfs.NewMemFS())
@@ -176,7 +178,7 @@ func TestSharedFlush(t *testing.T) {
 			}
 		}
 		wg.Go(flush)
-		synctest.Wait() // It hangs in the sync of offset 1.
+		synctest.Wait() // The first flush now blocks in the sync of offset 1.
 		mustAppend(t, l, records(1, t0, "x"))
 		for range 20 {
 			wg.Go(flush)
@@ -190,7 +192,7 @@ func TestSharedFlush(t *testing.T) {
 	})
 }
 
-// TestReadersDoNotWait: a hanging disk write does not block reads, updates of the high
+// TestReadersDoNotWait checks that a blocked disk write does not block reads, updates of the high
 // watermark or queries for the end offset.
 func TestReadersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -218,8 +220,8 @@ func TestReadersDoNotWait(t *testing.T) {
 	})
 }
 
-// TestFailedSyncAtStop: a stop that cannot make a log durable says why, and is no clean
-// one.
+// TestFailedSyncAtStop checks that Close returns the error of a failed sync, and that the next start
+// does not report a clean shutdown.
 func TestFailedSyncAtStop(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)

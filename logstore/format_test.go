@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/checkpoints.md to what reads and writes the files.
+// TestFormatPage checks that each example file of docs/format/checkpoints.md decodes to the
+// documented fields, and encodes to the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
 		"offsets.hex":            againOffsets,
@@ -85,7 +86,7 @@ func againShutdown(in []byte, n *formattest.FieldNameValueList) ([]byte, error) 
 func againManifest(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	all, err := decodeShutdownManifest(in)
 	n.Add("version", manifestVersion)
-	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeShutdownManifest.
+	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // decodeShutdownManifest has verified it.
 	n.Add("logs", len(all))
 	for key, r := range all {
 		n.Add("topic", key.topic)

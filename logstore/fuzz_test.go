@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// FuzzSnapshot: whatever is in the newest producer snapshot, the log opens. If the
-// snapshot is damaged, the one before it and the batches after that tell the same; an
-// empty state, which would let duplicates in, is not an answer.
+// FuzzSnapshot checks that a log opens with any bytes in its newest producer snapshot. If the
+// snapshot is damaged, the log must rebuild the same state from the previous snapshot and the later
+// batches. An empty state would be wrong, because it would admit duplicates.
 func FuzzSnapshot(f *testing.F) {
 	cfg := Config{SegmentBytes: 300, ProducerIDExpiry: math.MaxInt64}
 	disk := vfs.NewMemFS()

@@ -15,11 +15,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// farOffset is further above the offsets of a small log than one segment reaches: a
-// leader's compaction took away what lay between.
+// farOffset is too far from 0 to fit in the same segment, whose relative offsets have 31 bits.
+// Compaction on a leader can leave such a wide gap.
 const farOffset = 1 << 33
 
-// stamped makes a batch as a leader stamped it.
+// stamped returns a batch of three records with the offset and leader epoch already set, as a
+// follower receives it.
 func stamped(offset int64, epoch int32, value string) batch.Batch {
 	b := records(3, t0, value)
 	b.SetBaseOffset(offset)
@@ -39,9 +40,9 @@ func batchesOf(t testing.TB, l *Log) (all []batch.Batch) {
 	return all
 }
 
-// TestFailedAppendOverGap: an append that begins a segment beyond a wide gap fails.
-// The log is as it was: its next batch may lie in the gap, or beyond it, whoever comes
-// next, and however the log is stopped then.
+// TestFailedAppendOverGap fails an append that starts a new segment after a wide offset gap. It
+// checks that the log is unchanged and accepts a next batch before or after the end of the gap. The
+// log must keep its batches after every kind of shutdown or crash.
 func TestFailedAppendOverGap(t *testing.T) {
 	next := map[string]func(*testing.T, *Log) batch.Batch{
 		"the same batch": func(t *testing.T, l *Log) batch.Batch { return replicated(t, l, stamped(farOffset, 1, "far")) },
@@ -109,7 +110,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 					if l.EndPosition().Offset != 4 || l.Err() != nil {
 						t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
 					}
-					if err := s.RunMaintenance(t0); err != nil { // It syncs what was rolled.
+					if err := s.RunMaintenance(t0); err != nil { // Syncs the segments that were rolled.
 						t.Fatal(err)
 					}
 					if l.FlushedOffset() > l.EndPosition().Offset || l.recoveryPoint() > l.EndPosition().Offset {
@@ -145,7 +146,7 @@ func replicated(t *testing.T, l *Log, b batch.Batch) batch.Batch {
 	return b
 }
 
-// lastSequence is the newest sequence of the producer in batches.
+// lastSequence returns the last sequence number of the last batch in bs that has a producer id.
 func lastSequence(bs []batch.Batch) (seq int32) {
 	for _, b := range bs {
 		if b.ProducerID() >= 0 {
@@ -155,7 +156,8 @@ func lastSequence(bs []batch.Batch) (seq int32) {
 	return seq
 }
 
-// compareBatches reads a log from every offset at which a batch begins.
+// compareBatches checks that the log has exactly the batches in want, and that a read at each base
+// offset returns that batch first.
 func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 	t.Helper()
 	got := batchesOf(t, l)
@@ -172,8 +174,8 @@ func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 	}
 }
 
-// TestGapIsNoHole: a segment that begins beyond a wide gap follows the one before it,
-// also after a power cut and in a topic that is not compacted any more.
+// TestGapIsNoHole checks that recovery after a power cut keeps a segment that starts after a wide
+// offset gap, even if the topic is not compacted.
 func TestGapIsNoHole(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
@@ -191,8 +193,8 @@ func TestGapIsNoHole(t *testing.T) {
 	compareBatches(t, l, want)
 }
 
-// TestHoleBeforeDamage: a segment lost its end, and the one after it is damaged, in its
-// batches or its indexes. The log is cut where the first one ends.
+// TestHoleBeforeDamage removes the end of one segment, and damages a batch or the index of the next
+// segment. It checks that recovery truncates the log at the end of the first segment.
 func TestHoleBeforeDamage(t *testing.T) {
 	for name, damage := range map[string]struct {
 		kind  string
@@ -245,8 +247,8 @@ func overwrite(t *testing.T, fs vfs.FS, path string, change func(vfs.File) error
 	}
 }
 
-// TestEmptySegmentBeyondGap: the power goes between the beginning of a segment beyond a
-// wide gap and the append for which it was begun.
+// TestEmptySegmentBeyondGap checks recovery from a crash that happens after the log creates a segment
+// beyond a wide offset gap, but before it writes the first batch there.
 func TestEmptySegmentBeyondGap(t *testing.T) {
 	for _, compacts := range []bool{true, false} {
 		disk := vfs.NewMemFS()
@@ -262,7 +264,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		})
 		replicated(t, l, stamped(farOffset, 1, "far"))
 		s, l := openLog(t, after, cfg)
-		// All below the end is there: nothing lies in the gap.
+		// A compacted log may end at the empty segment, because no record is missing in the gap.
 		if end := l.EndPosition().Offset; end != near.NextOffset() && (end != farOffset || !compacts) {
 			t.Errorf("log ends at %d", end)
 		}
@@ -275,8 +277,8 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 	}
 }
 
-// TestSpreadAppend: what one append brings has to fit one segment, whose indexes hold
-// offsets in 31 bits. No leader answers more than one segment at once.
+// TestSpreadAppend checks that a follower rejects an append whose offsets do not fit in one segment,
+// whose indexes have 31 bits for an offset. A leader never sends more than one segment at once.
 func TestSpreadAppend(t *testing.T) {
 	for _, empty := range []bool{true, false} {
 		disk := vfs.NewMemFS()
@@ -306,8 +308,9 @@ func TestSpreadAppend(t *testing.T) {
 	}
 }
 
-// TestCutBelowGapKeepsMark: the high watermark lies in a gap, and so at the segment after
-// it. A truncation takes that segment. What is appended then is not committed.
+// TestCutBelowGapKeepsMark checks that a batch appended after a truncation does not count as
+// committed. The high watermark is in an offset gap, so its position is in the segment after the gap,
+// and the truncation removes that segment.
 func TestCutBelowGapKeepsMark(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
 	defer closeStore(t, s)

@@ -22,7 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// goldenLog is what Apache Kafka's own classes read in a partition's directory; see
+// goldenLog is the content of a partition directory as Apache Kafka's own classes read it. See
 // testdata/kafka-4.2/README.md.
 type goldenLog struct {
 	Start        int64      `json:"log_start_offset"`
@@ -75,8 +75,9 @@ type goldenRecord struct {
 	Value     *string `json:"value_sha256"`
 }
 
-// TestKafkaDirectories opens data directories that Apache Kafka wrote, left cleanly,
-// killed and damaged, and compares what is read with what Apache Kafka reads there.
+// TestKafkaDirectories checks that the store reads the same content as Apache Kafka from data
+// directories that Kafka wrote. It uses one directory after a clean shutdown, one after a kill, and
+// one with damaged files.
 func TestKafkaDirectories(t *testing.T) {
 	t.Run("4.2", func(t *testing.T) {
 		checkKafkaDirectories(t, "testdata/kafka-4.2", time.Date(2026, time.November, 30, 15, 30, 0, 0, time.UTC))
@@ -95,8 +96,8 @@ func TestKafkaDirectories(t *testing.T) {
 	})
 }
 
-// checkKafkaDirectories checks the directories of one release. goldenWritten is when Apache Kafka read
-// them and wrote down what it found.
+// checkKafkaDirectories checks the data directories of one Kafka release. goldenWritten is the time
+// when Kafka read them to produce the expected values.
 func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 	t.Helper()
 	for _, left := range []string{"clean", "killed", "torn"} {
@@ -111,9 +112,9 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 			}
 			m := vfs.NewMemFS()
 			copyTree(t, m, filepath.Join(root, left), dataDir)
-			// What Kafka knew of "clean" was read from its newest snapshot, which has all
-			// producers. It opened the others, and dropped producers that had been idle
-			// for a day by then: the same are dropped now, whatever the date.
+			// For "clean", the expected producers come from the newest snapshot, which has all of
+			// them. For the other directories, Kafka opened the log and dropped producers that had
+			// been idle for a day. Choose an expiry that drops the same producers on any date.
 			expiry := time.Duration(math.MaxInt64)
 			if left != "clean" {
 				expiry = 24*time.Hour + time.Since(goldenWritten)
@@ -132,7 +133,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 			for _, l := range logs {
 				compareGolden(t, l, want[l.name()], left)
 			}
-			// Closed and opened again, now cleanly, everything must be the same.
+			// The content must be the same after a clean shutdown and restart.
 			closeStore(t, s)
 			for name := range want {
 				if err := VerifyPartitionDir(m, filepath.Join(dataDir, name), false); err != nil {
@@ -181,7 +182,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		}
 	}
 	if got := ourBatches(t, l); l.topic == metadataTopic && len(got) < len(want.Batches) {
-		// The start that wrote the expectation went on writing.
+		// The Kafka run that produced the expected values appended more metadata records.
 		want.Batches = want.Batches[:len(got)]
 		want.End = want.Batches[len(got)-1].Last + 1
 		want.Segments[0].Bytes = l.Size()
@@ -194,7 +195,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 	for _, e := range l.mu.epochs {
 		epochs = append(epochs, [2]int64{int64(e.Epoch), e.Start})
 	}
-	// The start that wrote the expectation assigned an epoch of its own at the end.
+	// The Kafka run that produced the expected values added its own leader epoch at the end.
 	if n := len(want.LeaderEpochs); n > len(epochs) && want.LeaderEpochs[n-1][1] == want.End {
 		want.LeaderEpochs = want.LeaderEpochs[:n-1]
 	}
@@ -244,7 +245,8 @@ func goldenProducers(want goldenLog) []producer.SnapshotEntry {
 	return list
 }
 
-// visible leaves out the batches below the start: they are there, and not for reading.
+// visible returns the batches of want without those below the log start offset, which are on disk but
+// not readable.
 func visible(want goldenLog) []goldenBatch {
 	var list []goldenBatch
 	for _, b := range want.Batches {
@@ -266,7 +268,7 @@ func ourBatches(t *testing.T, l *Log) []goldenBatch {
 			Base: b.BaseOffset(), Last: b.LastOffset(), Bytes: int64(len(b)), Epoch: b.LeaderEpoch(),
 			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.RecordCount(), Records: []goldenRecord{},
 		}
-		// The place is found on its own way, through the index.
+		// Look up the position separately, so that the index is tested too.
 		span, err := l.Read(max(g.Base, l.StartOffset()), len(b), l.EndPosition(), true)
 		if err != nil {
 			t.Fatal(err)
@@ -296,7 +298,7 @@ func ourBatches(t *testing.T, l *Log) []goldenBatch {
 	return list
 }
 
-// compareIndexes reads the index files entry by entry.
+// compareIndexes compares every entry of the offset and time indexes with Kafka's entries.
 func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 	t.Helper()
 	v := &partitionDirVerifier{fs: fsys, dir: l.Dir()}
@@ -328,7 +330,7 @@ func be32(b []byte) uint32 {
 	return uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 }
 
-// copyTree copies a directory of the machine into a file system in memory.
+// copyTree copies the real directory from to the path under in another file system.
 func copyTree(t *testing.T, to vfs.FS, from, under string) {
 	t.Helper()
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {

@@ -14,7 +14,7 @@ import (
 
 const dataDir = "/data"
 
-// t0 is when tests begin, in the records.
+// t0 is the base time for record timestamps and clocks in the tests.
 var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // testID is the topic id of tests.
@@ -39,7 +39,8 @@ func tryOpen(fs vfs.FS, cfg Config) (*Store, error) {
 	return s, err
 }
 
-// openLog is openStore and the log of t-0, made if it is not there.
+// openLog opens the store and returns it with the log of partition t-0. It creates that log if
+// needed.
 func openLog(t testing.TB, fs vfs.FS, cfg Config) (*Store, *Log) {
 	t.Helper()
 	s := openStore(t, fs, cfg)
@@ -91,8 +92,8 @@ func mustAppend(t testing.TB, l *Log, b batch.Batch) AppendResult {
 	return a
 }
 
-// drain reads the log from offset from to its end as a consumer does: by spans, whole
-// batches of each, going on after the last.
+// drain reads the log from offset from to its end, in reads of maxBytes, as a consumer does. It
+// checks the CRC of each batch, and returns all batches.
 func drain(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 	t.Helper()
 	for {

@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestManifestTellsTheSame opens a directory with the manifest and without.
+// TestManifestTellsTheSame checks that a log opens with the same state whether the shutdown manifest
+// is valid, missing, damaged or out of date.
 func TestManifestTellsTheSame(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, ProducerIDExpiry: 1 << 62}
@@ -78,7 +79,8 @@ func TestManifestTellsTheSame(t *testing.T) {
 	}
 }
 
-// FuzzManifest: any bytes are a manifest or an error, and a manifest reads back.
+// FuzzManifest checks that the shutdown manifest decoder accepts or rejects any bytes without a
+// panic, and that an accepted manifest survives a round trip.
 func FuzzManifest(f *testing.F) {
 	f.Add(encodeShutdownManifest(nil))
 	f.Add(encodeShutdownManifest(map[partitionKey]shutdownManifestEntry{{"t", 3}: {
@@ -100,8 +102,9 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// TestEpochWithoutBatchComesBack: the manifest knows a newest epoch that the checkpoint
-// file does not, so the first batch of it after a clean start must bring it there.
+// TestEpochWithoutBatchComesBack checks a leader epoch that has no batch yet, so that it is in the
+// shutdown manifest but not in the leader epoch file. After a restart, the first batch of that epoch
+// must add it to the file.
 func TestEpochWithoutBatchComesBack(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
@@ -112,7 +115,7 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 		}
 	}
 	appendAt(0)
-	if err := l.Flush(); err != nil { // Writes the file, before the next epoch.
+	if err := l.Flush(); err != nil { // Writes the leader epoch file before epoch 1 exists.
 		t.Fatal(err)
 	}
 	l.AssignEpoch(1)
@@ -129,8 +132,9 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 	}
 }
 
-// TestManifestGoesWithMark: a power cut after the next start leaves no manifest of a stop
-// whose mark is gone. Another Kafka may use the directory then, and stop cleanly.
+// TestManifestGoesWithMark checks that a start durably removes both the shutdown manifest and the
+// clean shutdown file. A leftover manifest would be trusted wrongly if Apache Kafka used the
+// directory next and shut down cleanly.
 func TestManifestGoesWithMark(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})

@@ -18,8 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// TestLogIsTheModel runs random operations on a log and on a list of batches, and reads
-// both in every way. Crashes are kill -9: nothing written may be missing after them.
+// TestLogIsTheModel runs random operations on a log and on a plain list of batches, and checks that
+// all kinds of reads agree. Crashes are like kill -9, so they must lose no written batch.
 func TestLogIsTheModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		disk := vfs.NewMemFS()
@@ -53,10 +53,10 @@ func TestLogIsTheModel(t *testing.T) {
 	})
 }
 
-// model is a log and what must be in it.
+// model holds a log together with its expected content.
 type model struct {
 	disk  *vfs.MemFS
-	fs    *vfs.FaultFS // Of disk.
+	fs    *vfs.FaultFS // Wraps disk.
 	cfg   Config
 	store *Store
 	log   *Log
@@ -80,7 +80,7 @@ func (m *model) open(rt *rapid.T) {
 	}
 }
 
-// added takes in a batch that was appended.
+// added records in the model that b was appended to the log.
 func (m *model) added(b batch.Batch) {
 	m.batches = append(m.batches, bytes.Clone(b))
 	m.end = b.NextOffset()
@@ -124,7 +124,8 @@ func (m *model) produce(rt *rapid.T) {
 	}
 }
 
-// replicate appends batches as a leader stamped them, with gaps and a torn end.
+// replicate appends a leader's batches as a follower. They may have offset gaps and end with a
+// partial batch.
 func (m *model) replicate(rt *rapid.T) {
 	sent, whole := m.fromLeader(rt)
 	if err := m.log.AppendAsFollower(m.now, sent); err != nil {
@@ -135,7 +136,7 @@ func (m *model) replicate(rt *rapid.T) {
 	}
 }
 
-// fail is replicate on a disk that refuses the batches: nothing has changed.
+// fail tries a follower append on a full disk. The append must fail, and the model stays unchanged.
 func (m *model) fail(rt *rapid.T) {
 	sent, _ := m.fromLeader(rt)
 	m.fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
@@ -145,8 +146,8 @@ func (m *model) fail(rt *rapid.T) {
 	}
 }
 
-// fromLeader makes what a leader answers, and the whole batches in it. The gap before
-// them may be wider than a segment reaches.
+// fromLeader returns the bytes of a random fetch response, and the complete batches in it. The offset
+// gap before the first batch may be too wide for one segment.
 func (m *model) fromLeader(rt *rapid.T) (sent []byte, whole []batch.Batch) {
 	next := m.end + int64(rapid.SampledFrom([]int{0, 0, 0, 1<<31 - 2, 1 << 31, 1 << 33}).Draw(rt, "wide gap"))
 	for range rapid.IntRange(1, 3).Draw(rt, "batches") {
@@ -176,8 +177,8 @@ func (m *model) truncate(rt *rapid.T) {
 		m.log.AssignEpoch(m.epoch)
 		return
 	}
-	// A follower goes on with what its new leader has, which may be of an epoch from
-	// before what was cut.
+	// A follower continues with the batches of its new leader. Their epoch may be older than that of
+	// the truncated batches.
 	last := int32(0)
 	if n := len(m.batches); n > 0 {
 		last = m.batches[n-1].LeaderEpoch()
@@ -223,12 +224,13 @@ func (m *model) reopen(rt *rapid.T) {
 		if err := m.store.CloseWithoutFlush(); err != nil {
 			rt.Fatal(err)
 		}
-		hw, m.start = 0, 0 // As of a checkpoint that may not have been written.
+		hw, m.start = 0, 0 // The checkpoints of both offsets may not have been written.
 	}
 	m.open(rt)
 	m.start = max(m.start, m.log.StartOffset())
-	// A truncation through a batch leaves a gap at the end that no restart knows of, unless
-	// an empty segment begins in it: behind a wide gap, of which all batches were cut off.
+	// A truncation inside a batch leaves an offset gap at the end of the log, and a restart forgets
+	// that gap. The exception is an empty active segment that starts in the gap. It exists if the
+	// truncation removed all batches after a wide gap.
 	was := m.end
 	if n := len(m.batches); n > 0 {
 		m.end = max(m.batches[n-1].NextOffset(), m.start)
@@ -254,7 +256,8 @@ func (m *model) restart(rt *rapid.T) {
 	m.batches, m.start, m.end = nil, at, at
 }
 
-// compare reads the log in every way.
+// compare checks the log's offsets, batches, leader epochs, reads and timestamp lookups against the
+// model.
 func (m *model) compare(rt *rapid.T) {
 	l := m.log
 	if l.StartOffset() != m.start || l.EndPosition().Offset != m.end {
@@ -286,7 +289,7 @@ func (m *model) compare(rt *rapid.T) {
 	m.compareTimes(rt, want)
 }
 
-// compareRead reads from one offset up to some mark, with some limit.
+// compareRead checks one read with a random offset, size limit and upper bound.
 func (m *model) compareRead(rt *rapid.T, want []batch.Batch) {
 	l := m.log
 	from := rapid.Int64Range(m.start, m.end).Draw(rt, "from")
@@ -325,7 +328,7 @@ func byteSlices(bs []batch.Batch) [][]byte {
 	return list
 }
 
-// compareTimes looks a timestamp up, and the newest one.
+// compareTimes checks the lookup of a random timestamp and of the maximum timestamp.
 func (m *model) compareTimes(rt *rapid.T, want []batch.Batch) {
 	type rec struct{ offset, ts int64 }
 	var all []rec
@@ -343,7 +346,7 @@ func (m *model) compareTimes(rt *rapid.T, want []batch.Batch) {
 		rt.Fatalf("timestamp %d: %+v %v %v, want record %d of %v", ts, f, ok, err, i, all)
 	}
 	if len(all) == 0 || m.start > want[0].BaseOffset() || m.log.state.Load().segments[0].BaseOffset() < m.start {
-		return // The newest may lie below the start; Kafka answers it all the same.
+		return // The maximum may be below the start offset, and Kafka still returns it then.
 	}
 	newest := slices.MaxFunc(all, func(a, b rec) int { return int(a.ts - b.ts) }).ts
 	i = slices.IndexFunc(all, func(r rec) bool { return r.ts == newest })

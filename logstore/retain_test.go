@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// sized makes segments of ten records each with the given bytes; the last is active.
+// sized returns segments with the given sizes in bytes and ten records each. The last one is active.
 func sized(bytes ...int64) []segmentRetentionInfo {
 	list := make([]segmentRetentionInfo, len(bytes))
 	for i, n := range bytes {
@@ -17,7 +17,8 @@ func sized(bytes ...int64) []segmentRetentionInfo {
 	return list
 }
 
-// aged is sized, of 100 bytes each, with the newest record so many hours before t0.
+// aged returns segments of 100 bytes. The newest record of each is the given number of hours older
+// than t0.
 func aged(hours ...int) []segmentRetentionInfo {
 	list := sized(make([]int64, len(hours))...)
 	for i, h := range hours {
@@ -75,8 +76,8 @@ func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
 	}
 }
 
-// TestRetainWholeLog: the active segment goes too, after a new one was begun, and the
-// log goes on where it was.
+// TestRetainWholeLog checks that retention rolls and removes an expired active segment too, and that
+// the log continues at its old end offset.
 func TestRetainWholeLog(t *testing.T) {
 	fs := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 200, Delete: true, RetentionAge: time.Hour}
@@ -102,7 +103,8 @@ func TestRetainWholeLog(t *testing.T) {
 	}
 }
 
-// TestDeleteAllRecords is the case of a produce after DeleteRecords of everything.
+// TestDeleteAllRecords checks that a log accepts appends and keeps its producer state after
+// DeleteRecords has deleted all records.
 func TestDeleteAllRecords(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
@@ -124,7 +126,8 @@ func TestDeleteAllRecords(t *testing.T) {
 	}
 }
 
-// TestFirstRetention: what is old as it comes can be read for a while after a start.
+// TestFirstRetention checks that retention waits for Options.FirstRetention after a start, so that
+// already expired records stay readable for that time.
 func TestFirstRetention(t *testing.T) {
 	s, err := Open(Options{Dir: "/data", FS: vfs.NewMemFS(), RetentionInterval: 5 * time.Minute, FirstRetention: 30 * time.Second})
 	if err != nil {
@@ -154,9 +157,9 @@ func TestFirstRetention(t *testing.T) {
 	}
 }
 
-// TestMetadataRetentionLeavesNoHole: the metadata log has no checkpoint of its start, so
-// a power cut that brings back some of the segments that retention took must not bring
-// back one from before a gap: the start would cut the log there.
+// TestMetadataRetentionLeavesNoHole checks that a power cut during retention never leaves a missing
+// segment between two others in the metadata log. That log has no checkpoint of its start offset, so
+// recovery would truncate it at the missing segment.
 func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)

@@ -15,11 +15,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// rollCase is an append that needs a segment of its own and is refused by the disk, and
-// one after it that does not need one.
+// rollCase describes two appends. The first needs a new segment, and fails on a full disk. The second
+// fits in the old segment.
 type rollCase struct {
 	refused, next batch.Batch
-	base          int64 // Of the segment that the first would begin.
+	base          int64 // Base offset of the segment that the first append needs.
 }
 
 var rollCases = map[string]rollCase{
@@ -27,9 +27,9 @@ var rollCases = map[string]rollCase{
 	"gap":          {stamped(farOffset, 1, "far"), stamped(10, 2, "near"), farOffset},
 }
 
-// TestRollFailsAnywhere: whichever call to the disk fails in an append that begins a
-// segment, that one alone or all from there on: the log is as it was, or takes no more
-// writes. Then it goes on, and is stopped, or the power is cut.
+// TestRollFailsAnywhere fails each disk call of an append that rolls a segment, either alone or with
+// all later calls. The log must then be unchanged or refuse further writes. It must also recover
+// after a shutdown or a power cut.
 func TestRollFailsAnywhere(t *testing.T) {
 	for name, c := range rollCases {
 		calls := c.run(t, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO}, false)
@@ -45,7 +45,8 @@ func TestRollFailsAnywhere(t *testing.T) {
 	}
 }
 
-// run returns how many calls to the disk the append made.
+// run runs the case with the given fault, and returns the number of disk calls that the failed append
+// made.
 func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int) {
 	disk := vfs.NewMemFS()
 	disks := vfs.NewFaultFS(disk)
@@ -83,7 +84,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	if failed := l.Err() != nil; failed != (s.Close(1) != nil) {
 		t.Errorf("log failed: %v, and the stop does not say so", failed)
 	}
-	// Without the manifest the start looks at the directory, and finds what is left in it.
+	// Remove the shutdown manifest, so that the start reads the directory and sees leftover files.
 	if err := disk.Remove(s.pathInDataDir(manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
@@ -91,8 +92,8 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	return calls
 }
 
-// restart opens the log, which has the first sure batches of want at least, and lets it go
-// on.
+// restart opens the log, and checks that it has a prefix of want with at least sure batches. It then
+// checks that an append works.
 func (c rollCase) restart(t *testing.T, disk *vfs.MemFS, cfg Config, want []batch.Batch, sure int) {
 	t.Helper()
 	s, l := openLog(t, disk, cfg)
@@ -102,7 +103,7 @@ func (c rollCase) restart(t *testing.T, disk *vfs.MemFS, cfg Config, want []batc
 	}
 	want = want[:len(got)]
 	if end := l.EndPosition().Offset; len(got) == 1 && end == c.base && sure == 1 {
-		// The segment was begun, its batch not written; nothing is missing below.
+		// The new segment exists without its batch. No record below it is missing, so this is valid.
 	} else if end != want[len(want)-1].NextOffset() {
 		t.Fatalf("log ends at %d, its last batch at %d", end, want[len(want)-1].NextOffset())
 	}

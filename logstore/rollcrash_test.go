@@ -9,7 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// A follower fetches from the end of its log, so it would never get records that it lost below.
+// TestPowerCutAfterRollsLeavesAPrefix checks that no record below the log end offset is missing after
+// a power cut. A follower fetches from its end offset, so it would never get such a record again.
 func TestPowerCutAfterRollsLeavesAPrefix(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		mem, cfg := vfs.NewMemFS(), Config{SegmentBytes: 1000, Compact: compact}

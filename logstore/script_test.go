@@ -21,10 +21,9 @@ import (
 
 var update = flag.Bool("update", false, "write the answers of the scripts anew")
 
-// TestScripts runs the scripts in testdata/scripts. A line that begins with "> " is a
-// command; what follows is its answer: what it returned, and the calls that change the
-// disk, as vfs.FaultFS traces them. A script is run twice and must answer the same, and
-// the directory it leaves must verify.
+// TestScripts runs the scripts in testdata/scripts. A line that begins with "> " is a command. The
+// lines after it are the expected output: the command's result and the vfs.FaultFS trace of its disk
+// changes. Each script runs twice, and must give the same output and leave a valid directory.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/scripts/*.txt")
 	if err != nil || len(files) == 0 {
@@ -51,7 +50,7 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// runScript answers every command of a script.
+// runScript runs the commands of a script, and returns the script with their actual output.
 func runScript(t *testing.T, text string) string {
 	s := &script{t: t, disk: vfs.NewMemFS(), now: t0, cfg: Config{
 		SegmentBytes: 400, IndexIntervalBytes: 100, Delete: true, RetentionAge: -1, ProducerIDExpiry: 1 << 62,
@@ -108,7 +107,7 @@ func (s *script) open() {
 	}
 }
 
-// run executes one command and returns what it answers.
+// run executes one command and returns its output.
 func (s *script) run(words []string) string {
 	arg := func(i int) int64 {
 		if i >= len(words) {
@@ -123,16 +122,16 @@ func (s *script) run(words []string) string {
 	var err error
 	answer := ""
 	switch words[0] {
-	case "append": // records, and how many bytes each has
+	case "append": // Arguments: record count, bytes per value.
 		answer, err = s.append(records(int(max(arg(1), 1)), s.now, strings.Repeat("x", int(arg(2)))))
-	case "produce", "txn": // producer, records
+	case "produce", "txn": // Arguments: producer id, record count.
 		pid := arg(1)
 		b := produced(pid, 0, s.seqs[pid], int(max(arg(2), 1)), words[0] == "txn", s.now)
 		s.seqs[pid] += b.RecordCount()
 		answer, err = s.append(b)
-	case "commit", "abort": // producer
+	case "commit", "abort": // Argument: producer id.
 		answer, err = s.append(marker(arg(1), 0, words[0] == "commit", s.now))
-	case "read": // offset, bytes
+	case "read": // Arguments: offset, maximum bytes.
 		answer, err = s.read(arg(1), int(arg(2)))
 	case "hw":
 		answer = fmt.Sprintln("changed", s.log.SetHighWatermark(arg(1)))
@@ -147,15 +146,15 @@ func (s *script) run(words []string) string {
 		err = s.log.TruncateFully(arg(1))
 	case "advance":
 		err = s.log.AdvanceStartOffset(arg(1))
-	case "retain": // retention.bytes
+	case "retain": // Argument: retention.bytes.
 		s.cfg.RetentionBytes = arg(1)
 		s.log.SetConfig(s.cfg)
 		n, e := s.log.ApplyRetention(s.now)
 		answer, err = fmt.Sprintln("removed", n), e
-	case "maintain": // seconds later
+	case "maintain": // Argument: seconds to advance the clock.
 		s.now = s.now.Add(time.Duration(arg(1)) * time.Second)
 		err = s.store.RunMaintenance(s.now)
-	case "aborted": // from, up to
+	case "aborted": // Arguments: start offset, end offset.
 		list, e := s.log.AbortedTxns(arg(1), arg(2))
 		answer, err = fmt.Sprintln(list), e
 	case "close":

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestPlanSettle goes through the states in which a crash can leave a compaction that
-// replaces segments 0, 10 and 20 by 0 and 15, and a removal.
+// TestPlanSettle checks the recovery plan for each set of files that a crash during compaction can
+// leave. In most cases, the compaction replaces segments 0, 10 and 20 with segments 0 and 15.
 func TestPlanSettle(t *testing.T) {
 	name := segment.FileName
 	ends := map[int64]int64{0: 15, 15: 30, 40: 44, 50: 50}
@@ -84,7 +84,8 @@ func TestPlanSettle(t *testing.T) {
 	}
 }
 
-// TestSettleCompletesCompaction opens a directory in which the swap files are complete.
+// TestSettleCompletesCompaction checks that a start finishes an interrupted compaction whose .swap
+// files are complete.
 func TestSettleCompletesCompaction(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{SegmentBytes: 200})
@@ -93,7 +94,7 @@ func TestSettleCompletesCompaction(t *testing.T) {
 	}
 	closeStore(t, s)
 	dir := l.Dir()
-	// Segment 0 is its own replacement; the others are said to be its sources.
+	// Rename the files of segment 0 to .swap, and add two fake old segments for them to replace.
 	for _, kind := range []string{".log", ".index", ".timeindex"} {
 		from := dir + "/00000000000000000000" + kind
 		if err := disk.Rename(from, from+".swap"); err != nil {

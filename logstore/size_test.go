@@ -7,11 +7,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestIdleLogIsSmall: there may be a hundred thousand logs that nobody uses.
+// TestIdleLogIsSmall checks that an unused log needs at most 2 KiB of memory, because a broker may
+// have 100,000 of them.
 func TestIdleLogIsSmall(t *testing.T) {
 	const logs, limitBytes = 2000, 2048
 	s := openStore(t, vfs.NewMemFS(), Config{})
-	allocated := func() uint64 { // What is garbage afterwards counts too: little is.
+	allocated := func() uint64 { // Includes garbage, but CreateLog produces little.
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.TotalAlloc

@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// onDisk opens a store in a directory of the machine, with one empty log.
+// onDisk opens a store with one empty log in a temporary directory of the real file system.
 func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	t.Helper()
 	o.Dir = t.TempDir()
@@ -34,7 +34,8 @@ func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	return s, l
 }
 
-// TestSpan reads one span in every way that there is.
+// TestSpan checks every way to access the bytes of a BatchSpan: CopyTo, ReadAt, the file descriptor
+// and the memory mapping.
 func TestSpan(t *testing.T) {
 	_, l := onDisk(t, Options{}, Config{})
 	var want []byte
@@ -83,7 +84,8 @@ func TestSpan(t *testing.T) {
 	(BatchSpan{}).Release()
 }
 
-// throughPipe sends buffers by one writev.
+// throughPipe sends bufs over a loopback TCP connection with writev, and returns the bytes that
+// arrive.
 func throughPipe(t *testing.T, bufs net.Buffers) []byte {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -114,8 +116,8 @@ func throughPipe(t *testing.T, bufs net.Buffers) []byte {
 	return got.Bytes()
 }
 
-// TestSpanOutlivesItsSegment: a span may be sent after its segment was removed, its
-// log truncated, and its descriptor wanted by others.
+// TestSpanOutlivesItsSegment checks that a BatchSpan stays readable after its log is truncated, its
+// segment is deleted, and the file pool has reached its limit.
 func TestSpanOutlivesItsSegment(t *testing.T) {
 	s, l := onDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
 	b := records(2, t0, "first")
@@ -128,7 +130,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	for range 20 {
 		mustAppend(t, l, records(2, t0, "more"))
 	}
-	for i := range int64(20) { // Opens more files than are allowed.
+	for i := range int64(20) { // Opens more files than MaxFiles allows.
 		other, err := l.Read(i*2, 10, l.EndPosition(), true)
 		if err != nil {
 			t.Fatal(err)
@@ -161,7 +163,8 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	span.Release()
 }
 
-// TestIdleLogsHoldNothing: files that nobody uses are closed, and opened again.
+// TestIdleLogsHoldNothing checks that maintenance closes unused files, and that the log reopens them
+// when it needs them.
 func TestIdleLogsHoldNothing(t *testing.T) {
 	s, l := onDisk(t, Options{IdleAfter: time.Second}, Config{})
 	mustAppend(t, l, records(2, t0, "x"))
@@ -227,7 +230,8 @@ func TestManyAtOnce(t *testing.T) {
 	wg.Wait()
 }
 
-// readSome reads from the middle of the log. Offsets may be removed meanwhile.
+// readSome reads from the middle of the log. It tolerates the concurrent removal of the offsets that
+// it reads.
 func readSome(l *Log) error {
 	from := (l.StartOffset() + l.HighWatermark().Offset) / 2
 	span, err := l.Read(from, 2000, l.HighWatermark(), true)
@@ -249,8 +253,8 @@ func readSome(l *Log) error {
 	return nil
 }
 
-// TestSpanEndsWithBatch reads with every limit, from the newest batches, whose places are in
-// memory, and from older ones.
+// TestSpanEndsWithBatch checks that a read returns only whole batches for every size limit below
+// 1000. It reads both recent batches, whose positions are cached, and older ones.
 func TestSpanEndsWithBatch(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{IndexIntervalBytes: 300})
 	for i := range 100 {

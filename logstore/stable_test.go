@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// TestStableAfterReopen: an open transaction holds the last stable offset where it
-// was, also its place in the file, whether the log was closed or not.
+// TestStableAfterReopen checks that a log with an open transaction has the same last stable offset
+// and file position after a restart, with or without a clean shutdown.
 func TestStableAfterReopen(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		t.Run(fmt.Sprintf("clean=%v", clean), func(t *testing.T) {

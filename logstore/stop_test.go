@@ -22,17 +22,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestStopIsDurable: random work on several logs, of which much is not synced, and a stop.
-// A power cut right after it takes nothing: each file that the mark of a clean stop, the
-// manifest and the checkpoints speak for is there as it was, and the next start finds the
-// same logs without a scan.
+// TestStopIsDurable runs random, mostly unsynced operations on several logs, and then closes the
+// store. It checks that a power cut after that changes no file, and that the next start finds the
+// same logs without a recovery scan.
 func TestStopIsDurable(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := newStopWorld(t, seed)
 			for range 3 {
 				w.work(30)
-				if w.rng.IntN(2) == 0 { // The start after it scans, and makes files anew.
+				if w.rng.IntN(2) == 0 { // Simulate a kill, so that the next start recovers and rebuilds files.
 					w.must(w.store.CloseWithoutFlush())
 					w.open()
 					w.work(w.rng.IntN(12))
@@ -54,8 +53,9 @@ func TestStopIsDurable(t *testing.T) {
 	}
 }
 
-// TestRestartIsDurable: a log that starts anew, and what is flushed to it, is there after
-// a power cut, even if nothing but the batches is written: they bear no leader epoch.
+// TestRestartIsDurable checks that the result of TruncateFully, and batches flushed after it, survive
+// a power cut. The batches have no leader epoch, so that no write of the epoch file syncs the
+// directory as a side effect.
 func TestRestartIsDurable(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
@@ -81,13 +81,13 @@ func TestRestartIsDurable(t *testing.T) {
 	compareBatches(t, after, []batch.Batch{want})
 }
 
-// TestFlushAfterKill: a process is killed when it has made a log's first segment, and what
-// the next one flushes to it is there after a power cut: with the segment's name.
+// TestFlushAfterKill checks that Flush also syncs the directory entry of a segment that a killed
+// process created. The flushed batch must survive a power cut.
 func TestFlushAfterKill(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	unled := stamped(0, batch.NoLeaderEpoch, "value") // So that no epoch has to be written.
+	unled := stamped(0, batch.NoLeaderEpoch, "value") // Avoids a write of the leader epoch file.
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
 	if err := l.AppendAsFollower(t0, unled); err == nil {
 		t.Fatal("appended on a full disk")
@@ -104,9 +104,9 @@ func TestFlushAfterKill(t *testing.T) {
 	compareBatches(t, l, []batch.Batch{want})
 }
 
-// TestFailedStop: any call to the disk fails in a stop, that one alone or all from there
-// on, and the power is cut then. A start that takes the stop for a clean one finds all
-// that was there; any other start finds what was flushed.
+// TestFailedStop fails each disk call of a shutdown, either alone or with all later calls, and then
+// simulates a power cut. If the next start reports a clean shutdown, it must find all data. Otherwise
+// it must find the flushed data.
 func TestFailedStop(t *testing.T) {
 	for seed := range uint64(4) {
 		calls := stopWithFault(t, seed, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO})
@@ -120,15 +120,16 @@ func TestFailedStop(t *testing.T) {
 	}
 }
 
-// stopWithFault returns how many calls to the disk the stop made.
+// stopWithFault closes a store with the given fault, and checks the next start after a power cut. It
+// returns the number of disk calls that Close made.
 func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 	w := newStopWorld(t, seed)
 	w.work(60)
 	want, flushed := w.content(), w.flushed
-	var made atomic.Int64 // Logs are closed at the same time.
+	var made atomic.Int64 // Atomic, because logs are closed concurrently.
 	w.fs.SetBeforeCallHook(func(vfs.FileSystemCall) { made.Add(1) })
 	w.fs.AddRule(rule)
-	_ = w.store.Close(7) // What it says is not to the point: a later call may have failed.
+	_ = w.store.Close(7) // Ignore the error: Close may fail even after it wrote the clean shutdown file.
 	w.fs.SetBeforeCallHook(nil)
 	w.fs.ClearRules()
 	for _, mode := range vfs.CrashModes() {
@@ -144,8 +145,8 @@ func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 	return int(made.Load())
 }
 
-// stopWorld is a store with some logs: idle and busy ones, one that is compacted, one
-// that was made anew, and a metadata log.
+// stopWorld is the fixture of the shutdown tests: a store with four partitions and a metadata log.
+// The partitions are compacted if the seed is even.
 type stopWorld struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -154,7 +155,7 @@ type stopWorld struct {
 	cfg     Config
 	store   *Store
 	now     time.Time
-	flushed map[string]int64 // Everything below was flushed, by directory.
+	flushed map[string]int64 // Flushed offset of each log, by directory.
 }
 
 func newStopWorld(t *testing.T, seed uint64) *stopWorld {
@@ -195,7 +196,7 @@ func (w *stopWorld) must(err error) {
 	}
 }
 
-// work does n things. The last partition is seldom touched.
+// work runs up to n random operations on the logs. It rarely uses the last partition.
 func (w *stopWorld) work(n int) {
 	for range n {
 		logs := w.store.allLogs()
@@ -209,7 +210,7 @@ func (w *stopWorld) work(n int) {
 			w.append(l)
 		case p < 66:
 			w.must(l.Flush())
-			w.flushed[l.Dir()] = l.writer.tail // A cut batch leaves a gap behind it.
+			w.flushed[l.Dir()] = l.writer.tail // End of the last batch. After a truncation, it may be below the end offset.
 		case p < 72:
 			l.SetHighWatermark(l.EndPosition().Offset)
 		case p < 78:
@@ -225,7 +226,7 @@ func (w *stopWorld) work(n int) {
 		case p < 81:
 			w.flushed[l.Dir()] = 0
 			w.must(l.TruncateFully(l.StartOffset() + w.rng.Int64N(20)))
-		case p < 85 && l.topic != metadataTopic: // The quorum keeps the start of that one.
+		case p < 85 && l.topic != metadataTopic: // The quorum manages the start of the metadata log.
 			w.must(l.AdvanceStartOffset(l.StartOffset() + w.rng.Int64N(l.HighWatermark().Offset-l.StartOffset()+1)))
 		case p < 89 && p > 84:
 			l.AssignEpoch(l.LastEpoch() + 1)
@@ -242,7 +243,7 @@ func (w *stopWorld) work(n int) {
 	}
 }
 
-// append adds a batch of some kind.
+// append adds a random batch to l.
 func (w *stopWorld) append(l *Log) {
 	pid, next, open := int64(w.rng.IntN(3)), int32(0), false
 	for _, e := range l.ProducerStates() {
@@ -276,7 +277,7 @@ func mustAppendAs(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	}
 }
 
-// stopped is what a start must find of a log after a stop.
+// stopped is the state of a log that must survive a clean shutdown.
 type stopped struct {
 	Start, End, HW int64
 	Batches        string
@@ -285,7 +286,7 @@ type stopped struct {
 	Aborted        string
 }
 
-// content is what the logs hold, by directory.
+// content returns the state of every log that has files, by directory.
 func (w *stopWorld) content() map[string]stopped {
 	all := make(map[string]stopped)
 	for _, l := range w.store.allLogs() {
@@ -298,7 +299,7 @@ func (w *stopWorld) content() map[string]stopped {
 		for _, e := range l.ProducerStates() {
 			producers += fmt.Sprintf("%+v\n", e)
 		}
-		// A truncation through a batch leaves a gap at the end that no restart knows of.
+		// A truncation inside a batch leaves an offset gap at the end, which a restart forgets.
 		end := max(l.writer.tail, l.StartOffset())
 		all[l.Dir()] = stopped{
 			l.StartOffset(), end, min(l.HighWatermark().Offset, end), showBatches(batchesOf(w.t, l)),
@@ -316,8 +317,8 @@ func showBatches(bs []batch.Batch) string {
 	return text.String()
 }
 
-// epochsBelow are the leader epochs that begin below an offset: the file need not have
-// one without a batch.
+// epochsBelow returns the leader epochs that start below offset end. Later epochs have no batch, so
+// the epoch file need not have them.
 func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 	for _, e := range l.mu.epochs {
 		if e.Start < end {
@@ -327,8 +328,9 @@ func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 	return list
 }
 
-// compareStart opens the store. After a clean stop all is as it was, but for the high
-// watermark of the metadata log, which is in no checkpoint; else what was flushed is.
+// compareStart opens the store on disk and compares its logs with want. After a clean shutdown,
+// everything must be equal, except the high watermark and start offset of the metadata log, which
+// have no checkpoint. Otherwise, each log must reach its flushed offset.
 func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flushed map[string]int64, clean bool) {
 	w.t.Helper()
 	reads := 0
@@ -371,7 +373,8 @@ func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flush
 	}
 }
 
-// readTree returns the files below a directory, by path, but for those on their way out.
+// readTree returns the content of all files below dir, by path. It omits the lock file and files that
+// wait for deletion.
 func readTree(t *testing.T, disk vfs.FS, dir string) map[string]string {
 	t.Helper()
 	files := make(map[string]string)

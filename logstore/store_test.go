@@ -57,7 +57,8 @@ func TestStoreNotWritable(t *testing.T) {
 	if !errors.As(err, &not) {
 		t.Fatalf("below a file: %v", err)
 	}
-	// Whose permissions are missing is what the owner of a mounted folder has to know.
+	// The error must name the user and group, because the owner of a mounted directory needs them to
+	// fix the permissions.
 	if want := fmt.Sprintf("is not writable by uid %d, gid %d: ", os.Getuid(), os.Getgid()); os.Getuid() >= 0 && !strings.Contains(err.Error(), want) {
 		t.Errorf("error %q, want %q in it", err, want)
 	}
@@ -98,7 +99,7 @@ func TestParseDirName(t *testing.T) {
 		"nodash":                   "no dash",
 		"-0":                       "no topic",
 		"a-x":                      `"x" is not a partition number`,
-		"a--1":                     "a- 1 0", // Kafka too takes the last dash.
+		"a--1":                     "a- 1 0", // Kafka also splits at the last dash.
 		"a-4294967296":             `"4294967296" is not a partition number`,
 		"a-delete":                 `"delete" is not a partition number`,
 	} {
@@ -133,8 +134,8 @@ func TestLoadIgnoresStrangeDirectories(t *testing.T) {
 	}
 }
 
-// TestCloseAfterUnfinishedLoad: a store that has not looked at all of its logs does
-// not vouch for them, and leaves what is known of them.
+// TestCloseAfterUnfinishedLoad checks that Close after a canceled Load does not record a clean
+// shutdown, and keeps the checkpointed offsets of the logs that it did not load.
 func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
@@ -199,7 +200,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 		t.Errorf("span of the deleted log: %v", err)
 	}
 	span.Release()
-	span.Release() // Does nothing.
+	span.Release() // A second Release does nothing.
 	if n := countDirs(t, fs, deleteSuffix); n != 1 {
 		t.Errorf("%d directories wait for removal", n)
 	}
@@ -229,8 +230,8 @@ func countDirs(t *testing.T, fs vfs.FS, suffix string) (n int) {
 	return n
 }
 
-// TestStrays: what the metadata does not assign here is put aside, and what was deleted
-// is deleted again.
+// TestStrays checks that Load renames the directories of stray and deleted partitions. After a
+// restart, maintenance must remove the deleted one and keep the stray one.
 func TestStrays(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s := openStore(t, fs, Config{})
@@ -268,7 +269,7 @@ func TestStrays(t *testing.T) {
 	}
 }
 
-// TestCreateTouchesNoDisk: a partition that nobody writes to has no files.
+// TestCreateTouchesNoDisk checks that a log creates no files before its first append.
 func TestCreateTouchesNoDisk(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s := openStore(t, fs, Config{})
@@ -290,8 +291,8 @@ func TestCreateTouchesNoDisk(t *testing.T) {
 	}
 }
 
-// TestDirectoryInTheWay: what lies where a new partition's directory is to be does not
-// become part of it.
+// TestDirectoryInTheWay checks that a new log does not adopt a leftover directory with its name. The
+// store must rename that directory as a stray.
 func TestDirectoryInTheWay(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
@@ -320,8 +321,8 @@ func TestDirectoryInTheWay(t *testing.T) {
 	}
 }
 
-// TestIdleRestartWritesNoOffsets: a start that finds what the stop before it wrote does
-// not write the same again.
+// TestIdleRestartWritesNoOffsets checks that a restarted store does not rewrite the checkpoints of
+// high watermarks and log start offsets if those offsets have not changed.
 func TestIdleRestartWritesNoOffsets(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s, l := openLog(t, fs, Config{})

@@ -16,7 +16,8 @@ import (
 
 var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// rec is a record; an empty value is a tombstone, and the key "-" is null.
+// rec is the key and value of a test record. An empty value means a tombstone, and the key "-" means
+// a null key.
 type rec struct{ key, value string }
 
 func at(offset int64, c codec.Codec, recs ...rec) batch.Batch {
@@ -52,8 +53,8 @@ func marker(offset, pid int64, commit bool) batch.Batch {
 	return batch.NewEndTxnMarker(m, commit, 0, t0.UnixMilli())
 }
 
-// show writes a batch as a test reads it. Every record's header and timestamp must
-// still be its own.
+// show formats a batch for comparison with an expected string. It also checks the CRC, and that every
+// record still has its original header and timestamp.
 func show(t *testing.T, b batch.Batch) string {
 	if err := b.CheckCRC(); err != nil {
 		t.Error(err)
@@ -88,7 +89,8 @@ func show(t *testing.T, b batch.Batch) string {
 	return s + "]"
 }
 
-// round runs one round over the whole of a log. hw is the high watermark.
+// round runs one compaction round over the whole log. It returns the remaining batches and the new
+// transaction index. hw is the high watermark.
 func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.SnapshotEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
 	t.Helper()
 	keys := NewOffsetMap(0, 1<<20, 0.9, [16]byte{1}, heap)
@@ -128,7 +130,7 @@ func TestFilter(t *testing.T) {
 	abort := []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 2, LastStable: 3}}
 	for name, tc := range map[string]struct {
 		log       []batch.Batch
-		later     time.Duration // When a second round is run, if it is.
+		later     time.Duration // If positive, a second round runs this much later.
 		hw        int64
 		aborted   []producer.AbortedTxn
 		producers []producer.SnapshotEntry
@@ -233,7 +235,8 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-// TestFilterKeepsHeader holds a batch that loses records to what must not change.
+// TestFilterKeepsHeader checks that a batch keeps its offsets, codec, flags and producer fields when
+// compaction removes some of its records.
 func TestFilterKeepsHeader(t *testing.T) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		for _, appendTime := range []bool{false, true} {
@@ -283,8 +286,8 @@ func TestFilterMemory(t *testing.T) {
 // heap allocates from the Go heap, so its release function does nothing.
 func heap(bytes int) ([]byte, func()) { return make([]byte, bytes), func() {} }
 
-// TestMapMemory: while a map grows it holds half as much again as it may take, and
-// when it is closed nothing.
+// TestMapMemory checks that an OffsetMap uses at most 1.5 times its memory limit while it grows, and
+// that Close frees all its memory.
 func TestMapMemory(t *testing.T) {
 	for _, slots := range []int{2000, 3000, 4096, 5000, 50_001} {
 		held, most := 0, 0
@@ -343,14 +346,14 @@ func TestMap(t *testing.T) {
 	}
 }
 
-// lastOf is the offset that m has for a key.
+// lastOf returns the latest offset that m has for key, or -1.
 func lastOf(m *OffsetMap, key string) int64 {
 	s := at(0, 0, rec{key, "x"}).NewRecordScanner()
 	m.hashNextRecordKey(s)
 	return m.latestOffsetOfKey(m.lastReadKeyHash())
 }
 
-// TestMapFull fills a map in the middle of a batch. The round ends at the first record
+// TestMapFull checks that a map that becomes full in the middle of a batch stops at the first record
 // that does not fit.
 func TestMapFull(t *testing.T) {
 	m := NewOffsetMap(100, 10*slotBytes, 0.5, [16]byte{1}, heap)
@@ -361,12 +364,12 @@ func TestMapFull(t *testing.T) {
 		return recs
 	}
 	if ok, err := m.AddKeysFromBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
-		t.Fatal(ok, err, m.Len()) // Those below 100 do not count.
+		t.Fatal(ok, err, m.Len()) // The map ignores offsets below 100.
 	}
 	if ok, err := m.AddKeysFromBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
-	// However small the map is, a round gets further than the one before.
+	// Even the smallest map must take one key, so that every round makes progress.
 	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
 	if ok, err := m.AddKeysFromBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())

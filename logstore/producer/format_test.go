@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/producer-snapshot.md to DecodeSnapshot and EncodeSnapshot, and to the
-// file that Kafka wrote.
+// TestFormatPage checks that the example of docs/format/producer-snapshot.md decodes to the
+// documented fields, encodes to the same bytes, and equals the file that Kafka wrote.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "producer-snapshot.hex")
 	in, want := golden.Bytes(), golden.FieldNamesAndValues()
@@ -21,7 +21,7 @@ func TestFormatPage(t *testing.T) {
 	}
 	var got formattest.FieldNameValueList
 	got.Add("version", snapshotVersion)
-	got.Add("crc", fmt.Sprintf("%x", in[snapshotAtCRC:snapshotAtCount])) // Decode compared it.
+	got.Add("crc", fmt.Sprintf("%x", in[snapshotAtCRC:snapshotAtCount])) // DecodeSnapshot has verified it.
 	got.Add("count", len(entries))
 	for _, e := range entries {
 		got.Add("producerId", e.ProducerID)

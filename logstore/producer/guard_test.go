@@ -8,7 +8,7 @@ import (
 
 func isA[E error](err error) bool { _, ok := errors.AsType[E](err); return ok }
 
-// begin asks for a guard for producer 9.
+// begin starts a transaction verification for producer 9, and returns its guard.
 func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGuard {
 	t.Helper()
 	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: epoch, FirstSequence: seq}, 0)
@@ -18,7 +18,7 @@ func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGu
 	return g
 }
 
-// try checks a transactional batch, and applies it if it passes.
+// try validates a transactional batch of producer 9, and applies the batch if it is valid.
 func try(s *StateManager, at head, o AppendOrigin, g VerificationGuard) error {
 	at.pid, at.txn = 9, true
 	_, err := s.CheckDataBatch(at.batch(), o, g)
@@ -45,7 +45,7 @@ func TestGuardBeginsTransaction(t *testing.T) {
 		if err := try(s, head{}, o, g); err != nil {
 			t.Errorf("%v: with the guard: %v", o, err)
 		}
-		// It is open now: no more guard is needed, nor given.
+		// The transaction is open now, so later batches need no verification guard and get none.
 		if g := begin(t, s, 0, 1); g != NoGuard {
 			t.Errorf("%v: guard %d for an open transaction", o, g)
 		}
@@ -55,8 +55,9 @@ func TestGuardBeginsTransaction(t *testing.T) {
 	}
 }
 
-// TestGuardEndsWithTransaction: the answer of a coordinator that is overtaken by the
-// marker opens nothing, not even when the next transaction is being verified.
+// TestGuardEndsWithTransaction checks that a transaction marker invalidates the verification guard. A
+// late coordinator response must not open a transaction, even while the next transaction is being
+// verified.
 func TestGuardEndsWithTransaction(t *testing.T) {
 	s := New(expiry)
 	old := begin(t, s, 0, 0)
@@ -71,7 +72,7 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 	if err := try(s, head{offset: 1}, Client, g); err != nil {
 		t.Errorf("with the new one: %v", err)
 	}
-	// An epoch that is over is told as such, whatever the guard.
+	// A batch with an old producer epoch gets a StaleEpochError, whatever its guard is.
 	end(s, 2, 1)
 	if err := try(s, head{offset: 3}, Client, g); !isA[*StaleEpochError](err) {
 		t.Errorf("old epoch: %v", err)
@@ -81,8 +82,8 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 	}
 }
 
-// TestGuardKeepsOrder: a batch whose verification failed must not be overtaken by
-// the one after it.
+// TestGuardKeepsOrder checks that a batch is rejected while an earlier batch of its producer, whose
+// verification began first, has not been appended.
 func TestGuardKeepsOrder(t *testing.T) {
 	s := New(expiry)
 	begin(t, s, 0, 3)
@@ -93,7 +94,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	if err := try(s, head{seq: 3}, Client, g); err != nil {
 		t.Errorf("sequence 3: %v", err)
 	}
-	// A new epoch counts anew.
+	// Verifications of an older producer epoch do not restrict the sequence of a new epoch.
 	s = New(expiry)
 	begin(t, s, 0, 0)
 	g = begin(t, s, 1, 7)
@@ -111,7 +112,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestGuardOfTheNextTransaction: a producer that gets a new epoch for each transaction may
+// TestGuardOfTheNextTransaction checks that a producer that gets a new epoch for each transaction may
 // verify its next transaction before the marker of the previous one arrives.
 func TestGuardOfTheNextTransaction(t *testing.T) {
 	for _, bump := range []bool{true, false} {
@@ -127,7 +128,7 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 		if err := try(s, head{offset: 2, epoch: 1}, Client, g); (err == nil) != bump {
 			t.Errorf("bump %v: %v", bump, err)
 		}
-		// The marker of the transaction that was asked for does count.
+		// After the marker of the verified transaction itself, its batches are rejected.
 		g, err = s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -152,9 +153,9 @@ func TestGuardExpires(t *testing.T) {
 	}
 }
 
-// TestGuardOfReplacedState holds a state that replaces another, as after a
-// truncation, to making no guard that the other has made: an answer that was asked
-// for under the old one must not open a transaction under the new.
+// TestGuardOfReplacedState checks that a StateManager that replaces another one, as after a
+// truncation, does not reuse its verification guards. Otherwise an old coordinator response could
+// open a transaction.
 func TestGuardOfReplacedState(t *testing.T) {
 	v := TxnVerificationRequest{ProducerID: 7, FirstSequence: 0}
 	old, replaced := New(time.Hour), New(time.Hour)
@@ -172,8 +173,8 @@ func TestGuardOfReplacedState(t *testing.T) {
 	}
 }
 
-// TestGuardsGoOnAfterReset: a log that was emptied while a coordinator was being asked
-// must not give the same guard again: the old answer would open a transaction.
+// TestGuardsGoOnAfterReset checks that verification guards are not reused after Reset. Otherwise a
+// coordinator response from before the reset could open a transaction.
 func TestGuardsGoOnAfterReset(t *testing.T) {
 	s := New(expiry)
 	old := begin(t, s, 0, 0)

@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// kafkaDirs are data directories that Apache Kafka wrote; see the README there.
+// kafkaDirs holds data directories that Apache Kafka wrote. Its README describes them.
 const kafkaDirs = "../testdata/kafka-4.2"
 
 // kafkaFiles lists the files below dir whose names match a pattern, in order.
@@ -44,7 +44,7 @@ func readFile(t *testing.T, path string) []byte {
 	return b
 }
 
-// numberOf is the offset in a file's name.
+// numberOf returns the offset in the name of a segment or snapshot file.
 func numberOf(t *testing.T, path string) int64 {
 	t.Helper()
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
@@ -100,9 +100,9 @@ func TestKafkaTransactionIndexes(t *testing.T) {
 	}
 }
 
-// TestReplayOfKafkaLogs feeds a State with logs that Apache Kafka wrote. At the
-// offset of each of Kafka's snapshots it must hold the same producers, and the
-// transactions it sees aborted must be those of Kafka's indexes.
+// TestReplayOfKafkaLogs applies logs that Apache Kafka wrote to a StateManager. The producers must
+// equal those of each Kafka snapshot at its offset, and the aborted transactions must equal Kafka's
+// transaction indexes.
 func TestReplayOfKafkaLogs(t *testing.T) {
 	for _, dir := range []string{"clean", "killed"} {
 		for _, topic := range []string{"transactions-0", "idempotent-0", "segments-0", "codecs-0"} {
@@ -166,7 +166,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 	}
 }
 
-// zeros says whether only preallocated space is left of a log.
+// zeros reports whether b has only zero bytes, as the preallocated end of a segment does.
 func zeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
 
 func markerIn(t *testing.T, b batch.Batch) *TxnMarker {

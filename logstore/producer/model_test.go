@@ -10,12 +10,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// history is the naive model of a State: all that was ever appended. Every answer
-// is worked out from it anew, by reading it from front to back.
+// history is a simple model of a StateManager. It stores every appended batch, and computes each
+// answer by scanning them.
 type history struct {
 	events []event
 	hw     int64
-	loaded int // Events before this one were seen through a snapshot.
+	loaded int // Number of events that the last loaded snapshot covers.
 }
 
 type event struct {
@@ -28,7 +28,7 @@ func (e event) last() int64 { return e.offset + int64(max(e.count, 1)) - 1 }
 
 func (e event) lastSeq() int32 { return seqPlus(e.seq, max(e.count, 1)-1) }
 
-// seqPlus counts one by one: after the largest sequence comes 0.
+// seqPlus adds n to a sequence number. The sequence wraps from math.MaxInt32 to 0.
 func seqPlus(seq, n int32) int32 {
 	for range n {
 		if seq == math.MaxInt32 {
@@ -40,7 +40,7 @@ func seqPlus(seq, n int32) int32 {
 	return seq
 }
 
-// of lists the events of one producer.
+// of returns the events of one producer.
 func (h *history) of(pid int64) (list []event) {
 	for _, e := range h.events {
 		if e.pid == pid {
@@ -50,7 +50,7 @@ func (h *history) of(pid int64) (list []event) {
 	return list
 }
 
-// window is the batches of the producer that a duplicate may match, oldest first.
+// window returns the producer's batches that are kept for duplicate detection, oldest first.
 func (h *history) window(pid int64) (list []event) {
 	epoch := int16(-1)
 	for i, e := range h.events {
@@ -73,12 +73,12 @@ func (h *history) window(pid int64) (list []event) {
 }
 
 type span struct {
-	first, marker int64 // marker -1: open.
+	first, marker int64 // Offsets. marker is -1 while the transaction is open.
 	pid           int64
-	seenDecided   bool // Before the last load: no longer held back by the high watermark.
+	seenDecided   bool // It ended before the last snapshot load, so it is stable at any high watermark.
 }
 
-// txns lists all transactions there ever were, by first offset.
+// txns returns all open and completed transactions, sorted by first offset.
 func (h *history) txns() (list []span) {
 	for i, e := range h.events {
 		open := slices.IndexFunc(list, func(s span) bool { return s.pid == e.pid && s.marker < 0 })
@@ -127,8 +127,8 @@ func (h *history) coordinator(pid int64) int32 {
 	return -1
 }
 
-// verdict is what Check must say of a client's batch: "ok", "duplicate of" an
-// offset, or the kind of error.
+// verdict returns the expected result of CheckDataBatch for a client's batch: "ok", "duplicate" or
+// the kind of error.
 func (h *history) verdict(e event) string {
 	if len(h.of(e.pid)) == 0 {
 		return "ok"
@@ -184,7 +184,7 @@ func verdictOf(v BatchCheckResult, err error) string {
 	return "ok"
 }
 
-// entries is what Entries must say.
+// entries returns the expected result of ListProducers.
 func (h *history) entries() []SnapshotEntry {
 	list := []SnapshotEntry{}
 	for pid := range int64(4) {
@@ -205,15 +205,15 @@ func (h *history) entries() []SnapshotEntry {
 	return list
 }
 
-// world is a State beside its model; both see the same.
+// world holds a StateManager and its model. The test applies the same batches to both.
 type world struct {
 	s   *StateManager
 	h   history
 	end int64
 }
 
-// TestStateAgainstHistory drives a State with what clients, coordinators and
-// restarts do to it, and compares it with the model after every step.
+// TestStateAgainstHistory applies random batches, markers and restarts to a StateManager, and
+// compares it with a simple model after every step.
 func TestStateAgainstHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{s: New(expiry)}
@@ -248,7 +248,8 @@ func (w *world) compare(t *rapid.T) {
 	}
 }
 
-// apply appends an event to both and compares the transaction that it completes.
+// apply applies e to the StateManager and to the model, and checks the transaction that e completes,
+// if any.
 func (w *world) apply(t *rapid.T, e event) {
 	e.offset, e.ts = w.end, w.end*10
 	w.end = e.last() + 1
@@ -277,7 +278,8 @@ func (w *world) apply(t *rapid.T, e event) {
 	}
 }
 
-// draw makes a batch near what a producer may send, right or a little wrong.
+// draw returns a random data batch. It is valid, a duplicate, or has a slightly wrong sequence, epoch
+// or transactional flag.
 func (w *world) draw(t *rapid.T) event {
 	pid := rapid.Int64Range(0, 3).Draw(t, "pid")
 	window := w.h.window(pid)

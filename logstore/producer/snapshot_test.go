@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// golden is a snapshot as Kafka's layout gives it, field by field; the CRC is that
-// of the bytes behind it.
+// golden is a producer snapshot in Kafka's format, as annotated hex. The CRC covers the bytes after
+// it.
 const golden = `
 0001                                        version
 fab62c4c                                    CRC-32C
@@ -31,7 +31,7 @@ var goldenEntries = []SnapshotEntry{
 	{ProducerID: 1001, LastSequence: -1, LastOffset: -1, TimestampMs: 1700000000001, TxnFirst: -1},
 }
 
-// unhex reads the hex digits of each line up to two spaces.
+// unhex decodes annotated hex. In each line, it ignores the text after the first two adjacent spaces.
 func unhex(t testing.TB, text string) []byte {
 	t.Helper()
 	var digits strings.Builder
@@ -91,7 +91,8 @@ func TestSnapshotOfState(t *testing.T) {
 	if first, ok := loaded.FirstUnstableOffset(); first != 96 || !ok || loaded.AppliedEndOffset() != 104 {
 		t.Errorf("first unstable offset %d, %v; map end %d", first, ok, loaded.AppliedEndOffset())
 	}
-	// The window is one batch now: the newest is a duplicate, the one before is not.
+	// A snapshot keeps only the last batch of a producer, so only that batch is recognized as a
+	// duplicate.
 	if v, err := loaded.CheckDataBatch(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
 		t.Errorf("the last batch again: %+v, %v", v, err)
 	}
@@ -179,9 +180,9 @@ func TestAbortedDamage(t *testing.T) {
 	}
 }
 
-// FuzzDecode holds DecodeSnapshot to its contract on any bytes: a CorruptSnapshotError, or entries
-// that a state takes in and that encode to the same bytes. Sealing some inputs
-// gets the fuzzer past the checksum.
+// FuzzDecode checks that DecodeSnapshot returns a CorruptSnapshotError, or entries that a
+// StateManager can load and that encode to the same bytes. Some inputs get a correct CRC first,
+// because the fuzzer cannot guess it.
 func FuzzDecode(f *testing.F) {
 	f.Add(unhex(f, golden), false)
 	f.Add(EncodeSnapshot(nil), true)
@@ -218,7 +219,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzDecodeAborted holds DecodeTxnIndex to its contract on any bytes.
+// FuzzDecodeAborted checks that DecodeTxnIndex returns a CorruptTxnIndexError, or entries that encode
+// to the same bytes and have no marker below the segment's base offset.
 func FuzzDecodeAborted(f *testing.F) {
 	f.Add(AppendAbortedTxn(AppendAbortedTxn(nil, AbortedTxn{1, 5, 11, 8}), AbortedTxn{2, 8, 12, 13}), int64(10))
 	f.Fuzz(func(t *testing.T, in []byte, base int64) {

@@ -16,8 +16,8 @@ import (
 
 const expiry = 24 * time.Hour
 
-// head describes the header of a batch. The bytes are laid out by hand, so that
-// the test does not lean on the code of package batch that writes them.
+// head describes a batch header. The tests encode it by hand, so that they do not depend on the
+// encoder of package batch.
 type head struct {
 	offset  int64
 	count   int32 // 0 stands for 1.
@@ -54,7 +54,7 @@ func (h head) batch() batch.Batch {
 	return b
 }
 
-// check holds a state to its invariants.
+// check returns an error if the StateManager violates one of its invariants.
 func (s *StateManager) check() error {
 	open := 0
 	for id, e := range s.producers {
@@ -85,7 +85,8 @@ func (s *StateManager) check() error {
 	return nil
 }
 
-// applyAll applies batches; a control batch aborts with coordinator epoch 3.
+// applyAll applies the batches and checks the invariants after each. A control batch is applied as an
+// abort marker with coordinator epoch 3.
 func applyAll(t *testing.T, s *StateManager, heads ...head) {
 	t.Helper()
 	for _, h := range heads {
@@ -231,9 +232,9 @@ func TestTransactionsHoldTheStableOffset(t *testing.T) {
 	if diff := cmp.Diff(&CompletedTxn{ProducerID: 1, First: 0, Last: 4, Aborted: true, LastStable: 1}, abort1); diff != "" {
 		t.Errorf("abort of 1 (-want +got):\n%s", diff)
 	}
-	unstable(0) // Its marker is not replicated.
+	unstable(0) // The abort marker is not replicated yet.
 	s.RemoveTxnsBelowHighWatermark(4)
-	unstable(0) // The high watermark excludes the marker.
+	unstable(0) // The marker at offset 4 is not yet below the high watermark.
 	s.RemoveTxnsBelowHighWatermark(5)
 	unstable(1)
 	commit2 := s.ApplyBatch(head{offset: 5, pid: 2, epoch: 1, control: true}.batch(), &TxnMarker{})
@@ -325,7 +326,8 @@ func TestExpiryOfMany(t *testing.T) {
 	}
 }
 
-// TestProduceDoesNotAllocate: every batch that is produced goes through here.
+// TestProduceDoesNotAllocate checks that CheckDataBatch and ApplyBatch do not allocate for a known
+// producer, because they run for every produced batch.
 func TestProduceDoesNotAllocate(t *testing.T) {
 	s := New(expiry)
 	b, next := head{pid: 7}.batch(), int64(0)
@@ -338,13 +340,14 @@ func TestProduceDoesNotAllocate(t *testing.T) {
 		}
 		s.ApplyBatch(b, nil)
 	}
-	produce() // The first one makes the entry.
+	produce() // The first batch allocates the producer's entry.
 	if got := testing.AllocsPerRun(100, produce); got != 0 {
 		t.Errorf("%v allocations a batch", got)
 	}
 }
 
-// TestEntryIsSmall keeps the doc of entry true: the next size class is 160 bytes.
+// TestEntryIsSmall checks that a producerEntry fits in Go's allocation size class of 144 bytes. The
+// next class is 160 bytes.
 func TestEntryIsSmall(t *testing.T) {
 	if size := reflect.TypeFor[producerEntry]().Size(); size > 144 {
 		t.Errorf("an entry takes %d bytes", size)

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Writes, truncations and syncs of a file never show in a clone or in the original of a clone, also
-// after a power cut.
+// TestClonesAreIndependent checks that writes, truncations and syncs in a MemFS never affect its
+// clones or its original, even after a power cut.
 func TestClonesAreIndependent(t *testing.T) {
 	type model struct {
 		fs            *MemFS

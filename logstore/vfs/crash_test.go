@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// outcomes collects what is left at path over many crashes of one moment, as
-// "-" where the file is missing.
+// outcomes simulates 400 random crashes of m, and returns the set of results. A result is the
+// contents of the files at paths, joined by "|", with "-" for a missing file.
 func outcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[string]bool {
 	t.Helper()
 	seen := map[string]bool{}
@@ -31,8 +31,8 @@ func outcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[strin
 	return seen
 }
 
-// moment makes /f with durable content "old", then unsynced "AAAA" at 0 and
-// "BBBB" at 4.
+// moment returns a file system whose file /f has the durable content "old" and two unsynced writes:
+// "AAAA" at position 0 and "BBBB" at position 4.
 func moment(t *testing.T) *MemFS {
 	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
@@ -49,16 +49,17 @@ func TestCrashModesReachTheirOutcomes(t *testing.T) {
 		CrashLoseAll: {"old"},
 		CrashKeepAll: {"AAAABBBB"},
 		CrashPrefix:  {"old", "AAAA", "AAAABBBB"},
-		// One block of 512 bytes each: a write survives or not; the length may be ahead.
+		// Each write fits in one 512-byte block, so it survives whole or not at all. The file may be
+		// longer than its surviving data.
 		CrashSubset: {
 			"old", "AAAA", "AAAABBBB", "old\x00BBBB",
 			"old\x00", "old\x00\x00", "old\x00\x00\x00", "old\x00\x00\x00\x00", "old\x00\x00\x00\x00\x00",
 			"AAAA\x00", "AAAA\x00\x00", "AAAA\x00\x00\x00", "AAAA\x00\x00\x00\x00",
 		},
 		CrashTorn: {
-			"Ald", "AAd", "AAA", // The head of the first write.
-			"Ald\x00", "AAd\x00", "AAA\x00", // The same, as long as the whole.
-			"oAAA", "olAA", "oldA", // Its tail.
+			"Ald", "AAd", "AAA", // The start of the first write survives.
+			"Ald\x00", "AAd\x00", "AAA\x00", // The same, but the file has the length of the whole write.
+			"oAAA", "olAA", "oldA", // The end of the first write survives.
 			"AAAAB", "AAAABB", "AAAABBB", "AAAAB\x00\x00\x00", "AAAABB\x00\x00", "AAAABBB\x00",
 			"AAAA\x00BBB", "AAAA\x00\x00BB", "AAAA\x00\x00\x00B",
 		},
@@ -77,7 +78,7 @@ func TestCrashSubsetSplitsAtBlocks(t *testing.T) {
 	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	must(t, m.SyncDir("/"))
-	// One write of eight small blocks and a little, not aligned.
+	// Write a little more than eight 512-byte blocks, at an unaligned position.
 	write(t, f, 100, strings.Repeat("x", 8*512+10))
 	var laterWithoutEarlier, inSmallBlocks bool
 	for out := range outcomes(t, m, CrashSubset, "/f") {
@@ -117,12 +118,12 @@ func TestCrashOfUnsyncedTruncate(t *testing.T) {
 	}
 }
 
-// TestCrashOfUnsyncedRename is the classic one: the new name is durable and the
-// data is not, unless the file was synced before it was renamed.
+// TestCrashOfUnsyncedRename checks that a crash can keep a rename but lose the file's data, unless
+// the file was synced before the rename.
 func TestCrashOfUnsyncedRename(t *testing.T) {
 	for name, tc := range map[string]struct {
 		sync bool
-		want []string // All there is under CrashSubset, "f|f.tmp".
+		want []string // All results of CrashSubset, as contents of "f|f.tmp".
 	}{
 		"not synced before": {false, []string{
 			"new|-", "old|-", "|-", "\x00|-", "\x00\x00|-", "\x00\x00\x00|-",
@@ -193,8 +194,9 @@ func TestCrashOfNewDirectory(t *testing.T) {
 	}
 }
 
-// TestSyncDirTakesWhatItRestsOn moves a file between directories over a name that
-// another file has just left.
+// TestSyncDirTakesWhatItRestsOn checks that SyncDir also makes earlier changes in another directory
+// durable if a rename depends on them. The test renames /a/x to /a/y, creates a new /a/x, moves that
+// file to /b, and syncs only /b.
 func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
 	m := NewMemFS()
 	must(t, m.MkdirAll("/a", 0o755))

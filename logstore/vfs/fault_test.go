@@ -67,7 +67,9 @@ func TestFaultWritesAPart(t *testing.T) {
 	}
 }
 
-// TestFaultSyncThatLies is what programs that retry a failed sync fall for.
+// TestFaultSyncThatLies checks that a sync fault with Discard loses the unsynced data, although a
+// second sync succeeds and reads still return that data. This exposes programs that retry a failed
+// sync.
 func TestFaultSyncThatLies(t *testing.T) {
 	m := NewMemFS()
 	f := NewFaultFS(m)
@@ -163,8 +165,8 @@ remove check.tmp
 	}
 }
 
-// TestWriteFileAtomicAtEveryCall cuts the power before every call of an atomic
-// write: the old content or the new must be there, whole.
+// TestWriteFileAtomicAtEveryCall simulates a power cut before every file system call of
+// WriteFileAtomic. The file must have the complete old content or the complete new content.
 func TestWriteFileAtomicAtEveryCall(t *testing.T) {
 	m := NewMemFS()
 	must(t, WriteFileAtomic(m, "/f", []byte("the old content")))

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// modelFile and modelFS are the naive model: what is seen and what is synced.
+// modelFile is a simple model of a file: the content that reads see, and the content that is synced.
 type modelFile struct{ visible, synced string }
 
 type modelFS struct {
@@ -21,7 +21,7 @@ type modelFS struct {
 	visible, synced map[string]*modelFile
 }
 
-// open opens a file in the file system and in the model, and makes it if needed.
+// open opens a file in the MemFS and in the model, and creates it if needed.
 func (w *modelFS) open(t *rapid.T, name string) (File, *modelFile) {
 	f, err := w.m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
 	check(t, err)
@@ -37,7 +37,7 @@ func check(t *rapid.T, err error) {
 	}
 }
 
-// now and durable are what keeping and losing all must leave.
+// now returns the visible content of each file, which a crash in mode CrashKeepAll must leave.
 func (w *modelFS) now() map[string]string {
 	all := map[string]string{}
 	for name, f := range w.visible {
@@ -64,8 +64,9 @@ func same(t *rapid.T, what string, want, got map[string]string) {
 	}
 }
 
-// TestCrashAgainstModel runs random operations beside the model. Losing all and
-// keeping all must give just what the model has; once all is synced, every mode must.
+// TestCrashAgainstModel runs random operations on a MemFS and on a simple model. CrashKeepAll must
+// leave the model's visible files, and CrashLoseAll its synced files. After everything is synced,
+// every crash mode must leave the same files.
 func TestCrashAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &modelFS{m: NewMemFS(), visible: map[string]*modelFile{}, synced: map[string]*modelFile{}}

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// each runs a test on every implementation: they must not be told apart.
+// each runs test on every implementation of FS, because all must behave the same.
 func each(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
 	t.Run("os", func(t *testing.T) { test(t, OS, t.TempDir()) })
 	t.Run("mem", func(t *testing.T) {
@@ -150,7 +150,7 @@ func TestNames(t *testing.T) {
 		if err := fsys.Rename(at("a"), at("a", "b", "c")); err == nil {
 			t.Error("moved a directory into itself")
 		}
-		must(t, fsys.Rename(at("a", "g"), at("a", "b", "f"))) // Replaces.
+		must(t, fsys.Rename(at("a", "g"), at("a", "b", "f"))) // Replaces the existing file.
 		must(t, fsys.Rename(at("a"), at("z")))
 		must(t, fsys.SyncDir(dir))
 		if got := read(t, fsys, at("z", "b", "f")); got != "new" {

@@ -33,7 +33,7 @@ func TestDecodeEpochs(t *testing.T) {
 	}{
 		"":                             {nil, ""},
 		"0\n2\n1 5\n2 9\n":             {LeaderEpochList{{1, 5}, {2, 9}}, ""},
-		"0\n2\n2 9\n1 5\n":             {LeaderEpochList{{1, 5}}, ""}, // The later line counts.
+		"0\n2\n2 9\n1 5\n":             {LeaderEpochList{{1, 5}}, ""}, // The later line wins.
 		"0\n3\n1 5\n2 9\n3 9\n":        {LeaderEpochList{{1, 5}, {3, 9}}, ""},
 		"0\n1\n-1 5\n":                 {nil, `damaged file, line 3 "-1 5": the epoch is not a number from 0 on`},
 		"0\n1\n1 -5\n":                 {nil, `damaged file, line 3 "1 -5": the start offset is not a number from 0 on`},
@@ -124,8 +124,8 @@ func TestEndOfEpoch(t *testing.T) {
 	}
 }
 
-// TestEpochsAgainstRecords compares the history with a log that keeps the epoch of
-// every record: the slow and sure way to the same answers.
+// TestEpochsAgainstRecords checks LeaderEpochList against a simple model that stores the epoch of
+// every record.
 func TestEpochsAgainstRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var e LeaderEpochList
@@ -177,8 +177,8 @@ func TestEpochsAgainstRecords(t *testing.T) {
 	})
 }
 
-// checkEnds asks for the end of every epoch that has records: it must be where the
-// first record of a newer one is, if one is.
+// checkEnds checks EndOffsetForEpoch. An epoch with records must end at the first record of a newer
+// epoch, and the latest epoch must end at the log end offset.
 func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64) {
 	for i, epoch := range records {
 		if i+1 == len(records) || records[i+1] == epoch {
@@ -199,7 +199,8 @@ func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64)
 	}
 }
 
-// FuzzDecodeEpochs holds DecodeLeaderEpochs to its contract on any bytes.
+// FuzzDecodeEpochs checks that DecodeLeaderEpochs returns one of this package's error types, or
+// epochs that survive a round trip.
 func FuzzDecodeEpochs(f *testing.F) {
 	f.Add([]byte("0\n3\n0 0\n3 17\n9 1099511627776\n"))
 	f.Add([]byte("0\n2\n5 9\n1 5\n"))

@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestKafkaFiles reads every small file in data directories that Apache Kafka
-// wrote, and writes it again byte for byte.
+// TestKafkaFiles decodes the checkpoint, partition metadata and clean shutdown files that Apache
+// Kafka wrote, and checks that they encode to the same bytes.
 func TestKafkaFiles(t *testing.T) {
 	again := map[string]func([]byte) ([]byte, error){
 		RecoveryPoints:    offsetsAgain,
@@ -36,7 +36,7 @@ func TestKafkaFiles(t *testing.T) {
 		}
 		found[name]++
 		if name == LeaderEpochs && len(b) == 0 {
-			return nil // Made, and not written yet.
+			return nil // Kafka created the file, but had not written it yet.
 		}
 		got, err := again[name](b)
 		if diff := cmp.Diff(string(b), string(got)); diff != "" || err != nil {
@@ -59,7 +59,8 @@ func offsetsAgain(b []byte) ([]byte, error) {
 	return EncodeOffsets(v), err
 }
 
-// TestKafkaMetaProperties: Java's order of keys is none, and there is a date in it.
+// TestKafkaMetaProperties decodes a meta.properties file that Apache Kafka wrote. It cannot compare
+// bytes, because Java writes a date and does not sort the keys.
 func TestKafkaMetaProperties(t *testing.T) {
 	b, err := os.ReadFile("../../testdata/kafka-4.2/clean/" + MetaProperties)
 	if err != nil {

@@ -178,8 +178,8 @@ func TestCleanShutdownIsDurable(t *testing.T) {
 	}
 }
 
-// FuzzDecodeMeta holds DecodeMetaProperties to its contract on any bytes: a named error, or
-// content that encodes to a text that decodes to it.
+// FuzzDecodeMeta checks that DecodeMetaProperties returns one of this package's error types, or
+// content that survives a round trip.
 func FuzzDecodeMeta(f *testing.F) {
 	f.Add([]byte("#\n#Mon Nov 30 15:28:09 UTC 2026\nnode.id=7\nversion=1\ncluster.id=c\ndirectory.id=" + someText))
 	f.Add([]byte("broker.id=7\ncluster.id=\\u00e9\\\n ${x}"))
@@ -196,7 +196,8 @@ func FuzzDecodeMeta(f *testing.F) {
 	})
 }
 
-// FuzzDecodeSmall holds the decoders of the other small files to their contracts.
+// FuzzDecodeSmall checks that DecodeTopicID and DecodeCleanShutdownFile return one of this package's
+// error types, or a value that survives a round trip.
 func FuzzDecodeSmall(f *testing.F) {
 	f.Add([]byte("version: 0\ntopic_id: " + someText))
 	f.Add([]byte(`{"version":0,"brokerEpoch":151}`))

@@ -89,7 +89,7 @@ func text(err error) string {
 	return err.Error()
 }
 
-// checkNamed wants one of the package's errors, or none.
+// checkNamed fails the test unless err is nil, a CorruptFileError or an UnknownVersionError.
 func checkNamed(t *testing.T, err error) {
 	t.Helper()
 	_, damage := errors.AsType[*CorruptFileError](err)
@@ -128,8 +128,8 @@ syncdir .
 	}
 }
 
-// FuzzDecodeOffsets holds DecodeOffsets to its contract on any bytes: a named
-// error, or entries that encode to a text that decodes to them.
+// FuzzDecodeOffsets checks that DecodeOffsets returns one of this package's error types, or entries
+// that survive a round trip.
 func FuzzDecodeOffsets(f *testing.F) {
 	f.Add([]byte("0\n2\npayments 0 42\npayments 10 1099511627776\n"))
 	f.Add([]byte("0\r\n1\r\nt  0\t-5 "))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDontNeedLowersResidentMemory asks the kernel how much of the mapping counts
-// as resident memory of this process.
+// TestDontNeedLowersResidentMemory checks that the kernel no longer counts a mapping as resident
+// memory of this process after ReleasePages.
 func TestDontNeedLowersResidentMemory(t *testing.T) {
 	const sizeBytes = 1 << 20
 	f, m := open(t, sizeBytes)
@@ -32,7 +32,7 @@ func TestDontNeedLowersResidentMemory(t *testing.T) {
 	}
 }
 
-// residentKB finds the mapping by its address in the kernel's list.
+// residentKB returns the resident size of the mapping b in KiB, as /proc/self/smaps reports it.
 func residentKB(t *testing.T, b []byte) (kb int) {
 	t.Helper()
 	smaps, err := os.ReadFile("/proc/self/smaps")

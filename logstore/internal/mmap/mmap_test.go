@@ -72,7 +72,7 @@ func TestUnpinWithoutPin(t *testing.T) {
 	if !panics(m.Unpin) {
 		t.Error("no panic")
 	}
-	m.state.Store(0) // For the cleanup.
+	m.state.Store(0) // Repair the pin count, so that the cleanup can close m.
 }
 
 func TestDontNeedKeepsBytes(t *testing.T) {
@@ -114,8 +114,8 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// TestConcurrentPins closes a map while others pin it: under the race detector,
-// and because a read of unmapped memory would kill the test.
+// TestConcurrentPins closes a mapping while other goroutines pin and read it. A bug shows as a data
+// race, or as a crash on a read of unmapped memory.
 func TestConcurrentPins(t *testing.T) {
 	f, m := open(t, 4096)
 	if _, err := f.WriteAt(bytes.Repeat([]byte("y"), 4096), 0); err != nil {

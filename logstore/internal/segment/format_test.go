@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/indexes.md to what is read from indexes, and to
-// Kafka's own files, which the golden ones are.
+// TestFormatPage checks that the example indexes of docs/format/indexes.md decode to the documented
+// fields, encode to the same bytes, and equal the files that Kafka wrote.
 func TestFormatPage(t *testing.T) {
 	for name, decode := range map[string]func(in []byte, n *formattest.FieldNameValueList) []byte{
 		"index": func(in []byte, n *formattest.FieldNameValueList) (again []byte) {

@@ -13,7 +13,7 @@ import (
 
 var epoch = time.Unix(1700000000, 0)
 
-// data makes the bytes of a segment: n batches of two records each, from offset base.
+// data returns the content of a .log file: n batches of two records each, starting at offset base.
 func data(base int64, n int) []byte {
 	var all []byte
 	for i := range n {
@@ -28,7 +28,8 @@ func data(base int64, n int) []byte {
 	return all
 }
 
-// place makes a segment from the bytes of its files; nil is no file.
+// place writes the given contents as the files of a segment, and opens that segment. A nil content
+// means that the file is missing.
 func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex []byte) *Segment {
 	t.Helper()
 	fs := vfs.NewMemFS()
@@ -54,10 +55,9 @@ func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex [
 	return Open(NewFilePool(fs, 10, 10), NewSharedDirPath("/d"), base, interval, have, epoch)
 }
 
-// FuzzRecoverSegment: whatever bytes a crash leaves, the scan ends in a segment of
-// valid batches, a prefix of what was there, whose indexes lead to every one of them;
-// or in the error that names an old message format. Batches are sealed here, for a
-// fuzzer does not guess a checksum.
+// FuzzRecoverSegment checks that Recover turns any bytes into a prefix of valid batches that lookups
+// can find, or returns a LegacyMessageFormatError. Some inputs get correct checksums first, because
+// the fuzzer cannot guess them.
 func FuzzRecoverSegment(f *testing.F) {
 	good := data(100, 5)
 	f.Add(good, false)
@@ -102,7 +102,7 @@ func FuzzRecoverSegment(f *testing.F) {
 	})
 }
 
-// sealAll gives every batch-like piece of in a right checksum.
+// sealAll sets a correct CRC in each batch of in, until it reaches bytes that are not a batch.
 func sealAll(in []byte) []byte {
 	for rest := in; ; {
 		b, after, err := batch.ParseFirstBatch(rest)
@@ -114,8 +114,8 @@ func sealAll(in []byte) []byte {
 	}
 }
 
-// FuzzIndex: whatever is in the index files of a good data file, they are found out to
-// be unusable, or a look-up finds the right batch or says what is wrong.
+// FuzzIndex combines a valid .log file with arbitrary index files. Either SanityCheckIndexes must
+// reject the indexes, or every offset lookup must find the right batch.
 func FuzzIndex(f *testing.F) {
 	log := data(100, 20)
 	size := len(log) / 20
@@ -126,7 +126,7 @@ func FuzzIndex(f *testing.F) {
 	f.Fuzz(func(t *testing.T, index, timeIndex, txnIndex []byte) {
 		s := place(t, 100, 50, log, index, timeIndex, txnIndex)
 		if s.SanityCheckIndexes(true) != nil {
-			return // It is made anew.
+			return // The log would rebuild these indexes.
 		}
 		for offset := int64(100); offset < 141; offset++ {
 			p, ok, err := s.FindBatchByOffset(offset, s.Size())

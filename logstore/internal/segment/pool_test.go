@@ -39,8 +39,8 @@ func (f countedFile) Close() error {
 	return f.File.Close()
 }
 
-// A pool that holds all descriptors of the process, because many files were in use at
-// once, closes unused ones instead of failing for good.
+// TestPoolWithoutDescriptors checks that the pool closes unused files when the process runs out of
+// file descriptors, so that later opens succeed.
 func TestPoolWithoutDescriptors(t *testing.T) {
 	few := &fewFiles{FS: vfs.NewMemFS(), limit: 10}
 	if err := few.MkdirAll("/d", 0o755); err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TestNewestBesideAppend: a reader that looks the newest timestamp up in the index of a
-// segment that was just opened must not undo what is appended meanwhile.
+// TestNewestBesideAppend appends a batch while a reader loads the maximum timestamp from the time
+// index. It checks that the loaded value does not overwrite the newer timestamp of that batch.
 func TestNewestBesideAppend(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
