@@ -58,8 +58,8 @@ func TestReadRequestHeader(t *testing.T) {
 	}
 }
 
-// TestHeaderAsKmsgFormatsIt compares every API and version with the client
-// side of kmsg, which was written against the same schemas by other hands.
+// TestHeaderAsKmsgFormatsIt checks the request header of every API and version against franz-go's
+// kmsg package, an independent implementation of the same schemas.
 func TestHeaderAsKmsgFormatsIt(t *testing.T) {
 	id := "client"
 	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID(id))
@@ -67,7 +67,7 @@ func TestHeaderAsKmsgFormatsIt(t *testing.T) {
 		req := kmsg.RequestForKey(key)
 		for v := int16(0); v <= req.MaxVersion(); v++ {
 			if key == int16(kmsg.ControlledShutdown) && v == 0 {
-				continue // The one request with header version 0; Kafka 4.0 removed it.
+				continue // Only this request has header version 0, and Kafka 4.0 removed it.
 			}
 			req.SetVersion(v)
 			frame := format.AppendRequest(nil, req, 5)[sizeBytes:]
@@ -120,7 +120,7 @@ func TestLimits(t *testing.T) {
 		key  int16
 		size int64
 		auth bool
-		max  int64 // Of the error; 0 for none.
+		max  int64 // The limit that the error must report, or 0 for no error.
 	}{
 		"smallest request":           {3, MinRequestBytes, true, 0},
 		"below the smallest":         {3, MinRequestBytes - 1, true, 100 << 20},
@@ -171,8 +171,8 @@ func TestSizeErrorGuessesTheProtocol(t *testing.T) {
 	}
 }
 
-// FuzzRequestHeader holds the parser to its contract on any bytes: it takes a
-// prefix, and what it understood it can write again.
+// FuzzRequestHeader checks that ReadRequestHeader consumes only a prefix of any input, and that a
+// parsed header survives a round trip.
 func FuzzRequestHeader(f *testing.F) {
 	f.Add([]byte("\x00\x03\x00\x09\x00\x00\x00\x07\x00\x02hi\x00"))
 	f.Add([]byte("\x00\x12\x00\x03\x00\x00\x00\x07\xff\xff\x01\x00\x02zz"))

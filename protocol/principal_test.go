@@ -6,7 +6,7 @@ import (
 )
 
 func TestPrincipal(t *testing.T) {
-	// As DefaultKafkaPrincipalBuilder.serialize writes it.
+	// These are the bytes that Kafka's DefaultKafkaPrincipalBuilder.serialize writes for User:alice.
 	const alice = "0000" + "0555736572" + "06616c696365" + "00" + "00"
 	data := AppendPrincipal(nil, "User:alice", false)
 	if got := hex.EncodeToString(data); got != alice {
@@ -15,7 +15,7 @@ func TestPrincipal(t *testing.T) {
 	if got, _, err := ReadPrincipal(data); err != nil || got != "User:alice" {
 		t.Errorf("%q, %v", got, err)
 	}
-	// The name of a certificate has colons.
+	// A name may contain colons, for example if it comes from a certificate.
 	if got, _, err := ReadPrincipal(AppendPrincipal(nil, "User:CN=a:b", false)); err != nil || got != "User:CN=a:b" {
 		t.Errorf("%q, %v", got, err)
 	}

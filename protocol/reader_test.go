@@ -12,16 +12,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// frameOf makes a frame with its size: a Produce request as far as the limits
-// look, so that any size up to theirs is allowed.
+// frameOf returns a frame of size bytes, preceded by its size field. The API key is that of Produce,
+// so that the largest size limit applies.
 func frameOf(size int, fill byte) []byte {
 	f := binary.BigEndian.AppendUint32(nil, uint32(size))
 	f = append(f, 0, 0)
 	return append(f, bytes.Repeat([]byte{fill}, size-2)...)
 }
 
-// next takes the next frame whole, as a server does. It is valid until the reader is
-// used again.
+// next reads a whole frame, as a server does. The result is valid until the next use of r.
 func next(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
 	if _, err := r.NextFrame(l, true); err != nil {
 		return nil, err
@@ -34,8 +33,8 @@ func next(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
 	return frame, nil
 }
 
-// TestReaderTakesEveryFrame reads streams of frames of all kinds of sizes, cut
-// into pieces of all kinds of sizes, and wants the same frames in order.
+// TestReaderTakesEveryFrame checks that a FrameReader returns all frames in order, for many frame
+// sizes and network read sizes. At the end, it must hold no memory.
 func TestReaderTakesEveryFrame(t *testing.T) {
 	var pool BufferPool
 	limits := FrameSizeLimits{}.WithDefaults()
@@ -73,8 +72,8 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 	})
 }
 
-// TestReaderByPieces takes frames in pieces of all sizes, sometimes not to their
-// end, and wants what was sent; and memory for the largest piece, not the frame.
+// TestReaderByPieces reads frames in pieces of random sizes, and leaves some frames unfinished. It
+// checks the bytes, and that the buffer size depends on the largest piece and not on the frame size.
 func TestReaderByPieces(t *testing.T) {
 	var pool BufferPool
 	rapid.Check(t, func(t *rapid.T) {
@@ -118,7 +117,7 @@ func TestReaderByPieces(t *testing.T) {
 	})
 }
 
-// chunks is a stream that arrives in pieces.
+// chunks is a reader that returns its bytes in pieces of varying size.
 type chunks struct {
 	rest []byte
 	next func() int
@@ -155,8 +154,8 @@ func TestReaderErrors(t *testing.T) {
 	}
 }
 
-// TestReaderMemoryFollowsArrivedBytes announces the largest frame and sends a
-// little of it: what the reader holds is bounded by that little.
+// TestReaderMemoryFollowsArrivedBytes announces a frame of 100 MiB and sends only a part. It checks
+// that the buffer size depends on the bytes that arrived, not on the announced size.
 func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
 	for _, arrived := range []int{10, 50, 5_000, 100_000, 1 << 20, 5 << 20} {
 		t.Run(fmt.Sprint(arrived), func(t *testing.T) {
@@ -173,8 +172,8 @@ func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
 	}
 }
 
-// TestReaderRefusesBeforeReading gives an oversize frame and wants it refused
-// with no more read than its size and its API.
+// TestReaderRefusesBeforeReading checks that the reader rejects an oversized frame after it has read
+// at most the size field and the API key.
 func TestReaderRefusesBeforeReading(t *testing.T) {
 	limits := FrameSizeLimits{Other: 1000}.WithDefaults()
 	metadata := binary.BigEndian.AppendUint32(nil, 1001)
@@ -182,7 +181,8 @@ func TestReaderRefusesBeforeReading(t *testing.T) {
 	giant := binary.BigEndian.AppendUint32(nil, 1<<31-1)
 	for name, in := range map[string][]byte{"for its API": metadata, "for any": giant} {
 		t.Run(name, func(t *testing.T) {
-			// The stream ends after these bytes: to need more would be ErrUnexpectedEOF.
+			// The stream ends after these bytes, so a reader that needs more returns
+			// ErrUnexpectedEOF.
 			_, err := next(NewFrameReader(bytes.NewReader(in), new(BufferPool), nil), limits)
 			if _, ok := errors.AsType[*FrameSizeError](err); !ok {
 				t.Errorf("error %v, want a SizeError", err)
@@ -220,8 +220,8 @@ func TestReaderReserves(t *testing.T) {
 	}
 }
 
-// countedReads gives a frame a read, as a client that waits for its answers does,
-// and counts the reads.
+// countedReads repeats one frame and counts the Read calls. A call never returns parts of two frames,
+// as with a client that waits for each response.
 type countedReads struct {
 	frame, rest []byte
 	reads       int
@@ -237,8 +237,8 @@ func (c *countedReads) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// TestReaderLearnsFrameSize wants one read for each frame but the first of a
-// stream of alike small ones, and little memory for it.
+// TestReaderLearnsFrameSize checks that the reader adapts its initial buffer to a stream of equal
+// small frames, so that each frame after the first needs only one read.
 func TestReaderLearnsFrameSize(t *testing.T) {
 	for name, tc := range map[string]struct{ size, reads, holds int }{
 		"smaller than the array":     {400, 10, 512},
@@ -287,8 +287,8 @@ func TestReadFrame(t *testing.T) {
 	}
 }
 
-// FuzzReader feeds any bytes and holds the reader to two things: it never
-// returns a frame that was not sent, and never holds much more than has come.
+// FuzzReader checks that a FrameReader never returns a frame that was not sent, and never buffers
+// much more than it received.
 func FuzzReader(f *testing.F) {
 	f.Add(append(frameOf(20, 1), frameOf(5000, 2)...), uint8(7))
 	f.Add([]byte{0x7f, 0xff, 0xff, 0xff, 0, 0}, uint8(1))
@@ -312,7 +312,8 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// A frame must keep its content while other connections take buffers from the same pool.
+// TestReadersDoNotShareBuffers checks that a frame keeps its content while other connections take
+// buffers from the same pool.
 func TestReadersDoNotShareBuffers(t *testing.T) {
 	var pool BufferPool
 	var frames [][]byte

@@ -18,20 +18,20 @@ import (
 
 const nowMs = 1_700_000_000_000
 
-// defaults are the rules of a topic without settings.
+// defaults holds the validation rules of a topic with default settings.
 var defaults = ValidationRules{
 	NowMs: nowMs, BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000,
 	MaxBytes: 1_048_588, AllowZstd: true,
 }
 
-// with is defaults, changed.
+// with returns the default validation rules after applying change to a copy.
 func with(change func(r *ValidationRules)) ValidationRules {
 	r := defaults
 	change(&r)
 	return r
 }
 
-// changed is a good batch of three records, changed and sealed again.
+// changed builds a valid batch of three records, applies change to it, and updates its CRC.
 func changed(change func(b Batch)) []byte {
 	b := buildOf(DefaultHeaderFields(0, NoLeaderEpoch), []entry{
 		{Timestamp: nowMs, Key: []byte("a"), Value: []byte("1")},
@@ -59,7 +59,7 @@ func all(changes ...func(Batch)) func(Batch) {
 	}
 }
 
-// kind is which of ValidateForAppend's errors err is, in few words.
+// kind returns a short label for an error of ValidateForAppend, or "ok" for nil.
 func kind(err error) string {
 	var (
 		bad     *CorruptError
@@ -85,13 +85,13 @@ func kind(err error) string {
 	}
 }
 
-// headerCase is an input whose header decides.
+// headerCase is a test case for the validation of batch headers.
 type headerCase struct {
 	in    []byte
 	rules ValidationRules
 	want  string
-	// apache is what Kafka says instead: an unknown error, or one of the request
-	// that is not ValidateForAppend's to find.
+	// apache is Apache Kafka's result if it differs from want. Kafka may report an unknown error, or
+	// an error of the request that is outside the scope of ValidateForAppend.
 	apache string
 }
 
@@ -139,7 +139,8 @@ func headerCases() map[string]headerCase {
 	}
 }
 
-// TestAdmitHeader also fixes the order in which faults are found: Kafka's.
+// TestAdmitHeader checks the validation of batch headers. If a batch has several faults,
+// ValidateForAppend must report the same one as Kafka.
 func TestAdmitHeader(t *testing.T) {
 	for name, tc := range headerCases() {
 		t.Run(name, func(t *testing.T) {
@@ -164,7 +165,7 @@ func flip(in []byte, at int) []byte {
 	return out
 }
 
-// recordCase is a batch whose records decide, at the time now.
+// recordCase is a test case for the validation of the records in a batch.
 type recordCase struct {
 	es     []entry
 	change func(Batch)
@@ -174,8 +175,8 @@ type recordCase struct {
 	max    int64
 }
 
-// beforeMs and afterMs are the bounds on timestamps of recordCases. Its cases keep
-// their distance, so that they hold for a broker whose clock has moved on.
+// beforeMs and afterMs are the timestamp limits in recordCases. The cases stay distanceMs away from
+// these limits, so that they also hold for a real broker whose clock advances.
 const beforeMs, afterMs, distanceMs = 1_000_000, 500_000, 100_000
 
 func recordCases(now int64) map[string]recordCase {
@@ -219,7 +220,7 @@ func recordCases(now int64) map[string]recordCase {
 	}
 }
 
-// faultyRecords are the indices that err names.
+// faultyRecords returns the indexes of the records that err reports as invalid.
 func faultyRecords(err error) (faulty []int32) {
 	if bad, ok := errors.AsType[*InvalidRecordsError](err); ok {
 		for _, r := range bad.Records {
@@ -229,7 +230,7 @@ func faultyRecords(err error) (faulty []int32) {
 	return faulty
 }
 
-// batch is the case as a client sends it.
+// batch builds the batch of the test case, compressed with c.
 func (tc recordCase) batch(c codec.Codec) Batch {
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
@@ -241,13 +242,13 @@ func (tc recordCase) batch(c codec.Codec) Batch {
 	return in
 }
 
-// TestAdmitRecords checks the faults of single records, in each codec.
+// TestAdmitRecords checks the validation of record keys and timestamps with each codec.
 func TestAdmitRecords(t *testing.T) {
 	for name, tc := range recordCases(nowMs) {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			for _, headerOnly := range []bool{false, true} {
 				if headerOnly && name == "header lies about the max" {
-					continue // That is what is believed then.
+					continue // Header-only validation trusts the maximum timestamp in the header.
 				}
 				t.Run(fmt.Sprintf("%s/%v/%v", name, c, headerOnly), func(t *testing.T) {
 					r := defaults
@@ -277,8 +278,8 @@ func TestAdmitRecords(t *testing.T) {
 	}
 }
 
-// TestAdmitBounds: the first and the last timestamp allowed are allowed, also when
-// the bounds do not fit 64 bits.
+// TestAdmitBounds checks that the timestamp limits are inclusive, and that they work if their
+// calculation would overflow 64 bits.
 func TestAdmitBounds(t *testing.T) {
 	for name, tc := range map[string]struct {
 		before, after int64
@@ -304,8 +305,8 @@ func TestAdmitBounds(t *testing.T) {
 	}
 }
 
-// TestAdmitBadRecords: records that are none are an error of the whole batch, also
-// when others are merely at fault.
+// TestAdmitBadRecords checks that a record that cannot be parsed makes the whole batch invalid. The
+// error must not list single records, even if some have a bad key or timestamp.
 func TestAdmitBadRecords(t *testing.T) {
 	for name, tc := range badRecords() {
 		for c := codec.None; c <= codec.Zstd; c++ {
@@ -322,8 +323,8 @@ func TestAdmitBadRecords(t *testing.T) {
 	}
 }
 
-// TestAdmitUndecodable: bytes that do not decompress are an invalid batch, since
-// sending it again, as clients do with a corrupt one, cannot help.
+// TestAdmitUndecodable checks that a batch that does not decompress is reported as invalid, not as
+// corrupt. Clients resend a corrupt batch, which cannot help here.
 func TestAdmitUndecodable(t *testing.T) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		whole := sample(c, 50, 100)
@@ -347,7 +348,8 @@ func TestAdmitUndecodable(t *testing.T) {
 	}
 }
 
-// TestAdmitManyFaults: the list of faults is bounded, their effect is not.
+// TestAdmitManyFaults checks that the error lists at most MaxRecordErrors records, and that a bad
+// timestamp in a later record still decides the kind of the error.
 func TestAdmitManyFaults(t *testing.T) {
 	bl := NewBuilder(DefaultHeaderFields(0, NoLeaderEpoch))
 	for range MaxRecordErrors + 10 {
@@ -361,7 +363,7 @@ func TestAdmitManyFaults(t *testing.T) {
 	}
 }
 
-// TestAdmitAllocates: nothing, for the batch that is most common.
+// TestAdmitAllocates checks that ValidateForAppend does not allocate for a valid, uncompressed batch.
 func TestAdmitAllocates(t *testing.T) {
 	in := changed(func(Batch) {})
 	if n := testing.AllocsPerRun(100, func() {
@@ -373,8 +375,8 @@ func TestAdmitAllocates(t *testing.T) {
 	}
 }
 
-// TestAdmitKeeps: whatever the rules about codec and time, the records come
-// through as they were, and the batch is one that ValidateForAppend itself takes again.
+// TestAdmitKeeps checks that ValidateForAppend preserves the records under any codec and timestamp
+// rules, and that it accepts its own output.
 func TestAdmitKeeps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawEntries(t)
@@ -420,7 +422,7 @@ func TestAdmitKeeps(t *testing.T) {
 		if b.Codec() == m.Codec && !r.LogAppendTime && !bytes.Equal(b, original) {
 			t.Fatal("a batch that was right was changed")
 		}
-		b.setAttributes(b.Attributes() &^ attrLogAppendTime) // A client may not send that.
+		b.setAttributes(b.Attributes() &^ attrLogAppendTime) // A client must not set this flag.
 		b.UpdateCRC()
 		if _, err := ValidateForAppend(b, r); err != nil {
 			t.Fatalf("not taken again: %v", err)
@@ -428,8 +430,9 @@ func TestAdmitKeeps(t *testing.T) {
 	})
 }
 
-// TestAdmitOffsetDeltas: offset deltas that are not 0, 1, 2, … are made so when the
-// records are rewritten or not compressed, and refused otherwise.
+// TestAdmitOffsetDeltas checks batches whose offset deltas are not 0, 1, 2 and so on.
+// ValidateForAppend must renumber the records if the batch is uncompressed or changes its codec, and
+// must otherwise reject the batch.
 func TestAdmitOffsetDeltas(t *testing.T) {
 	for name, deltas := range map[string][]int{"gap": {0, 2}, "all zero": {0, 0}, "backwards": {1, 0}, "negative": {-5, 1}} {
 		var records [][]byte
@@ -459,8 +462,8 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 	}
 }
 
-// FuzzAdmit: whatever comes, what is admitted can be read, is numbered from 0 and
-// is taken again. Sealing gets the bytes past length, magic and CRC.
+// FuzzAdmit checks that every batch that ValidateForAppend accepts is readable, has offsets 0, 1, 2
+// and so on, and is accepted again. Some inputs get a correct length, magic byte and CRC first.
 func FuzzAdmit(f *testing.F) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		f.Add([]byte(sample(c, 3, 9)), uint8(0), true)

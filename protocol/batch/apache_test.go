@@ -22,11 +22,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// apacheEnv names the address (host:port) of an Apache Kafka broker. The tests of
-// this file send it what the other tests give to ValidateForAppend, and compare.
+// apacheEnv is the environment variable with the address (host:port) of an Apache Kafka broker. The
+// tests in this file send that broker the test inputs of ValidateForAppend, and compare the results.
 const apacheEnv = "MOLDAU_APACHE"
 
-// apache is the judge.
+// apache is a client of the Apache Kafka broker that the tests use as the reference.
 type apache struct {
 	client *kgo.Client
 	admin  *kadm.Client
@@ -35,7 +35,8 @@ type apache struct {
 	topics int
 }
 
-// dialApache connects with the newest Produce that names topics, or an old one.
+// dialApache connects to the Apache Kafka broker, and limits Produce requests to the given version.
+// It skips the test if no broker is configured.
 func dialApache(t *testing.T, produce int16) *apache {
 	addr := os.Getenv(apacheEnv)
 	if addr == "" {
@@ -58,7 +59,8 @@ func dialApache(t *testing.T, produce int16) *apache {
 	return a
 }
 
-// topic makes a topic with the rules, to be deleted after the test.
+// topic creates a topic whose settings match r, and returns its name. The topic is deleted after the
+// test.
 func (a *apache) topic(t *testing.T, r ValidationRules) string {
 	a.topics++
 	name := a.prefix + "-" + strconv.Itoa(a.topics)
@@ -96,8 +98,8 @@ func (a *apache) topic(t *testing.T, r ValidationRules) string {
 	return name
 }
 
-// produce sends in as one partition's records, and says what the broker made of
-// it in the words of kind, with the records it found at fault.
+// produce sends in as the records of one partition. It returns a short label for the broker's error
+// code, the indexes of the rejected records, and the base offset.
 func (a *apache) produce(t *testing.T, topic string, in []byte) (verdict string, faulty []int32, base int64) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
@@ -114,7 +116,7 @@ func (a *apache) produce(t *testing.T, topic string, in []byte) (verdict string,
 			t.Fatal(err)
 		}
 		part = resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-		// The topic may be younger than the broker's knowledge of it.
+		// Retry while the broker does not know the new topic yet.
 		if part.ErrorCode != kerr.UnknownTopicOrPartition.Code && part.ErrorCode != kerr.NotLeaderForPartition.Code {
 			break
 		}
@@ -138,7 +140,7 @@ func (a *apache) produce(t *testing.T, topic string, in []byte) (verdict string,
 	return verdict, faulty, part.BaseOffset
 }
 
-// stored reads back the batch at offset.
+// stored fetches the batch at offset from the broker.
 func (a *apache) stored(t *testing.T, topic string, offset int64) Batch {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.MaxWaitMillis, req.MinBytes = 1<<30, 1000, 1
@@ -211,7 +213,7 @@ func TestApacheRecords(t *testing.T) {
 	}
 }
 
-// compareStored admits in and compares with what Apache stored of it.
+// compareStored checks that ValidateForAppend turns in into the same batch that Apache Kafka stored.
 func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 	t.Helper()
 	if r.LogAppendTime {
@@ -227,7 +229,7 @@ func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 	if bytes.Equal(ours, theirs) {
 		return
 	}
-	// Compressed anew, the bytes differ; all else must not.
+	// After recompression, the compressed bytes may differ. The header fields and records must not.
 	want, err1 := entries(theirs, 0)
 	got, err2 := entries(ours, 0)
 	diff := diffEntries(want, got)
@@ -236,8 +238,8 @@ func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 	}
 }
 
-// TestApacheBadRecords: what is no record is invalid there too, but for a length
-// that is no number, which is an unknown error.
+// TestApacheBadRecords checks that Apache Kafka also rejects unparsable records as invalid. The
+// exception is a malformed length in an uncompressed batch, for which Kafka reports an unknown error.
 func TestApacheBadRecords(t *testing.T) {
 	a := dialApache(t, 9)
 	topic := a.topic(t, defaults)
@@ -255,7 +257,7 @@ func TestApacheBadRecords(t *testing.T) {
 	}
 }
 
-// TestApacheRecordSize is TestAdmitRecordSize.
+// TestApacheRecordSize runs the cases of TestAdmitRecordSize against Apache Kafka.
 func TestApacheRecordSize(t *testing.T) {
 	a := dialApache(t, 9)
 	for _, size := range recordSizes {
@@ -277,13 +279,13 @@ func TestApacheRecordSize(t *testing.T) {
 	}
 }
 
-// TestApacheLZ4Checksums sends LZ4 frames with wrong checksums: Apache ignores that of the
-// content, and not that of the header.
+// TestApacheLZ4Checksums checks that both Apache Kafka and ValidateForAppend ignore a wrong LZ4
+// content checksum, and reject a wrong LZ4 header checksum.
 func TestApacheLZ4Checksums(t *testing.T) {
 	a := dialApache(t, 9)
 	topic := a.topic(t, defaults)
 	for name, tc := range map[string]struct {
-		header string // From the flags on: they announce a checksum of the content.
+		header string // The LZ4 header from the flags on. The flags announce a content checksum.
 		want   string
 	}{
 		"wrong content checksum": {"\x64\x40\xa7", "ok"},
@@ -303,7 +305,8 @@ func TestApacheLZ4Checksums(t *testing.T) {
 	}
 }
 
-// TestApacheOffsetDeltas shows what ValidateForAppend does not take over.
+// TestApacheOffsetDeltas documents how Apache Kafka handles offset deltas with a gap. Unlike
+// ValidateForAppend, it stores an uncompressed batch with the gap.
 func TestApacheOffsetDeltas(t *testing.T) {
 	a := dialApache(t, 9)
 	topic := a.topic(t, defaults)
@@ -329,8 +332,9 @@ func TestApacheOffsetDeltas(t *testing.T) {
 	compareStored(t, in, r, a.stored(t, topic, base))
 }
 
-// TestApacheRecompresses stores a batch in each codec, as the broker compresses.
-// With MOLDAU_GOLDEN set to a directory it writes the golden files of TestGolden.
+// TestApacheRecompresses checks that Apache Kafka and ValidateForAppend give the same result for each
+// pair of source and target codec. If MOLDAU_GOLDEN names a directory, it writes the golden files of
+// TestGolden there.
 func TestApacheRecompresses(t *testing.T) {
 	a := dialApache(t, 9)
 	for c := codec.None; c <= codec.Zstd; c++ {
@@ -353,8 +357,8 @@ func TestApacheRecompresses(t *testing.T) {
 	}
 }
 
-// TestApacheMarkers ends two transactions and reads their markers back. With
-// MOLDAU_GOLDEN set it writes golden files of them.
+// TestApacheMarkers commits one transaction and aborts another on Apache Kafka, and fetches their
+// markers. If MOLDAU_GOLDEN names a directory, it writes them there as golden files.
 func TestApacheMarkers(t *testing.T) {
 	a := dialApache(t, 9)
 	topic := a.topic(t, defaults)

@@ -67,8 +67,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestHeader reads and writes the header's fields as kmsg, which was made from
-// Kafka's own schema, lays them out.
+// TestHeader checks the layout of the batch header against franz-go's kmsg package, an independent
+// implementation.
 func TestHeader(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := HeaderFields{
@@ -181,8 +181,8 @@ func TestCRC(t *testing.T) {
 	}
 }
 
-// FuzzNext holds Next to its contract on any bytes: it takes a whole batch or
-// nothing, loses nothing, and stamping what it took keeps the batch valid.
+// FuzzNext checks that ParseFirstBatch returns a whole batch or an error, and loses no input bytes.
+// Setting the base offset and leader epoch must not affect the CRC check.
 func FuzzNext(f *testing.F) {
 	f.Add(make([]byte, HeaderLen), true)
 	f.Add([]byte(sample(codec.None, 3, 20)), false)
@@ -216,8 +216,7 @@ func FuzzNext(f *testing.F) {
 	})
 }
 
-// seal makes a fuzzer's bytes pass for one whole batch: magic, length and CRC,
-// which it would not guess.
+// seal returns a copy of in with a correct magic byte, length and CRC, which the fuzzer cannot guess.
 func seal(in []byte) []byte {
 	b := make(Batch, max(len(in), HeaderLen))
 	copy(b, in)

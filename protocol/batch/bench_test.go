@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// sample is a client's batch of n records whose values are size bytes long.
+// sample returns a client's batch of n records whose values are size bytes long.
 func sample(c codec.Codec, n, size int) Batch {
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
@@ -21,7 +21,7 @@ func sample(c codec.Codec, n, size int) Batch {
 	return bl.Build()
 }
 
-// anyRules let through whatever is a batch.
+// anyRules holds validation rules that accept every well-formed batch.
 var anyRules = ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true}
 
 func BenchmarkAdmit(b *testing.B) {
@@ -42,7 +42,7 @@ func BenchmarkAdmit(b *testing.B) {
 	}
 }
 
-// BenchmarkCheckRecords is ValidateForAppend without the CRC.
+// BenchmarkCheckRecords measures the record checks of ValidateForAppend, without the CRC check.
 func BenchmarkCheckRecords(b *testing.B) {
 	for _, size := range []int{10, 150} {
 		in := sample(codec.None, 100, size)

@@ -36,7 +36,8 @@ func TestBuilder(t *testing.T) {
 	}
 }
 
-// TestRetain keeps some records of a batch as they are, in every codec.
+// TestRetain checks that FilterRecords preserves the selected records and the batch header, with
+// every codec.
 func TestRetain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawEntries(t)
@@ -72,7 +73,7 @@ func TestRetain(t *testing.T) {
 			kept.ProducerID() != 9 || kept.LastSequence() != b.LastSequence() || !kept.IsTransactional() {
 			t.Fatalf("header %x became %x", b[:HeaderLen], kept[:HeaderLen])
 		}
-		// A batch that has a horizon keeps it.
+		// A batch that already has a delete horizon keeps it.
 		again, err := kept.FilterRecords(func(int32) bool { return true }, NoTimestamp)
 		if err != nil || !bytes.Equal(again, kept) {
 			t.Fatalf("%x became %x, %v", []byte(kept), []byte(again), err)
@@ -80,7 +81,8 @@ func TestRetain(t *testing.T) {
 	})
 }
 
-// TestBuildGolden fixes the bytes of a batch, worked out by hand from the format.
+// TestBuildGolden compares the output of a Builder with bytes that were derived by hand from the
+// format specification.
 func TestBuildGolden(t *testing.T) {
 	m := HeaderFields{BaseOffset: 1, LeaderEpoch: 2, ProducerID: 3, ProducerEpoch: 4, BaseSequence: 5, Transactional: true}
 	bl := NewBuilder(m)

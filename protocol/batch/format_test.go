@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/segment.md to what Next and Records read and what a
-// Builder writes.
+// TestFormatPage checks that the example of docs/format/segment.md decodes to the documented fields,
+// and that a Builder writes the same bytes.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "segment.hex")
 	in, want := golden.Bytes(), golden.FieldNamesAndValues()
@@ -68,7 +68,7 @@ func sayBatch(n *formattest.FieldNameValueList, b Batch) {
 }
 
 func sayRecord(n *formattest.FieldNameValueList, r Record, control bool) {
-	n.Add("length", len(r.appendTo(nil))-1) // Of one byte, in short records.
+	n.Add("length", len(r.appendTo(nil))-1) // The length field of a short record has one byte.
 	n.Add("attributes", 0)
 	n.Add("timestampDelta", r.TimestampDelta)
 	n.Add("offsetDelta", r.OffsetDelta)

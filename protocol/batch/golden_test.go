@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// TestGolden reads batches that Apache Kafka 4.2.2 compressed and stored, one per
-// codec: they hold the records of sample.
+// TestGolden checks that batches that Apache Kafka 4.2.2 compressed and stored, one per codec, decode
+// to the records that were sent.
 func TestGolden(t *testing.T) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		in := readGolden(t, "apache-"+c.String()+".batch")
@@ -40,10 +40,9 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestGoldenControl builds the control batches that Apache Kafka 4.2.2 wrote from
-// what they say: the bytes must come out the same. The markers are of two
-// transactions, the leader change begins the metadata log of a fresh node, and the
-// snapshot is that which kafka-storage format --standalone leaves.
+// TestGoldenControl decodes control batches that Apache Kafka 4.2.2 wrote, builds them again, and
+// checks that the bytes are equal. The markers come from two transactions, the leader change from the
+// metadata log of a new node, and the snapshot records from kafka-storage format --standalone.
 func TestGoldenControl(t *testing.T) {
 	for name, want := range map[string]int16{
 		"commit": ControlCommit, "abort": ControlAbort, "leader-change": 2,

@@ -17,14 +17,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// entry is one record as tests think of it.
+// entry is a record with an absolute offset and timestamp, for comparisons in tests.
 type entry struct {
 	Offset, Timestamp int64
 	Key, Value        []byte
 	Headers           []RecordHeader
 }
 
-// entries reads the records of b, and copies them.
+// entries returns copies of the records of b.
 func entries(b Batch, limit int64) ([]entry, error) {
 	it := b.Records(limit)
 	defer it.Close()
@@ -40,7 +40,7 @@ func entries(b Batch, limit int64) ([]entry, error) {
 	return out, it.Err()
 }
 
-// drawBytes draws null, empty, short and long (beyond the window) values alike.
+// drawBytes returns random bytes: nil, empty, short, or longer than the decompression buffer.
 func drawBytes(t *rapid.T, label string) []byte {
 	switch rapid.IntRange(0, 90).Draw(t, label+" kind") {
 	case 0:
@@ -84,7 +84,8 @@ func buildOf(m HeaderFields, es []entry) Batch {
 	return bl.Build()
 }
 
-// diffEntries is how got differs from want. Null and empty bytes are different.
+// diffEntries describes how got differs from want, or returns "" if they are equal. A null key or
+// value differs from an empty one.
 func diffEntries(want, got []entry) string {
 	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
 	if slices.EqualFunc(want, got, func(a, b entry) bool {
@@ -95,12 +96,12 @@ func diffEntries(want, got []entry) string {
 	}) {
 		return ""
 	}
-	// Not the check itself: it is too slow for large values.
+	// Use cmp.Diff only for the message, because it is slow for large values.
 	return cmp.Diff(want, got) + " "
 }
 
-// TestBuildIterate: what is built is what is read, in every codec, and kmsg reads
-// the same records.
+// TestBuildIterate checks that both the record iterator and franz-go's kmsg read back the records
+// that a Builder wrote, with every codec.
 func TestBuildIterate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawEntries(t)
@@ -130,7 +131,7 @@ func TestBuildIterate(t *testing.T) {
 	})
 }
 
-// kmsgEntries reads b with kmsg and franz-go's notion of a record.
+// kmsgEntries decodes the records of b with franz-go's kmsg package.
 func kmsgEntries(t *rapid.T, b Batch) []entry {
 	raw := unpack(t, b)
 	var out []entry
@@ -150,10 +151,10 @@ func kmsgEntries(t *rapid.T, b Batch) []entry {
 	return out
 }
 
-// fataler is *testing.T and *rapid.T.
+// fataler is implemented by *testing.T and *rapid.T.
 type fataler interface{ Fatal(args ...any) }
 
-// unpack is the payload, decompressed.
+// unpack returns the decompressed record bytes of b.
 func unpack(t fataler, b Batch) []byte {
 	r, err := codec.NewReader(b.Codec(), b.RawRecords())
 	if err != nil {
@@ -167,7 +168,8 @@ func unpack(t fataler, b Batch) []byte {
 	return out.Bytes()
 }
 
-// crafted is a batch whose records are the given bytes, counted as n.
+// crafted returns a batch with the given encoded records, compressed with c. Its header claims n
+// records.
 func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	b := Batch(make([]byte, HeaderLen))
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
@@ -180,7 +182,8 @@ func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	return b
 }
 
-// raw is a record: its length, then fields as they come.
+// raw encodes a record from arbitrary fields, and prefixes its length. An int becomes a varint. A
+// byte or a string is copied unchanged.
 func raw(fields ...any) []byte {
 	var body []byte
 	for _, f := range fields {
@@ -196,7 +199,7 @@ func raw(fields ...any) []byte {
 	return append(appendVarint(nil, int64(len(body))), body...)
 }
 
-// badRecords are payloads that are no records, by what is wrong with them.
+// badRecords returns malformed record payloads, keyed by a description of the fault.
 func badRecords() map[string]struct {
 	count   int32
 	payload []byte
@@ -204,7 +207,7 @@ func badRecords() map[string]struct {
 } {
 	good := raw(byte(0), 0, 0, 1, "k", 1, "v", 0)
 	large := strings.Repeat("x", 2*windowBytes)
-	largest := strings.Repeat("x", windowKeepBytes+1) // No pooled window has room for more.
+	largest := strings.Repeat("x", windowKeepBytes+1) // Larger than any pooled decompression buffer.
 	type bad = struct {
 		count   int32
 		payload []byte
@@ -304,7 +307,7 @@ func TestRecordsLogAppendTime(t *testing.T) {
 func TestRecordsLimit(t *testing.T) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		record := raw(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0)
-		b := crafted(t, c, 2, record, record) // The limit is one record's, not the batch's.
+		b := crafted(t, c, 2, record, record) // The limit applies to each record, not to the batch.
 		size := int64(len(record) - varintLen(int64(len(record))))
 		if _, err := entries(b, size); err != nil {
 			t.Errorf("%v: exactly the limit: %v", c, err)
@@ -316,7 +319,7 @@ func TestRecordsLimit(t *testing.T) {
 	}
 }
 
-// TestRecordsReuse: an iterator over records of a kind allocates for itself only.
+// TestRecordsReuse checks that an iteration over 1000 uncompressed records allocates at most once.
 func TestRecordsReuse(t *testing.T) {
 	b := sample(codec.None, 1000, 50)
 	if n := testing.AllocsPerRun(10, func() {
@@ -338,8 +341,8 @@ func TestCloseTwice(t *testing.T) {
 	}
 }
 
-// FuzzRecords: whatever the bytes, the iterator and the lean walk agree on whether
-// they are records, and neither panics. Sealing makes the bytes a batch.
+// FuzzRecords checks that the record iterator and checkRecords agree on whether any bytes are valid
+// records, and that neither panics.
 func FuzzRecords(f *testing.F) {
 	for name, bad := range badRecords() {
 		if !strings.HasPrefix(name, "long") {
@@ -358,7 +361,8 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzCompressed lets the fuzzer write the compressed bytes themselves.
+// FuzzCompressed checks that the record iterator and checkRecords agree on whether arbitrary
+// compressed bytes are valid records.
 func FuzzCompressed(f *testing.F) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		f.Add(sample(c, 4, 30).RawRecords(), int32(4), uint8(c))
@@ -377,9 +381,8 @@ func FuzzCompressed(f *testing.F) {
 	})
 }
 
-// TestScans: the scan of the common shape takes nothing for a record that the
-// parser does not, and reads the same. Bytes are drawn from those that end varints
-// and those that do not.
+// TestScans checks that the full parser accepts every record that scanRecordFast accepts, and reads
+// the same values. The random input mixes bytes that end a varint with bytes that continue one.
 func TestScans(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	alphabet := []byte{0, 0, 0, 1, 2, 4, 6, 0x80, 0x81, 0x82}
@@ -409,8 +412,8 @@ func TestScans(t *testing.T) {
 	}
 }
 
-// TestVarints compares with the standard library within the range where Kafka
-// and it agree.
+// TestVarints checks that varints survive a round trip, and that encoding/binary decodes the same
+// 64-bit values.
 func TestVarints(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Int64().Draw(t, "v")

@@ -9,9 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// TestAdmitRecordSize holds each record of a compressed batch to
-// max.decompressed.message.bytes, and neither the batch nor records that are not
-// compressed.
+// TestAdmitRecordSize checks that max.decompressed.message.bytes limits each record of a compressed
+// batch. It must not limit the batch as a whole, or uncompressed records.
 func TestAdmitRecordSize(t *testing.T) {
 	for _, size := range recordSizes {
 		for c := codec.None; c <= codec.Zstd; c++ {
@@ -32,20 +31,20 @@ func TestAdmitRecordSize(t *testing.T) {
 	}
 }
 
-// recordSizes are the bytes of values in twoRecords: a record that fits the window, and
+// recordSizes holds the value sizes for twoRecords: one that fits in the decompression buffer, and
 // one that does not.
 var recordSizes = []int{100, 1 << 20}
 
-// twoRecords is a batch with two records, whose values are size bytes long.
+// twoRecords returns a batch with two records, whose values are size bytes long.
 func twoRecords(t *testing.T, c codec.Codec, size int) Batch {
 	value := strings.Repeat("x", size)
 	return crafted(t, c, 2, raw(byte(0), 0, 0, -1, size, value, 0), raw(byte(0), 0, 1, -1, size, value, 0))
 }
 
-// bodyBytes is the size of a record of twoRecords, without its length.
+// bodyBytes returns the encoded size of one record of twoRecords, without its length field.
 func bodyBytes(size int) int64 { return int64(5 + varintLen(int64(size)) + size) }
 
-// bomb is a batch with one record whose key and value are size zeros.
+// bomb returns a compressed batch with one record, whose key and value are size zero bytes each.
 func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 	out := boundedWriter{b: make([]byte, HeaderLen)}
 	zw, err := codec.NewWriter(&out, c, codec.DefaultLevel)
@@ -78,14 +77,14 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 	return b
 }
 
-// TestBombs sends a small batch that decompresses to a lot on every way that a batch
-// takes through a broker. None of them may hold the record in memory.
+// TestBombs validates, recompresses, scans and filters a small batch that decompresses to 32 MiB. It
+// checks that none of these operations holds the whole record in memory.
 func TestBombs(t *testing.T) {
 	const size, most = 16 << 20, 24 << 20
 	recompress := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Gzip })
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		if c == codec.Snappy {
-			continue // It makes at most 22 bytes of one.
+			continue // Snappy expands data by a factor of at most 22.
 		}
 		in := bomb(t, c, size)
 		for name, run := range map[string]func() error{

@@ -9,10 +9,11 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// benchmarkSize is the raw size of a batch that its producer let grow.
+// benchmarkSize is the uncompressed size of a large producer batch.
 const benchmarkSize = 100 << 10
 
-// payload looks like the records of a batch: half repeats itself, half does not.
+// payload returns data that resembles the records of a batch: half is repeated text, and half is
+// random letters.
 func payload() []byte {
 	words, random := text(benchmarkSize), noise(benchmarkSize)
 	for i := range words {
@@ -43,8 +44,8 @@ func BenchmarkCompress(b *testing.B) {
 	}
 }
 
-// BenchmarkDecompressSummedLZ4 decompresses a frame with a checksum of its content, which
-// Go's producers write and Java's do not.
+// BenchmarkDecompressSummedLZ4 decompresses an LZ4 frame with a content checksum. Go producers write
+// that checksum, and Java producers do not.
 func BenchmarkDecompressSummedLZ4(b *testing.B) {
 	var out bytes.Buffer
 	zw := lz4.NewWriter(&out)

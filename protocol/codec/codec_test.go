@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// read is all of what src decompresses to.
+// read returns the decompressed content of src.
 func read(c Codec, src []byte) ([]byte, error) {
 	r, err := NewReader(c, src)
 	if err != nil {
@@ -23,7 +23,7 @@ func read(c Codec, src []byte) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// compress is Compress for data that cannot fail.
+// compress compresses src at the default level, and fails the test on an error.
 func compress(t testing.TB, c Codec, src []byte) []byte {
 	t.Helper()
 	out, err := Compress(nil, c, DefaultLevel, src)
@@ -33,7 +33,7 @@ func compress(t testing.TB, c Codec, src []byte) []byte {
 	return out
 }
 
-// text compresses; noise does not.
+// text returns n bytes that compress well.
 func text(n int) []byte {
 	return []byte(strings.Repeat("the quick brown fox jumps over the lazy dog, ", n/45+1)[:n])
 }
@@ -92,8 +92,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestLevels: every level that Kafka lets a topic set works, and one beyond does no
-// harm; the levels of a codec differ.
+// TestLevels checks that compression works at the levels that Kafka allows, and at levels out of
+// range. The levels of a codec must not all give the same size.
 func TestLevels(t *testing.T) {
 	src := text(20_000)
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -164,8 +164,8 @@ func (d *failsOnce) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestErrorsStay reads on after an error. The reader must repeat it, whatever the
-// library does.
+// TestErrorsStay checks that a reader repeats its first error, even if the decoder library would
+// succeed on the next read.
 func TestErrorsStay(t *testing.T) {
 	r := &decompressingReader{codec: LZ4, dec: &failsOnce{}}
 	_, first := r.Read(make([]byte, 1))
@@ -175,7 +175,7 @@ func TestErrorsStay(t *testing.T) {
 	}
 }
 
-// failing is a destination that takes some bytes and then no more.
+// failing is a writer that accepts room bytes and then fails.
 type failing struct{ room int }
 
 var errNoRoom = errors.New("no room")
@@ -187,8 +187,8 @@ func (f *failing) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestWriteError: the destination's error comes out, and the next stream of the
-// encoder that met it knows nothing of it.
+// TestWriteError checks that a compressing writer returns the error of its destination, and that the
+// pooled encoder works for the next stream.
 func TestWriteError(t *testing.T) {
 	src := noise(500_000)
 	for c := None; c <= Zstd; c++ {
@@ -206,7 +206,7 @@ func TestWriteError(t *testing.T) {
 	}
 }
 
-// TestFranz: franz-go reads what we write, and we what it writes.
+// TestFranz checks that franz-go and this package can decompress each other's output.
 func TestFranz(t *testing.T) {
 	ours := map[Codec]kgo.CompressionCodec{
 		Gzip: kgo.GzipCompression(), Snappy: kgo.SnappyCompression(), LZ4: kgo.Lz4Compression(), Zstd: kgo.ZstdCompression(),
@@ -240,7 +240,8 @@ func TestFranz(t *testing.T) {
 	})
 }
 
-// TestPools: many streams at once, each to its own data.
+// TestPools checks that concurrent streams, which share pooled encoders and decoders, do not mix
+// their data.
 func TestPools(t *testing.T) {
 	done := make(chan error)
 	const streams = 8

@@ -14,15 +14,16 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// TestDamage: every prefix of a compressed stream, and every stream with a byte
-// changed, is an error or the same data; never a panic.
+// TestDamage checks that a truncated stream, or one with trailing garbage, gives ErrCorrupt. A stream
+// with a changed byte must give ErrCorrupt or no error, and never a panic.
 func TestDamage(t *testing.T) {
 	src := append(text(300), noise(200)...)
 	for c := Gzip; c <= Zstd; c++ {
 		packed := compress(t, c, src)
 		for n := range packed {
 			if got, err := read(c, packed[:n]); err == nil {
-				// Xerial chunks end anywhere; the rest have an end of their own.
+				// Xerial snappy framing has no end marker, so a stream without chunks is valid. The
+				// other codecs must detect every truncation.
 				if c != Snappy || (n != 0 && n != xerialHeaderLen) || len(got) != 0 {
 					t.Errorf("%v: the first %d of %d bytes are %d bytes of data", c, n, len(packed), len(got))
 				}
@@ -43,7 +44,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// allocated is how many bytes a call allocates.
+// allocated returns the number of bytes that call allocates.
 func allocated(call func()) int64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -52,7 +53,7 @@ func allocated(call func()) int64 {
 	return int64(after.TotalAlloc - before.TotalAlloc)
 }
 
-// zeros is n bytes that compress well, without having them all in memory.
+// zeros is a reader of n zero bytes.
 type zeros struct{ n int64 }
 
 func (z *zeros) Read(p []byte) (int, error) {
@@ -65,8 +66,8 @@ func (z *zeros) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// TestBombs reads small inputs that decompress to a lot. That must take no more memory
-// than a decoder does.
+// TestBombs checks that reading a small input that decompresses to 32 MiB allocates at most 24 MiB,
+// which leaves room for the decoder but not for the output.
 func TestBombs(t *testing.T) {
 	const size, most = 32 << 20, 24 << 20
 	for c := Gzip; c <= Zstd; c++ {
@@ -99,7 +100,8 @@ func TestBombs(t *testing.T) {
 	}
 }
 
-// TestLies: inputs that claim to be large are not believed.
+// TestLies checks that inputs with false sizes or invalid blocks give ErrCorrupt, and do not cause
+// large allocations.
 func TestLies(t *testing.T) {
 	frame := func(window byte, rest ...byte) []byte {
 		return append(binary.LittleEndian.AppendUint32(nil, zstdMagic), append([]byte{0, window}, rest...)...)
@@ -112,7 +114,8 @@ func TestLies(t *testing.T) {
 		head := append([]byte(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1)
 		return append(binary.BigEndian.AppendUint32(head, size), block...)
 	}
-	// "abcd", a copy of it, and a repeat of that copy, which is not snappy.
+	// This block has "abcd", a copy of it, and a repeat of that copy. Repeats exist in S2 but not in
+	// snappy.
 	s2Repeat := []byte("\x0c\x0cabcd\x01\x04\x01\x00")
 	if got, err := s2.Decode(nil, s2Repeat); err != nil || string(got) != "abcdabcdabcd" {
 		t.Fatalf("the S2 block decodes to %q, %v", got, err)
@@ -151,16 +154,16 @@ func TestLies(t *testing.T) {
 	}
 }
 
-// TestZstdWindows: a frame may ask for up to 128 MiB of window, as level 22 of
-// Kafka's producers does, and is read with less.
+// TestZstdWindows checks that the reader accepts a zstd frame that declares a window of up to 128
+// MiB, as Kafka's producers do at level 22. It must reject a larger window.
 func TestZstdWindows(t *testing.T) {
-	src := append(noise(200_000), noise(200_000)...) // The second half is one far match.
+	src := append(noise(200_000), noise(200_000)...) // The second half is one distant match.
 	var out bytes.Buffer
 	zw, err := zstd.NewWriter(&out, zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In two writes, so that the frame does not know its size.
+	// Use two writes, so that the frame header has no content size.
 	_, err1 := zw.Write(src[:100])
 	if err := errors.Join(err1, zw.Flush()); err != nil {
 		t.Fatal(err)
@@ -188,7 +191,7 @@ func TestZstdWindows(t *testing.T) {
 			t.Errorf("window 2^%d: the input was changed", log)
 		}
 	}
-	// A frame that is its own window.
+	// A single-segment frame uses its content size as its window size.
 	large := bytes.Repeat(noise(1000), 10_000)
 	zw, err = zstd.NewWriter(nil, zstd.WithSingleSegment(true), zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -199,8 +202,8 @@ func TestZstdWindows(t *testing.T) {
 	}
 }
 
-// TestZstdFarMatches reads a frame with a match from further back than the window that a
-// decoder gets at first, as level 22 of Kafka's producers writes for large batches.
+// TestZstdFarMatches checks that the reader handles a match that is further back than the decoder's
+// initial window. Kafka's producers write such matches for large batches at level 22.
 func TestZstdFarMatches(t *testing.T) {
 	far := noise(50_000)
 	src := slices.Concat(far, make([]byte, zstdWindowBytes), far)
@@ -209,7 +212,7 @@ func TestZstdFarMatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// In two writes, so that the frame does not know its size.
+	// Use two writes, so that the frame header has no content size.
 	_, err1 := zw.Write(src[:100])
 	_, err2 := zw.Write(src[100:])
 	if err := errors.Join(err1, err2, zw.Close()); err != nil {
@@ -255,8 +258,8 @@ func TestSnappyForms(t *testing.T) {
 	}
 }
 
-// TestLZ4Frames: what Kafka's LZ4 reader takes we take, and what it refuses we
-// refuse, as Java's consumers could not read it.
+// TestLZ4Frames checks that the reader accepts the same LZ4 frames as Kafka's reader. It must reject
+// all others, because Java consumers could not read them.
 func TestLZ4Frames(t *testing.T) {
 	src := append(text(100_000), noise(100_000)...)
 	frame := func(opts ...lz4.Option) []byte {
@@ -321,7 +324,7 @@ func TestGzipMembers(t *testing.T) {
 	}
 }
 
-// FuzzDecompress decompresses any bytes. They give data or an ErrCorrupt, and no panic.
+// FuzzDecompress checks that any input decompresses or gives ErrCorrupt, and never causes a panic.
 func FuzzDecompress(f *testing.F) {
 	for c := Gzip; c <= Zstd; c++ {
 		f.Add(compress(f, c, text(500)), uint8(c))

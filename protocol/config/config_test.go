@@ -65,8 +65,8 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
-// Every default that a table gives must be a value that the setting accepts,
-// in the form in which it is shown.
+// TestDefaultsAreValid checks that every setting has documentation, and that its default is a valid
+// value in normalized form.
 func TestDefaultsAreValid(t *testing.T) {
 	for _, defs := range [][]*config.SettingDefinition{config.TopicSettings(), config.BrokerSettings(), config.GroupSettings()} {
 		for _, d := range defs {
@@ -104,8 +104,9 @@ func TestCheckTopic(t *testing.T) {
 	}
 }
 
-// The strongest layer wins, and broker settings in hours or minutes give a topic
-// setting in milliseconds (case O11: KAFKA-17584).
+// TestTopicValue checks that the layer with the highest priority decides a topic's value. Broker
+// settings in hours or minutes must be converted to milliseconds (KAFKA-17584, case O11 in
+// docs/reports/0004-cases.md).
 func TestTopicValue(t *testing.T) {
 	d, _ := config.LookupTopicSetting("retention.ms")
 	l := config.LayeredSettings{Static: map[string]string{"log.retention.hours": "1"}}
@@ -115,7 +116,8 @@ func TestTopicValue(t *testing.T) {
 		want   string
 		source config.ValueSource
 	}{
-		// Kafka calls the source of a value in other units the default (ConfigHelper).
+		// If the value comes from a setting in another unit, Kafka's ConfigHelper reports its source
+		// as the default.
 		{"file in hours", func() {}, "3600000", config.SourceDefault},
 		{"minutes beat hours", func() { l.Static["log.retention.minutes"] = "2" }, "120000", config.SourceDefault},
 		{"dynamic for all brokers", func() { l.ClusterDefault = map[string]string{"log.retention.ms": "5000"} }, "5000", config.SourceClusterDefault},
@@ -176,7 +178,8 @@ func TestFormatProperties(t *testing.T) {
 	}
 }
 
-// FuzzParseProperties: any bytes give settings or an error, never a panic.
+// FuzzParseProperties checks that ParseProperties returns settings or an error for any bytes, and
+// never panics.
 func FuzzParseProperties(f *testing.F) {
 	f.Add([]byte("a=b\\\n c\nd:e\n"))
 	f.Add([]byte("k\\u00"))

@@ -13,7 +13,7 @@ import (
 )
 
 func TestResolveProviders(t *testing.T) {
-	t.Chdir(t.TempDir()) // An absolute path has a colon on Windows.
+	t.Chdir(t.TempDir()) // Use relative paths, because an absolute path has a colon on Windows.
 	t.Setenv("TEST_PASSWORD", "hunter2")
 	if err := os.WriteFile("secrets", []byte("a=hunter2\nempty=\nb=$1${env:TEST_PASSWORD}\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -9,7 +9,8 @@ import (
 
 type options = map[string]string
 
-// validModules has the options that Java's StreamTokenizer yields in Kafka's JaasConfig.
+// validModules holds valid login module texts. The expected options are those that Kafka's JaasConfig
+// gets from Java's StreamTokenizer.
 var validModules = map[string]struct {
 	text string
 	want options

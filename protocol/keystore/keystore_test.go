@@ -37,7 +37,8 @@ type keyPair struct {
 	cert *x509.Certificate
 }
 
-// issue returns a key whose certificate may sign others. If issuer is nil, it is self-signed.
+// issue returns a new key with a CA certificate that issuer signed. If issuer is nil, the certificate
+// is self-signed.
 func issue(issuer *keyPair, commonName string, hosts ...string) *keyPair {
 	p := &keyPair{must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), &x509.Certificate{
 		Subject: pkix.Name{CommonName: commonName}, DNSNames: hosts, IsCA: true, BasicConstraintsValid: true,
@@ -73,8 +74,8 @@ func certificatesPEM(pairs ...*keyPair) (text string) {
 	return text
 }
 
-// encodeJKS returns a store with the server's key and chain, and with stranger as a trusted entry.
-// Each byte of a password is one character for Java.
+// encodeJKS returns a JKS store with the server's key and chain, and with an unrelated certificate as
+// a trusted entry. Each byte of a password stands for one Java character.
 func encodeJKS(password, keyPassword string) string {
 	convert := func(p *keyPair) jks.Certificate { return jks.Certificate{Type: "X.509", Content: p.cert.Raw} }
 	ks, out := jks.New(), new(strings.Builder)
@@ -98,7 +99,8 @@ func poolOf(pairs ...*keyPair) *x509.CertPool {
 	return pool
 }
 
-// fileSettings writes a store of the kind keystore or truststore, and returns the settings for it.
+// fileSettings writes content to a file, and returns the ssl settings that use it. kind is "keystore"
+// or "truststore".
 func fileSettings(t *testing.T, kind, content, password, keyPassword string) settings {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "store.jks")

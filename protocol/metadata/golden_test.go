@@ -15,9 +15,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// goldenLine is one record that Apache Kafka 4.2.2 wrote, and what its own
-// kafka-dump-log says of it. The files hold one a line: offset, "record" or
-// "control:" and the key in hex, the value in hex, the dump; separated by tabs.
+// goldenLine is one record that Apache Kafka 4.2.2 wrote, with the output of kafka-dump-log for it. A
+// line of a golden file has four fields, separated by tabs:
+//   - the offset;
+//   - "record", or "control:" followed by the key in hex;
+//   - the value in hex;
+//   - the output of kafka-dump-log.
 type goldenLine struct {
 	where   string
 	control bool
@@ -63,8 +66,8 @@ func unhex(t *testing.T, s string) []byte {
 	return b
 }
 
-// TestGolden decodes what Kafka wrote, compares each value with Kafka's own dump,
-// and encodes it to the same bytes.
+// TestGolden decodes records that Kafka wrote, and compares their values with the output of
+// kafka-dump-log. Each record must encode to the same bytes again.
 func TestGolden(t *testing.T) {
 	seen := map[string]bool{}
 	for _, l := range golden(t) {
@@ -110,7 +113,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// sameLeaves fails unless every value in Kafka's dump is in what we read.
+// sameLeaves fails the test unless got contains every scalar value of the JSON that kafka-dump-log
+// printed. It ignores field names.
 func sameLeaves(t *testing.T, l goldenLine, got any) {
 	t.Helper()
 	_, dump, ok := strings.Cut(l.dump, "{")

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// introduced says which version brought the fields that not all versions have.
+// introduced holds the first record version of each field that was added after version 0.
 var introduced = map[RecordType]map[string]int16{
 	KeyRegisterBroker:           {"InControlledShutdown": 1, "IsMigratingZkBroker": 2, "LogDirs": 3, "CordonedLogDirs": 4},
 	KeyPartition:                {"Directories": 1, "ELR": 2, "LastKnownELR": 2},
@@ -20,7 +20,7 @@ var introduced = map[RecordType]map[string]int16{
 	KeyBrokerRegistrationChange: {"InControlledShutdown": 1, "LogDirs": 2, "CordonedLogDirs": 3},
 }
 
-// nullable names the slices in which nil and empty differ.
+// nullable lists the slice fields for which nil and empty have different meanings.
 var nullable = map[RecordType][]string{
 	KeyRegisterBroker:           {"CordonedLogDirs"},
 	KeyPartition:                {"ELR", "LastKnownELR"},
@@ -28,7 +28,8 @@ var nullable = map[RecordType][]string{
 	KeyBrokerRegistrationChange: {"CordonedLogDirs"},
 }
 
-// fill gives v random content.
+// fill sets v to a random value. If null is true, v is a nullable slice and may also be empty but not
+// nil.
 func fill(t *rapid.T, v reflect.Value, null bool) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -67,7 +68,7 @@ func fill(t *rapid.T, v reflect.Value, null bool) {
 	}
 }
 
-// record draws a record of any kind and version, with only what the version has.
+// record returns a random record and version. It sets only the fields that exist in that version.
 func record(t *rapid.T) (Record, int16) {
 	key := rapid.SampledFrom(slices.Sorted(maps.Keys(recordTypes))).Draw(t, "key")
 	version := rapid.Int16Range(0, key.MaxVersion()).Draw(t, "version")
@@ -102,7 +103,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestPrefix holds every cut of a record to a MalformedRecordError.
+// TestPrefix checks that a truncated record, or one with an extra byte, gives a MalformedRecordError.
 func TestPrefix(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, version := record(t)
@@ -145,7 +146,8 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// TestUnknownTagIsDropped: within a version tags are optional by Kafka's rule.
+// TestUnknownTagIsDropped checks that the decoder ignores an unknown tagged field, because Kafka's
+// tagged fields are optional.
 func TestUnknownTagIsDropped(t *testing.T) {
 	got, err := DecodeRecord([]byte{1, 20, 0, 1, 77, 2, 1, 2})
 	if diff := cmp.Diff(Record(&NoOpRecord{}), got); err != nil || diff != "" {
@@ -198,9 +200,8 @@ func TestControlRoundTrip(t *testing.T) {
 	}
 }
 
-// FuzzDecode holds Decode to its contract on any bytes: a named error, or a record
-// that encodes and reads back as itself, and no memory beyond what the bytes pay
-// for.
+// FuzzDecode checks that DecodeRecordAndVersion returns one of this package's error types, or a
+// record whose encoding survives a round trip.
 func FuzzDecode(f *testing.F) {
 	f.Add(EncodeRecord(NewPartitionChangeRecord([16]byte{1}, 3), 2))
 	f.Add(EncodeRecord(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))

@@ -26,7 +26,7 @@ func TestCacheRenewsTokens(t *testing.T) {
 			name            string
 			second          int
 			hangs, rejected bool
-			want            string // Empty for an error.
+			want            string // The expected token number, or empty for an error.
 		}{
 			{"the first login requests a token", 0, false, false, "1"},
 			{"the token is reused", 79, false, false, "1"},

@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
-// serveToken returns a token that consists of the request's client id, grant type and scope.
+// serveToken is a fake OAuth token endpoint. Its token consists of the request's client id, grant
+// type and scope.
 func serveToken(w http.ResponseWriter, r *http.Request) {
 	switch id, secret, _ := r.BasicAuth(); {
 	case r.URL.Path == "/moved":

@@ -10,7 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TestCredential uses the salt of the example in RFC 7677. Python's hashlib computed the keys.
+// TestCredential checks the keys that are derived from a password. The salt is that of the example in
+// RFC 7677, and Python's hashlib computed the expected keys.
 func TestCredential(t *testing.T) {
 	decode := func(text string) []byte {
 		b, err := base64.StdEncoding.DecodeString(text)
@@ -42,7 +43,7 @@ func TestCredential(t *testing.T) {
 	}
 }
 
-// TestTokenHMAC is test case 2 of RFC 4231.
+// TestTokenHMAC checks DelegationTokenHMAC with test case 2 of RFC 4231.
 func TestTokenHMAC(t *testing.T) {
 	const want = "164b7a7bfcf819e2e395fbe73b56e0a387bd64222e831fd610270cd7ea2505549758bf75c05a994a6d034f65f8f0e6fdcaeab1a34d4a6b4b636e070a38bce737"
 	if got := hex.EncodeToString(DelegationTokenHMAC("Jefe", "what do ya want for nothing?")); got != want {
