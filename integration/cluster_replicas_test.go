@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// checkReplicas checks that the logs of all nodes have the same bytes, and that dump-log finds
-// nothing wrong with them.
+// checkReplicas checks that each partition has the same log bytes on all nodes. It then kills the
+// nodes and checks that the dump-log command finds no error in their logs.
 func (c *cluster) checkReplicas(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -38,7 +38,8 @@ func (c *cluster) checkReplicas(t *testing.T) {
 	}
 }
 
-// different names a partition whose log is not the same on all nodes.
+// different describes the first partition whose log is not the same on all nodes. It returns "" if
+// all logs are equal.
 func (c *cluster) different(t *testing.T) string {
 	t.Helper()
 	dirs, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "*-[0-9]*"))
@@ -48,7 +49,7 @@ func (c *cluster) different(t *testing.T) string {
 	for _, dir := range dirs {
 		partition := filepath.Base(dir)
 		if strings.HasPrefix(partition, "__cluster_metadata") {
-			continue // The brokers write it on, and snapshots replace its beginning.
+			continue // The nodes keep appending to this log, and snapshots replace its beginning.
 		}
 		want := logBytes(t, dir)
 		for _, n := range c.nodes[1:] {
@@ -60,7 +61,7 @@ func (c *cluster) different(t *testing.T) string {
 	return ""
 }
 
-// logBytes returns the segments of a partition, one after the other.
+// logBytes returns the concatenated segment files of the partition in dir.
 func logBytes(t *testing.T, dir string) []byte {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))

@@ -33,7 +33,8 @@ const (
 	healIn       = 90 * time.Second // Time limit for a cluster to have all replicas in sync.
 )
 
-// cluster is three brokers that are also the controllers.
+// cluster is a Moldau cluster, usually of three processes. Each node is both a broker and a
+// controller.
 type cluster struct {
 	nodes       []*MoldauBroker
 	files       []string  // The port files.
@@ -43,7 +44,7 @@ type cluster struct {
 	adm         *kadm.Client
 }
 
-// newCluster starts three nodes.
+// newCluster starts a cluster of three nodes.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := stoppedCluster(t, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)}, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)})
@@ -51,7 +52,8 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-// stoppedCluster configures a node for each pair of a broker's and a controller's address.
+// stoppedCluster configures a cluster but does not start it. Node i gets the broker address addrs[i]
+// and the controller address controllers[i].
 func stoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 	t.Helper()
 	var voters []string
@@ -99,10 +101,11 @@ func (c *cluster) start(t *testing.T) {
 	}
 }
 
-// launch starts the process of a node and does not wait for it, because it needs the others.
+// launch starts the process of node i. It does not wait until the node is ready, because the node
+// needs the other nodes for that.
 func (c *cluster) launch(t *testing.T, i int) {
 	t.Helper()
-	_ = os.Remove(c.files[i]) // The first start has none.
+	_ = os.Remove(c.files[i]) // The file does not exist before the first start.
 	n := c.nodes[i]
 	n.startProcess(t, slices.Concat([]string{
 		"serve", "--data-dir", n.dir, "--port-file", c.files[i],
@@ -135,7 +138,7 @@ func (c *cluster) addrs() []string {
 	return out
 }
 
-// heal waits until each partition has a leader and three in-sync replicas.
+// heal waits until each partition has a leader and all nodes are among its in-sync replicas.
 func (c *cluster) heal(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
@@ -150,7 +153,8 @@ func (c *cluster) heal(t *testing.T) {
 	}
 }
 
-// lacking describes what is missing until the cluster is whole.
+// lacking describes why the cluster is not healthy, or returns "". In a healthy cluster, all brokers
+// are alive, and each partition has a leader and all replicas in sync.
 func (c *cluster) lacking(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -173,8 +177,9 @@ func (c *cluster) lacking(ctx context.Context) string {
 	return c.dissent(ctx)
 }
 
-// dissent names a node whose own metadata does not show all replicas in sync. One node's
-// answer is not enough, because that node may not have heard of the last fault yet.
+// dissent asks each node for its metadata. It describes the first node that fails to answer, or that
+// reports a partition without a leader or without a full ISR. It returns "" if there is no such node.
+// Asking one node is not enough, because that node may not know of the last fault yet.
 func (c *cluster) dissent(ctx context.Context) string {
 	for id := 1; id <= len(c.nodes); id++ {
 		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.Broker(id))
@@ -192,17 +197,17 @@ func (c *cluster) dissent(ctx context.Context) string {
 	return ""
 }
 
-// A disturbance takes nodes away from the cluster and gives them back.
+// disturbance is a fault that makes nodes unavailable for a while, such as a kill or a pause.
 type disturbance struct {
 	name string
-	// all says that it concerns all nodes at once. Clients make no progress then.
+	// all is true if the fault hits all nodes at once. Clients make no progress during such a fault.
 	all   bool
 	begin func(t *testing.T, n *MoldauBroker)
-	// end is nil if the process has ended. Then it is started again.
+	// end removes the fault. It is nil if begin ends the process. The test then restarts the process.
 	end func(t *testing.T, n *MoldauBroker)
 }
 
-// disturbances happen in turn.
+// disturbances lists the faults that TestCluster injects, in this order.
 var disturbances = []disturbance{
 	{name: "kill", begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
 	{name: "pause", begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
@@ -223,8 +228,9 @@ func signal(s syscall.Signal) func(*testing.T, *MoldauBroker) {
 	}
 }
 
-// disturb disturbs node i, or all nodes, and waits until the cluster is whole again. While one
-// node is away, the clients must go on.
+// disturb injects the fault d into node i, or into all nodes if d.all is set. It then removes the
+// fault and waits until all replicas are in sync. If only one node is down, the clients must make
+// progress during the fault.
 func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ progress(t *testing.T) }) {
 	t.Helper()
 	name, nodes := fmt.Sprintf("%s of node %d", d.name, i+1), []int{i}
@@ -236,7 +242,8 @@ func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ pr
 		d.begin(t, c.nodes[i])
 	}
 	if d.all {
-		// No node can tell whether the sessions have ended.
+		// No node can report whether the broker sessions have expired, so wait for the session
+		// timeout.
 		_ = waitUntil(t.Context(), "the end of the sessions", func() bool { return time.Since(began) > *clusterSession })
 	} else {
 		load.progress(t)
@@ -258,8 +265,8 @@ func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ pr
 	t.Logf("%s: clients went on after %v, the cluster was whole after %v", name, without.Round(time.Millisecond), whole.Round(time.Millisecond))
 }
 
-// TestCluster disturbs the nodes of a cluster one after the other while clients write, read and
-// commit. No acknowledged record may be lost or doubled.
+// TestCluster checks that a cluster neither loses nor duplicates an acknowledged record. It kills,
+// pauses and stops nodes while clients produce, consume and commit offsets.
 func TestCluster(t *testing.T) {
 	ours(t)
 	c := newCluster(t)
@@ -287,14 +294,14 @@ func TestCluster(t *testing.T) {
 	}
 	stop()
 	clients.Wait()
-	load.addrs = c.addrs() // Some have changed.
+	load.addrs = c.addrs() // Some nodes have a new port.
 	load.check(t)
 	c.checkReplicas(t)
 	t.Logf("%d records acknowledged, %d of %d transactions ended without an error, %d commits of offsets",
 		len(load.acked), load.ended.Load(), len(load.txns), load.commits.Load())
 }
 
-// clusterLoad is the clients of TestCluster and what they were told.
+// clusterLoad runs the clients of TestCluster and records the results that they received.
 type clusterLoad struct {
 	addrs   []string
 	written [3]atomic.Int64 // Acknowledged records of each partition.
@@ -316,13 +323,14 @@ func (l *clusterLoad) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(l.addrs...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.UnknownTopicRetries(-1), // The load may start before every node knows the topic.
-		// A paused node takes requests and does not answer them.
+		// The timeouts are short, because a paused node accepts requests but does not answer them.
 		kgo.RequestTimeoutOverhead(*clusterSession / 2), kgo.ProduceRequestTimeout(*clusterSession / 2),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	}, opts...)...)
 }
 
-// progress waits until each client has got something done since the call.
+// progress waits until the clients have produced new records to every partition, completed new
+// transactions and committed new offsets.
 func (l *clusterLoad) progress(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
@@ -384,7 +392,8 @@ func (l *clusterLoad) produce(ctx context.Context) error {
 // perTransaction is the number of records in each transaction.
 const perTransaction = 6
 
-// transact commits two of three transactions and aborts the third, until ctx ends.
+// transact writes transactions until ctx ends. It aborts every third transaction and commits the
+// others.
 func (l *clusterLoad) transact(ctx context.Context) error {
 	var client *kgo.Client
 	defer func() {
@@ -394,7 +403,7 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 	}()
 	work, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Minute)
 	defer cancel()
-	for n := 0; ctx.Err() == nil || client == nil; n++ { // A new client ends the transaction of the last one.
+	for n := 0; ctx.Err() == nil || client == nil; n++ { // After an error, one more client must end the open transaction.
 		if client == nil {
 			var err error
 			if client, err = l.client(kgo.DefaultProduceTopic(clusterTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -432,7 +441,8 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 	return nil
 }
 
-// consume is a member of a group that commits after each poll, until ctx ends.
+// consume reads records as a member of a consumer group until ctx ends. It commits offsets after each
+// poll that returns records.
 func (l *clusterLoad) consume(ctx context.Context) error {
 	client, err := l.client(kgo.ConsumeTopics(clusterTopic), kgo.ConsumerGroup(clusterGroup), kgo.DisableAutoCommit(),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -455,7 +465,7 @@ func (l *clusterLoad) consume(ctx context.Context) error {
 	return nil
 }
 
-// onCommit notes the offsets that the coordinator has accepted.
+// onCommit records the offsets that the group coordinator has accepted.
 func (l *clusterLoad) onCommit(_ *kgo.Client, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 	if err != nil {
 		return // The next poll commits again.
@@ -478,7 +488,8 @@ func (l *clusterLoad) onCommit(_ *kgo.Client, req *kmsg.OffsetCommitRequest, res
 	}
 }
 
-// check reads all topics from the beginning and compares them with what the clients were told.
+// check reads the test topic and __consumer_offsets from the beginning. It checks that their contents
+// match the acknowledgements that the clients received.
 func (l *clusterLoad) check(t *testing.T) {
 	t.Helper()
 	seen := map[string]int{}
@@ -519,7 +530,8 @@ func (l *clusterLoad) check(t *testing.T) {
 	l.checkOffsets(t)
 }
 
-// checkOffsets checks that the log of committed offsets never goes back.
+// checkOffsets checks that the group's offsets in __consumer_offsets never decrease, and that no
+// acknowledged commit is lost.
 func (l *clusterLoad) checkOffsets(t *testing.T) {
 	t.Helper()
 	newest := map[int32]int64{}

@@ -22,16 +22,18 @@ import (
 
 var big = bigendian.BigEndian
 
-// answerIn is how long a broker on damaged files gets for one request and its retries.
+// answerIn is the time limit for one request, including retries, to a broker with damaged files.
 const answerIn = 20 * time.Second
 
-// damageBroker starts one kind of broker on harmed directories.
+// damageBroker starts a broker on damaged data directories. The field name selects the broker:
+// "Moldau" or "Apache".
 type damageBroker struct {
 	t    *testing.T
 	name string
 }
 
-// start starts the broker and waits until it answers. end kills it and returns its log.
+// start starts the broker on dir and waits until it answers. ok is false if the broker does not
+// start. The function end kills the broker and returns its log output.
 func (b damageBroker) start(dir string) (addr string, end func() string, ok bool) {
 	b.t.Helper()
 	port, controller := findTwoFreePorts(b.t)
@@ -57,11 +59,11 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // Killed, or it did not start.
+		_ = cmd.Wait() // The broker was killed, or its start failed.
 		close(ended)
 	}()
 	end = func() string {
-		_ = cmd.Process.Kill() // It may have ended.
+		_ = cmd.Process.Kill() // The process may have exited already.
 		<-ended
 		return log.String()
 	}
@@ -75,7 +77,8 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 			cancel()
 			return false
 		default:
-			// Apache Kafka may listen for a moment before it gives up.
+			// Wait for the log line too, because Apache Kafka may listen for a moment before its
+			// start fails.
 			return (b.name != "Apache" || strings.Contains(log.String(), "Kafka Server started")) && client.Ping(ctx) == nil
 		}
 	})
@@ -90,9 +93,12 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 	return addr, end, err == nil
 }
 
-// look starts the broker on a directory, reads the topics, writes a record to each, kills the
-// broker and looks for those records. For topics that stand for a coordinator's partition it
-// counts groups and transactional ids.
+// look starts the broker on dir and reports how much data survived the damage. It reads each topic
+// and writes one new record to it. For Moldau, it then kills and restarts the broker and checks that
+// the new records are still there.
+//
+// Some names in topics are not real topics, but stand for a damaged partition of a coordinator. For
+// these names it counts the surviving groups or transactional ids.
 func (b damageBroker) look(dir string, topics []string) damageOutcome {
 	addr, end, ok := b.start(dir)
 	if !ok {
@@ -123,7 +129,7 @@ func (b damageBroker) look(dir string, topics []string) damageOutcome {
 	}
 	lookCoordinators(b.t, client, damageTopic(partitionFiles[0], harmNames[0]), topics, out.topics)
 	end()
-	if b.name == "Apache" { // Its starts take long.
+	if b.name == "Apache" { // Skip the restart, because Apache Kafka starts slowly.
 		for topic, s := range out.topics {
 			s.kept = 1
 			out.topics[topic] = s
@@ -161,8 +167,8 @@ func produceOne(t *testing.T, client *kgo.Client, topic string) (int64, error) {
 	}
 }
 
-// readDamaged reads the committed records of a partition from an offset on. Where a consumer
-// would stop for ever it goes on behind, and says so in a note.
+// readDamaged counts the committed records of partition 0, starting at the offset from. If it meets a
+// problem that would block a consumer forever, it adds a note and skips the problem.
 func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (records int, notes []string) {
 	t.Helper()
 	note := func(text string) {
@@ -193,7 +199,7 @@ func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from 
 		if bad {
 			note("a wrong checksum")
 		}
-		if next == from { // A consumer would ask for this for ever.
+		if next == from { // A consumer would fetch this offset forever.
 			note("hangs")
 			next++
 		}
@@ -203,7 +209,8 @@ func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from 
 	}
 }
 
-// fetchDamaged fetches committed records of a partition, once its leader is there.
+// fetchDamaged fetches committed records from partition 0 of a topic. It retries while the broker is
+// not yet the leader.
 func fetchDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (got kmsg.FetchResponseTopicPartition, err error) {
 	t.Helper()
 	req := kmsg.NewPtrFetchRequest()
@@ -215,7 +222,7 @@ func fetchDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from
 	req.Topics = []kmsg.FetchRequestTopic{ft}
 	ctx, cancel := context.WithTimeout(t.Context(), answerIn)
 	defer cancel()
-	_ = waitUntil(ctx, "the leader", func() bool { // If none comes, the answer says so.
+	_ = waitUntil(ctx, "the leader", func() bool { // After a timeout, got has the error code.
 		var raw kmsg.Response
 		if raw, err = client.Broker(1).Request(t.Context(), req); err != nil {
 			return true
@@ -226,8 +233,9 @@ func fetchDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from
 	return got, err
 }
 
-// countRecords counts the records at or above from that a consumer is given, and returns the
-// offset that it asks for next.
+// countRecords counts the records that a read_committed consumer gets from a fetch response. It
+// ignores batches that end before the offset from. next is the offset of the consumer's next fetch.
+// bad reports whether a batch has a wrong checksum.
 func countRecords(got kmsg.FetchResponseTopicPartition, from int64) (n int, next int64, bad bool) {
 	const header, overhead = 61, 12
 	next = from
@@ -240,7 +248,7 @@ func countRecords(got kmsg.FetchResponseTopicPartition, from int64) (n int, next
 		producer := int64(big.Uint64(b[43:]))
 		count, control := int(big.Uint32(b[57:])), b[22]&0x20 != 0
 		aborted := slices.ContainsFunc(got.AbortedTransactions, func(a kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
-			// Aborted transactions are of one record here.
+			// In this test, an aborted transaction has exactly one record in each partition.
 			return a.ProducerID == producer && a.FirstOffset == base && count == 1
 		})
 		valid := crc32.Checksum(b[21:size], crc32.MakeTable(crc32.Castagnoli)) == big.Uint32(b[17:])

@@ -8,17 +8,18 @@ import (
 	"testing"
 )
 
-// readBack is what a broker makes of one or more topics.
+// readBack describes how much of one or more topics a broker could serve after the damage.
 type readBack struct {
 	started bool
 	topics  int
-	total   int // How many records there were.
+	total   int // The number of records before the damage.
 	records int
-	kept    int      // Topics whose new record outlived kill -9.
-	notes   []string // What a consumer had to be helped over.
+	kept    int      // The number of topics whose new record survived kill -9.
+	notes   []string // Problems that would have blocked a client.
 }
 
-// damageOutcome is what a broker makes of a directory, by topic.
+// damageOutcome is the result of starting a broker on a damaged data directory, with details for each
+// topic.
 type damageOutcome struct {
 	started bool
 	topics  map[string]readBack
@@ -57,7 +58,7 @@ func (s readBack) String() string {
 	return strings.Join(append([]string{text}, s.notes...), "; ")
 }
 
-// damageTable gathers what each broker made of each harm.
+// damageTable collects the result of each broker for each file and each kind of damage.
 type damageTable struct{ rows []damageRow }
 
 type damageRow struct {
@@ -85,7 +86,8 @@ func (d *damageTable) write(t *testing.T) {
 	}
 }
 
-// String returns a Markdown table. Harms of one file with the same results share a row.
+// String formats the results as a Markdown table. Kinds of damage share a row if they have the same
+// results for the same file.
 func (d *damageTable) String() string {
 	type result struct{ file, stop, ours, apache string }
 	var order []result
@@ -108,7 +110,8 @@ func (d *damageTable) String() string {
 	return b.String()
 }
 
-// judge fails the test for what is lost outside of the damage, or that Apache Kafka keeps.
+// judge fails the test if Moldau loses data outside the damaged bytes. If the table has results of
+// Apache Kafka, it also fails the test if Moldau does worse than Apache Kafka.
 func (d *damageTable) judge(t *testing.T) {
 	t.Helper()
 	for _, r := range d.rows {
@@ -117,10 +120,10 @@ func (d *damageTable) judge(t *testing.T) {
 		apache, compared := r.seen["Apache"]
 		switch {
 		case compared && (apache.started && !ours.started || min(apache.records, apache.total) > ours.records || apache.kept > ours.kept),
-			compared && apache.records == apache.total && apache.started && ours.records > ours.total: // Only ours shows aborted records.
+			compared && apache.records == apache.total && apache.started && ours.records > ours.total: // Moldau returns aborted records, but Apache Kafka does not.
 			t.Errorf("%s: %v; Apache Kafka: %v", name, ours, apache)
 		case r.file == "meta.properties":
-			// It cannot be made anew: Apache Kafka is the measure.
+			// A broker cannot rebuild this file, so only the comparison with Apache Kafka applies.
 		case !ours.started || ours.kept < ours.topics || ours.records < ours.total-mayLose(r.file, r.harm) || ours.topics == 0:
 			t.Errorf("%s: %v", name, ours)
 		}

@@ -24,7 +24,8 @@ var (
 	damageReport = flag.String("damage.report", "", "the file to which TestDamagedFiles writes its table")
 )
 
-// The ways in which a file is harmed. Nil deletes it.
+// harmNames lists the kinds of damage. The map below has the function that causes each kind; a nil
+// function means that the file is deleted.
 var harmNames = []string{"shortened", "emptied", "longer", "bits flipped", "garbage", "deleted"}
 
 var harms = map[string]func(b []byte) []byte{
@@ -41,39 +42,40 @@ var harms = map[string]func(b []byte) []byte{
 	"deleted": nil,
 }
 
-// partitionFiles are the files of one partition. Each harm of each has a topic of its own, so
-// that one start shows them all.
+// partitionFiles lists the files of a partition that the test damages. Each combination of file and
+// kind of damage has its own topic, so that one broker start tests all combinations.
 var partitionFiles = []string{
 	"newest .log", "older .log", "newest .index", "older .index", "older .timeindex", "older .txnindex",
 	"newest .snapshot", "leader-epoch-checkpoint", "partition.metadata",
 }
 
-// directoryFiles are the files that concern the whole broker. Each harm of each has a start of
-// its own.
+// directoryFiles lists the files that affect the whole broker. Each combination of file and kind of
+// damage needs its own broker start.
 var directoryFiles = []string{
 	"*-offset-checkpoint", "meta.properties", ".kafka_cleanshutdown", ".moldau_manifest",
 	"__cluster_metadata-0/*.log", "__cluster_metadata-0/*.checkpoint", "__cluster_metadata-0/quorum-state",
 }
 
-// Every topic has three segments of damageBatches batches.
+// Every test topic has three segments. Each segment has damageBatches batches of committed records.
 const (
 	damageBatches = 10
-	damageRecords = 5 // Of a batch.
+	damageRecords = 5 // Records per batch.
 	damageTotal   = 3 * damageBatches * damageRecords
 )
 
-// coordinatorTopics are the logs of the coordinators. Each harm has a partition of its own, and
-// in it the state of coordinatorKeys groups or transactional ids.
+// coordinatorTopics lists the internal topics of the group and transaction coordinators. Each kind of
+// damage uses its own partition of these topics. That partition holds the state of coordinatorKeys
+// groups or transactional ids.
 var coordinatorTopics = []string{"__consumer_offsets", "__transaction_state"}
 
 const coordinatorKeys = 5
 
-// coordinatorKey returns a group or transactional id whose coordinator is the partition of a
-// harm.
+// coordinatorKey returns the nth group id or transactional id for a kind of damage. The id hashes to
+// the coordinator partition that gets this kind of damage.
 func coordinatorKey(harm string, n int) string {
 	for i := 0; ; i++ {
 		key := fmt.Sprintf("key-%d-%d", n, i)
-		var hash int32 // As Java's String.hashCode.
+		var hash int32 // Computed like Java's String.hashCode.
 		for _, c := range key {
 			hash = 31*hash + c
 		}
@@ -83,7 +85,8 @@ func coordinatorKey(harm string, n int) string {
 	}
 }
 
-// mayLose returns how many records of a partition may be lost to a harm.
+// mayLose returns how many records a partition may lose if the given file suffers the given kind of
+// damage.
 func mayLose(file, harm string) int {
 	if slices.Contains(coordinatorTopics, file) {
 		return map[string]int{"longer": 0, "shortened": 1, "bits flipped": 1}[harm] + map[string]int{"emptied": coordinatorKeys, "garbage": coordinatorKeys, "deleted": coordinatorKeys}[harm]
@@ -100,9 +103,10 @@ func mayLose(file, harm string) int {
 	return damageBatches * damageRecords
 }
 
-// TestDamagedFiles harms files of a stopped broker, starts it, and counts what can be read.
-// Records outside of the harmed bytes must be there, and a new one must outlive kill -9. With
-// -damage.apache no harm may do more than it does to Apache Kafka.
+// TestDamagedFiles checks that a broker recovers from damaged files. It damages the files of a
+// stopped broker, starts the broker, and counts the readable records. All records outside the damaged
+// bytes must be readable, and a new record must survive kill -9. With -damage.apache, Moldau must not
+// lose more than Apache Kafka does.
 func TestDamagedFiles(t *testing.T) {
 	brokers := []damageBroker{{t: t, name: "Moldau"}}
 	if *damageApache {
@@ -127,15 +131,17 @@ func chosenFiles(files []string) []string {
 	return slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *damageFiles) })
 }
 
-// damageSweep starts one kind of broker on harmed copies of a directory and fills the table.
+// damageSweep starts a broker on damaged copies of the data directory base, and adds the results to a
+// table.
 type damageSweep struct {
 	damageBroker
 	base, stop string
 	table      *damageTable
 }
 
-// partitions applies each harm to each file, every pair in a partition of its own. One start
-// shows them all. If that start fails, the files and then the harms are tried one by one.
+// partitions applies each kind of damage to each of the files. Every combination uses its own
+// partition, so one broker start tests them all. If that start fails, the method tries each file
+// separately, and then each kind of damage.
 func (s damageSweep) partitions(files, harms []string) {
 	if len(files) == 0 {
 		return
@@ -171,8 +177,8 @@ func (s damageSweep) partitions(files, harms []string) {
 	}
 }
 
-// directory harms the files that concern the whole broker, one harm for each start. Six topics
-// stand for all.
+// directory damages the files that affect the whole broker. It starts the broker once for each
+// combination of file and kind of damage. It reads only a sample of six topics.
 func (s damageSweep) directory(files []string) {
 	var topics []string
 	for _, harm := range harmNames {
@@ -194,13 +200,13 @@ func (s damageSweep) directory(files []string) {
 	}
 }
 
-// damageTopic names the topic whose file is harmed.
+// damageTopic returns the name of the topic in which the given file gets the given kind of damage.
 func damageTopic(file, harm string) string {
 	return strings.NewReplacer(" ", "_").Replace("d_" + file + "_" + harm)
 }
 
-// makeDamageBase fills a data directory and stops its broker. One start lies in between, so
-// that there are checkpoints after kill -9, too.
+// makeDamageBase fills the data directory dir and then ends its broker in the way that stop names. It
+// restarts the broker once while filling, so that checkpoint files exist even after kill -9.
 func makeDamageBase(t *testing.T, dir, stop string) {
 	t.Helper()
 	m := &MoldauBroker{bin: brokerBinaryPath(t), dir: dir}
@@ -261,7 +267,8 @@ func makeDamageBase(t *testing.T, dir, stop string) {
 	}
 }
 
-// fillCoordinators commits an offset for each group and a transaction for each transactional id.
+// fillCoordinators commits an offset for each test group, and gets a producer id for each
+// transactional id.
 func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
 	t.Helper()
 	var offsets kadm.Offsets
@@ -282,8 +289,8 @@ func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
 	}
 }
 
-// lookCoordinators counts the groups and transactional ids that a broker still knows, for the
-// harms that wanted names.
+// lookCoordinators counts the groups and transactional ids that a broker still knows, and stores the
+// counts in found. It skips a kind of damage if wanted has no coordinator entry for it.
 func lookCoordinators(t *testing.T, client *kgo.Client, topic string, wanted []string, found map[string]readBack) {
 	t.Helper()
 	adm := kadm.NewClient(client)
@@ -322,7 +329,8 @@ func damageClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// copyDir copies a directory with the times of its files.
+// copyDir copies a directory to a temporary place and returns the path of the copy. It preserves the
+// modification times.
 func copyDir(t *testing.T, from string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
@@ -332,8 +340,8 @@ func copyDir(t *testing.T, from string) string {
 	return to
 }
 
-// harmFile harms one file below dir; false if there is none. "newest" and "older" choose among
-// the segments.
+// harmFile damages a file below dir, and reports whether such a file exists. In file, the prefix
+// "newest" or "older" selects the segment.
 func harmFile(t *testing.T, dir, file, harm string) bool {
 	t.Helper()
 	which, pattern, ok := strings.Cut(file, " ")
@@ -352,7 +360,7 @@ func harmFile(t *testing.T, dir, file, harm string) bool {
 	switch {
 	case which == "older":
 		found = found[len(found)/3:][:1]
-	case pattern != "*-offset-checkpoint": // These are harmed together.
+	case pattern != "*-offset-checkpoint": // All offset checkpoint files are damaged together.
 		found = found[len(found)-1:]
 	}
 	for _, path := range found {

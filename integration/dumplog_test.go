@@ -10,8 +10,9 @@ import (
 
 const golden = "../logstore/testdata/kafka-4.2"
 
-// TestDumpLogJudges shows that the judge passes what Apache Kafka wrote, and sees
-// damage: a batch with a flipped byte, a torn tail, an index of nonsense.
+// TestDumpLogJudges tests the check that other tests run with kafka-dump-log. The check must accept
+// intact files that Apache Kafka wrote. It must report a batch with a flipped byte, an incomplete
+// last batch and a corrupt index.
 func TestDumpLogJudges(t *testing.T) {
 	if found := runDumpLogTool(t, filepath.Join(golden, "clean")); len(found) > 0 {
 		t.Errorf("complaints about a clean directory: %q", found)
@@ -19,8 +20,8 @@ func TestDumpLogJudges(t *testing.T) {
 
 	for partition, want := range map[string]string{
 		"idempotent-0": "isvalid: false",           // A flipped byte.
-		"epochs-0":     "invalid bytes at the end", // A torn tail.
-		"codecs-0":     "Exception",                // An index of nonsense.
+		"epochs-0":     "invalid bytes at the end", // An incomplete last batch.
+		"codecs-0":     "Exception",                // A corrupt index.
 	} {
 		dir := t.TempDir()
 		if err := os.CopyFS(filepath.Join(dir, partition), os.DirFS(filepath.Join(golden, "torn", partition))); err != nil {
@@ -33,7 +34,8 @@ func TestDumpLogJudges(t *testing.T) {
 	}
 }
 
-// TestDumpComplaints covers what a run over files can show.
+// TestDumpComplaints checks that parseDumpLogProblems recognizes each kind of problem in the output
+// of kafka-dump-log.
 func TestDumpComplaints(t *testing.T) {
 	const fine = "Dumping a/0.log\nLog starting offset: 0\nbaseOffset: 0 lastOffset: 3 isvalid: true\n"
 	for name, tc := range map[string]struct {

@@ -18,15 +18,15 @@ const (
 	clusterID = "4L6g3nShT-eMCtK--X86sw"
 )
 
-// TestEnvironment is what the module integration/containers does with the image, as
-// far as it goes without an engine: the variables of each image's dialect, and what the
-// start scripts of harnesses call, make the binary serve, print the line that is waited
-// for, and keep its data across kill -9.
+// TestEnvironment checks that the binary starts with the environment variables and start commands of
+// each supported Kafka image. The broker must serve clients, print the log line that test harnesses
+// wait for, and keep its data across kill -9. The test needs no container engine;
+// integration/containers tests the same with the real image.
 func TestEnvironment(t *testing.T) {
 	for name, tc := range map[string]struct {
 		env    func(port string) []string
-		file   string                       // What the harness mounts or writes, with PORT and DIR.
-		before func(file string) [][]string // Commands in front of the server.
+		file   string                       // The content of the config file. PORT and DIR are placeholders.
+		before func(file string) [][]string // Commands that run before the broker starts.
 		serve  func(file string) []string
 		prints string
 	}{
@@ -129,7 +129,7 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// call runs the binary to its end, into the same log.
+// call runs the broker binary with args and waits until it exits. The output goes to the log of m.
 func (m *MoldauBroker) call(t *testing.T, args []string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), m.bin, args...)
@@ -140,7 +140,7 @@ func (m *MoldauBroker) call(t *testing.T, args []string) {
 	}
 }
 
-// waitForLine waits until the log has a text that many times.
+// waitForLine waits until the broker's log contains text exactly the given number of times.
 func (m *MoldauBroker) waitForLine(t *testing.T, text string, times int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
@@ -158,7 +158,8 @@ func (m *MoldauBroker) waitForLine(t *testing.T, text string, times int) {
 	}
 }
 
-// numbers writes the numbers [from, to) and reads all from 0 on.
+// numbers produces the numbers in [from, to). It then checks that the topic has all numbers in [0,
+// to), in order.
 func numbers(t *testing.T, addr string, from, to int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)

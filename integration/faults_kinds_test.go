@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
 
-// faultKinds has the faults of TestFaults. Each gets the indexes of all nodes in a drawn order,
-// and returns when its cause is removed.
+// faultKinds has the faults of TestFaults, by name. Each function gets the indexes of all nodes in
+// random order. It injects the fault, and returns after it has removed the fault again.
 var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"kill":      func(r *faultRun, nodes []int) { r.kill(nodes[:1]) },
 	"kill-two":  func(r *faultRun, nodes []int) { r.kill(nodes[:2]) },
@@ -37,13 +37,14 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 		testbed.DropPackets(r.t, a, b, brokerPort, controllerPort)
 		testbed.DropPackets(r.t, a, c, brokerPort, controllerPort)
 	}),
-	// The reverse: the node sends heartbeats, but its followers cannot fetch.
+	// The other nodes' requests to one node are lost. That node sends heartbeats, but its followers
+	// cannot fetch.
 	"one-way-in": partitionBy(func(r *faultRun, a, b, c testbed.VirtualHost) {
 		testbed.DropPackets(r.t, b, a, brokerPort, controllerPort)
 		testbed.DropPackets(r.t, c, a, brokerPort, controllerPort)
 	}),
-	// A node carries out requests, its responses to clients are lost, and then it is killed. So
-	// producers send replicated batches again, to the next leader.
+	// A node executes requests, but its responses to clients are lost. Then the node is killed. So
+	// producers resend batches that are already replicated, and the next leader receives duplicates.
 	"lost-responses": func(r *faultRun, nodes []int) {
 		testbed.DropPackets(r.t, r.hosts[nodes[0]], testbed.Router)
 		r.waitUpTo(*clusterSession)
@@ -52,11 +53,13 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	},
 }
 
-// hold lets a fault last for a time that may be shorter or longer than a broker's session.
+// hold keeps a fault active for a random time, which may be shorter or longer than the broker session
+// timeout.
 func (r *faultRun) hold() { r.waitUpTo(4 * *clusterSession) }
 
-// holdWithout is hold for nodes that cannot work. If a whole cluster has lost only one node, then
-// every second fault lasts until all clients have made progress without that node.
+// holdWithout keeps a fault active that makes the given nodes unavailable. Normally it waits for a
+// random time. If a healthy cluster has lost only one node, then in half of the cases it instead
+// waits until all clients have made progress without that node.
 func (r *faultRun) holdWithout(nodes []int) {
 	if r.whole && len(nodes) == 1 && r.random.IntN(2) == 0 {
 		r.load.progress()
@@ -87,7 +90,8 @@ func (r *faultRun) pause(nodes []int) {
 	}
 }
 
-// restartInTurn stops and starts each node as an operator does: only while the cluster is whole.
+// restartInTurn does a rolling restart. Like an operator, it stops a node only when all replicas are
+// in sync.
 func (r *faultRun) restartInTurn(nodes []int) {
 	for _, i := range nodes {
 		r.settle()
@@ -98,8 +102,8 @@ func (r *faultRun) restartInTurn(nodes []int) {
 	}
 }
 
-// fillDisk fills the disk of a node for a while. The node is restarted only if it has ended or
-// its log asks for a restart. Otherwise it must recover by itself.
+// fillDisk fills the disk of node i for a while. It restarts the node only if the node has exited or
+// its log asks for a restart. Otherwise the node must recover by itself.
 func (r *faultRun) fillDisk(i int) {
 	n := r.nodes[i]
 	logged := len(n.LogOutput())
@@ -122,7 +126,8 @@ func (r *faultRun) fillDisk(i int) {
 	}
 }
 
-// partitionBy returns a fault of the network, which begins with drop.
+// partitionBy returns a network fault. The fault calls drop to block traffic, waits for a random
+// time, and restores the network.
 func partitionBy(drop func(r *faultRun, a, b, c testbed.VirtualHost)) func(*faultRun, []int) {
 	return func(r *faultRun, nodes []int) {
 		drop(r, r.hosts[nodes[0]], r.hosts[nodes[1]], r.hosts[nodes[2]])

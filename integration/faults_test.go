@@ -35,9 +35,10 @@ const (
 	controllerPort = 9093
 )
 
-// TestFaults runs the clients of TestHistory against three nodes that suffer drawn faults. The
-// history must have no anomaly, and the cluster must become whole again, with equal replicas.
-// The seed determines the faults, but not how they interleave with the clients.
+// TestFaults checks that a cluster of three nodes stays correct under random faults. It runs the
+// clients of TestHistory. Their recorded operations must show no anomaly. At the end, all replicas
+// must be in sync and have equal logs. The seed determines the faults, but not how they interleave
+// with the clients.
 func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
 		t.Skip("SKIP live faults: they take minutes; run make faults")
@@ -72,7 +73,8 @@ func chosenFaults(t *testing.T) []string {
 	return chosen
 }
 
-// faultRun is a cluster on a testbed, and its clients. Only the test's goroutine uses it.
+// faultRun is one run of TestFaults: a cluster on virtual hosts, and its clients. Only the test's
+// goroutine uses it.
 type faultRun struct {
 	*cluster
 	t      *testing.T
@@ -85,7 +87,7 @@ type faultRun struct {
 
 func newFaultRun(t *testing.T) *faultRun {
 	r := &faultRun{t: t, random: rand.New(rand.NewPCG(*faultsSeed, 0))}
-	// A round of all clients writes less than 8 KiB to each node.
+	// When every client does one operation, each node writes less than 8 KiB in total.
 	diskBytes := 32<<20 + int64(*faultsTime / *faultsInterval)*8<<10
 	var addrs, controllers []string
 	for id := 1; id <= 3; id++ {
@@ -130,8 +132,8 @@ func newFaultRun(t *testing.T) *faultRun {
 	return r
 }
 
-// drawFaults causes faults for the time of -faults and counts them by kind. It draws without
-// replacement, so that a short run has many kinds.
+// drawFaults injects random faults for the duration that -faults sets, and returns their counts by
+// kind. It uses every kind once before it repeats one, so that a short run covers many kinds.
 func (r *faultRun) drawFaults(kinds []string) map[string]int {
 	drawn := map[string]int{}
 	r.settle()
@@ -167,7 +169,7 @@ func (r *faultRun) settle() {
 	r.whole = true
 }
 
-// await fails the test unless ok becomes true in time.
+// await waits until ok returns true. It fails the test after healIn.
 func (r *faultRun) await(what string, ok func() bool) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), healIn)
@@ -177,7 +179,7 @@ func (r *faultRun) await(what string, ok func() bool) {
 	}
 }
 
-// waitUpTo lets a drawn time pass.
+// waitUpTo sleeps for a random time below limit.
 func (r *faultRun) waitUpTo(limit time.Duration) {
 	<-time.After(time.Duration(r.random.Int64N(int64(limit))))
 }
@@ -188,7 +190,7 @@ func (r *faultRun) logf(format string, args ...any) {
 	r.t.Log(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// alarms are the words of log lines that none of the faults excuses.
+// alarms matches the log lines that a node must never write, even during a fault.
 var alarms = regexp.MustCompile(`BUG:|panic|fatal error|committed records were cut off`)
 
 // checkNodes fails the test if a node has ended by itself.
@@ -200,7 +202,8 @@ func (r *faultRun) checkNodes() {
 	}
 }
 
-// checkLogsForAlarms fails the test if a node has logged an alarm.
+// checkLogsForAlarms fails the test if a node has logged a bug, a panic, a fatal error or the
+// truncation of committed records.
 func (c *cluster) checkLogsForAlarms(t *testing.T) {
 	for i, n := range c.nodes {
 		for line := range strings.Lines(n.LogOutput()) {
@@ -212,8 +215,9 @@ func (c *cluster) checkLogsForAlarms(t *testing.T) {
 	}
 }
 
-// keepIfFailed adds the data directories and the history to the nodes' logs in dir. If the test
-// has passed, it removes dir.
+// keepIfFailed keeps the evidence of a failed test. It copies the data directories and the recorded
+// client operations to dir, which already holds the nodes' log output. If the test has passed, it
+// removes dir.
 func (r *faultRun) keepIfFailed(dir string) {
 	var err error
 	for _, n := range r.nodes {

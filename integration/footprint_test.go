@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// anonymous returns the anonymous resident memory of a process in bytes: what it
-// holds itself, without the pages of files that it maps.
+// anonymous returns the anonymous resident memory (RssAnon) of a process in bytes. This excludes the
+// pages of memory-mapped files.
 func anonymous(t *testing.T, pid int) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -38,15 +38,15 @@ func anonymous(t *testing.T, pid int) int64 {
 	return 0
 }
 
-// request frames an ApiVersions request, the first thing that every client sends.
+// request returns an encoded ApiVersions request, which is the first request of every client.
 func request() []byte {
 	body := kmsg.NewRequestFormatter(kmsg.FormatterClientID("footprint")).
 		AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "footprint", ClientSoftwareVersion: "1"}, 1)
 	return body
 }
 
-// TestConnections opens 5,000 connections, each of which has made a request and
-// waits: together they may cost 64 MiB, and the broker still answers others.
+// TestConnections checks that 5,000 idle connections use at most 64 MiB in total, and that the broker
+// still answers another client. Each connection sends one request before it becomes idle.
 func TestConnections(t *testing.T) {
 	ours(t)
 	if runtime.GOOS != "linux" {
@@ -86,8 +86,8 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// TestHangUpsLeaveNothing is case O09: a thousand clients that hang up in the middle of
-// a request leave no file open.
+// TestHangUpsLeaveNothing checks that the broker leaks no file descriptor when 1,000 clients
+// disconnect in the middle of a request. This is case O09 in docs/reports/0004-cases.md.
 func TestHangUpsLeaveNothing(t *testing.T) {
 	ours(t)
 	if runtime.GOOS != "linux" {
@@ -126,7 +126,7 @@ func TestHangUpsLeaveNothing(t *testing.T) {
 	}
 }
 
-// readFrame reads one answer into buf and returns its size.
+// readFrame reads one response into buf and returns its size.
 func readFrame(c net.Conn, buf []byte) (int, error) {
 	if _, err := io.ReadFull(c, buf[:4]); err != nil {
 		return 0, err
@@ -138,8 +138,8 @@ func readFrame(c net.Conn, buf []byte) (int, error) {
 	return io.ReadFull(c, buf[:size])
 }
 
-// BenchmarkProduce sends records of 1 KiB by one franz-go producer with acks=all
-// over loopback, as fast as it goes: client and broker share the machine.
+// BenchmarkProduce measures the throughput of one franz-go producer that sends 1 KiB records with
+// acks=all over loopback. The client and the broker share the machine.
 func BenchmarkProduce(b *testing.B) {
 	m := NewMoldauBroker(b)
 	m.Start(b)

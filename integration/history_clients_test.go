@@ -19,8 +19,8 @@ import (
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
-// historyRun is what the clients of TestHistory or TestFaults share. A client that has an error
-// is closed, and its work goes on with a new one, as an application's would.
+// historyRun runs the clients of TestHistory or TestFaults and records their operations. After an
+// error, it closes the client and continues with a new one, as an application would.
 type historyRun struct {
 	historyConfig
 	t         *testing.T
@@ -30,18 +30,20 @@ type historyRun struct {
 	processes atomic.Int64
 	values    atomic.Int64
 
-	// operations outlives the clients' loops, so that each operation is seen to its end.
+	// operations is the context of single operations. It outlives the contexts of the client loops,
+	// so that an operation can finish after its loop was stopped.
 	operations context.Context
-	// succeeded maps each of activities to the beginning of its last committed operation.
+	// succeeded maps each activity name to the start time of its last committed operation.
 	succeeded sync.Map
 }
 
-// activities names the kinds of work that a healthy cluster keeps going.
+// activities returns the names of the activities that must make progress in a healthy cluster: the
+// producers, and the output topic of each group.
 func (r *historyRun) activities() []string {
 	return append([]string{"plain", "writer-0", "writer-1", "writer-2"}, r.topics()[1:]...)
 }
 
-// add records an operation of one of activities.
+// add records op in the history. If op was committed, it also counts as progress of the activity.
 func (r *historyRun) add(activity string, op history.ClientOperation) {
 	r.history.AddOperation(op)
 	if op.Outcome == history.Committed {
@@ -49,7 +51,7 @@ func (r *historyRun) add(activity string, op history.ClientOperation) {
 	}
 }
 
-// progress waits until each of activities has committed an operation that began after the call.
+// progress waits until every activity has committed an operation that began after this call.
 func (r *historyRun) progress() {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 2*healIn)
@@ -66,15 +68,15 @@ func (r *historyRun) progress() {
 	}
 }
 
-// now is a time of the history.
+// now returns the time since the start of the run.
 func (r *historyRun) now() time.Duration { return time.Since(r.began) }
 
-// random returns a source of numbers of its own for a client.
+// random returns a separate random number generator for client n of the given kind.
 func (r *historyRun) random(kind, n int) *rand.Rand {
 	return rand.New(rand.NewPCG(r.seed, uint64(kind*100+n+1)))
 }
 
-// options are what every client of the run has, and more.
+// options returns the options that all clients of the run share, followed by more.
 func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
 	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(r.addrs...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -83,14 +85,14 @@ func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
 	}, r.common, more)
 }
 
-// nextProcess returns the number of a new client as a process.
+// nextProcess returns a new number that identifies a client in the history.
 func (r *historyRun) nextProcess() int { return int(r.processes.Add(1)) }
 
-// clients gives work one new client after the other, until the run is over.
+// clients calls work with a new client, closes the client, and repeats this until ctx ends.
 func (r *historyRun) clients(ctx context.Context, work func(cl *kgo.Client, process int), opts ...kgo.Opt) {
 	for ctx.Err() == nil {
 		cl, err := kgo.NewClient(r.options(opts...)...)
-		if err != nil { // Its options are wrong, and the next one's would be.
+		if err != nil { // The options are invalid, so a retry would fail too.
 			r.t.Error(err)
 			return
 		}
@@ -102,7 +104,7 @@ func (r *historyRun) clients(ctx context.Context, work func(cl *kgo.Client, proc
 	}
 }
 
-// pause waits between two operations; false: the run is over.
+// pause sleeps between two operations. It returns false if ctx ends first.
 func (r *historyRun) pause(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
@@ -112,7 +114,7 @@ func (r *historyRun) pause(ctx context.Context) bool {
 	}
 }
 
-// records draws what one transaction sends.
+// records returns count records with unique values, for random partitions of the input topic.
 func (r *historyRun) records(random *rand.Rand, count int) []*kgo.Record {
 	var list []*kgo.Record
 	for range count {
@@ -123,8 +125,7 @@ func (r *historyRun) records(random *rand.Rand, count int) []*kgo.Record {
 	return list
 }
 
-// sent is what a client was told of records that it sent: no offset where it got an
-// error.
+// sent converts produce results to history records. A record that failed gets the offset -1.
 func sent(results kgo.ProduceResults) []history.Record {
 	var list []history.Record
 	for _, res := range results {
@@ -132,7 +133,7 @@ func sent(results kgo.ProduceResults) []history.Record {
 			Partition: partitionOf(res.Record.Topic, res.Record.Partition), Offset: -1, Value: string(res.Record.Value),
 		}
 		for _, h := range res.Record.Headers {
-			record.Of = string(h.Value) // The only one: see derive.
+			record.Of = string(h.Value) // The only header holds the value of the input record.
 		}
 		if res.Err == nil {
 			record.Offset = res.Record.Offset
@@ -142,17 +143,20 @@ func sent(results kgo.ProduceResults) []history.Record {
 	return list
 }
 
-// polled is what a client received.
+// polled converts fetched records to history records.
 func polled(fetches kgo.Fetches) []history.Record {
 	var list []history.Record
 	fetches.EachRecord(func(rec *kgo.Record) { list = append(list, received(rec)) })
 	return list
 }
 
-// lostPosition reports whether a broker did not have the position of a consumer, which must then
-// be replaced. That fails the test, with one exception in a cluster. A leader that is cut off lacks
-// the records of its successor and answers OFFSET_OUT_OF_RANGE. If the consumer reset its position
-// then, it would process records twice through no fault of the broker.
+// lostPosition reports whether a fetch failed because the consumer's offset is out of range or the
+// log was truncated. The caller must then replace the consumer.
+//
+// Such an error fails the test, except for OFFSET_OUT_OF_RANGE in a cluster. An isolated former
+// leader correctly returns that error, because it lacks the records of the new leader. The consumers
+// do not reset their offsets, because they would then process records twice although the broker is
+// correct.
 func (r *historyRun) lostPosition(fetches kgo.Fetches) (lost bool) {
 	fetches.EachError(func(topic string, p int32, err error) {
 		_, truncated := errors.AsType[*kgo.ErrDataLoss](err)
@@ -172,8 +176,8 @@ func received(rec *kgo.Record) history.Record {
 	return history.Record{Partition: partitionOf(rec.Topic, rec.Partition), Offset: rec.Offset, Value: string(rec.Value)}
 }
 
-// writeTransactions writes transactions of one to eight records, and aborts every
-// fifth.
+// writeTransactions writes transactions of one to eight records until ctx ends. It aborts about one
+// transaction in five.
 func (r *historyRun) writeTransactions(ctx context.Context, n int) {
 	random, id := r.random(0, n), fmt.Sprint("writer-", n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
@@ -189,8 +193,8 @@ func (r *historyRun) writeTransactions(ctx context.Context, n int) {
 	}, kgo.TransactionalID(id), kgo.TransactionTimeout(historyTransactionTimeout))
 }
 
-// transact writes one transaction. After an error the client is of no use any more.
-// It does not end with the run: an operation is seen to its end.
+// transact writes one transaction and stores its result in op. It completes the transaction even if
+// the client's loop is stopped. After an error, the caller must replace the client.
 func (r *historyRun) transact(cl *kgo.Client, op *history.ClientOperation, records []*kgo.Record, commit bool) error {
 	ctx := r.operations
 	if err := cl.BeginTransaction(); err != nil {
@@ -230,7 +234,8 @@ func (r *historyRun) writePlain(ctx context.Context) {
 	}, kgo.ProducerLinger(0))
 }
 
-// read polls committed records of all topics, and begins anew now and then.
+// read polls all topics with read_committed until ctx ends. At random times it starts again with a
+// new client.
 func (r *historyRun) read(ctx context.Context, n int) {
 	random := r.random(2, n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
@@ -246,7 +251,7 @@ func (r *historyRun) read(ctx context.Context, n int) {
 	}, r.reading(r.readFrom, kgo.ReadCommitted())...)
 }
 
-// topics are all of the run.
+// topics returns the input topic, followed by the output topic of each group.
 func (r *historyRun) topics() []string {
 	topics := []string{historyIn}
 	for _, g := range r.groups {
@@ -255,13 +260,14 @@ func (r *historyRun) topics() []string {
 	return topics
 }
 
-// reading has a client read all topics.
+// reading returns the options that make a client consume all topics of the run.
 func (r *historyRun) reading(from kgo.Offset, level kgo.IsolationLevel) []kgo.Opt {
 	return []kgo.Opt{kgo.ConsumeTopics(r.topics()...), kgo.ConsumeStartOffset(from), kgo.FetchIsolationLevel(level)}
 }
 
-// process derives a record from each of the input, in transactions that commit the
-// group's offsets, aborts every tenth, and leaves and comes back now and then.
+// process runs member n of group g until ctx ends. The member writes one output record for each input
+// record, in transactions that also commit the group's offsets. It aborts about one transaction in
+// ten. At random times it leaves the group and joins again.
 func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 	random := r.random(3, n)
 	var moved atomic.Bool
@@ -275,7 +281,7 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 	)
 	for ctx.Err() == nil {
 		session, err := kgo.NewGroupTransactSession(append(opts, g.options...)...)
-		if err != nil { // Its options are wrong, and the next one's would be.
+		if err != nil { // The options are invalid, so a retry would fail too.
 			r.t.Error(err)
 			return
 		}
@@ -287,8 +293,9 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 	}
 }
 
-// processAs is process with one session, till it fails or leaves. Moved says that the
-// group has given it other partitions since it last looked.
+// processAs processes input records in one session, until an error occurs, ctx ends or the member
+// randomly leaves. moved is true if the consumer's positions may have been reset since its previous
+// operation, by a rebalance or an abort.
 func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSession, process int, out string,
 	random *rand.Rand, moved *atomic.Bool,
 ) {
@@ -309,13 +316,13 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 			return
 		}
 		if op.Outcome != history.Committed {
-			moved.Store(true) // Back to what is committed.
+			moved.Store(true) // The session rewinds to the committed offsets.
 		}
 	}
 }
 
-// derive writes what was derived from an operation's records, and ends the
-// transaction.
+// derive writes one record to the topic out for each record that op polled, in one transaction. It
+// then commits or aborts the transaction and stores the result in op.
 func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.ClientOperation, out string, commit bool) error {
 	ctx := r.operations
 	if err := session.Begin(); err != nil {
@@ -341,20 +348,20 @@ func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Clien
 	return err
 }
 
-// finalReader reads all topics, from the beginning on.
+// finalReader reads all topics from the beginning, to get their final contents.
 type finalReader struct {
 	*historyRun
 	cl   *kgo.Client
 	adm  *kadm.Client
 	seen map[history.Partition][]history.Record
-	next map[history.Partition]int64 // The offset behind what was read, markers included.
+	next map[history.Partition]int64 // The offset after the last record or marker that was read.
 
 	withMarkers map[history.Partition][]history.Record
 }
 
 func (r *historyRun) finalReader(level kgo.IsolationLevel) *finalReader {
 	r.t.Helper()
-	// A marker is the last that there is of a transaction.
+	// Keep the transaction markers, because a marker can be the last record of a partition.
 	cl, err := kgo.NewClient(r.options(append(r.reading(kgo.NewOffset().AtStart(), level), kgo.KeepControlRecords())...)...)
 	if err != nil {
 		r.t.Fatal(err)
@@ -366,8 +373,9 @@ func (r *historyRun) finalReader(level kgo.IsolationLevel) *finalReader {
 	}
 }
 
-// readAll reads until done holds and there is nothing more, an open transaction
-// included. Two minutes are more than any of it takes.
+// readAll reads until it has reached the high watermark of every partition and done returns true. So
+// a read_committed reader also waits for open transactions. After two minutes, which is far more than
+// normal, it fails the test.
 func (f *finalReader) readAll(done func() bool) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
@@ -383,7 +391,7 @@ func (f *finalReader) readAll(done func() bool) {
 		stop()
 		fetches.EachRecord(f.take)
 		fetches.EachError(func(topic string, p int32, err error) {
-			if !errors.Is(err, context.DeadlineExceeded) { // Nothing came within the second.
+			if !errors.Is(err, context.DeadlineExceeded) { // A timeout only means that no record arrived.
 				f.t.Logf("the final reader, %s: %v", partitionOf(topic, p), err)
 			}
 		})
@@ -402,7 +410,7 @@ func (f *finalReader) take(rec *kgo.Record) {
 	f.withMarkers[p] = append(f.withMarkers[p], record)
 }
 
-// atEnd reports that every partition was read to its high watermark.
+// atEnd reports whether every partition was read up to its high watermark.
 func (f *finalReader) atEnd(ctx context.Context) bool {
 	high, err := f.adm.ListEndOffsets(ctx, f.topics()...)
 	if err != nil || high.Error() != nil {
@@ -417,7 +425,8 @@ func (f *finalReader) atEnd(ctx context.Context) bool {
 	return behind == 0
 }
 
-// processed reports that every group has derived as many records as there are.
+// processed reports whether every group has written at least as many output records as there are
+// input records.
 func (f *finalReader) processed() bool {
 	count := func(topic string) (n int) {
 		for _, p := range partitionsOf(topic) {
@@ -433,7 +442,8 @@ func (f *finalReader) processed() bool {
 	return true
 }
 
-// explain logs what the broker says of those that hold the others up.
+// explain logs the groups, their offsets and the open transactions, to help find out why the clients
+// make no progress.
 func (f *finalReader) explain() {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()

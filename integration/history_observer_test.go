@@ -15,8 +15,8 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// observe asks again and again for the ends of all partitions and the committed offsets of all
-// groups. It ignores errors, because brokers are often away.
+// observe repeatedly records the end offsets of the input partitions and the committed offsets of all
+// groups, until ctx ends. It ignores errors, because brokers are often down.
 func (r *historyRun) observe(ctx context.Context) {
 	r.clients(ctx, func(cl *kgo.Client, _ int) {
 		for r.pause(ctx) {
@@ -31,7 +31,7 @@ func (r *historyRun) observe(ctx context.Context) {
 }
 
 func (r *historyRun) observeEnds(ctx context.Context, adm *kadm.Client) {
-	stable, err := adm.ListCommittedOffsets(ctx, historyIn) // First: it may not be above what comes later.
+	stable, err := adm.ListCommittedOffsets(ctx, historyIn) // Read first, so that it cannot exceed the high watermark.
 	if err != nil {
 		return
 	}
@@ -46,8 +46,9 @@ func (r *historyRun) observeEnds(ctx context.Context, adm *kadm.Client) {
 	})
 }
 
-// observeCommits records the offsets of a group with the epoch of its coordinator. The response
-// does not have that epoch, so the coordinator's metadata is read before and after it.
+// observeCommits records the committed offsets of a group together with the leader epoch of its
+// coordinator. The OffsetFetch response does not have that epoch. So the method reads the
+// coordinator's metadata before and after the request, and drops the sample if it changed.
 func (r *historyRun) observeCommits(ctx context.Context, cl *kgo.Client, group string) {
 	at, ok := coordinatorOf(ctx, cl, group)
 	if !ok {

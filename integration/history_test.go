@@ -23,23 +23,25 @@ var (
 const (
 	historyPartitions = 3
 
-	// A transaction that a client left open is aborted after this, so that it does
-	// not hold up those who read committed records for long.
+	// The broker aborts a transaction that is open for this long. The timeout is short, so that an
+	// abandoned transaction does not block read_committed consumers for long.
 	historyTransactionTimeout = 5 * time.Second
 )
 
-// historySettings let the brokers notice soon that a client has gone.
+// historySettings are broker arguments that make the brokers notice a dead client quickly.
 var historySettings = []string{
 	"--set", "group.initial.rebalance.delay.ms=0", "--set", "group.min.session.timeout.ms=1000",
 	"--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
 	"--set", "group.consumer.heartbeat.interval.ms=1000", "--set", "group.consumer.min.heartbeat.interval.ms=500",
 }
 
-// TestHistory lets clients write and abort transactions, poll, and process exactly
-// once with groups of both protocols, while the broker is killed or stopped every
-// few seconds, and looks in what they saw for anything that no correct broker shows.
-// Records go one way, from the writers over the groups to the readers: precommitted-read
-// and G1c but for real time, which need a way back, cannot come up.
+// TestHistory checks that clients observe nothing that a correct broker could not show, while the
+// broker is killed or stopped every few seconds. The clients commit and abort transactions, poll, and
+// process records exactly once in groups of both protocols. The test records all their operations
+// (the history) and searches them for anomalies.
+//
+// Records flow only one way: from the producers through the groups to the readers. So the test cannot
+// find the anomalies "precommitted-read" and "G1c", which need a cycle. It can find "G1c-realtime".
 func TestHistory(t *testing.T) {
 	m := NewMoldauBroker(t, historySettings...)
 	m.Start(t)
@@ -47,15 +49,15 @@ func TestHistory(t *testing.T) {
 	r := newHistoryRun(t, historyConfig{
 		addrs: []string{m.Addr()}, seed: *historySeed,
 		interval: 10 * time.Millisecond, maxPoll: 30, readFrom: kgo.NewOffset().AtStart(),
-		// A member whose leaving a restarted broker has not on its disk expires after
-		// this, which must happen between two restarts: till then its group waits for it.
+		// If a restart loses the fact that a member left, the group waits until that member's session
+		// expires. The timeout is short, so that this happens before the next restart.
 		session: 2 * time.Second,
 	})
 	r.during(func() { t.Logf("%d restarts", restartAgainAndAgain(t, m)) })
 	t.Logf("%+v", r.check())
 }
 
-// historyConfig says how the clients of a run work.
+// historyConfig configures the clients of a historyRun.
 type historyConfig struct {
 	addrs    []string // All brokers. Each gets a replica of every partition.
 	seed     uint64
@@ -66,7 +68,7 @@ type historyConfig struct {
 	common   []kgo.Opt     // More options for all clients.
 }
 
-// newHistoryRun creates the topics of a run.
+// newHistoryRun creates the topics and returns a run whose clients are not started yet.
 func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
 	t.Helper()
 	r := &historyRun{historyConfig: cfg, t: t, began: time.Now(), groups: []historyGroup{
@@ -86,8 +88,8 @@ func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
 	return r
 }
 
-// during lets the clients work while faults runs. Then it waits until the groups have processed
-// all records, and reads the logs.
+// during runs the clients until the function faults returns. Then it waits until the groups have
+// processed all records, and adds the final contents of the topics to the history.
 func (r *historyRun) during(faults func()) {
 	var abandon context.CancelFunc
 	r.operations, abandon = context.WithCancel(r.t.Context())
@@ -126,15 +128,16 @@ func (r *historyRun) during(faults func()) {
 	r.history.Final, r.history.Logs = final.seen, logs.withMarkers
 }
 
-// historyCounts says how much a run has done.
+// historyCounts counts the operations, records and anomalies of a historyRun.
 type historyCounts struct {
 	committed, aborted, unknown int // Transactions and plain sends.
 	acknowledged, polled        int // Records.
-	marks, commits              int // Observations.
+	marks, commits              int // Samples of watermarks and of committed offsets.
 	anomalies                   int
 }
 
-// check fails the test if the history has an anomaly, or lacks a kind of operation.
+// check fails the test if the recorded operations show an anomaly, or if an expected kind of
+// operation never happened.
 func (r *historyRun) check() historyCounts {
 	t := r.t
 	counts := historyCounts{marks: len(r.history.Marks), commits: len(r.history.Commits)}
@@ -172,7 +175,7 @@ func (r *historyRun) check() historyCounts {
 
 const historyIn = "in"
 
-// partitionsOf names the partitions of a topic of the history.
+// partitionsOf returns the names that the history uses for the partitions of a topic.
 func partitionsOf(topic string) []history.Partition {
 	var list []history.Partition
 	for p := range int32(historyPartitions) {
@@ -185,8 +188,8 @@ func partitionOf(topic string, p int32) history.Partition {
 	return history.Partition(fmt.Sprintf("%s-%d", topic, p))
 }
 
-// restartAgainAndAgain kills or stops the broker every few seconds for -history,
-// and returns how often.
+// restartAgainAndAgain kills or stops the broker every few seconds and starts it again, for the
+// duration that -history sets. It returns the number of restarts.
 func restartAgainAndAgain(t *testing.T, m *MoldauBroker) (restarts int) {
 	random := rand.New(rand.NewPCG(*historySeed, 0))
 	end := time.After(*historyTime)

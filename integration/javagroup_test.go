@@ -13,19 +13,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// memberPattern is RE2's syntax, which Java's own does not know: the broker has to
-// match it, and against whole names.
+// memberPattern is the regular expression that the members subscribe to. It uses RE2 syntax that Java
+// does not support, so only the broker can evaluate it. It must match whole topic names.
 const memberPattern = `orders-(?P<region>[a-z]{2})`
 
 const (
 	memberGroup      = "regions"
-	memberPartitions = 3 // Of each topic.
+	memberPartitions = 3 // Partitions per topic.
 )
 
-// TestJavaPatternGroupAcrossKill: three members of a KIP-848 group read what a
-// regular expression matches. The broker is killed twice, a topic that matches is
-// made meanwhile, one member leaves and another joins. Since a member commits what
-// it has taken before it takes more, and none is killed, each record is taken once.
+// TestJavaPatternGroupAcrossKill checks that a KIP-848 group with a regex subscription consumes each
+// record exactly once. The group has three Java members. The test kills the broker twice, creates
+// another matching topic, and replaces one member. Duplicates are not allowed, because a member
+// commits before it polls again and no member is killed.
 func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
@@ -37,7 +37,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	}
 	for _, topic := range []string{"orders-eur", "orders-e1", "old-orders-eu"} {
 		g.produce(topic, 30)
-		delete(g.want, topic) // It does not match.
+		delete(g.want, topic) // The topic does not match the pattern.
 	}
 	members := []*member{g.join(), g.join(), g.join()}
 	g.waitUntil("each member to own two partitions", func() bool { return owns(members) == "2 2 2" })
@@ -69,8 +69,8 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.check(adm)
 }
 
-// TestJavaPatternRefused: what Java would take for a regular expression and RE2 does
-// not is refused by the broker, and the client told so.
+// TestJavaPatternRefused checks that the broker rejects a regular expression that is valid in Java
+// but not in RE2, and that the Java client reports the error.
 func TestJavaPatternRefused(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
@@ -83,7 +83,7 @@ func TestJavaPatternRefused(t *testing.T) {
 	}
 }
 
-// taken is a record as a member took it.
+// taken is a record that a group member has consumed.
 type taken struct {
 	topic     string
 	partition int32
@@ -91,23 +91,24 @@ type taken struct {
 	value     string
 }
 
-// patternGroup is the group under test and what it should read.
+// patternGroup is a consumer group with a regex subscription. It tracks the records that the group
+// should consume and those that it has consumed.
 type patternGroup struct {
 	t    *testing.T
 	addr string
 	want map[string][]string // By topic, the values in the order produced.
 
 	mu    sync.Mutex
-	taken map[taken]int // How often.
+	taken map[taken]int // How often each record was consumed.
 	bad   []string
 }
 
-// member is one member as a process.
+// member is a Java process that is a member of the consumer group.
 type member struct {
 	program *javaProcess
 	mu      struct {
 		sync.Mutex
-		partitions string // How many it owns.
+		partitions string // The number of partitions that the member owns.
 		refused    bool
 	}
 }
@@ -121,7 +122,7 @@ func (g *patternGroup) joinBy(pattern string) *member {
 	return m
 }
 
-// line takes a line of a member's output.
+// line parses one line of a member's output and records what it reports.
 func (g *patternGroup) line(m *member, line string) {
 	what, rest, _ := strings.Cut(line, "\t")
 	switch what {
@@ -152,7 +153,7 @@ func (m *member) refused() bool {
 	return m.mu.refused
 }
 
-// owns is how many partitions each member owns.
+// owns returns the number of partitions that each member owns, for example "2 2 2".
 func owns(members []*member) string {
 	var all []string
 	for _, m := range members {
@@ -163,7 +164,7 @@ func owns(members []*member) string {
 	return strings.Join(all, " ")
 }
 
-// count is how many records were taken, each counted once.
+// count returns the number of distinct records that the members have consumed.
 func (g *patternGroup) count() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -179,7 +180,7 @@ func (g *patternGroup) waitUntil(what string, ok func() bool) {
 	}
 }
 
-// produce adds n values to a topic, over its partitions in turn.
+// produce writes n records to a topic, round-robin over its partitions.
 func (g *patternGroup) produce(topic string, n int) {
 	g.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(g.addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -199,8 +200,8 @@ func (g *patternGroup) produce(topic string, n int) {
 	}
 }
 
-// check compares what was taken with what was produced, and what is committed with
-// the ends of the partitions.
+// check checks that the group consumed every produced record exactly once, and that its committed
+// offsets equal the end offsets.
 func (g *patternGroup) check(adm *kadm.Client) {
 	g.t.Helper()
 	for _, line := range g.bad {

@@ -19,7 +19,8 @@ func skipWithoutJavaShareFlag(t *testing.T) {
 	}
 }
 
-// TestShareTools requires that Apache's tools for share groups succeed and print the same on both brokers.
+// TestShareTools checks that Apache Kafka's tools for share groups succeed, and that they print the
+// same output for Moldau as for Apache Kafka.
 func TestShareTools(t *testing.T) {
 	skipWithoutJavaShareFlag(t)
 	const file = "testdata/share.session"
@@ -33,8 +34,9 @@ func TestShareTools(t *testing.T) {
 	}
 }
 
-// TestShareConsumerOfJava uses every type of acknowledgement in both acquire modes, before and after
-// a kill of the broker. The consumers keep running, and no finished record may return.
+// TestShareConsumerOfJava checks every acknowledgement type of the Java share consumer in both
+// acquire modes, before and after a kill of the broker. The consumers keep running during the kill.
+// An accepted or rejected record must not be delivered again.
 func TestShareConsumerOfJava(t *testing.T) {
 	skipWithoutJavaShareFlag(t)
 	requireJava(t)

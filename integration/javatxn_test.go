@@ -14,15 +14,14 @@ import (
 
 const (
 	writers            = 2
-	writerTransactions = 300 // Of each writer; every fifth is aborted.
-	writerRecords      = 12  // Of each transaction.
+	writerTransactions = 300 // Transactions per writer; every fifth is aborted.
+	writerRecords      = 12  // Records per transaction.
 	writerPartitions   = 4
 )
 
-// TestJavaTransactionsAcrossKill: Apache's transactional producers write while the
-// broker is killed and started three times, and Apache's consumer reads committed
-// records all the while. It sees every committed record once and in the producer's
-// order, and no other.
+// TestJavaTransactionsAcrossKill checks that a read_committed Java consumer gets every committed
+// record once and in order, and no other record. Transactional Java producers write while the broker
+// is killed and restarted three times.
 func TestJavaTransactionsAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
@@ -63,7 +62,8 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 		t.Errorf("%d committed records, want %d", got, want)
 	}
 
-	// What was aborted is there for who reads all, or the above has shown nothing.
+	// A read_uncommitted consumer must get the aborted records. Otherwise the checks above would not
+	// prove that the broker filters them.
 	var uncommitted valuesByPartition
 	startJavaProcess(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeStdinAndWait(t)
 	if got, least := uncommitted.len(), writers*writerTransactions*writerRecords; got < least {
@@ -75,7 +75,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 
 func writerID(w int) string { return fmt.Sprint("writer-", w) }
 
-// committedValues is what a writer commits to a partition, in order.
+// committedValues returns the values that writer w commits to a partition, in order.
 func committedValues(w int, partition int32) (values []string) {
 	for i := range writerTransactions {
 		for k := int(partition); i%5 != 4 && k < writerRecords; k += writerPartitions {
@@ -85,7 +85,7 @@ func committedValues(w int, partition int32) (values []string) {
 	return values
 }
 
-// compareLists fails where two lists first differ.
+// compareLists fails the test if got and want differ, and shows the first difference.
 func compareLists(t *testing.T, what string, got, want []string) {
 	t.Helper()
 	if slices.Equal(got, want) {
@@ -99,7 +99,8 @@ func compareLists(t *testing.T, what string, got, want []string) {
 		got[at:min(at+5, len(got))], want[at:min(at+5, len(want))])
 }
 
-// valuesByPartition holds the records that a Reader told of. Any goroutine may use it.
+// valuesByPartition collects the records that the Java program Reader prints. It is safe for
+// concurrent use.
 type valuesByPartition struct {
 	mu struct {
 		sync.Mutex
@@ -114,8 +115,8 @@ type record struct {
 	key, value string
 }
 
-// add takes a line of a Reader. One that is none, or not behind the line before it,
-// is kept as a bad one.
+// add parses one output line of the Java program Reader. It stores the line as a bad line if the line
+// is malformed, or if its offset is not above the previous offset of the partition.
 func (v *valuesByPartition) add(line string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -138,14 +139,14 @@ func (v *valuesByPartition) add(line string) {
 	v.mu.count++
 }
 
-// len is how many records came, the bad lines among them.
+// len returns the number of lines received, including bad lines.
 func (v *valuesByPartition) len() int {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.mu.count + len(v.mu.bad)
 }
 
-// of lists the values of a partition that begin with prefix, in the log's order.
+// of returns the values in a partition that begin with prefix, in offset order.
 func (v *valuesByPartition) of(partition int32, prefix string) (values []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -157,8 +158,8 @@ func (v *valuesByPartition) of(partition int32, prefix string) (values []string)
 	return values
 }
 
-// byKey lists the values of each key, in the order of their partition, and the bad
-// lines.
+// byKey returns the values of each key in offset order. It also returns the malformed and
+// out-of-order lines.
 func (v *valuesByPartition) byKey() (values map[string][]string, bad []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -22,17 +22,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// toolSessions are files of command lines for Kafka's tools, which the tests of
-// package kafkatools play too.
+// toolSessions is the directory of the session files. A session file is a list of command lines for
+// Kafka's tools. The tests of package kafkatools use the same files.
 const toolSessions = "../cmd/moldau/internal/kafkatools/testdata/"
 
 var sessionNames = flag.String("sessions", "*", "which sessions of command lines TestKafkaTools plays, a pattern")
 
-// TestKafkaTools plays the sessions twice, by Apache's tools and by the binary
-// under their names, each on a fresh broker of the same kind and configuration, and
-// compares line by line: standard output, exit code, and the first line of standard
-// error. What follows that line are Java's stack traces and the texts of help,
-// which are not ours.
+// TestKafkaTools checks that Moldau's versions of Kafka's command-line tools behave like the
+// originals. It runs the session files once with each set of tools, each time on a new broker of the
+// same kind and configuration. For each command it compares standard output, the exit code and the
+// first line of standard error. It ignores the rest of standard error, which holds Java stack traces
+// and help texts.
 func TestKafkaTools(t *testing.T) {
 	java := newJavaTools(t)
 	files, err := filepath.Glob(toolSessions + *sessionNames + ".session")
@@ -64,8 +64,8 @@ func TestKafkaTools(t *testing.T) {
 	}
 }
 
-// playSessions plays the files one after the other on one broker and returns the
-// outcome of each line.
+// playSessions starts b, runs the commands of the session files in order, and stops b. It returns the
+// normalized result of each command, by file.
 func playSessions(t *testing.T, b Broker, files []string, run func(*testing.T, call) (stdout, stderr string, code int)) map[string][]string {
 	t.Helper()
 	b.Start(t)
@@ -83,7 +83,8 @@ func playSessions(t *testing.T, b Broker, files []string, run func(*testing.T, c
 	return outcomes
 }
 
-// toolLinks makes a folder with the binary under the names of the tools.
+// toolLinks returns a new directory with one symbolic link to the moldau binary for each Kafka tool
+// name.
 func toolLinks(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -105,19 +106,20 @@ func toolLinks(t *testing.T) string {
 	return dir
 }
 
-// toolLine is one command line of a session.
+// toolLine is one command line of a session file.
 type toolLine struct {
 	text string
-	// Marks at the end of the line, after " ## ": "any order" compares the lines of
-	// the output as a set, where Apache's order is that of a hash map; "own stderr"
-	// leaves standard error out, where what it says is random.
+	// These fields come from annotations after " ## " at the end of the line. "any order" ignores the
+	// order of the output lines; it is for tools that print in hash map order. "own stderr" ignores
+	// standard error; it is for tools whose error text is random.
 	anyOrder, ownStderr bool
-	// gone is a topic whose end is waited for after the line ("gone NAME"): a broker of
-	// Apache's answers when the controller knows of it, and goes on listing it for a
-	// moment.
+	// gone comes from the annotation "gone NAME". After the command, the test waits until this topic
+	// is no longer listed. Apache Kafka answers as soon as the controller has deleted a topic, but
+	// the broker still lists the topic for a moment.
 	gone string
-	// set is a setting that is waited for likewise ("set KIND NAME KEY VALUE"): KIND
-	// is topic or broker, "-" the name of all brokers and the value of what is not set.
+	// set comes from the annotation "set KIND NAME KEY VALUE". After the command, the test waits
+	// until the config KEY has this value. KIND is topic or broker. The NAME "-" means the default
+	// for all brokers, and the VALUE "-" means that the config is not set.
 	set []string
 }
 
@@ -144,7 +146,8 @@ func sessionLines(t *testing.T, file string) []toolLine {
 	return lines
 }
 
-// sessionDir makes the folder that a session calls $DIR, and the files in it.
+// sessionDir creates the directory that session files refer to as $DIR, with the input files that
+// they need.
 func sessionDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -166,7 +169,7 @@ func sessionDir(t *testing.T) string {
 	return dir
 }
 
-// call is one run of a tool: what goes in, and where.
+// call is one invocation of a tool, with its arguments, standard input and working directory.
 type call struct {
 	tool  string // Without .sh.
 	args  []string
@@ -174,8 +177,9 @@ type call struct {
 	dir   string
 }
 
-// parse reads the line as a shell would: words, of which those in single quotes stay
-// whole, variables ($B is the broker), and in front of a pipe printf with its escapes.
+// parse splits the command line as a simple shell would. Text in single quotes stays one word.
+// Variables are expanded; $B is the broker's address. A printf command before a pipe becomes standard
+// input, with its escapes expanded.
 func (l toolLine) parse(addr, dir string) call {
 	c := call{dir: dir}
 	text := l.text
@@ -199,7 +203,8 @@ func (l toolLine) parse(addr, dir string) call {
 	return c
 }
 
-// outcome is what is compared of a call.
+// outcome returns the text that the test compares for a command: the normalized standard output, the
+// exit code and the first line of standard error.
 func (l toolLine) outcome(c call, addr, stdout, stderr string, code int) string {
 	clean := func(s string) string { return normalizeTool(s, addr, c.dir) }
 	out := strings.Split(clean(stdout), "\n")
@@ -213,7 +218,8 @@ func (l toolLine) outcome(c call, addr, stdout, stderr string, code int) string 
 	return fmt.Sprintf("%s\nexit %d\nstderr %s", strings.Join(out, "\n"), code, first)
 }
 
-// settle waits for what the line has begun.
+// settle waits until the broker shows the topic deletion or config change that the line's annotation
+// names. It returns at once if there is no such annotation.
 func (l toolLine) settle(t *testing.T, b Broker) {
 	t.Helper()
 	if l.gone == "" && l.set == nil {
@@ -233,7 +239,8 @@ func (l toolLine) settle(t *testing.T, b Broker) {
 	}
 }
 
-// isSet says whether the broker answers with a setting.
+// isSet reports whether the dynamic config key of a topic or broker has the given value. The name "-"
+// means the default for all brokers, and the value "-" means not set.
 func isSet(ctx context.Context, adm *kadm.Client, kind, name, key, value string) bool {
 	var found kadm.ResourceConfigs
 	var err error
@@ -264,7 +271,7 @@ func isSet(ctx context.Context, adm *kadm.Client, kind, name, key, value string)
 	return now == value
 }
 
-// runOurs runs the binary under the tool's name.
+// runOurs runs Moldau's version of a tool, through its symbolic link in the directory bin.
 func runOurs(t *testing.T, bin string, c call) (stdout, stderr string, code int) {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(bin, c.tool+".sh"), c.args...)
@@ -281,7 +288,7 @@ func runOurs(t *testing.T, bin string, c call) (stdout, stderr string, code int)
 	return out.String(), errs.String(), code
 }
 
-// javaTools is a JVM that runs Apache's tools one after the other.
+// javaTools is a JVM that runs Apache Kafka's command-line tools, one at a time.
 type javaTools struct {
 	in      io.Writer
 	answers *bufio.Scanner
@@ -364,21 +371,24 @@ func (j *javaTools) run(t *testing.T, c call) (stdout, stderr string, code int) 
 
 var (
 	toolTime = regexp.MustCompile(`\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\]`)
-	// Apache's console consumer recommends a protocol that ours does not have.
+	// Apache Kafka's console consumer recommends a protocol that Moldau's console consumer does not
+	// support.
 	toolAdvice = regexp.MustCompile(`The consumer rebalance protocol \(KIP-848\) is production-ready.*\n`)
-	// How long the metadata log is, and when who has read it.
+	// These patterns match the offsets, epochs and fetch times of the metadata quorum, which vary
+	// between runs.
 	toolQuorum     = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch): +|(?m:^1) +\t\S+\t)\d+ *`)
 	toolAgo        = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *`)
 	toolController = regexp.MustCompile(`CONTROLLER://127.0.0.1:\d+`)
-	toolPort       = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`) // In a column of its own.
+	toolPort       = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`) // A port in a separate table column.
 	toolClass      = regexp.MustCompile(`libs/\*" ([\w.]+) "\$@"`)
 	toolAdmin      = regexp.MustCompile(`(admin|adminclient)-\d+`)
-	// Which features a new cluster has is the broker's business.
+	// The features of a new cluster depend on the broker, not on the tool.
 	toolFeatures = regexp.MustCompile(`records=\[.*\], metadataVersionLevel`)
 	toolID       = regexp.MustCompile(`\b[A-Za-z0-9_-]{22}\b`)
 )
 
-// normalizeTool replaces what differs from run to run.
+// normalizeTool replaces the parts of a tool's output that vary between runs, such as times, ports
+// and ids.
 func normalizeTool(s, addr, dir string) string {
 	s = toolAdvice.ReplaceAllString(s, "")
 	s = toolQuorum.ReplaceAllString(s, "${1}N")
@@ -387,7 +397,7 @@ func normalizeTool(s, addr, dir string) string {
 	s = toolPort.ReplaceAllString(s, "${1}PORT ")
 	s = strings.ReplaceAll(s, addr, "HOST:PORT")
 	s = strings.ReplaceAll(s, dir, "DIR")
-	s = toolAdmin.ReplaceAllString(s, "$1-N") // Counted by the JVM.
+	s = toolAdmin.ReplaceAllString(s, "$1-N") // The JVM numbers its admin clients.
 	s = toolFeatures.ReplaceAllString(s, "records=[], metadataVersionLevel")
 	s = toolTime.ReplaceAllString(s, "[TIME]")
 	var out strings.Builder
@@ -395,7 +405,7 @@ func normalizeTool(s, addr, dir string) string {
 	for _, at := range toolID.FindAllStringIndex(s, -1) {
 		out.WriteString(s[last:at[0]])
 		last = at[1]
-		if strings.HasPrefix(s[last:], "(") { // A request's name of that length.
+		if strings.HasPrefix(s[last:], "(") { // This is a request name that is as long as an id.
 			out.WriteString(s[at[0]:last])
 		} else {
 			out.WriteString("ID")
@@ -404,7 +414,7 @@ func normalizeTool(s, addr, dir string) string {
 	return out.String() + s[last:]
 }
 
-// differing are the lines that two outcomes do not have in common.
+// differing formats the lines in which Apache Kafka's output a and Moldau's output b differ.
 func differing(a, b string) string {
 	var out strings.Builder
 	x, y := strings.Split(a, "\n"), strings.Split(b, "\n")

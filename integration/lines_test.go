@@ -9,12 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// TestLines sends a text of -lines lines into a broker by every producer, into one
-// partition and into twelve, kills the broker in the middle of each, and reads every
-// topic by every consumer; groups live through another kill. Out of one partition
-// the text must come byte for byte, out of twelve as the same set of lines. No
-// acknowledged line is lost and none is there twice. In the end Apache's
-// kafka-dump-log finds nothing wrong with any file.
+// TestLines checks that every producer client and every consumer client transfers a text without loss
+// or duplicates. The flag -lines sets the length of the text.
+//
+// Each producer writes the text to a topic with one partition and to a topic with twelve, and the
+// broker is killed during each write. Every consumer then reads each topic. For group consumers, the
+// broker is also killed during some reads. One partition must return exactly the same text, and
+// twelve partitions the same set of lines. Finally, Apache Kafka's kafka-dump-log must find no error
+// in any file.
 func TestLines(t *testing.T) {
 	b := newBroker(t)
 	b.Start(t)
@@ -27,7 +29,7 @@ func TestLines(t *testing.T) {
 				produceAcrossKill(t, b, adm, p, topic, partitions)
 				for _, c := range consumers {
 					t.Run("out by "+c.name, func(t *testing.T) {
-						// One restart per kind of group and layout is enough.
+						// One kill for each group consumer and partition count is enough.
 						kill := c.group && p.name == "franz-go"
 						consumeAll(t, b, c, topic, partitions == 1, kill)
 					})
@@ -37,8 +39,8 @@ func TestLines(t *testing.T) {
 	}
 	b.Kill(t)
 	if *against != "apache" {
-		// Apache Kafka preallocates its indexes, and kafka-dump-log takes the zeros at
-		// the front of one without entries for an entry.
+		// Skip this for Apache Kafka, which preallocates its index files. After a kill,
+		// kafka-dump-log mistakes the zeros at the start of an empty index for an entry.
 		t.Run("dump-log after kill", func(t *testing.T) { verifyWithDumpLogTool(t, b.Dir()) })
 	}
 	b.Start(t)
@@ -46,12 +48,12 @@ func TestLines(t *testing.T) {
 	t.Run("dump-log after stop", func(t *testing.T) { verifyWithDumpLogTool(t, b.Dir()) })
 }
 
-// patience is how long one client may take over the text.
+// patience returns the time limit for one client to produce or consume the whole text.
 func patience() time.Duration { return 3*time.Minute + time.Duration(*lines)*100*time.Microsecond }
 
-// produceAcrossKill feeds the text to a producer. The broker is killed after a
-// third of it is there, while the second third is on its way, and the producer gets
-// the rest when the broker is back.
+// produceAcrossKill writes the test text with the producer p. It kills the broker when a third of the
+// text is stored and the second third is being sent. The producer gets the last third after the
+// broker has restarted.
 func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClient, topic string, partitions int32) {
 	t.Helper()
 	run := p.start(t, b.Addr(), topic)
@@ -93,8 +95,8 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClien
 	}
 }
 
-// consumeAll reads a topic by one consumer; with kill, the broker is killed and
-// started again after a third.
+// consumeAll reads a topic with the consumer c and checks that the whole text arrives. If kill is
+// true, it kills and restarts the broker after a third of the text.
 func consumeAll(t *testing.T, b Broker, c consumerClient, topic string, ordered, kill bool) {
 	t.Helper()
 	run := c.start(t, b.Addr(), topic)

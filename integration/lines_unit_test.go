@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// TestText holds the text to what its readers rely on: distinct, non-empty lines
-// of UTF-8 without a carriage return.
+// TestText checks that testLineGenerator generates distinct, non-empty lines of UTF-8 without
+// carriage returns. The consumers of TestLines rely on this.
 func TestText(t *testing.T) {
 	const n = 3000
 	all, err := io.ReadAll(&testLineGenerator{n: n})
@@ -31,14 +31,14 @@ func TestText(t *testing.T) {
 	}
 }
 
-// TestTally holds the judge itself to account: each way in which a broker could be
-// wrong is seen.
+// TestTally tests the checker that TestLines uses. The checker must detect lines that are reordered,
+// duplicated, lost, changed or invented.
 func TestTally(t *testing.T) {
 	line := func(n int) string { return string(appendTestRecordValue(nil, n)) }
 	for name, tc := range map[string]struct {
 		ordered bool
 		lines   []string
-		want    string // A piece of the error; empty: none.
+		want    string // A part of the expected error, or empty for no error.
 	}{
 		"all, in order":           {true, []string{line(0), line(1), line(2)}, ""},
 		"all, in disorder":        {false, []string{line(2), line(0), line(1)}, ""},

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestServerProperties runs a broker by a settings file as users of Kafka have it:
-// two listeners that each tell their own address, a node id and a rack, defaults
-// for topics, and keys that mean nothing here.
+// TestServerProperties checks that the broker obeys a typical server.properties file of Kafka. The
+// file has two listeners that each advertise their own address, a node id, a rack, topic defaults,
+// and keys that Moldau does not use.
 func TestServerProperties(t *testing.T) {
 	ours(t)
 	inside, outside, ops := findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)
@@ -76,7 +76,8 @@ no.such.key=1
 	}
 }
 
-// notCreated produces to a topic that is not there on a broker that creates none.
+// notCreated checks that producing to an unknown topic fails and does not create the topic. The
+// broker must have auto.create.topics.enable=false.
 func notCreated(t *testing.T, addr string, adm *kadm.Client) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1))
@@ -92,7 +93,8 @@ func notCreated(t *testing.T, addr string, adm *kadm.Client) {
 	}
 }
 
-// adminListener asks for what operators ask for.
+// adminListener checks that the admin listener at addr serves the health, metrics and pprof
+// endpoints.
 func adminListener(t *testing.T, addr string) {
 	t.Helper()
 	for path, want := range map[string]string{

@@ -39,7 +39,7 @@ func newBroker(t *testing.T) Broker {
 	}
 }
 
-// admin returns an admin client that ends with the test.
+// admin returns an admin client that is closed when the test ends.
 func admin(t *testing.T, addr string, opts ...kgo.Opt) *kadm.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append(slices.Clip(opts), kgo.SeedBrokers(addr))...)
@@ -50,8 +50,8 @@ func admin(t *testing.T, addr string, opts ...kgo.Opt) *kadm.Client {
 	return kadm.NewClient(client)
 }
 
-// createTopic creates a topic on a single broker, with segments small enough that
-// even the short text fills several.
+// createTopic creates a topic with one replica. Its segments have only 1 MiB, so that even a short
+// test fills several.
 func createTopic(t *testing.T, adm *kadm.Client, topic string, partitions int32) {
 	t.Helper()
 	size := "1048576"
@@ -60,7 +60,7 @@ func createTopic(t *testing.T, adm *kadm.Client, topic string, partitions int32)
 	}
 }
 
-// records returns how many records a topic holds.
+// records returns the number of records in a topic, as the sum of its end offsets.
 func records(ctx context.Context, adm *kadm.Client, topic string) (int64, error) {
 	ends, err := adm.ListEndOffsets(ctx, topic)
 	if err != nil {

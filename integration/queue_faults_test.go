@@ -16,8 +16,9 @@ var (
 	queueNodes      = flag.Int("queue-faults.nodes", 3, "the number of nodes of TestQueueFaults: 1 or 3")
 )
 
-// TestQueueFaults runs a share group while nodes are killed, stopped and paused, and while leaders
-// move. Afterwards the queue must become empty, and its history must have no anomaly.
+// TestQueueFaults checks that a share group stays correct while nodes are killed, stopped and paused,
+// and while leaders move. Afterwards the group must have no lag, and the recorded deliveries must
+// show no anomaly.
 func TestQueueFaults(t *testing.T) {
 	if *queueFaultsTime == 0 {
 		t.Skip("SKIP faults of queues: they take minutes; run make queue-faults")
@@ -26,7 +27,7 @@ func TestQueueFaults(t *testing.T) {
 	load := startQueueLoad(t, c)
 	load.progress(t)
 	random := rand.New(rand.NewPCG(*faultsSeed, 0))
-	// Clients could not find a single node on a new port.
+	// Leave out the port change, because clients could not find a one-node cluster on a new port.
 	kinds := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool { return d.name == "new port" })
 	faults := 0
 	for end := time.Now().Add(*queueFaultsTime); time.Now().Before(end); faults++ {
@@ -71,7 +72,8 @@ func startQueueCluster(t *testing.T, nodes int) *cluster {
 	return c
 }
 
-// moveLeadersRandomly draws a leader for each partition. This also moves the coordinators.
+// moveLeadersRandomly moves the leadership of each partition to a random replica. This also moves the
+// coordinators.
 func (c *cluster) moveLeadersRandomly(t *testing.T, random *rand.Rand) {
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()

@@ -25,13 +25,14 @@ const (
 	queueDeliveryLimit       = 10
 )
 
-// queueLoad is the producers and members of TestQueueFaults.
+// queueLoad runs the producers and the share group members of TestQueueFaults, and records what they
+// see.
 type queueLoad struct {
 	cluster                    *cluster
 	topicID                    [16]byte
 	began                      time.Time
 	stopProducers, stopMembers func()
-	acknowledgements           [queuePartitions]atomic.Int64 // The number of successful requests.
+	acknowledgements           [queuePartitions]atomic.Int64 // The successful ShareAcknowledge requests of each partition.
 
 	mu struct {
 		sync.Mutex
@@ -55,7 +56,7 @@ func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
 	l.stopProducers = startRepeating(t, queuePartitions, func(_ context.Context, worker int, random *rand.Rand) {
 		l.produceBatch(t.Context(), producer, int32(worker), random)
 	})
-	t.Cleanup(producer.Close) // It ends a write that waits for a broken cluster.
+	t.Cleanup(producer.Close) // Close ends a write that is blocked by a broken cluster.
 	l.stopMembers = startRepeating(t, queuePartitions*queueMembersPerPartition, l.runSession)
 	return l
 }
@@ -68,7 +69,9 @@ func queueClientOptions(c *cluster) []kgo.Opt {
 	}
 }
 
-// configureShareGroup must run before the topic is created. A node that knows the topic then also knows the settings.
+// configureShareGroup sets the lock duration and the delivery limit of a share group, and makes the
+// group start at the earliest offset. Call it before creating the topic, so that a node that knows
+// the topic also knows the settings.
 func configureShareGroup(t *testing.T, client *kgo.Client, group string, lockDuration time.Duration, deliveryLimit int) {
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
@@ -83,7 +86,8 @@ func configureShareGroup(t *testing.T, client *kgo.Client, group string, lockDur
 	}
 }
 
-// startRepeating starts workers that repeat a step with pauses. The result stops them and waits for them.
+// startRepeating starts worker goroutines that call step repeatedly, with a pause between the calls.
+// The returned function stops the workers and waits for them.
 func startRepeating(t *testing.T, workers int, step func(ctx context.Context, worker int, random *rand.Rand)) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -135,7 +139,8 @@ func (l *queueLoad) progress(t *testing.T) {
 	}
 }
 
-// drainAndCheck stops the producers, waits until the broker reports no lag, and checks the history.
+// drainAndCheck stops the producers and waits until the share group has no lag. Then it checks the
+// recorded deliveries for anomalies.
 func (l *queueLoad) drainAndCheck(t *testing.T) {
 	l.stopProducers()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)

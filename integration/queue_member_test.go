@@ -14,8 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
-// queueSession is one share session of a member of TestQueueFaults. It sends the requests itself,
-// because a client library hides their times and results. Its methods report whether the session can go on.
+// queueSession is one share session of a group member in TestQueueFaults. It sends raw requests,
+// because a client library hides their times and results. Its methods that return a bool report
+// whether the session can continue.
 type queueSession struct {
 	history.ShareSession
 	load      *queueLoad
@@ -29,11 +30,12 @@ type queueSession struct {
 func (l *queueLoad) runSession(ctx context.Context, worker int, random *rand.Rand) {
 	client, err := kgo.NewClient(queueClientOptions(l.cluster)...)
 	if err != nil {
-		panic(err) // The producer has the same options.
+		panic(err) // This cannot happen, because the producer was created with the same options.
 	}
 	defer client.Close()
 	s := &queueSession{load: l, random: random, partition: int32(worker % queuePartitions)}
-	// Each session has a new id, so that the late end of an old session cannot release the locks of this one.
+	// Each session has a new member id, so that the late end of an old session cannot release the
+	// locks of the new session.
 	s.Member = fmt.Sprintf("m%d-%x", worker, random.Uint64())
 	if !s.joinAndFindLeader(ctx, client, fmt.Sprint("m", worker)) {
 		return
@@ -104,14 +106,16 @@ func (s *queueSession) fetch(ctx context.Context) bool {
 	return p.ErrorCode == 0
 }
 
-// acknowledge holds the records for a moment, and then acknowledges them with drawn types.
+// acknowledge waits for a moment, and then acknowledges the records with random acknowledgement
+// types.
 func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.RecordDelivery) bool {
 	<-time.After(time.Duration(s.random.Int64N(int64(*faultsInterval))))
 	req := &kmsg.ShareAcknowledgeRequest{GroupID: new(queueGroup), MemberID: &s.Member, ShareSessionEpoch: s.epoch}
 	p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: s.partition}
 	for i := range deliveries {
 		d := &deliveries[i]
-		// Stay far below the delivery limit, because deliveries with a lost response count too.
+		// Always accept a record after its third delivery. This stays far below the delivery limit,
+		// which also counts deliveries whose response was lost.
 		if d.Ack, d.AckSent = history.Accept, s.now(); d.Count <= 3 && s.random.IntN(2) == 0 {
 			d.Ack = history.AcknowledgementType(s.random.IntN(int(history.Renew) + 1))
 		}

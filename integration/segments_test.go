@@ -17,9 +17,9 @@ import (
 
 var segments = flag.Int("segments", 10_000, "how many segments the long log of BenchmarkFetchAmongSegments has")
 
-// BenchmarkFetchAmongSegments fetches one batch at a random offset, over loopback,
-// from a log of ten segments and from one of -segments: finding the segment may not
-// cost what the log is long.
+// BenchmarkFetchAmongSegments measures a fetch of one batch at a random offset, over loopback. It
+// compares a log of ten segments with a long log, whose number of segments is set by -segments. The
+// time to find a segment should not grow linearly with that number.
 func BenchmarkFetchAmongSegments(b *testing.B) {
 	m := NewMoldauBroker(b)
 	m.Start(b)
@@ -43,8 +43,8 @@ func BenchmarkFetchAmongSegments(b *testing.B) {
 	}
 }
 
-// fillSegments writes a log of count segments, each of one record: the record's
-// time is further from the one before than segment.ms allows.
+// fillSegments creates a topic with count segments of one record each. Each record starts a new
+// segment, because the timestamps are more than segment.ms apart.
 func fillSegments(b *testing.B, m *MoldauBroker, topic string, count int) {
 	b.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(m.Addr()), kgo.DefaultProduceTopic(topic),
@@ -60,7 +60,7 @@ func fillSegments(b *testing.B, m *MoldauBroker, topic string, count int) {
 	}
 
 	var failed firstErrorRecorder
-	start, value := time.Now().Add(-24*time.Hour), make([]byte, 400) // Two do not fit one batch.
+	start, value := time.Now().Add(-24*time.Hour), make([]byte, 400) // Two such values do not fit into one batch.
 	for n := range count {
 		r := &kgo.Record{Value: value, Timestamp: start.Add(time.Duration(n) * 10 * time.Millisecond)}
 		client.Produce(b.Context(), r, func(_ *kgo.Record, err error) { failed.add(err) })
@@ -107,7 +107,7 @@ func fetchAt(b *testing.B, client *kgo.Client, topic [16]byte, offset int64) err
 	return nil
 }
 
-// topicID returns the id of a topic, by which Fetch names it.
+// topicID returns the id of a topic. Fetch requests identify topics by id.
 func topicID(b *testing.B, client *kgo.Client, topic string) [16]byte {
 	b.Helper()
 	topics, err := kadm.NewClient(client).ListTopics(b.Context(), topic)

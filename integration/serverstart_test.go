@@ -11,9 +11,10 @@ import (
 	"time"
 )
 
-// TestServerStartAndStop runs a broker as Kafka's scripts do: formatted with an id
-// of one's own, started on a file with an override, found and ended by
-// kafka-server-stop. A node id of its own keeps it from ending anybody else's.
+// TestServerStartAndStop checks that Moldau works under the names of Kafka's scripts. kafka-storage
+// formats a directory with a given cluster id, kafka-server-start starts the broker from a file with
+// an override, and kafka-server-stop finds and stops it. The node id is unusual, so that the test
+// does not stop other brokers on this machine.
 func TestServerStartAndStop(t *testing.T) {
 	const nodeID = 73912
 	bin := toolLinks(t)

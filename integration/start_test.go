@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// ours skips what only our binary promises when another broker is under test.
+// ours skips the test if -against selects a broker other than Moldau.
 func ours(t *testing.T) {
 	t.Helper()
 	if *against != "moldau" {
@@ -24,9 +24,9 @@ func ours(t *testing.T) {
 	}
 }
 
-// TestStartAndStop starts the broker on a directory that is not there yet and stops
-// it: a short log with the lines that wait strategies look for, a quick end with
-// exit code 0, and the marker of a clean shutdown. Then again, on the same directory.
+// TestStartAndStop checks a start and a stop of the broker, first on a new directory and then on the
+// same directory again. The log must be short and have the lines that test harnesses wait for. The
+// broker must stop quickly, exit with code 0 and leave the clean shutdown marker.
 func TestStartAndStop(t *testing.T) {
 	ours(t)
 	b := NewMoldauBroker(t)
@@ -60,8 +60,9 @@ func TestStartAndStop(t *testing.T) {
 	}
 }
 
-// TestRefusals starts the binary where it must not run. It ends with a code that is
-// not 0 and one line that names the thing in its way, and touches nothing.
+// TestRefusals checks that the broker refuses to start if its data directory or port is unusable. It
+// must exit with a non-zero code, name the cause in its last output line, and leave the directory
+// unchanged.
 func TestRefusals(t *testing.T) {
 	ours(t)
 	formatted := func(t *testing.T) string {
@@ -86,8 +87,8 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		// prepare returns the data directory, further arguments, and what the line
-		// must name.
+		// prepare returns the data directory, extra arguments, and a text that the last output line
+		// must contain.
 		prepare func(t *testing.T) (dir string, args []string, names string)
 	}{
 		"a second process on a directory": {func(t *testing.T) (string, []string, string) {
@@ -150,7 +151,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// refuse runs the binary, which must end by itself, and returns what it printed.
+// refuse runs the broker binary and returns its output and exit code. It fails the test if the binary
+// does not exit by itself.
 func refuse(t *testing.T, args []string) (out string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -168,8 +170,8 @@ func refuse(t *testing.T, args []string) (out string, code int) {
 	return string(text), 0
 }
 
-// tree returns the contents of all files below dir, or of dir if it is a file. What
-// a running broker keeps writing to is left out.
+// tree returns the contents of all files below dir, or of dir itself if it is a file, by path. It
+// leaves out the files that a running broker keeps changing.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}

@@ -16,16 +16,15 @@ import (
 const (
 	streamsInput, streamsOutput = "lines", "counts"
 	streamsPartitions           = 4
-	streamsLines                = 3000 // In each of the three parts of the input.
-	streamsWords                = 5    // Of each line.
+	streamsLines                = 3000 // Lines in each of the three parts of the input.
+	streamsWords                = 5    // Words per line.
 	streamsVocabulary           = 200
 )
 
-// TestStreamsExactlyOnceAcrossKill: a word count with Kafka Streams and
-// exactly_once_v2 runs while lines come in. In the middle of the second part the
-// broker is killed, in the middle of the third the application. For each word the
-// output's committed records then are 1, 2, 3 and so on up to how often it came in:
-// nothing was counted twice, nothing is missing, and no count was told twice.
+// TestStreamsExactlyOnceAcrossKill checks that a Kafka Streams word count with exactly_once_v2 counts
+// every word exactly once. The input has three parts. The test kills the broker during the second
+// part, and the application during the third. For each word, the committed output must be exactly 1,
+// 2, 3 and so on, up to the number of its occurrences.
 func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
@@ -70,15 +69,15 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	app = run()
 	counted(3 * wordsOfPart)
 	app.closeStdinAndWait(t)
-	reader.closeStdinAndWait(t) // Whatever comes besides, it sees.
+	reader.closeStdinAndWait(t) // The reader also gets any surplus records before it exits.
 
 	checkCounts(t, &out, want)
 	b.Stop(t)
 	verifyWithDumpLogTool(t, b.Dir())
 }
 
-// produceLines produces a part of the input and adds its words to what is counted
-// independently.
+// produceLines produces one part of the input, as lines of random words. It adds the occurrences of
+// each word to count.
 func produceLines(t *testing.T, addr string, rng *rand.Rand, count map[string]int) {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.DefaultProduceTopic(streamsInput),
@@ -91,7 +90,7 @@ func produceLines(t *testing.T, addr string, rng *rand.Rand, count map[string]in
 	for range streamsLines {
 		words := make([]string, streamsWords)
 		for i := range words {
-			words[i] = "w" + strconv.Itoa(int(float64(streamsVocabulary)*rng.Float64()*rng.Float64())) // Some come often.
+			words[i] = "w" + strconv.Itoa(int(float64(streamsVocabulary)*rng.Float64()*rng.Float64())) // Some words are more frequent than others.
 			count[words[i]]++
 		}
 		rs = append(rs, kgo.StringRecord(strings.Join(words, " ")))
@@ -101,8 +100,7 @@ func produceLines(t *testing.T, addr string, rng *rand.Rand, count map[string]in
 	}
 }
 
-// checkCounts compares the output, word by word, with how often each word was
-// produced.
+// checkCounts checks that the output for each word is exactly 1, 2, 3 and so on, up to want[word].
 func checkCounts(t *testing.T, out *valuesByPartition, want map[string]int) {
 	t.Helper()
 	got, bad := out.byKey()

@@ -18,9 +18,10 @@ var runStreamsGroups = flag.Bool("streams-groups", false, "run the slow test of 
 
 const streamsGroupID = "word-count"
 
-// TestStreamsGroupAcrossKill runs an exactly-once word count, first with the classic protocol and then
-// in two processes of a streams group with standby tasks. It kills the broker and later one of the
-// processes. Every word must still be counted exactly once. Apache's tool inspects the group in between.
+// TestStreamsGroupAcrossKill checks that a Kafka Streams word count with group.protocol=streams
+// counts every word exactly once. The application first runs with the classic protocol, and then as
+// two processes of a streams group with standby tasks. The test kills the broker and later one of the
+// processes. It also inspects the group with Apache Kafka's kafka-streams-groups.
 func TestStreamsGroupAcrossKill(t *testing.T) {
 	if !*runStreamsGroups {
 		t.Skip("make streams-groups runs this test")

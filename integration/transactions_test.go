@@ -15,15 +15,15 @@ import (
 const (
 	txnTopic      = "transactions"
 	txnPartitions = 6
-	txnRecords    = 8 // Of one transaction, over the partitions.
+	txnRecords    = 8 // Records per transaction, spread over the partitions.
 	txnWriters    = 4
 	txnKills      = 5
 )
 
-// TestTransactionsAcrossKill: several producers write transactions while the broker
-// is killed again and again, and end every fifth by aborting. Whoever reads committed
-// records then sees each acknowledged commit once and whole, nothing of an abort, and
-// all or nothing of those whose end nobody knows.
+// TestTransactionsAcrossKill checks that transactions stay atomic while the broker is killed
+// repeatedly. Several producers write transactions and abort every fifth. A read_committed consumer
+// must then get all records of each acknowledged commit exactly once, and no aborted record. If the
+// outcome of a transaction is unknown, it must get all of its records or none.
 func TestTransactionsAcrossKill(t *testing.T) {
 	b := newBroker(t)
 	b.Start(t)
@@ -52,16 +52,16 @@ func TestTransactionsAcrossKill(t *testing.T) {
 	verifyWithDumpLogTool(t, b.Dir())
 }
 
-// outcome is what a writer knows of its transaction.
+// outcome is the result of a transaction, as far as its producer knows it.
 type outcome int8
 
 const (
-	unknown   outcome = iota // Whether it was committed was asked and not answered.
-	committed                // It was.
-	aborted                  // It was not, nor was it ever asked to be.
+	unknown   outcome = iota // The commit was requested but not confirmed.
+	committed                // The commit was confirmed.
+	aborted                  // The producer never requested a commit.
 )
 
-// outcomes holds what became of every transaction, by its name.
+// outcomes records the result of every transaction, by the name of the transaction.
 type outcomes struct {
 	ended atomic.Int64
 	mu    struct {
@@ -83,7 +83,7 @@ func (h *outcomes) note(name string, o outcome) {
 	h.ended.Add(1)
 }
 
-// write writes transactions until stop. After an error it begins anew with the same
+// write writes transactions until stop is set. After an error it creates a new client with the same
 // transactional id, as a restarted application would.
 func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
 	var cl *kgo.Client
@@ -111,8 +111,7 @@ func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
 	}
 }
 
-// transact writes one transaction. An error means that the client is of no use any
-// more.
+// transact writes one transaction. After an error, the caller must replace the client.
 func transact(ctx context.Context, cl *kgo.Client, name string, commit bool) (outcome, error) {
 	if err := cl.BeginTransaction(); err != nil {
 		return aborted, err
@@ -137,8 +136,8 @@ func transact(ctx context.Context, cl *kgo.Client, name string, commit bool) (ou
 	return committed, nil
 }
 
-// readCommitted reads all committed records: how often each record of each
-// transaction is there.
+// readCommitted reads the topic with read_committed. It returns how often it got each record, by
+// transaction name and record number.
 func readCommitted(t *testing.T, addr string) map[string]map[string]int {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.ConsumeTopics(txnTopic),
@@ -149,8 +148,8 @@ func readCommitted(t *testing.T, addr string) map[string]map[string]int {
 	defer cl.Close()
 	seen := make(map[string]map[string]int)
 	for {
-		// The newest transactions may have yet to time out: whoever waits for nothing
-		// for so long has seen all.
+		// The newest transactions may still have to time out. If a poll returns nothing for five
+		// seconds, assume that all records have been read.
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		fs := cl.PollFetches(ctx)
 		done := ctx.Err() != nil
@@ -168,7 +167,8 @@ func readCommitted(t *testing.T, addr string) map[string]map[string]int {
 	}
 }
 
-// check compares what is there with what writers know.
+// check checks that the consumed records in seen match the transaction results that the producers
+// recorded.
 func (h *outcomes) check(t *testing.T, seen map[string]map[string]int) {
 	t.Helper()
 	h.mu.Lock()

@@ -11,7 +11,8 @@ func column(kind string, results ...[]script.Result) ClientResults {
 	return ClientResults{Name: "c", Version: "1", Kind: kind, Results: results}
 }
 
-// TestRed counts what is wrong with the first broker alone.
+// TestRed checks that CountUnexpectedFailures counts a failure on the first broker only if the same
+// script does not also fail on the reference broker.
 func TestRed(t *testing.T) {
 	ok := []script.Result{{Script: "s", OK: true}}
 	failed := []script.Result{{Script: "s", Error: "e"}}
@@ -39,7 +40,8 @@ func TestRed(t *testing.T) {
 	}
 }
 
-// TestMarkdown holds the page to all that is in the report.
+// TestMarkdown checks that the Markdown page shows the brokers, clients, results and notes of the
+// report.
 func TestMarkdown(t *testing.T) {
 	r := ClientTestReport{
 		Brokers: []TestedBroker{{"A", "1", 2}, {"B", "2", 3}},
@@ -61,7 +63,8 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-// TestRead takes lines of results and nothing else.
+// TestRead checks that readScriptResults accepts JSON result lines and empty lines, and rejects other
+// lines.
 func TestRead(t *testing.T) {
 	got, err := readScriptResults(strings.NewReader(`{"script":"s","ok":true,"seconds":1}` + "\n\n" + `{"script":"t","error":"e"}`))
 	if err != nil || len(got) != 2 || !got[0].OK || got[1].Error != "e" {

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// everything are all APIs that actions ask, at the versions that kmsg knows.
+// everything returns all APIs that the fuzzer's actions use, each with all versions that kmsg knows.
 func everything() apiVersionRanges {
 	all := apiVersionRanges{}
 	for _, a := range allFuzzActions() {
@@ -19,7 +19,8 @@ func everything() apiVersionRanges {
 	return all
 }
 
-// TestWorldsOfASeed: the same seed and number draw the same requests, another other ones.
+// TestWorldsOfASeed checks that the same seed and test case number generate the same requests, and
+// that another seed or number generates different requests.
 func TestWorldsOfASeed(t *testing.T) {
 	script := func(seed uint64, world int) string {
 		v, lines := newBrokerState("p-", 1000), []string{}
@@ -37,8 +38,9 @@ func TestWorldsOfASeed(t *testing.T) {
 	}
 }
 
-// TestWorldsAskEverything: a few dozen worlds ask each API, in several versions, and
-// whatever is drawn can be sent.
+// TestWorldsAskEverything checks that 60 generated test cases use every API of the fuzzer, in more
+// than one version where possible. It also checks that every generated request can be encoded and
+// decoded.
 func TestWorldsAskEverything(t *testing.T) {
 	asked := map[kmsg.Key]map[int16]bool{}
 	for world := range 60 {
@@ -66,8 +68,8 @@ func TestWorldsAskEverything(t *testing.T) {
 	}
 }
 
-// TestNormalise: what a broker draws itself has the same name on both sides, what it
-// decides has not.
+// TestNormalise checks that normalisation hides differences that do not matter, such as the IDs that
+// each broker generates, and keeps real differences, such as error codes and epochs.
 func TestNormalise(t *testing.T) {
 	view := func(prefix string, producer int64, topic byte, member string) *brokerState {
 		v := newBrokerState(prefix, 1_000_000)
@@ -172,8 +174,8 @@ func assigned(version int16, topics ...string) []byte {
 	return a.AppendTo(nil)
 }
 
-// TestBatchesAreRead: what a batch says is compared, whatever its codec; and a
-// change of it is seen.
+// TestBatchesAreRead checks that normalisation decodes the records of a batch with every codec, so
+// that different records and a wrong checksum are visible.
 func TestBatchesAreRead(t *testing.T) {
 	v := newBrokerState("p-", 1_000_000)
 	read := func(b batchSpec) string { return v.normaliseBatches(b.encode(v, "t0-0")).String() }
@@ -194,7 +196,8 @@ func TestBatchesAreRead(t *testing.T) {
 	}
 }
 
-// TestShrink: of any list of steps that a difference needs, those are what is left.
+// TestShrink checks that shrinkTestCase keeps exactly the steps that are needed to reproduce a
+// difference.
 func TestShrink(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 40).Draw(t, "steps")
@@ -212,8 +215,9 @@ func TestShrink(t *testing.T) {
 	})
 }
 
-// TestWhoIsNamedFirst: of several members that a list is the first to tell, the same one
-// has the first name on both sides, whatever ids the brokers drew.
+// TestWhoIsNamedFirst checks the placeholder names of members that first appear together in one list.
+// Each member must get the same placeholder for both brokers, regardless of the member IDs and of the
+// order of the list.
 func TestWhoIsNamedFirst(t *testing.T) {
 	told := func(ids ...string) kmsg.Response {
 		resp := kmsg.NewPtrJoinGroupResponse()

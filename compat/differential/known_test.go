@@ -34,7 +34,8 @@ func TestKnownDeviationsHaveARow(t *testing.T) {
 	}
 }
 
-// TestKnownIsNarrow: what ends a world explains the differences of its own group alone.
+// TestKnownIsNarrow checks that the rules for known differences do not match too much. For example, a
+// request for one group must not explain a difference in another group.
 func TestKnownIsNarrow(t *testing.T) {
 	const (
 		twice = "a JoinGroup that names a protocol twice"
@@ -68,7 +69,7 @@ func TestKnownIsNarrow(t *testing.T) {
 	for name, c := range map[string]struct {
 		api               kmsg.Key
 		path, here, there string
-		lines             []TranscriptEntry // The last one differs.
+		lines             []TranscriptEntry // The difference is in the last entry.
 		want              string
 	}{
 		"sizes, compressed here":         {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
@@ -101,8 +102,9 @@ func TestKnownIsNarrow(t *testing.T) {
 	}
 }
 
-// TestWhoIsGivenThePartition: of two members and one partition either may have it, of one
-// member only he.
+// TestWhoIsGivenThePartition checks the known difference in which the brokers assign a partition to
+// different members. The rule must match only if the group has more than one member and the
+// assignments differ by a single partition.
 func TestWhoIsGivenThePartition(t *testing.T) {
 	beat := func(member string) TranscriptEntry {
 		return TranscriptEntry{Request: `ConsumerGroupHeartbeat v1 {Group:"c0"}`, Answer: "{MemberID:" + member + " MemberEpoch:1}", Answered: true}
@@ -136,8 +138,8 @@ func TestWhoIsGivenThePartition(t *testing.T) {
 	}
 }
 
-// TestSyncOfWhoLeaves: only the leave of the member that waits explains that it is never
-// answered.
+// TestSyncOfWhoLeaves checks the known difference in which Kafka never answers a waiting SyncGroup.
+// The rule must match only if the waiting member itself has left the group.
 func TestSyncOfWhoLeaves(t *testing.T) {
 	leave := func(member, answer string) TranscriptEntry {
 		return TranscriptEntry{Request: `LeaveGroup v5 {Group:"g0" Members:[{MemberID:"other"} {MemberID:` + member + `}]}`, Answer: answer, Answered: true}
@@ -162,8 +164,9 @@ func TestSyncOfWhoLeaves(t *testing.T) {
 	}
 }
 
-// TestWhoWaitsForAFailedUpgrade: only an attempt that failed while it waited explains that
-// a classic member is answered by Kafka alone.
+// TestWhoWaitsForAFailedUpgrade checks the known difference in which only Kafka answers a waiting
+// member of a classic group. The rule must match only if a conversion to a consumer group failed
+// while the member was waiting.
 func TestWhoWaitsForAFailedUpgrade(t *testing.T) {
 	beat := func(group, answer string) TranscriptEntry {
 		return TranscriptEntry{Request: `ConsumerGroupHeartbeat v1 {Group:"` + group + `" MemberID:"m0"}`, Answer: answer, Answered: true}
@@ -186,8 +189,9 @@ func TestWhoWaitsForAFailedUpgrade(t *testing.T) {
 	}
 }
 
-// TestWhoTakesOnAnInstanceID: only a member that was one before, of either protocol and
-// without an instance id, explains that Kafka gives it nothing.
+// TestWhoTakesOnAnInstanceID checks the known difference in which Kafka assigns no partitions to a
+// member that joins with an instance ID. The rule must match only if that member was already in the
+// group without an instance ID, with either group protocol.
 func TestWhoTakesOnAnInstanceID(t *testing.T) {
 	given := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	given.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{{Partitions: []int32{0, 1, 2}}}}
@@ -214,8 +218,9 @@ func TestWhoTakesOnAnInstanceID(t *testing.T) {
 	}
 }
 
-// TestWhoIsSyncedWhat: a classic member of a group that the coordinator assigns may have
-// one partition more or fewer, one of a classic group not.
+// TestWhoIsSyncedWhat checks the known difference in which SyncGroup assignments differ in size by at
+// most one partition. The rule must match for a classic member of a consumer group, where the
+// coordinator assigns the partitions. It must not match in a classic group.
 func TestWhoIsSyncedWhat(t *testing.T) {
 	synced := func(partitions ...int32) *kmsg.SyncGroupResponse {
 		a := kmsg.NewConsumerMemberAssignment()
@@ -249,8 +254,8 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 	}
 }
 
-// TestStableBelowTheStart: only a last stable offset that is below the start of the log in
-// Kafka, and at it here, is explained.
+// TestStableBelowTheStart checks the known difference in the last stable offset. The rule must match
+// only if Kafka's value is below the log start offset and Moldau's value equals the log start offset.
 func TestStableBelowTheStart(t *testing.T) {
 	fetched := func(stable, start int64) messageTreeNode {
 		p := kmsg.NewFetchResponseTopicPartition()
@@ -274,8 +279,8 @@ func TestStableBelowTheStart(t *testing.T) {
 	}
 }
 
-// TestTargetsAreCountedAlone: different target assignments are a known difference even if
-// only one broker lists the partitions that a member must still revoke.
+// TestTargetsAreCountedAlone checks that different target assignments count as a known difference,
+// even if only one broker lists the partitions that a member must still revoke.
 func TestTargetsAreCountedAlone(t *testing.T) {
 	described := func(has int, target ...int32) kmsg.Response {
 		m := kmsg.NewConsumerGroupDescribeResponseGroupMember()
@@ -303,8 +308,9 @@ func TestTargetsAreCountedAlone(t *testing.T) {
 	}
 }
 
-// TestSessionsThatGoBack: only a session that was fetched in by a newer version explains
-// that Kafka does not answer an older one.
+// TestSessionsThatGoBack checks the known difference in which a fetch session continues with an older
+// Fetch version. The rule must match only if the session goes from version 12 or later to a version
+// below 12.
 func TestSessionsThatGoBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  string

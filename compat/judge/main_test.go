@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestJudge feeds the judge streams as go test -json writes them.
+// TestJudge checks which results in the output of "go test -json" are reported as unexpected.
 func TestJudge(t *testing.T) {
 	allow := map[string]string{"TestA": ""}
 	excluded := map[string]string{"TestShare": "share-groups", "TestA/share": "share-groups", "TestScram": "sasl"}
@@ -45,8 +45,9 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestJudgeExcluded: what the control is said to fail must have run there, and failed
-// or been skipped.
+// TestJudgeExcluded checks the tests that are excluded with the reason "control", which means that
+// they also fail on Apache Kafka. Such a test must be reported if it passes on Kafka or does not run
+// there.
 func TestJudgeExcluded(t *testing.T) {
 	excluded := map[string]string{"TestA": "control", "TestB/part": "control", "TestC": "sasl"}
 	for name, tc := range map[string]struct {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestAnswersAreNoted: a version is sound until an answer of it is not.
+// TestAnswersAreNoted checks that apiVersionCoverage records which versions of an API were answered.
+// One invalid response must mark its version as faulty, even if valid responses follow.
 func TestAnswersAreNoted(t *testing.T) {
 	var a apiVersionCoverage
 	a.recordResponse(3, 1, nil)

@@ -4,8 +4,8 @@ import (
 	"testing"
 )
 
-// TestBatchesAreRead: what the suite builds it reads, of every codec, and a flipped
-// bit is found.
+// TestBatchesAreRead checks that readBatch decodes the batches that this package builds, with every
+// codec, and that it detects a flipped bit.
 func TestBatchesAreRead(t *testing.T) {
 	for codec := range int16(5) {
 		b := Batch{Codec: codec, Records: []Record{

@@ -9,17 +9,19 @@ import (
 	"time"
 )
 
-// counted restarts nothing, and counts how often.
+// counted returns a restart barrier with a fake restart function. That function increments *times,
+// sleeps for a minute and returns err.
 func counted(times *int, err error) *brokerRestartBarrier {
 	return newBrokerRestartBarrier(func(context.Context) error {
 		*times++
-		time.Sleep(time.Minute) // In a bubble.
+		time.Sleep(time.Minute) // This is simulated time in a synctest bubble.
 		return err
 	})
 }
 
-// plays runs scenarios at once, each of which asks for a restart after each of the times
-// that it is told, but ends after a negative one; it returns what each was told last.
+// plays runs fake scenarios concurrently, each with the timeout limit. A scenario is a list of
+// durations: it sleeps for each duration and then waits for a restart. For a negative duration, it
+// sleeps for the absolute value and then ends. The result holds the last error of each scenario.
 func plays(t *testing.T, r *brokerRestartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
 	t.Helper()
 	errs := make([]error, len(scenarios))
@@ -51,8 +53,8 @@ func plays(t *testing.T, r *brokerRestartBarrier, limit time.Duration, scenarios
 	return errs
 }
 
-// TestScenariosMeet: the broker is restarted when all that run wait for it, whoever comes
-// last; who has ended is not waited for.
+// TestScenariosMeet checks that the broker is restarted once each time that all running scenarios
+// wait for a restart. A scenario that has ended must not block the restart.
 func TestScenariosMeet(t *testing.T) {
 	s := time.Second
 	for name, c := range map[string]struct {
@@ -84,8 +86,8 @@ func TestScenariosMeet(t *testing.T) {
 	}
 }
 
-// TestWhoCannotWait: one whose limit comes first is told so, and the others have their
-// restart when it has ended.
+// TestWhoCannotWait checks that a scenario gets an error if its deadline expires while it waits for a
+// restart. The other scenario must still get its restart.
 func TestWhoCannotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		times := 0
@@ -113,7 +115,7 @@ func TestWhoCannotWait(t *testing.T) {
 	})
 }
 
-// TestRestartThatFails tells everybody who waited, and the next is another.
+// TestRestartThatFails checks that every waiting scenario gets the error of a failed restart.
 func TestRestartThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		times, broken := 0, errors.New("no such container")
@@ -128,8 +130,9 @@ func TestRestartThatFails(t *testing.T) {
 	})
 }
 
-// TestWhoMayRestart: without a way to restart nothing is begun, and a scenario that does
-// not say that it restarts is wrong.
+// TestWhoMayRestart checks that a scenario that needs restarts is skipped if the broker cannot be
+// restarted. It also checks that a scenario fails if it restarts the broker without setting
+// Scenario.Restarts.
 func TestWhoMayRestart(t *testing.T) {
 	ran := false
 	end := Execute(t.Context(), new(TargetBroker), Scenario{Restarts: true, Run: func(*T) { ran = true }})

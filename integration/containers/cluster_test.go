@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// A cluster of containers keeps its records when the leader is killed, and Kafka's tools give
-// the partition back to it afterwards.
+// TestComposeCluster checks that a cluster of containers keeps its records when a partition leader is
+// killed. After the node restarts, kafka-leader-election must make it the leader again.
 func TestComposeCluster(t *testing.T) {
 	for file, tc := range map[string]struct {
-		replicas string // The brokers kafka-2, kafka-3 and kafka-1.
+		replicas string // The node ids of kafka-2, kafka-3 and kafka-1.
 		others   []string
-		parts    string // Of a topic that a producer creates.
+		parts    string // The partition count of an automatically created topic.
 	}{
 		"cluster.yml":          {replicas: "2:3:1", parts: "1"},
 		"cluster-isolated.yml": {replicas: "5:6:4", parts: "2", others: []string{"controller-1", "controller-2", "controller-3"}},
@@ -39,7 +39,7 @@ func TestComposeCluster(t *testing.T) {
 	}
 }
 
-// waitForOutput repeats a line of shell until it succeeds and prints a text.
+// waitForOutput repeats a shell command until the command succeeds and its output contains want.
 func (p *project) waitForOutput(t *testing.T, line, want string) {
 	t.Helper()
 	eventually(t, want+" from "+line, func() bool {

@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// Each compose file of folder compose comes up, serves this machine and another
-// container, by Kafka's tools in it, keeps its data while it is down, and leaves
-// nothing behind.
+// TestCompose checks the single-broker files in deploy/compose. The broker must serve clients on the
+// host and Kafka's tools in another container. Its data must survive "down" and "up", and "down -v"
+// must leave no container or volume behind.
 func TestCompose(t *testing.T) {
 	for name, tc := range map[string]struct {
-		broker string   // The service.
-		topics []string // That are there from the start, as kafka-topics describes them.
-		parts  int      // Of a topic that is made by whoever writes to it first.
+		broker string   // The name of the broker's Compose service.
+		topics []string // The topics that exist from the start, as "NAME PARTITIONS".
+		parts  int      // The partition count of an automatically created topic.
 	}{
 		"docker-compose.yml": {broker: "kafka", topics: []string{"numbers 1", "latest 3"}, parts: 1},
 		"apache.yml":         {broker: "broker", parts: 1},
@@ -33,7 +33,7 @@ func TestCompose(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // Most of it is waiting for the engine.
+			t.Parallel() // The test mostly waits for Docker.
 			p := newProject(t, name)
 			p.do(t, "up", "-d")
 			p.healthy(t, tc.broker)
@@ -64,15 +64,15 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// project is a compose file that runs under a name of its own.
+// project is a Docker Compose project: a compose file that runs under a unique name.
 type project struct {
 	name, addr string
 	command    []string
 	env        []string
 }
 
-// newProject makes a project, which ends with the test. The test is skipped where
-// there is no compose.
+// newProject returns a Compose project for a file in deploy/compose. The project is removed when the
+// test ends. The test is skipped if Docker Compose is not installed.
 func newProject(t *testing.T, file string) *project {
 	t.Helper()
 	compose := []string{"docker", "compose"}
@@ -131,7 +131,7 @@ func (p *project) run(ctx context.Context, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-// do has compose do something, and returns what it printed.
+// do runs a Docker Compose command and returns its output. It fails the test if the command fails.
 func (p *project) do(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := p.run(t.Context(), args...)
@@ -141,7 +141,8 @@ func (p *project) do(t *testing.T, args ...string) string {
 	return out
 }
 
-// engine asks the engine about what belongs to the project.
+// engine runs a docker list command, such as "ps", with a filter for this project. It returns the
+// output.
 func (p *project) engine(t *testing.T, args ...string) string {
 	t.Helper()
 	args = append(args, "--filter", "label=com.docker.compose.project="+p.name)
@@ -152,7 +153,8 @@ func (p *project) engine(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// tool runs a line of shell in the container of the service beside the broker.
+// tool runs a shell command in the client container, which is the Compose service named "service". It
+// returns the output, and fails the test if the command fails.
 func (p *project) tool(t *testing.T, line string) string {
 	t.Helper()
 	out, err := p.exec(t, line)
@@ -172,7 +174,7 @@ func (p *project) exec(t *testing.T, line string) (stdout string, err error) {
 	return string(out), err
 }
 
-// healthy waits until the engine calls a service healthy.
+// healthy waits until Docker reports that a service is healthy.
 func (p *project) healthy(t *testing.T, service string) {
 	t.Helper()
 	eventually(t, service+" to be healthy", func() bool {
@@ -180,7 +182,8 @@ func (p *project) healthy(t *testing.T, service string) {
 	})
 }
 
-// waitForTopic waits until a topic is there with a number of partitions: "NAME PARTITIONS".
+// waitForTopic waits until a topic exists with the expected number of partitions. want has the form
+// "NAME PARTITIONS".
 func (p *project) waitForTopic(t *testing.T, want string) {
 	t.Helper()
 	name, parts, _ := strings.Cut(want, " ")
@@ -190,7 +193,7 @@ func (p *project) waitForTopic(t *testing.T, want string) {
 	})
 }
 
-// eventually waits for something that others do.
+// eventually polls until done returns true. It fails the test after readyIn.
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	end := time.NewTimer(readyIn)

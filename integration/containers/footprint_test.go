@@ -11,16 +11,16 @@ import (
 	"github.com/testcontainers/testcontainers-go/wait"
 )
 
-// The quickest of ten starts in a container is ready within 50 ms of the process'
-// exec. What else the machine does can only add to it, so the quickest is nearest
-// to what the broker takes.
+// TestReadyIn50Milliseconds checks that the broker in a container is ready within 50 ms after the
+// exec of its process. It takes the fastest of up to ten starts, because other load on the machine
+// can only make a start slower.
 func TestReadyIn50Milliseconds(t *testing.T) {
 	quickest := time.Hour
 	for range 10 {
 		took := timeToReady(t)
 		t.Logf("ready after %v", took)
 		if quickest = min(quickest, took); quickest < 50*time.Millisecond {
-			break // More starts would show nothing else.
+			break // More starts cannot change the result.
 		}
 	}
 	if quickest <= 0 || quickest >= 50*time.Millisecond {
@@ -33,7 +33,8 @@ var (
 	readyLine = regexp.MustCompile(`\[([0-9 :,-]+)\] INFO .*Transitioning from RECOVERY to RUNNING`)
 )
 
-// timeToReady starts a container whose shell tells the time and becomes the broker.
+// timeToReady starts a container and returns the time from the exec of the broker to its "ready" log
+// line. A shell prints the current time just before the exec.
 func timeToReady(t *testing.T) time.Duration {
 	t.Helper()
 	c := run(t, testcontainers.WithEntrypoint("bash", "-c", `echo exec at $EPOCHREALTIME; exec moldau serve --from-environment`),
@@ -59,11 +60,11 @@ func timeToReady(t *testing.T) time.Duration {
 	return end.Sub(time.Unix(seconds, micros*1000))
 }
 
-// What a container with an idle broker holds of memory of its own, the process that
-// passes signals on included, is less than 30 MiB.
+// TestIdleMemory checks that a container with an idle broker uses less than 30 MiB of anonymous
+// memory. This includes the process that forwards signals.
 func TestIdleMemory(t *testing.T) {
 	c := run(t, testcontainers.WithExposedPorts("9092/tcp"), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
-	// Idle means: it has been used.
+	// Use the broker first, to measure a broker that is idle after some work.
 	produce(t, inside(t, c)+":9092", "numbers", 0, 1000)
 	consume(t, inside(t, c)+":9092", "numbers", 1000)
 	all, broker := 0, 0
@@ -79,12 +80,12 @@ func TestIdleMemory(t *testing.T) {
 	}
 }
 
-// anonymousKiB is the anonymous memory of a container's processes by their command
-// lines. Those that ask are not among them.
+// anonymousKiB returns the anonymous memory in KiB of each moldau process in a container, by command
+// line.
 func anonymousKiB(t *testing.T, c testcontainers.Container) map[string]int {
 	t.Helper()
 	const ask = `for p in /proc/[0-9]*; do tr "\0" " " <$p/cmdline && grep RssAnon $p/status; done 2>/dev/null`
-	text, _ := in(t, c, "sh", "-c", ask) // What has ended meanwhile makes it fail.
+	text, _ := in(t, c, "sh", "-c", ask) // The command fails if a process exits meanwhile.
 	out := map[string]int{}
 	for line := range strings.Lines(text) {
 		command, memory, ok := strings.Cut(line, "RssAnon:")

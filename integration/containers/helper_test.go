@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// imageName is the image under test.
+// imageName returns the name of the image under test.
 func imageName() string {
 	if name := os.Getenv("MOLDAU_IMAGE"); name != "" {
 		return name
@@ -23,14 +23,14 @@ func imageName() string {
 	return "moldau:dev"
 }
 
-// readyIn is how long a container may take until it serves. It is for machines
-// that do other things too; what a start takes is footprint_test.go's.
+// readyIn is the time limit for a container to become ready. It is generous, because the machine may
+// be busy. TestReadyIn50Milliseconds checks the real start time.
 const readyIn = time.Minute
 
-// ready is the line that most harnesses wait for.
+// ready matches the log line that most test harnesses wait for.
 const ready = `.*Transitioning from RECOVERY to RUNNING.*`
 
-// run starts a container of the image, which ends with the test.
+// run starts a container from the image under test. The container is removed when the test ends.
 func run(t *testing.T, opts ...testcontainers.ContainerCustomizer) testcontainers.Container {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
@@ -43,20 +43,20 @@ func run(t *testing.T, opts ...testcontainers.ContainerCustomizer) testcontainer
 	return c
 }
 
-// cleanUp ends a container with the test, and at once: what a clean stop does is
-// volume_test.go's.
+// cleanUp removes a container when the test ends, without waiting for a clean stop. TestVolume covers
+// the clean stop.
 func cleanUp(t *testing.T, c testcontainers.Container) {
 	t.Helper()
 	testcontainers.CleanupContainer(t, c, testcontainers.StopTimeout(0))
 }
 
-// logOf is what a container has printed.
+// logOf returns the output of a container.
 func logOf(t *testing.T, c testcontainers.Container) string {
 	t.Helper()
 	if c == nil || c.GetContainerID() == "" {
 		return "(there is no container)"
 	}
-	// The test's own context may be what ran out.
+	// Do not use the test's context, because it may already have ended.
 	ctx, cancel := context.WithTimeout(context.Background(), readyIn)
 	defer cancel()
 	r, err := c.Logs(ctx)
@@ -85,7 +85,7 @@ func in(t *testing.T, c testcontainers.Container, command ...string) (output str
 	return b.String(), code
 }
 
-// mapped is where this machine reaches a port of a container.
+// mapped returns the address on the host at which a container port is published.
 func mapped(t *testing.T, c testcontainers.Container, port string) string {
 	t.Helper()
 	addr, err := c.PortEndpoint(t.Context(), port, "")
@@ -95,7 +95,7 @@ func mapped(t *testing.T, c testcontainers.Container, port string) string {
 	return addr
 }
 
-// inside is the address of a container in its network.
+// inside returns the IP address of a container in its network.
 func inside(t *testing.T, c testcontainers.Container) string {
 	t.Helper()
 	ip, err := c.ContainerIP(t.Context())
@@ -105,8 +105,8 @@ func inside(t *testing.T, c testcontainers.Container) string {
 	return ip
 }
 
-// connect makes a client of the broker at an address; an operation of it takes readyIn
-// at most.
+// connect returns a client for the broker at addr. The client gives up on delivering a record after
+// readyIn.
 func connect(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -135,14 +135,15 @@ func produce(t *testing.T, addr, topic string, from, to int) {
 	cl.Close()
 }
 
-// consume reads a topic of one partition as a member of a group, and holds it to be
-// the numbers [0, n).
+// consume reads a topic with one partition in the consumer group "readers". It checks that the
+// records are the numbers in [0, n), in order.
 func consume(t *testing.T, addr, topic string, n int) {
 	t.Helper()
 	consumeAs(t, addr, topic, "readers", n)
 }
 
-// consumeAs is consume as a member of a group of that name, which read nothing yet.
+// consumeAs reads a topic with one partition in the given consumer group, which must have no
+// committed offsets. It checks that the records are the numbers in [0, n), in order.
 func consumeAs(t *testing.T, addr, topic, group string, n int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
@@ -163,8 +164,8 @@ func consumeAs(t *testing.T, addr, topic, group string, n int) {
 	cl.Close()
 }
 
-// tagged gives the image under test another name for the length of a test: some
-// modules read a version out of the tag.
+// tagged gives the image under test an additional name until the test ends, and returns that name.
+// Some Testcontainers modules read the Kafka version from the tag.
 func tagged(t *testing.T, name string) string {
 	t.Helper()
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// counter counts what is written to it.
+// counter is an io.Writer that counts the bytes written to it.
 type counter struct{ n int64 }
 
 func (c *counter) Write(p []byte) (int, error) {
@@ -21,7 +21,7 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// The image is under 20 MB compressed.
+// TestSize checks that the compressed image is smaller than 20 MB.
 func TestSize(t *testing.T) {
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {
@@ -47,8 +47,9 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// Both images become healthy by themselves, with nothing configured, as their own
-// user and as one that nobody knows, and have Kafka's tools.
+// TestHealthy checks that the normal image and the scratch image become healthy without any
+// configuration, and that they include Kafka's tools. It runs each image as its default user and as
+// an unknown user.
 func TestHealthy(t *testing.T) {
 	for _, image := range []string{imageName(), imageName() + "-scratch"} {
 		for _, user := range []string{"", "4321:4321"} {
@@ -70,7 +71,7 @@ func TestHealthy(t *testing.T) {
 	}
 }
 
-// What people and compose files do with a shell in the image works.
+// TestShell checks that typical shell commands of users and compose files work in the image.
 func TestShell(t *testing.T) {
 	c := run(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	for command, want := range map[string]string{
@@ -90,13 +91,14 @@ func TestShell(t *testing.T) {
 	}
 }
 
-// What the variables of each dialect ask for is served.
+// TestDialects checks that the broker applies settings from Bitnami-style variables, from KAFKA_
+// variables and from a mounted file. Unknown variables and JVM variables must not prevent the start.
 func TestDialects(t *testing.T) {
 	for name, tc := range map[string]struct {
 		env   map[string]string
 		files []testcontainers.ContainerFile
 		nodes int32
-		parts int // Of a topic made by a client.
+		parts int // The default partition count of a new topic.
 	}{
 		"bitnami": {
 			env: map[string]string{
@@ -142,7 +144,8 @@ func TestDialects(t *testing.T) {
 	}
 }
 
-// If the broker cannot give a protection that the variables ask for, the container ends and logs why.
+// TestRefusals checks that the container exits and logs the reason if the broker cannot provide a
+// security feature that the environment variables ask for.
 func TestRefusals(t *testing.T) {
 	for name, tc := range map[string]struct {
 		env  map[string]string

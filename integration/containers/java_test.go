@@ -11,17 +11,19 @@ import (
 	"time"
 )
 
-// programIn is how long a program of another language may take, its runtime's start
-// and a busy machine included.
+// programIn is the time limit for an external program. It allows for the start of a language runtime
+// and for a busy machine.
 const programIn = 3 * time.Minute
 
-// The classes of Testcontainers' Java module, and Strimzi's test container, start the
-// image, and Apache's clients work through it, from this machine and from another container.
+// TestJavaModule checks that the Kafka classes of Testcontainers for Java and Strimzi's test
+// container can start the image. Apache Kafka's clients must then work from the host and from another
+// container.
 func TestJavaModule(t *testing.T) {
 	javaRoundtrip(t, imageName())
 }
 
-// javaRoundtrip takes numbers through an image by each class of the Java module.
+// javaRoundtrip starts an image with each Java container class, and checks that clients can produce
+// and consume 100 records.
 func javaRoundtrip(t *testing.T, image string, env ...string) {
 	t.Helper()
 	cmd := javaProgram(t, "java/Roundtrip.java", image)
@@ -37,8 +39,8 @@ func javaProgram(t *testing.T, source, image string) *exec.Cmd {
 	return program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", filepath.Join(javaJars(t), "*"), source, image)
 }
 
-// javaJars has Maven copy what java/pom.xml names, once per state of that file, and
-// returns the folder.
+// javaJars returns a directory with the dependencies of java/pom.xml. Maven downloads them again only
+// if that file has changed.
 func javaJars(t *testing.T) string {
 	t.Helper()
 	need(t, "java", "mvn")
@@ -53,7 +55,7 @@ func javaJars(t *testing.T) string {
 	return dir
 }
 
-// need skips a test on a machine that lacks a tool.
+// need skips the test if one of the tools is not in PATH.
 func need(t *testing.T, tools ...string) {
 	t.Helper()
 	for _, tool := range tools {
@@ -63,9 +65,9 @@ func need(t *testing.T, tools ...string) {
 	}
 }
 
-// fetchOnce has a package client fill a folder with what a file of pinned versions
-// names, once per state of that file. The test is skipped where the registry cannot
-// be had.
+// fetchOnce fills dir with the packages that the dependency file pinned lists. client returns the
+// package manager's command. Nothing is downloaded if the file is unchanged since the last download.
+// If the download fails, the test is skipped.
 func fetchOnce(t *testing.T, dir, pinned string, client func(dir string) *exec.Cmd) {
 	t.Helper()
 	want, err := os.ReadFile(pinned)
@@ -91,7 +93,7 @@ func fetchOnce(t *testing.T, dir, pinned string, client func(dir string) *exec.C
 	}
 }
 
-// program is a process that ends with the test, or when it takes too long.
+// program returns a command that is killed when the test ends, or after programIn.
 func program(t *testing.T, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programIn)
@@ -99,7 +101,8 @@ func program(t *testing.T, name string, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, name, args...)
 }
 
-// wantOutput runs a program, which is to succeed and to print those lines at last.
+// wantOutput runs cmd. It checks that the command succeeds and that its standard output ends with
+// lines.
 func wantOutput(t *testing.T, cmd *exec.Cmd, lines string) {
 	t.Helper()
 	var out, errs bytes.Buffer

@@ -9,8 +9,8 @@ import (
 	"github.com/testcontainers/testcontainers-go/modules/kafka"
 )
 
-// testcontainers-go's own module starts the image as it starts Confluent's, and a
-// client works through it.
+// TestModule checks that the Kafka module of testcontainers-go can start the image in place of
+// Confluent's image, and that a client can then use the broker.
 func TestModule(t *testing.T) {
 	for name, opts := range map[string][]testcontainers.ContainerCustomizer{
 		"as it is":          nil,
@@ -36,7 +36,8 @@ func TestModule(t *testing.T) {
 			consume(t, brokers[0], "numbers", 100)
 			toolsWorked(t, logOf(t, c), formatted)
 
-			// The engine kills a container that does not end within ten seconds.
+			// The broker must stop within ten seconds, because Docker kills the container after that
+			// time.
 			began = time.Now()
 			timeout := stopIn
 			if err := c.Stop(t.Context(), &timeout); err != nil {

@@ -13,8 +13,9 @@ import (
 
 const misleading = "a client was told an address that is its own machine's"
 
-// With nothing configured, a client works whether it is another container that
-// knows a name, or this machine by a published port or by the container's address.
+// TestNothingConfigured checks that clients can reach a broker that has no configuration. The host
+// connects through a published port and through the container's IP address. Another container
+// connects by host name.
 func TestNothingConfigured(t *testing.T) {
 	net, err := network.New(t.Context())
 	testcontainers.CleanupNetwork(t, net)
@@ -35,9 +36,9 @@ func TestNothingConfigured(t *testing.T) {
 	}
 }
 
-// With the address of loopback that compose files copy from each other, this
-// machine works and other containers do not, of which one warning tells, with the
-// line that mends it. With that line they work.
+// TestLoopbackAdvertised checks a broker that advertises localhost, as many compose files do. The
+// host can connect, but other containers cannot. The broker must then log exactly one warning, which
+// includes the setting that fixes the problem.
 func TestLoopbackAdvertised(t *testing.T) {
 	net, err := network.New(t.Context())
 	testcontainers.CleanupNetwork(t, net)
@@ -47,8 +48,8 @@ func TestLoopbackAdvertised(t *testing.T) {
 	c := run(t, network.WithNetwork([]string{"kafka"}, net), testcontainers.WithExposedPorts("9092/tcp"),
 		testcontainers.WithEnv(map[string]string{"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}),
 		testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
-	// The engine's host is asked no more than where the broker is: the port is not
-	// mapped to the same number.
+	// The host only sends a ping. It cannot use the advertised address, because the published port is
+	// not 9092.
 	cl := connect(t, mapped(t, c, "9092/tcp"))
 	if err := cl.Ping(t.Context()); err != nil {
 		t.Fatal(err)
@@ -56,7 +57,7 @@ func TestLoopbackAdvertised(t *testing.T) {
 	if log := logOf(t, c); strings.Contains(log, misleading) {
 		t.Errorf("the engine's host was warned about:\n%s", log)
 	}
-	// Nothing serves 9092 in the other container.
+	// The other container fails, because nothing listens on its own localhost:9092.
 	other := run(t, network.WithNetwork([]string{"other"}, net), testcontainers.WithCmd("sleep", "600"))
 	if out, code := in(t, other, "moldau", "doctor", "-b", "kafka:9092", "--timeout", "5s"); code == 0 {
 		t.Errorf("the other container reached a broker at its own loopback: %s", out)
@@ -68,9 +69,9 @@ func TestLoopbackAdvertised(t *testing.T) {
 	}
 }
 
-// A listener that the example of apache/kafka's page binds to loopback is not reached by
-// a published port, of which one warning tells, with the line that mends it. With that
-// line it is.
+// TestLoopbackBound checks a listener that is bound to localhost, as in the example on the page of
+// the apache/kafka image. A published port cannot reach such a listener. The broker must log exactly
+// one warning with the setting that fixes the problem, and that setting must work.
 func TestLoopbackBound(t *testing.T) {
 	const bound = "KAFKA_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093"
 	const mend = "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://localhost:9093"

@@ -7,16 +7,17 @@ import (
 	"testing"
 )
 
-// Testcontainers' Node module starts the image, and kafkajs works through it. The
-// module reads a version out of the tag, and starts Kafka without ZooKeeper from 8.0.0
-// on.
+// TestNodeModule checks that Testcontainers for Node.js can start the image, and that kafkajs can
+// then use the broker. The test uses two image tags, because the module starts Kafka without
+// ZooKeeper only if the tag is 8.0.0 or later.
 func TestNodeModule(t *testing.T) {
 	for _, tag := range []string{"8.0.0", "7.3.0"} {
 		t.Run(tag, func(t *testing.T) { nodeRoundtrip(t, tagged(t, "moldau:"+tag)) })
 	}
 }
 
-// nodeRoundtrip takes numbers through an image by the Node module.
+// nodeRoundtrip starts an image with Testcontainers for Node.js, and checks that a client can produce
+// and consume 100 records.
 func nodeRoundtrip(t *testing.T, image string, env ...string) {
 	t.Helper()
 	modules := nodeModules(t)
@@ -26,8 +27,8 @@ func nodeRoundtrip(t *testing.T, image string, env ...string) {
 	wantOutput(t, cmd, "read 100\n")
 }
 
-// nodeModules has npm install what node/package-lock.json names into a copy of that
-// folder, once per state of it, and returns the copy.
+// nodeModules returns a copy of the directory "node" in which npm has installed the dependencies. It
+// installs them again only if node/package-lock.json has changed.
 func nodeModules(t *testing.T) string {
 	t.Helper()
 	need(t, "node", "npm")
@@ -39,12 +40,13 @@ func nodeModules(t *testing.T) string {
 		if err := os.CopyFS(dir, os.DirFS("node")); err != nil {
 			t.Fatal(err)
 		}
-		// What the packages would compile is for other engines and is not needed.
+		// Skip the install scripts, because the native code that they compile is only for other
+		// container engines.
 		cmd := program(t, "npm", "ci", "--ignore-scripts", "--no-progress")
 		cmd.Dir = dir
 		return cmd
 	})
-	// The program itself may have changed since.
+	// Always copy the program, because it may have changed since the installation.
 	text, err := os.ReadFile("node/roundtrip.js")
 	if err != nil {
 		t.Fatal(err)

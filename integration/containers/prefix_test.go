@@ -5,20 +5,20 @@ import (
 	"testing"
 )
 
-// prefix looks like a registry's host with a path and a slash, the spelling that the
-// modules of all four languages take alike: Node's takes a prefix without a host for a
-// registry, and puts a second slash behind it. No such registry is asked, because the
-// engine has the image.
+// prefix is an image name prefix with a registry host, a path and a final slash. The Testcontainers
+// modules of all four languages treat this form alike. (If a prefix has no host, the Node.js module
+// treats it as a registry and adds a second slash.) Docker never contacts this registry, because it
+// already has the image.
 const prefix = "registry.example/team/"
 
-// A suite that names Confluent's image is given ours by the environment alone, in
-// each language.
+// TestImageNamePrefix checks that one environment variable makes a test suite use Moldau's image
+// although its code names Confluent's image. It covers Go, Java, Node.js and Python.
 func TestImageNamePrefix(t *testing.T) {
 	const image = "confluentinc/cp-kafka:8.0.0"
 	const variable = "TESTCONTAINERS_HUB_IMAGE_NAME_PREFIX=" + prefix
 	tagged(t, prefix+image)
 	t.Run("Go", func(t *testing.T) {
-		// testcontainers-go reads its settings once in a process.
+		// Use a new process, because testcontainers-go reads its settings only once per process.
 		self, err := os.Executable()
 		if err != nil {
 			t.Fatal(err)

@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// Testcontainers' Python module starts the image, and kafka-python works through it,
-// with ZooKeeper, which is that module's default, and without.
+// TestPythonModule checks that Testcontainers for Python can start the image, and that kafka-python
+// can then use the broker. It covers the module's default ZooKeeper mode and its KRaft mode.
 func TestPythonModule(t *testing.T) {
 	for name, args := range map[string][]string{"ZooKeeper": nil, "KRaft": {"kraft"}} {
 		t.Run(name, func(t *testing.T) { pythonRoundtrip(t, append([]string{tagged(t, "moldau:8.0.0")}, args...)) })
 	}
 }
 
-// pythonRoundtrip takes numbers through an image, the first of args, by the Python
-// module.
+// pythonRoundtrip starts the image args[0] with Testcontainers for Python, and checks that a client
+// can produce and consume 100 records.
 func pythonRoundtrip(t *testing.T, args []string, env ...string) {
 	t.Helper()
 	cmd := pythonProgram(t, append([]string{"python/roundtrip.py"}, args...)...)
@@ -34,8 +34,8 @@ func pythonProgram(t *testing.T, args ...string) *exec.Cmd {
 	fetchOnce(t, dir, "python/requirements.txt", func(dir string) *exec.Cmd {
 		return program(t, "python3", "-m", "pip", "install", "-q", "--no-deps", "--target", dir, "-r", "python/requirements.txt")
 	})
-	// -S keeps out what this machine's Python has of its own accord: a package that is
-	// not in the requirements is missing here as in a new virtual environment.
+	// -S hides the packages that are installed on this machine. So a package that is not in the
+	// requirements is missing, as it would be in a new virtual environment.
 	cmd := program(t, "python3", append([]string{"-S"}, args...)...)
 	// A published port is on loopback, even where the tests run in a container.
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+dir, "TESTCONTAINERS_CONNECTION_MODE=docker_host")

@@ -9,8 +9,8 @@ import (
 	"github.com/testcontainers/testcontainers-go/wait"
 )
 
-// The start sequence of each module of another language ends with a broker that a
-// client works with through the mapped port.
+// TestReplays repeats in Go the steps with which the Testcontainers modules of other languages start
+// Kafka. It checks that a client can then use the broker through the published port.
 func TestReplays(t *testing.T) {
 	for name, r := range allTestcontainersSpecs() {
 		t.Run(name, func(t *testing.T) {
@@ -22,7 +22,8 @@ func TestReplays(t *testing.T) {
 	}
 }
 
-// replayStartup starts a container by the steps of a module. It also returns the address for clients.
+// replayStartup starts a container with the same steps as the Testcontainers module that r describes.
+// It returns the container and the address for clients.
 func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
 	t.Helper()
 	opts = append(opts, testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port))
@@ -55,8 +56,9 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 	return c, addr
 }
 
-// toolsWorked holds the log of a container to what its scripts' tools print, and to
-// no complaint about one of them: most scripts go on when a tool fails.
+// toolsWorked checks that the tools in a container's start script succeeded. The log must contain the
+// text prints and no error message. The check is needed because most scripts continue after a tool
+// fails.
 func toolsWorked(t *testing.T, log, prints string) {
 	t.Helper()
 	if !strings.Contains(log, prints) {

@@ -17,10 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// password is the password of alice and of keystores. node/roundtrip.js has it too.
+// password is the password of the user alice and of the keystores. node/roundtrip.js uses the same
+// value.
 const password = "hunter2"
 
-// Two variables give a healthy container with SASL_SSL, whose authority a client can download.
+// TestUsersAndTLS checks that MOLDAU_USERS and MOLDAU_TLS are enough to get a healthy container with
+// SASL_SSL, and that a client can download the CA certificate.
 func TestUsersAndTLS(t *testing.T) {
 	trusted := x509.NewCertPool()
 	download := wait.ForHTTP("/ca.pem").WithPort("9464/tcp").WithResponseMatcher(func(body io.Reader) bool {
@@ -32,7 +34,8 @@ func TestUsersAndTLS(t *testing.T) {
 	checkLogin(t, c, &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12})
 }
 
-// checkLogin checks that port 9092 serves alice with SASL_SSL, and only with her password.
+// checkLogin checks that alice can use port 9092 with SASL_SSL, that a wrong password is rejected,
+// and that the log does not show the password.
 func checkLogin(t *testing.T, c testcontainers.Container, client *tls.Config) {
 	t.Helper()
 	logIn := func(password string) *kgo.Client {

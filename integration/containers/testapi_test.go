@@ -59,7 +59,8 @@ func TestExampleNode(t *testing.T) {
 	matchOutput(t, cmd, "pass 3")
 }
 
-// The example starts clusters on free ports, so the container uses this machine's network.
+// TestExampleRust checks that the Rust example passes. The container uses the host network, because
+// the example starts clusters on arbitrary free ports.
 func TestExampleRust(t *testing.T) {
 	need(t, "rustc")
 	binary := filepath.Join(t.TempDir(), "orders")
@@ -73,8 +74,8 @@ func TestExampleRust(t *testing.T) {
 	matchOutput(t, cmd, " 2 passed")
 }
 
-// The C# example is not compiled. This test starts the container as Testcontainers for .NET does, and replays
-// the calls that it finds in the example's source.
+// TestExampleXUnitReplay checks the C# example without compiling it. It starts the container as
+// Testcontainers for .NET does, and replays the calls that it finds in the example's source.
 func TestExampleXUnitReplay(t *testing.T) {
 	source, err := os.ReadFile(examples + "OrdersTests.cs")
 	if err != nil {
@@ -112,8 +113,9 @@ func TestExampleXUnitReplay(t *testing.T) {
 	}
 }
 
-// Apache's image formats a directory and starts a JVM. This test does the same with the same jars. Neither time
-// includes the start of a container.
+// TestResetsAreFasterThanOneStartOfApache checks that 200 JUnit tests with cluster resets take less
+// time than one start of Apache Kafka. Like the apache/kafka image, that start formats a directory
+// and starts a JVM, with the same jars. Neither measurement includes the start of a container.
 func TestResetsAreFasterThanOneStartOfApache(t *testing.T) {
 	if !*compareWithApache {
 		t.Skip("it needs a quiet machine: make bench-resets")

@@ -15,11 +15,11 @@ import (
 	"github.com/testcontainers/testcontainers-go/wait"
 )
 
-// stopIn is how long a container may take to stop; after that the engine kills it.
+// stopIn is the time limit for a container to stop. After that, Docker kills it.
 const stopIn = 10 * time.Second
 
-// Data outlives a kill, a stop and the container itself, on every place where users
-// of the images mount a volume.
+// TestVolume checks that data on a volume survives a kill, a stop and the removal of the container.
+// It covers each path at which users of the common Kafka images mount a volume.
 func TestVolume(t *testing.T) {
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {
@@ -47,7 +47,7 @@ func TestVolume(t *testing.T) {
 					}))
 			}
 			c := onVolume()
-			// The cleanups of containers run first.
+			// The address is looked up each time, because the container is restarted and replaced.
 			addr := func() string { return inside(t, c) + ":9092" }
 			produce(t, addr(), "numbers", 0, 1000)
 
@@ -92,14 +92,15 @@ func TestVolume(t *testing.T) {
 	}
 }
 
-// A folder of this machine that the image's user may not write to ends the container
-// with a line that names the user; one that it may write to serves, whoever owns it.
+// TestHostFolder checks a host directory that is mounted as the data directory. If the container's
+// user cannot write to it, the container must exit with a message that names the user. Otherwise the
+// broker must start, whoever owns the directory.
 func TestHostFolder(t *testing.T) {
 	for name, tc := range map[string]struct {
-		user  string // Empty for the image's.
+		user  string // Empty for the default user of the image.
 		owner int
 		mode  os.FileMode
-		says  string // Of the error; empty if it is to serve.
+		says  string // A part of the error message, or empty if the broker must start.
 	}{
 		"root's alone":                {owner: 0, mode: 0o755, says: "/var/lib/kafka/data is not writable by uid 1000, gid 0: "},
 		"root's alone, another user":  {user: "4321:4321", owner: 0, mode: 0o755, says: "is not writable by uid 4321, gid 4321: "},
@@ -111,7 +112,7 @@ func TestHostFolder(t *testing.T) {
 			if os.Getuid() != 0 {
 				t.Skip("only root gives a folder to others")
 			}
-			// The folders above belong to root alone, which a mount does not ask about.
+			// Only root can enter the parent directories, but that does not matter for a bind mount.
 			folder := filepath.Join(t.TempDir(), "data")
 			if err := os.Mkdir(folder, 0o755); err != nil {
 				t.Fatal(err)

@@ -145,7 +145,9 @@ func TestOverridesReachTheSettingsAndRestartThePods(t *testing.T) {
 	}
 }
 
-// Otherwise the console would choose the better protected listener, and ask for the password of the nodes.
+// TestConsoleUsesTheClientListener checks that the chart tells the web console to use the client
+// listener. Otherwise the console would choose the better protected listener, and ask for the
+// password of the nodes.
 func TestConsoleUsesTheClientListener(t *testing.T) {
 	objects := must(renderChart("listeners: {client: {protocol: PLAINTEXT}}", nil))
 	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.console.listener=CLIENT\n") {

@@ -51,7 +51,7 @@ func (d *clusterDNS) answerQuery(query []byte) []byte {
 	return must(m.Pack())
 }
 
-// clusterResolver lets the test's own clients use the clusterDNS.
+// clusterResolver is a resolver that sends the DNS queries of the test's own clients to clusterDNS.
 var clusterResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 	return net.Dial("udp4", "127.0.0.1:53")
 }}

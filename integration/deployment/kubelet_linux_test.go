@@ -22,8 +22,9 @@ import (
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
 
-// kubelet runs the pods of a StatefulSet as Kubernetes would. Command, variables, volumes and probes
-// come from the objects. Each pod has a new address and a read-only root that has only the binary.
+// kubelet runs the pods of a StatefulSet as Kubernetes would. It takes the command, environment
+// variables, volumes and probes from the Kubernetes objects. Each pod gets a new IP address and a
+// read-only root file system whose only program is the moldau binary.
 type kubelet struct {
 	t         *testing.T
 	release   release
@@ -46,7 +47,8 @@ var hostsCreated int
 
 func newKubelet(t *testing.T, r release) *kubelet {
 	set := findObject[*apps.StatefulSet](t, r, "moldau")
-	// The test starts and publishes pods before they are ready. Kubernetes does so only with these fields.
+	// The test starts all pods at once and publishes their DNS names before they are ready.
+	// Kubernetes does the same only if these fields are set.
 	service := findObject[*core.Service](t, r, set.Spec.ServiceName).Spec
 	if set.Spec.PodManagementPolicy != apps.ParallelPodManagement || !service.PublishNotReadyAddresses || service.ClusterIP != core.ClusterIPNone {
 		t.Fatal("the pods cannot find each other before they are ready")
@@ -54,7 +56,7 @@ func newKubelet(t *testing.T, r release) *kubelet {
 	return &kubelet{t, r, set, set.Spec.Template.Spec.Containers[0], startClusterDNS(t), t.TempDir(), make([]*pod, *set.Spec.Replicas)}
 }
 
-// startPod starts a pod, but does not publish its address.
+// startPod starts a pod, but does not publish its address in DNS.
 func (k *kubelet) startPod(ordinal int) *pod {
 	hostsCreated++
 	p := &pod{name: fmt.Sprintf("%s-%d", k.set.Name, ordinal), host: testbed.NewVirtualHost(k.t, hostsCreated)}
@@ -127,7 +129,7 @@ func (k *kubelet) provideVolumes(p *pod) map[string]string {
 	dirs := map[string]string{}
 	for _, claim := range k.set.Spec.VolumeClaimTemplates {
 		dirs[claim.Name] = filepath.Join(k.claims, p.name, claim.Name)
-		check(os.MkdirAll(filepath.Join(dirs[claim.Name], "lost+found"), 0o755)) // A new ext4 volume has it.
+		check(os.MkdirAll(filepath.Join(dirs[claim.Name], "lost+found"), 0o755)) // A new ext4 volume has this directory.
 	}
 	for _, v := range k.set.Spec.Template.Spec.Volumes {
 		switch {

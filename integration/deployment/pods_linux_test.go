@@ -31,8 +31,8 @@ var binaryDir = flag.String("binary-dir", "", "a directory with a static moldau 
 
 const topic = "numbers"
 
-// TestPods installs, updates and restarts the pods while a producer writes. Every acknowledged
-// record must be there at the end, exactly once.
+// TestPods checks that every acknowledged record is stored exactly once, although the pods are
+// updated and restarted while a producer writes.
 func TestPods(t *testing.T) {
 	if *binaryDir == "" {
 		*binaryDir = t.TempDir()
@@ -144,8 +144,8 @@ func (k *kubelet) newClient(extra ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// startProducer writes records with the keys 0, 1, 2 and so on. The returned function stops it and
-// returns the number of records, which are all acknowledged then.
+// startProducer writes records with the keys 0, 1, 2 and so on in the background. The returned
+// function stops the producer, waits until all records are acknowledged, and returns their number.
 func startProducer(t *testing.T, client *kgo.Client) (stop func() int) {
 	running, cancel := context.WithCancel(t.Context())
 	var producer sync.WaitGroup

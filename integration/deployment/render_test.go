@@ -26,7 +26,7 @@ import (
 
 const namespace = "shop"
 
-// release is the Kubernetes objects of one installation.
+// release holds the Kubernetes objects of one installation.
 type release []runtime.Object
 
 // GetClientFor lets the template function "lookup" read the objects.
@@ -57,7 +57,8 @@ func check(err error) {
 	}
 }
 
-// renderChart renders the chart with values in YAML. installed is nil, except for an upgrade.
+// renderChart renders the Helm chart with the given YAML values. For an upgrade, installed holds the
+// existing objects. Otherwise it is nil.
 func renderChart(values string, installed release) (release, error) {
 	chart := must(loader.Load("../../deploy/helm/moldau"))
 	merged, err := util.ToRenderValues(chart, must(common.ReadValues([]byte(values))), common.ReleaseOptions{Name: "moldau", Namespace: namespace}, nil)

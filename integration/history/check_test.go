@@ -10,10 +10,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// run is a correct history, small enough to break by hand: process 1 commits a1 and
-// a2, aborts b1, and sends c1 and c2 without learning of their end, which was a
-// commit. Process 2 reads and derives in one transaction each, process 3 only reads.
-// The last mark and the last commit come from a replaced leader.
+// run returns a small history without anomalies, which tests then modify.
+//
+//   - Process 1 commits a1 and a2, and aborts b1. It also commits c1 and c2, but does not learn the
+//     outcome.
+//   - Process 2 reads records and writes derived records in the same transaction.
+//   - Process 3 only reads.
+//   - The last watermark sample and the last committed offset come from a former leader.
 func run() *History {
 	const in, out = Partition("in-0"), Partition("out-0")
 	at := func(offset int64, value string) Record { return Record{Partition: in, Offset: offset, Value: value} }
@@ -50,8 +53,9 @@ func TestCorrectHistory(t *testing.T) {
 	}
 }
 
-// TestAnomalies breaks the correct history in one way each. What follows a comma tells
-// two ways to the same anomaly apart.
+// TestAnomalies checks that FindAnomalies finds each kind of anomaly. Each case changes a correct
+// history in one way. A case is named after the expected anomaly; text after a comma only
+// distinguishes cases with the same anomaly.
 func TestAnomalies(t *testing.T) {
 	for name, corrupt := range map[string]func(*History){
 		"inconsistent-offsets":   func(h *History) { h.Ops[5].Polls[0].Value = "a2" },
@@ -97,8 +101,8 @@ func TestAnomalies(t *testing.T) {
 	}
 }
 
-// TestCorrectBroker draws runs of a broker that does one thing at a time: nothing is
-// wrong with any of them.
+// TestCorrectBroker checks that FindAnomalies reports nothing for random histories of a correct
+// broker that executes one operation at a time.
 func TestCorrectBroker(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &History{Final: make(map[Partition][]Record)}
@@ -115,7 +119,7 @@ func TestCorrectBroker(t *testing.T) {
 				for k := range rapid.IntRange(1, 4).Draw(t, "records") {
 					p := Partition(fmt.Sprint("t-", rapid.IntRange(0, 1).Draw(t, "partition")))
 					r := Record{Partition: p, Offset: next[p], Value: fmt.Sprintf("%d-%d", n, k)}
-					next[p] += 2 // A marker, or another's record.
+					next[p] += 2 // Leave a gap for a marker or another producer's record.
 					if there {
 						h.Final[p] = append(h.Final[p], r)
 					}

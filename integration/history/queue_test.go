@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// redelivery is a correct history. One member has a record from second 1 and releases it in
-// second 5. Another member gets it in second 13 and accepts it. A lock lasts ten seconds.
+// redelivery is a share group history without anomalies, in which one record is delivered twice. One
+// member gets the record at second 1 and releases it at second 5. Another member gets it at second 13
+// and accepts it. A record lock lasts ten seconds.
 type redelivery struct {
 	*ShareGroupHistory
 	first, second *RecordDelivery

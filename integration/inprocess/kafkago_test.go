@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// kafka-go writes a record, and reads it as a member of a group.
+// TestExampleKafkaGo checks that kafka-go can write a record and read it in a consumer group.
 func TestExampleKafkaGo(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	w := &kafka.Writer{Addr: kafka.TCP(mb.Addrs()...), Topic: "orders", BatchTimeout: time.Millisecond}
@@ -21,7 +21,7 @@ func TestExampleKafkaGo(t *testing.T) {
 
 	r := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: mb.Addrs(), Topic: "orders", GroupID: "kitchen", StartOffset: kafka.FirstOffset,
-		MaxWait: time.Second / 10, // Close waits as long.
+		MaxWait: time.Second / 10, // Close can block for this long.
 	})
 	defer r.Close()
 	m, err := r.ReadMessage(t.Context())
@@ -33,7 +33,8 @@ func TestExampleKafkaGo(t *testing.T) {
 	}
 }
 
-// The same in a bubble: kafka-go's Dialer and Transport take Dial.
+// TestExampleKafkaGoBubble checks that kafka-go can write and read a record in a testing/synctest
+// bubble. For this, its Dialer and Transport must use the Dial method of the test cluster.
 func TestExampleKafkaGoBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))

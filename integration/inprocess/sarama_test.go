@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// sarama writes a record, and reads it.
+// TestExampleSarama checks that sarama can write a record and read it.
 func TestExampleSarama(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	config := sarama.NewConfig()

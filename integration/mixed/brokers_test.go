@@ -23,9 +23,12 @@ import (
 
 var moves = flag.Int("moves", 50, "how often TestGuestBroker moves a leadership between the products")
 
-// TestGuestBroker adds a broker of one product, node 2, to a cluster of the other. Topics, groups and
-// transactions live on the guest alone. It is killed, is fenced and comes back. The leadership of a
-// partition on both brokers moves back and forth under load.
+// TestGuestBroker checks that a Moldau broker works in an Apache Kafka cluster, and the reverse. The
+// added broker, node 2, is called the guest. It holds the only replica of one topic, and it
+// coordinates some groups and transactions.
+//
+// The leadership of a second, replicated topic moves between the two brokers under load. Then the
+// test kills the guest and restarts it. No record may be lost, and both replicas must be identical.
 func TestGuestBroker(t *testing.T) {
 	for _, pair := range [][2]product{{apache, moldau}, {apache42, moldau}, {moldau, apache}, {moldau, apache42}} {
 		t.Run(fmt.Sprintf("%s in %s", pair[1], pair[0]), func(t *testing.T) {
@@ -33,8 +36,8 @@ func TestGuestBroker(t *testing.T) {
 			if guest.product == apache42 {
 				host.release = "4.2"
 			}
-			// All brokers need the same numbers of partitions: Apache Kafka uses its own setting to
-			// place a group, even if another broker has created the topic with another number.
+			// All brokers need the same partition counts for the internal topics. Apache Kafka maps a
+			// group to a partition by its own setting, even if the topic has a different count.
 			c := newCluster(t, staticVoters, "offsets.topic.num.partitions=4\ntransaction.state.log.num.partitions=4\ngroup.initial.rebalance.delay.ms=0\n",
 				host, guest)
 			c.formatAndStart()
@@ -76,8 +79,9 @@ func (c *cluster) create(topic string, replicas ...int32) {
 	c.awaitISR(topic, slices.Sorted(slices.Values(replicas))...)
 }
 
-// load writes a record every 2 ms. progress waits until a record from now on is acknowledged, and
-// stop returns all values.
+// load produces a record every 2 ms in the background. The returned progress function waits until a
+// record that is sent after the call is acknowledged. The returned stop function ends the load, waits
+// for all acknowledgements, and returns the produced values.
 func (c *cluster) load(topic string) (progress func(), stop func() []string) {
 	producer := c.client(kgo.DefaultProduceTopic(topic), kgo.StopProducerOnDataLossDetected())
 	var sent, acked atomic.Int64
@@ -110,7 +114,8 @@ func (c *cluster) load(topic string) (progress func(), stop func() []string) {
 	}
 }
 
-// lead makes broker 1 or 2 the preferred leader of a partition and waits until it leads.
+// lead makes broker 1 or 2 the preferred leader of partition 0 of a topic, and waits until that
+// broker is the leader.
 func (c *cluster) lead(topic string, leader int32) {
 	c.Helper()
 	var req kadm.AlterPartitionAssignmentsReq
@@ -127,10 +132,12 @@ func (c *cluster) lead(topic string, leader int32) {
 	})
 }
 
-// keys are group ids and transactional ids, one for each partition of the coordinators' topics.
+// keys serve as group ids and as transactional ids. There is one key for each of the four partitions
+// of __consumer_offsets and __transaction_state.
 var keys = []string{"key-0", "key-1", "key-2", "key-3"}
 
-// transact aborts and commits a transaction for each key, and returns the committed values.
+// transact aborts one transaction and commits another for each of the test's transactional ids. It
+// returns the committed values.
 func (c *cluster) transact(topic string) (committed []string) {
 	c.Helper()
 	for _, id := range keys {
@@ -156,7 +163,8 @@ func (c *cluster) transact(topic string) (committed []string) {
 	return committed
 }
 
-// consumeInGroups lets a member of each group read the values and commit its offset.
+// consumeInGroups checks that a consumer in each of the test's groups reads exactly the wanted
+// values. Each consumer then commits its offset and leaves its group.
 func (c *cluster) consumeInGroups(topic string, want []string) {
 	c.Helper()
 	for _, group := range keys {
@@ -170,7 +178,7 @@ func (c *cluster) consumeInGroups(topic string, want []string) {
 	c.onBothBrokers(c.admin.FindGroupCoordinators(c.limited(), keys...))
 }
 
-// read checks that a consumer gets exactly these values next.
+// read checks that the next records that a consumer gets have exactly the wanted values.
 func (c *cluster) read(cl *kgo.Client, want []string) {
 	c.Helper()
 	var got []string
@@ -182,7 +190,8 @@ func (c *cluster) read(cl *kgo.Client, want []string) {
 	}
 }
 
-// onBothBrokers checks that the test has used coordinators of both products.
+// onBothBrokers checks that the found coordinators include broker 1 and broker 2, so that the test
+// covers the coordinators of both Moldau and Apache Kafka.
 func (c *cluster) onBothBrokers(found kadm.FindCoordinatorResponses) {
 	c.Helper()
 	used := map[int32]bool{}
@@ -194,8 +203,8 @@ func (c *cluster) onBothBrokers(found kadm.FindCoordinatorResponses) {
 	}
 }
 
-// compareLogs checks that both brokers have the same bytes of a partition, and that kafka-dump-log
-// finds them valid. It returns their number.
+// compareLogs checks that the first segment of a partition is identical on both brokers, and that
+// kafka-dump-log finds it valid. It returns the size of the segment in bytes.
 func (c *cluster) compareLogs(partition string) int {
 	c.Helper()
 	var logs [2][]byte

@@ -18,7 +18,8 @@ import (
 // patience is the time limit of each wait. A JVM on a busy machine needs a minute to start.
 const patience = 3 * time.Minute
 
-// eventually calls try until it returns nil, and fails the test with the last error otherwise.
+// eventually calls try until it returns nil. If the time limit passes first, it fails the test with
+// the last error.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	began := time.Now()
@@ -26,7 +27,7 @@ func eventually(t *testing.T, try func() error) {
 		if time.Since(began) > patience {
 			t.Fatalf("after %v: %v", patience, err)
 		}
-		<-time.After(5*time.Millisecond + time.Since(began)/100) // Measured times are exact to 1 %.
+		<-time.After(5*time.Millisecond + time.Since(began)/100) // Polling adds about 1 % to a measured time.
 	}
 }
 
@@ -43,16 +44,17 @@ const (
 	bootstrapServers = "controller.quorum.bootstrap.servers"
 )
 
-// cluster has nodes with the ids 1, 2 and so on.
+// cluster is a set of Moldau and Apache Kafka processes. Their node ids start at 1.
 type cluster struct {
 	*testing.T
 	nodes []*node
 	admin *kadm.Client
-	login []kgo.Opt // How clients connect to secure listeners.
+	login []kgo.Opt // The TLS and SASL options of all clients.
 }
 
-// newCluster writes each node's settings: Kafka's own file, the node's id, addresses and directory,
-// and more lines. quorum is staticVoters or bootstrapServers.
+// newCluster writes the settings file of each node, but does not start the nodes. The file consists
+// of Kafka's sample server.properties, the node's id, addresses and directory, and the lines in the
+// parameter more. quorum is staticVoters or bootstrapServers.
 func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 	t.Helper()
 	shipped, err := os.ReadFile("testdata/server.properties")
@@ -70,7 +72,7 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 	}
 	for _, n := range nodes {
 		listeners := strings.NewReplacer(broker, "PLAINTEXT://"+n.addr, controller, "CONTROLLER://"+n.controllerAddr).Replace(n.roles)
-		// The last line with a key wins.
+		// If a key appears twice in the file, the last value applies.
 		text := fmt.Sprintf("%s\nprocess.roles=%s\nnode.id=%d\nlisteners=%s\nadvertised.listeners=%[4]s\nlog.dirs=%s\n%s=\n%s=%s\n%s",
 			shipped, n.roles, n.id, listeners, n.dir(), bootstrapServers, quorum, strings.Join(controllers, ","), more)
 		if err := os.WriteFile(n.settings(), []byte(text), 0o600); err != nil {
@@ -88,7 +90,8 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 	return c
 }
 
-// formatAndStart formats all nodes but Moldau's brokers, which ask for the cluster id, and starts all.
+// formatAndStart formats the data directories and starts all nodes. It does not format Moldau nodes
+// that are only brokers, because they get the cluster id from a controller.
 func (c *cluster) formatAndStart() {
 	c.Helper()
 	for _, n := range c.nodes {
@@ -99,7 +102,8 @@ func (c *cluster) formatAndStart() {
 	c.start(c.nodes...)
 }
 
-// start starts nodes together. It returns how long they took after the last process was created.
+// start launches the nodes in parallel and waits until all are ready. It returns the time from the
+// launch of the last process until then.
 func (c *cluster) start(nodes ...*node) time.Duration {
 	c.Helper()
 	for _, n := range nodes {
@@ -112,7 +116,7 @@ func (c *cluster) start(nodes ...*node) time.Duration {
 	return time.Since(began)
 }
 
-// brokers returns the addresses for clients.
+// brokers returns the addresses of the brokers' client listeners.
 func (c *cluster) brokers() (addrs []string) {
 	for _, n := range c.nodes {
 		if n.is(broker) {
@@ -135,7 +139,7 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// limited returns a context for one step of a test.
+// limited returns a context with the timeout for one step of a test.
 func (c *cluster) limited() context.Context {
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	c.Cleanup(cancel)

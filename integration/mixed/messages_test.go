@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fields describes a request of any API. Each value goes into all fields with its name, at any depth.
-// A nil value keeps the default of the field. A list of structs has one element unless its value is
-// nil or a []fields.
+// fields holds the values for a request of any API, by field name. A value is assigned to every field
+// of that name, at any depth. A nil value keeps the default of the field. A list of structs gets one
+// element, unless its value is nil or a slice of such maps with one map for each element.
 type fields map[string]any
 
-// with returns a copy in which more replaces values.
+// with returns a copy of f that also has the entries of more. If both have a key, more wins.
 func (f fields) with(more fields) fields {
 	all := fields{}
 	maps.Copy(all, f)
@@ -36,7 +36,7 @@ func newRequest(key kmsg.Key, values fields) kmsg.Request {
 func fillStruct(v reflect.Value, values fields) {
 	message, ok := v.Addr().Interface().(interface{ Default() })
 	if !ok {
-		return // v holds the unknown tags.
+		return // v is the struct of unknown tagged fields, which stays empty.
 	}
 	message.Default()
 	for i := range v.NumField() {
@@ -60,7 +60,8 @@ func fillStruct(v reflect.Value, values fields) {
 	}
 }
 
-// setField converts value to the type of field, which may be a pointer or a list of one element.
+// setField converts value and assigns it to field. If field is a pointer, it allocates the target. If
+// field is a slice and value is a single element, it appends the element.
 func setField(field, value reflect.Value) {
 	switch {
 	case field.Kind() == reflect.Pointer:
@@ -78,15 +79,18 @@ func isStructList(v reflect.Value) bool {
 }
 
 var (
-	// comparedFields must have equal values in the responses of both products.
+	// comparedFields lists the response fields that must be equal in Moldau and Apache Kafka.
 	comparedFields = strings.Fields(`Topic Group TransactionalID SubscribedTopics Key Name Type Value Host User
 		AuthorizedOperations ClusterAuthorizedOperations ResourceType ResourceName ResourcePatternType Principal
 		Operation PermissionType Mechanism Iterations PrincipalType PrincipalName TokenRequesterPrincipalName`)
-	// presentFields differ between any two brokers. It only matters whether a client gets them.
+	// presentFields lists the response fields whose values differ between any two brokers. The tests
+	// only compare whether these fields are set.
 	presentFields = strings.Fields("TopicID Configs RecordBatches TokenID HMAC")
 )
 
-// summarize returns the error codes of a response and what it reveals, without empty fields.
+// summarize returns a response as text that can be compared between brokers. The text has the error
+// codes and selected data fields, and omits empty fields. If err is not nil, the text is the error
+// message.
 func summarize(resp kmsg.Response, err error) string {
 	if err != nil {
 		return err.Error()
@@ -113,7 +117,8 @@ func summarizeStruct(v reflect.Value) string {
 			for j := range field.Len() {
 				elements = append(elements, summarizeStruct(field.Index(j)))
 			}
-			// Only the results of CreateAcls and DeleteAcls are identified by their position.
+			// Sort each list, except the results of CreateAcls and DeleteAcls. Their order matters,
+			// because a client matches them to its request by position.
 			if !strings.HasSuffix(field.Type().Elem().Name(), "ACLsResponseResult") {
 				slices.Sort(elements)
 			}
@@ -123,7 +128,8 @@ func summarizeStruct(v reflect.Value) string {
 	return "{" + strings.Join(parts, " ") + "}"
 }
 
-// hasError reports whether a summary stands for a missing response or has an error code.
+// hasError reports whether the summary of a response has an error code, or says that the request got
+// no response.
 func hasError(summary string) bool {
 	return !strings.HasPrefix(summary, "{") || strings.Contains(summary, "ErrorCode=")
 }

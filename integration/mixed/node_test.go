@@ -18,7 +18,7 @@ import (
 
 var binary = flag.String("binary", "../../bin/moldau", "the binary under test")
 
-// product is the program that a node runs.
+// product is the server that a node runs: Moldau or a release of Apache Kafka.
 type product string
 
 const (
@@ -36,7 +36,7 @@ func (p product) home() string {
 	return home
 }
 
-// tool runs one of Apache's tools and returns its output.
+// tool runs one of Apache Kafka's command-line tools and returns its standard output.
 func (p product) tool(t *testing.T, input, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), filepath.Join(p.home(), "bin", name+".sh"), args...)
@@ -59,7 +59,8 @@ const (
 // clusterID is the id of every cluster that has a node of Apache Kafka.
 const clusterID = "4L6g3nShT-eMCtK--X86sw"
 
-// node is one process of a cluster. A test sets the first two fields.
+// node is one process of a cluster. A test must set the product and the roles; newCluster sets the
+// id, the addresses and the directory.
 type node struct {
 	product product
 	roles   string
@@ -67,7 +68,7 @@ type node struct {
 	release              string // The Kafka release whose feature levels the node is formatted with; default: its own.
 	id                   int32
 	addr, controllerAddr string
-	home                 string    // Has the settings file, the log and the data directory.
+	home                 string    // The folder with the settings file, the log and the data directory.
 	javaOptions          []string  // More options for Apache Kafka's JVM.
 	plugins              []string  // More entries for the class path of Apache Kafka.
 	cmd                  *exec.Cmd // nil while the node is stopped.
@@ -79,7 +80,7 @@ func (n *node) is(role string) bool { return strings.Contains(n.roles, role) }
 func (n *node) settings() string    { return filepath.Join(n.home, "server.properties") }
 func (n *node) dir() string         { return filepath.Join(n.home, "data") }
 
-// addSettings appends lines to the settings file. The last line with a key wins.
+// addSettings appends lines to the settings file. They override earlier lines with the same key.
 func (n *node) addSettings(t *testing.T, lines ...string) {
 	t.Helper()
 	text, err := os.ReadFile(n.settings())
@@ -87,9 +88,9 @@ func (n *node) addSettings(t *testing.T, lines ...string) {
 	must(t, os.WriteFile(n.settings(), fmt.Appendf(text, "\n%s\n", strings.Join(lines, "\n")), 0o600))
 }
 
-// log returns the output since the last start.
+// log returns what the node's process has printed since its last start.
 func (n *node) log() string {
-	text, _ := os.ReadFile(filepath.Join(n.home, "log")) // There is none before the first start.
+	text, _ := os.ReadFile(filepath.Join(n.home, "log")) // The file is missing before the first start.
 	return string(text)
 }
 
@@ -105,7 +106,7 @@ func (n *node) format(t *testing.T, more ...string) {
 		return
 	}
 	cmd := exec.Command(*binary, args...)
-	cmd.Args[0] = "kafka-storage" // The binary is the tool that it is called as.
+	cmd.Args[0] = "kafka-storage" // The binary selects the tool by its program name.
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("formatting %v: %v\n%s", n, err, out)
 	}
@@ -148,16 +149,16 @@ func (n *node) await(t *testing.T) {
 // kill sends SIGKILL and waits until the process has ended.
 func (n *node) kill() {
 	if n.cmd != nil {
-		_ = n.cmd.Process.Kill() // It may have ended.
-		_ = n.cmd.Wait()         // The error is the signal.
+		_ = n.cmd.Process.Kill() // The process may have ended already.
+		_ = n.cmd.Wait()         // The error only reports the kill signal.
 		n.cmd = nil
 	}
 }
 
 var portsTried atomic.Int32
 
-// freeAddr returns an address that stays free while its node restarts: the port is below those that
-// the system gives to outgoing connections.
+// freeAddr returns a free local address. Its port is below the range of ephemeral ports, so no
+// outgoing connection can take it while the node restarts.
 func freeAddr(t *testing.T) string {
 	t.Helper()
 	for range 1000 {

@@ -25,8 +25,9 @@ import (
 
 var maxKills = flag.Int("kills", 100, "how often TestKilledLeaders kills the leader of a quorum at most")
 
-// TestKilledLeaders kills the active controller again and again while topics are created and
-// deleted. No acknowledged change may be lost, and all nodes must end with the same snapshot.
+// TestKilledLeaders checks that no acknowledged change is lost when the active controller is killed
+// repeatedly while topics are created and deleted. At the end, all nodes must have the same metadata
+// snapshot.
 func TestKilledLeaders(t *testing.T) {
 	for name, tc := range map[string]struct {
 		voters [3]product
@@ -35,7 +36,7 @@ func TestKilledLeaders(t *testing.T) {
 		"three of Moldau": {[3]product{moldau, moldau, moldau}, 100},
 		"one of Apache":   {[3]product{moldau, apache, moldau}, 30},
 		"two of Apache":   {[3]product{apache, moldau, apache}, 30},
-		"three of Apache": {[3]product{apache, apache, apache}, 10}, // To compare the times with.
+		"three of Apache": {[3]product{apache, apache, apache}, 10}, // A reference for the failover times.
 	} {
 		t.Run(name, func(t *testing.T) {
 			var nodes []*node
@@ -66,7 +67,8 @@ func TestKilledLeaders(t *testing.T) {
 	}
 }
 
-// quorumWatch asks the controllers directly, so that no broker's retries add to the times.
+// quorumWatch sends DescribeQuorum directly to the controllers. Through a broker, the broker's
+// retries would add to the measured failover times.
 type quorumWatch struct {
 	*cluster
 	controllers map[*node]*kgo.Broker
@@ -82,7 +84,8 @@ func (c *cluster) watchQuorum() quorumWatch {
 	return q
 }
 
-// awaitLeader waits for a running leader, and returns what it says about the quorum.
+// awaitLeader waits until a running controller leads the quorum, and returns its DescribeQuorum
+// response for the metadata partition.
 func (q quorumWatch) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartition) {
 	q.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
@@ -105,8 +108,8 @@ func (q quorumWatch) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartit
 	return state
 }
 
-// awaitFollowers waits until all voters have some records that are written from now on, and returns
-// the leader.
+// awaitFollowers waits until every voter has replicated five records beyond the current high
+// watermark. It returns the leader.
 func (q quorumWatch) awaitFollowers() (leader *node) {
 	q.Helper()
 	want := q.awaitLeader().HighWatermark + 5
@@ -123,12 +126,14 @@ func (q quorumWatch) awaitFollowers() (leader *node) {
 	return leader
 }
 
-// createdTopic identifies one creation of a topic. The name is not enough. A CreateTopics request
-// that has timed out and was repeated may still be executed, even after the deletion.
+// createdTopic identifies a topic by name and id. The name is not enough, because a CreateTopics
+// request that timed out and was retried may still be executed after the deletion. That creates a new
+// topic with the same name.
 type createdTopic struct{ name, id string }
 
-// churnTopics creates topics and deletes every second one. stop returns whether each topic must
-// exist, and the number of acknowledged changes. Topics with an unknown outcome are left out.
+// churnTopics creates topics in the background and deletes every second one. The returned function
+// stops this work. It returns whether each topic must exist, and the number of acknowledged changes.
+// It omits topics whose creation or deletion has an unknown outcome.
 func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, changes int)) {
 	exists, changes := map[createdTopic]bool{}, 0
 	var stopped atomic.Bool
@@ -138,8 +143,9 @@ func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, chan
 		for i := 0; !stopped.Load() && c.Context().Err() == nil; i++ {
 			<-tick
 			topic := fmt.Sprint("t", i)
-			// Topics that will be deleted get no settings. Apache Kafka 4.2 keeps them in its image if it
-			// reads the creation and the deletion together (ConfigurationsDelta.java).
+			// Topics that will be deleted get no configs. If Apache Kafka 4.2 reads the creation and
+			// the deletion together, it keeps the configs in its metadata image
+			// (ConfigurationsDelta.java).
 			var settings map[string]*string
 			if i%2 == 0 {
 				settings = map[string]*string{"retention.ms": new("1000")}
@@ -164,8 +170,9 @@ func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, chan
 	}
 }
 
-// compareSnapshots waits until all nodes have a snapshot of the final state, compares the snapshots
-// with each other and with the topics, and returns the number of records.
+// compareSnapshots waits until every node has a metadata snapshot of the final state. It checks that
+// the snapshots are equal, and that they agree with exists about each topic. It returns the number of
+// records in a snapshot.
 func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 	c.Helper()
 	const mark = "123456789"
@@ -174,14 +181,14 @@ func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 		var content []byte
 		var name string
 		eventually(c.T, func() error {
-			// Apache Kafka considers a snapshot only after a new record. This one changes nothing
-			// after the first time.
+			// Apache Kafka decides whether to write a snapshot only after a new record. So each
+			// attempt sets the same config again; only the first one changes the state.
 			if _, err := c.admin.AlterBrokerConfigs(c.limited(), []kadm.AlterConfig{{Name: "log.retention.bytes", Value: new(mark)}}); err != nil {
 				return err
 			}
 			if files, _ := filepath.Glob(filepath.Join(n.dir(), "__cluster_metadata-0", "*.checkpoint")); len(files) > 0 {
 				name = files[len(files)-1]
-				content, _ = os.ReadFile(name) // The node may have replaced it.
+				content, _ = os.ReadFile(name) // The node may have replaced the file; then try again.
 			}
 			if !strings.Contains(string(content), mark) {
 				return fmt.Errorf("%v has no snapshot of the final state", n)
@@ -211,8 +218,8 @@ func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 	return len(snapshots[0])
 }
 
-// decodeSnapshot returns the metadata records as kafka-dump-log shows them. The records and their
-// lists of features are sorted, because Apache Kafka writes them in the order of hash maps.
+// decodeSnapshot returns the metadata records of a snapshot as kafka-dump-log prints them. It sorts
+// the records and their lists of features, because Apache Kafka writes them in hash map order.
 func (c *cluster) decodeSnapshot(name string, content []byte) (records []string) {
 	c.Helper()
 	path := filepath.Join(c.TempDir(), name)

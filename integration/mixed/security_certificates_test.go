@@ -18,7 +18,8 @@ import (
 	"time"
 )
 
-// newCertificate signs a template. Without an issuer, the certificate signs itself.
+// newCertificate creates a key and a certificate from a template. If issuer is nil, the certificate
+// is self-signed.
 func newCertificate(t *testing.T, template *x509.Certificate, issuer *tls.Certificate) *tls.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -79,7 +80,8 @@ func oddSubjects() map[string]pkix.RDNSequence {
 	}
 }
 
-// compareCertificates compares which clients the SSL listener accepts, and their principals.
+// compareCertificates checks that Moldau and Apache Kafka accept the same TLS clients, and derive the
+// same principals from the client certificates.
 func compareCertificates(c *comparison) {
 	try := func(name, listener string, config *tls.Config, accepted bool) {
 		answers := [2]string{dial(c.T, c.addrs[0][listener], config).askPrincipal(), dial(c.T, c.addrs[1][listener], config).askPrincipal()}
@@ -89,7 +91,7 @@ func compareCertificates(c *comparison) {
 		c.compare(name, answers)
 	}
 	present := func(template *x509.Certificate, issuer *tls.Certificate) *tls.Config {
-		template.Subject.CommonName = "a" // RawSubject replaces it.
+		template.Subject.CommonName = "a" // Ignored if the template has a RawSubject.
 		config, certificate := c.clientTLS.Clone(), newCertificate(c.T, template, issuer)
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
 		return config

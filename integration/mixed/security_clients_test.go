@@ -20,18 +20,21 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 )
 
-// A client writes the first value without a transaction and the second in one. Then it reads both in a group.
+// clientValues are the record values that each client produces: the first without a transaction, and
+// the second in a transaction. The client then consumes both as a group member.
 var clientValues = []string{"plain", "committed"}
 
-// clientCertificate takes the place of a SASL mechanism on the SSL listener.
+// clientCertificate is used in place of a SASL mechanism name when a client authenticates with a TLS
+// certificate.
 const clientCertificate = "certificate"
 
-// clientRun is one library with one mechanism on one listener of one node.
+// clientRun is one test case for a client library: it names the node, the listener and the
+// authentication mechanism.
 type clientRun struct {
 	*nodePair
 	side                int
 	listener, mechanism string
-	name                string // Of the topic, the group and the transactional id.
+	name                string // Used as the topic name, the group id and the transactional id.
 }
 
 func (r clientRun) addr() string { return r.addrs[r.side][r.listener] }
@@ -43,7 +46,7 @@ func (r clientRun) protocol() string {
 	return r.listener
 }
 
-// tlsConfig returns nil if the listener has no TLS.
+// tlsConfig returns the client's TLS configuration, or nil if the listener has no TLS.
 func (r clientRun) tlsConfig() *tls.Config {
 	config := r.tlsFor(r.listener).Clone()
 	if r.mechanism == clientCertificate {
@@ -52,11 +55,12 @@ func (r clientRun) tlsConfig() *tls.Config {
 	return config
 }
 
-// runClients runs client libraries as alice, who has only the rights that they need.
+// runClients checks that each client library can produce and consume on both nodes. The clients log
+// in as the user alice, who has only the ACLs that they need.
 func runClients(c *comparison) {
 	c.admin.change(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "alice",
 		"allow write topic app-", "allow read topic app-", "allow read group app-", "allow write transactionalId app-")})
-	// Clients would back off while the coordinators load.
+	// Load the coordinators first. Otherwise the clients would lose time in their retry backoff.
 	c.admin.require(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first"})
 	c.admin.require(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first", "CoordinatorType": 1})
 	c.admin.require(kmsg.InitProducerID, fields{"TransactionalID": "app-first", "TransactionTimeoutMillis": 60_000})
@@ -67,8 +71,9 @@ func runClients(c *comparison) {
 		if _, err := exec.LookPath("kcat"); err != nil {
 			t.Skipf("SKIP kcat: %v", err)
 		}
-		// kcat has no option for a signed token. Apache Kafka rejects the SCRAM of an older librdkafka:
-		// deviations.md#scram-repeated-nonce.
+		// Skip OAUTHBEARER, because kcat has no option for a signed token. Skip SCRAM on Apache
+		// Kafka, because it rejects the SCRAM messages of an older librdkafka
+		// (deviations.md#scram-repeated-nonce).
 		runTogether(t, slices.DeleteFunc(c.prepareRuns(t, "kcat"), func(r clientRun) bool {
 			return r.mechanism == oauthBearer || strings.HasPrefix(r.mechanism, "SCRAM") && pairProducts[r.side] == apache
 		}), runKcat)
@@ -84,7 +89,8 @@ func (p *nodePair) runsOnBothNodes(listener, mechanism, name string) []clientRun
 	return []clientRun{{p, 0, listener, mechanism, name}, {p, 1, listener, mechanism, name}}
 }
 
-// prepareRuns returns all runs of a library, and creates their topics.
+// prepareRuns returns the test cases for a client library, one for each node, listener and mechanism.
+// It also creates their topics.
 func (p *nodePair) prepareRuns(t *testing.T, library string) (runs []clientRun) {
 	var topics []string
 	add := func(listener, mechanism string) {
@@ -100,7 +106,8 @@ func (p *nodePair) prepareRuns(t *testing.T, library string) (runs []clientRun) 
 	return runs
 }
 
-// runTogether starts all runs at once, because clients mostly wait. run returns the consumed values.
+// runTogether calls run for all cases in parallel, because the clients spend most of their time
+// waiting. run returns the consumed values, which must equal clientValues.
 func runTogether(t *testing.T, runs []clientRun, run func(context.Context, clientRun) ([]string, error)) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -201,7 +208,7 @@ func (p *identityProvider) Token() (*sarama.AccessToken, error) {
 	return &sarama.AccessToken{Token: token}, err
 }
 
-// saramaSCRAM gives franz-go's SCRAM to sarama, which has none of its own.
+// saramaSCRAM adapts franz-go's SCRAM client to sarama, which has no SCRAM implementation.
 type saramaSCRAM struct {
 	mechanism sasl.Mechanism
 	session   sasl.Session
@@ -221,7 +228,8 @@ func (s *saramaSCRAM) Step(challenge string) (_ string, err error) {
 	return string(message), err
 }
 
-// saramaMember ends its session when it has all values.
+// saramaMember is a sarama consumer group handler. It ends its session when it has consumed as many
+// records as clientValues has.
 type saramaMember struct{ got []string }
 
 func (*saramaMember) Setup(sarama.ConsumerGroupSession) error   { return nil }

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// TestSecurityMixedCluster runs both products in one cluster with SASL_SSL on every listener, and
-// with ACLs. Nodes log in to controllers with PLAIN.
+// TestSecurityMixedCluster checks that Moldau and Apache Kafka nodes work together in a cluster with
+// ACLs and with SASL_SSL on every listener. Nodes log in to controllers with PLAIN.
 func TestSecurityMixedCluster(t *testing.T) {
 	t.Run("Moldau leads a mixed quorum", func(t *testing.T) {
 		nodes := threeOf(moldau)
@@ -39,7 +39,8 @@ func TestSecurityMixedCluster(t *testing.T) {
 	})
 }
 
-// newSecureCluster formats the nodes. Its brokers log in to each other with the given mechanism.
+// newSecureCluster configures and formats the nodes for SASL_SSL, but does not start them. The
+// brokers log in to each other with the given SASL mechanism.
 func newSecureCluster(t *testing.T, mechanism string, nodes []*node) secureCluster {
 	stores := newKeystores(t, nil)
 	c := newCluster(t, staticVoters, securitySettings+stores.settings+loginModules([]string{"alice"}, saslSSL, controllerListener)+`
@@ -63,7 +64,8 @@ type secureCluster struct {
 	clientTLS *tls.Config
 }
 
-// replicate lets each node lead a partition, and uses coordinators on all nodes.
+// replicate checks that a partition is replicated byte for byte with each node as its leader. It
+// writes the records in transactions and reads them in groups.
 func (c secureCluster) replicate() {
 	for _, leader := range c.nodes {
 		topic := fmt.Sprint("led-by-", leader.id)
@@ -89,7 +91,8 @@ func (c secureCluster) replicate() {
 	}
 }
 
-// administer sends requests of ordinary users through each node to the controller.
+// administer checks that each node forwards the admin requests of ordinary users to the controller.
+// The created ACLs, SCRAM users and delegation tokens must then work on all nodes.
 func (c secureCluster) administer() {
 	alice := plainLogin("alice")
 	operator := parseACL(c.T, "alice", "allow alter cluster kafka-cluster")
@@ -104,7 +107,7 @@ func (c secureCluster) administer() {
 		c.awaitACL(acl)
 		token := tokenAuth(c.expect(entry, auth.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, ""))
 		if token.User == "" {
-			continue // expect has reported the error.
+			continue // The failed request is already reported.
 		}
 		for _, n := range c.nodes {
 			for kind, login := range map[string]sasl.Mechanism{"password": auth.AsSha512Mechanism(), "token": token.AsSha256Mechanism()} {
@@ -117,8 +120,9 @@ func (c secureCluster) administer() {
 	}
 }
 
-// expect sends a request, and checks that the response has the named error, or none if wantError is empty.
-// It repeats the login until the node knows the credential.
+// expect sends a request to a node and checks that the response has the error named wantError, or no
+// error if wantError is empty. It retries the login, because a new credential may not have reached
+// the node yet.
 func (c secureCluster) expect(n *node, login sasl.Mechanism, key kmsg.Key, values fields, wantError string) kmsg.Response {
 	c.Helper()
 	var w *wire

@@ -21,9 +21,9 @@ const (
 	shortSession    = 3 * time.Second
 )
 
-// rotateSigningKeys replaces the identity provider's key twice while a Java and a Go producer write
-// to each node. No write may fail. The provider publishes only its two newest keys, so the nodes
-// must finally reject the key with which the producers began.
+// rotateSigningKeys checks that no write fails when the identity provider replaces its signing key
+// twice. A Java and a Go producer write to each node meanwhile. At the end, the nodes must reject the
+// first key, because the provider publishes only its two newest keys.
 func rotateSigningKeys(c *comparison) {
 	const topic = "key-rotation"
 	c.admin.change(kmsg.CreateTopics, newTopics(topic))
@@ -41,7 +41,8 @@ func rotateSigningKeys(c *comparison) {
 	first := c.provider.key.Load()
 	for range 2 {
 		switchSigningKey(c)
-		// When Java requests a second token, it has finished installing the first token of the new key.
+		// Wait for two token requests from Java. The second request shows that Java has installed a
+		// token that is signed with the new key.
 		requests := c.provider.javaRequests.Load()
 		produceUntil(func() bool { return c.provider.javaRequests.Load() >= requests+2 })
 		oldSessionsEnd := time.Now().Add(shortSession)
@@ -56,9 +57,9 @@ func rotateSigningKeys(c *comparison) {
 	c.compareScripts(shortSessionSSL, map[string]script{"a JWT of a withdrawn key": logIn(bearerLogin(first.aliceToken))})
 }
 
-// switchSigningKey makes the provider sign with a new key. Apache Kafka rejects the first token of an
-// unknown key and only then fetches the keys, so the test sends it such tokens beforehand. Moldau
-// must accept the first token.
+// switchSigningKey makes the provider sign with a new key. Apache Kafka fetches the keys only after
+// it has rejected a token with an unknown key. So the function first logs in to Apache Kafka until it
+// accepts the new key. Moldau gets no such help: it must accept the first token.
 func switchSigningKey(c *comparison) {
 	next := c.provider.newKey(c.T)
 	c.provider.publish(c.T, c.provider.key.Load(), next)

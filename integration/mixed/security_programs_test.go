@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// pinnedClients has the files that pin the versions of the Python and JavaScript libraries.
+// pinnedClients is the directory with the files that fix the versions of the Python and JavaScript
+// client libraries.
 const pinnedClients = "../../compat/clients"
 
 // clientProgram is a program in testdata that runs a client library of another language.
@@ -69,7 +70,8 @@ func (p *nodePair) clientCommand(ctx context.Context, program clientProgram, run
 	return cmd
 }
 
-// runProgram does all runs of a library in one process.
+// runProgram runs all test cases of a client library in one process, and checks the values that each
+// case has consumed.
 func (p *nodePair) runProgram(t *testing.T, library string, program clientProgram) {
 	runs := p.prepareRuns(t, library)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

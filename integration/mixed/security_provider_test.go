@@ -20,7 +20,8 @@ import (
 	"github.com/oauth2-proxy/mockoidc"
 )
 
-// allowedURLs begins the option of a JVM that lets Kafka's code reach an identity provider.
+// allowedURLs is the prefix of the JVM option that lists the identity provider URLs that Kafka's Java
+// code may call.
 const allowedURLs = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
 
 // oauthClientID is the id with which clients ask for tokens. mockoidc also uses it as the audience.
@@ -46,8 +47,8 @@ func startIdentityProvider(t *testing.T) *identityProvider {
 	server, err := mockoidc.NewServer(nil)
 	must(t, err)
 	server.ClientID, server.ClientSecret = oauthClientID, password
-	// A new token is past half of its lifetime. So a Java client can be set to renew it every
-	// second, but no token expires on a slow machine.
+	// Backdate the tokens, so that a new token is already past half of its lifetime. A Java client
+	// can then be configured to renew it every second, and yet no token expires on a slow machine.
 	server.AccessTTL = 5 * time.Hour
 	server.FastForward(-3 * time.Hour)
 
@@ -95,7 +96,7 @@ sasl.oauthbearer.jwks.endpoint.url=%s
 `, p.issuer, oauthClientID, p.keysURL)
 }
 
-// publish replaces the keys that nodes can fetch.
+// publish replaces the key set that the provider serves at its JWKS endpoint.
 func (p *identityProvider) publish(t *testing.T, keys ...*signingKey) {
 	var all jsonKeySet
 	for _, key := range keys {

@@ -89,7 +89,8 @@ func compareUserRequests(c *comparison) {
 	})
 }
 
-// userQuota is too high to throttle a test.
+// userQuota describes a producer quota for a user. The quota is so high that it never throttles a
+// test.
 var userQuota = fields{"Type": "user", "Name": "grace", "Key": "producer_byte_rate", "Value": 1e9}
 
 func compareQuotaRequests(c *comparison) {

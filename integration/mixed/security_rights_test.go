@@ -13,14 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Each of these names stands for a topic, a group and a transactional id. Most ACLs have the prefix "res-".
+// Each of these names is used as a topic name, as a group id and as a transactional id. Most ACLs of
+// the test apply to the prefix "res-".
 const (
 	existing = "res-existing"
 	unknown  = "res-unknown"
-	hidden   = "hidden" // It exists, and most users must not see it in any list.
+	hidden   = "hidden" // Exists, but most users must not see it in list responses.
 )
 
-// aclSets returns the rules of each user of the table of rights.
+// aclSets returns the ACL rules of each user in the authorization test, by user name.
 func aclSets() map[string][]string {
 	operations := map[string]string{
 		"topic res-":            "all read write create delete alter describe describeConfigs alterConfigs",
@@ -60,16 +61,16 @@ func aclSets() map[string][]string {
 	return sets
 }
 
-// harmlessValues keep the state of the nodes as it is. A request that passes the authorization only
-// validates, or fails a later check.
+// harmlessValues are request values that do not change the state of the nodes. With them, an
+// authorized request is only validated, or fails a check that follows the authorization.
 var harmlessValues = fields{
 	"ValidateOnly": true, "MemberID": "stranger", "Generation": 1, "ProducerID": 999_999, "BrokerID": 99, "VoterID": 99,
 	"Partitions": 0, "Timestamp": -1, "Acks": 1, "PartitionMaxBytes": 1, "ForgottenTopics": nil,
 	"IncludeAuthorizedOperations": true, "IncludeTopicAuthorizedOperations": true, "IncludeClusterAuthorizedOperations": true,
 }
 
-// requestVariants returns the requests of the APIs that need more than harmlessValues, or that check
-// different rights for different requests.
+// requestVariants returns additional field values for some APIs, by variant name. An API is listed if
+// harmlessValues are not enough for it, or if the ACLs that it requires depend on the request.
 func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 	namedOrAll := map[string]fields{"": nil, "all": {"Topics": nil}}
 	configs := map[string]fields{}
@@ -82,7 +83,7 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 	configs["log.retention.ms"]["ResourceName"] = "1"
 	voter := fields{"ClusterID": "other", "VoterDirectoryID": [16]byte{9}, "Name": controllerListener, "Host": "127.0.0.1", "Port": 1}
 	return map[kmsg.Key]map[string]fields{
-		kmsg.ApiVersions: {}, kmsg.SASLHandshake: {}, kmsg.SASLAuthenticate: {}, // They need no rights.
+		kmsg.ApiVersions: {}, kmsg.SASLHandshake: {}, kmsg.SASLAuthenticate: {}, // These APIs need no ACLs.
 
 		kmsg.Produce: {"": {"Records": encodeBatch(false)}, "transactional": {"Records": encodeBatch(true), "TransactionID": existing}},
 		kmsg.Fetch:   {"": nil, "follower": {"ReplicaID": 99, "ID": 99}},
@@ -151,7 +152,8 @@ func encodeBatch(transactional bool) []byte {
 	return b.AppendTo(nil)
 }
 
-// target returns the fields that name a topic, and another resource as group and transactional id.
+// target returns the request fields that name the resources of a request. The parameter other is used
+// as the group id and as the transactional id.
 func target(topic string, topicID any, other string) fields {
 	return fields{
 		"Topic": topic, "TopicID": topicID, "SubscribedTopicNames": topic, "ResourceName": topic,
@@ -162,7 +164,8 @@ func target(topic string, topicID any, other string) fields {
 
 func createdTopicID(r *kmsg.CreateTopicsResponse) any { return r.Topics[0].TopicID }
 
-// createTargets creates the resources of the table, and returns the fields that name them.
+// createTargets creates the topics, groups, transactions and the delegation token for the
+// authorization test. It returns sets of request fields that name existing or unknown resources.
 func createTargets(admin *pairClient) map[string]fields {
 	admin.require(kmsg.CreateTopics, newTopics(hidden))
 	all := target(existing, pick(admin.change(kmsg.CreateTopics, newTopics(existing)), createdTopicID), existing)
@@ -170,7 +173,7 @@ func createTargets(admin *pairClient) map[string]fields {
 	admin.require(kmsg.Produce, all.with(fields{"Acks": -1, "Records": encodeBatch(false)}))
 	admin.require(kmsg.FindCoordinator, all)
 	admin.require(kmsg.FindCoordinator, all.with(fields{"CoordinatorType": 1}))
-	admin.require(kmsg.DescribeShareGroupOffsets, all.with(fields{"Partitions": 0})) // It creates __share_group_state.
+	admin.require(kmsg.DescribeShareGroupOffsets, all.with(fields{"Partitions": 0})) // This request creates __share_group_state.
 	bothTopics := []fields{{"Topic": existing}, {"Topic": hidden}}
 	for _, name := range []string{existing, hidden, "res-classic"} {
 		admin.require(kmsg.OffsetCommit, fields{"Version": 8, "Group": name, "Generation": -1, "Topics": bothTopics})
@@ -180,7 +183,7 @@ func createTargets(admin *pairClient) map[string]fields {
 			"ProducerID": pick(producer, func(r *kmsg.InitProducerIDResponse) any { return r.ProducerID }),
 		})
 	}
-	// The member protects the group and its offsets from deletion.
+	// Add a member, because a group with a member cannot be deleted, nor can its offsets.
 	admin.require(kmsg.ConsumerGroupHeartbeat, all.with(fields{"MemberID": "member", "RebalanceTimeoutMillis": 900_000, "Topics": []fields{}}))
 	return map[string]fields{
 		"existing":      all,
@@ -189,7 +192,8 @@ func createTargets(admin *pairClient) map[string]fields {
 	}
 }
 
-// compareRights sends every API that both nodes serve as each user, for existing and unknown resources.
+// compareRights checks that Moldau and Apache Kafka authorize requests in the same way. Each test
+// user calls every API that both nodes serve, for existing and for unknown resources.
 func compareRights(c *comparison) {
 	targets := createTargets(c.admin)
 	var acls []fields
@@ -204,7 +208,8 @@ func compareRights(c *comparison) {
 			c.Errorf("%s tests no rights, because Apache Kafka always answers %v; correct it in requestVariants", key.Name(), answers)
 		}
 	}
-	// No user here has CLUSTER_ACTION, because the requests of nodes would disturb the quorum.
+	// These users lack CLUSTER_ACTION, because authorized inter-node requests would disturb the
+	// quorum.
 	controllerUsers := map[string]*pairClient{}
 	for _, user := range []string{"none", "cluster_describe", "cluster_alter", "topic_all", "all_but_cluster_clusterAction"} {
 		controllerUsers[user+" on the controller"] = c.connect(controllerListener, plainLogin(user))
@@ -213,7 +218,8 @@ func compareRights(c *comparison) {
 	compareTopicDeletion(c, users)
 }
 
-// compareTable compares the oldest and the newest version of each API. It returns Apache Kafka's answers.
+// compareTable sends the oldest and the newest version of each API as each user, and compares the
+// responses of the two nodes. It returns Apache Kafka's distinct responses for each API.
 func compareTable(c *comparison, users map[string]*pairClient, targets map[string]fields) map[kmsg.Key]map[string]bool {
 	names, answers := slices.Sorted(maps.Keys(users)), map[kmsg.Key]map[string]bool{}
 	first, special := users[names[0]], requestVariants(c)
@@ -239,7 +245,8 @@ func compareTable(c *comparison, users map[string]*pairClient, targets map[strin
 	return answers
 }
 
-// distinctRequests combines variants, targets and versions, and leaves out requests with equal bytes.
+// distinctRequests returns a request for each combination of variant, target and version (oldest or
+// newest), by case name. It omits requests that encode to the same bytes as an earlier one.
 func distinctRequests(p *pairClient, key kmsg.Key, variants, targets map[string]fields) map[string]fields {
 	versions := p.versions[key]
 	if key == kmsg.Produce {
@@ -260,7 +267,8 @@ func distinctRequests(p *pairClient, key kmsg.Key, variants, targets map[string]
 	return requests
 }
 
-// compareTopicDeletion lets each user delete a topic, and creates the topic again if that succeeds.
+// compareTopicDeletion compares the responses when each user deletes a topic, by name and by id.
+// After each successful deletion it creates the topic again.
 func compareTopicDeletion(c *comparison, users map[string]*pairClient) {
 	const topic = "res-deleted"
 	id := pick(c.admin.require(kmsg.CreateTopics, newTopics(topic)), createdTopicID)

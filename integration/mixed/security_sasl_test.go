@@ -14,7 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// script is what a client does on a new connection. It stops at the first error.
+// script is a sequence of steps that a client performs on a new connection. It stops at the first
+// error.
 type script func(*wire) error
 
 func logIn(logins ...sasl.Mechanism) script {
@@ -39,7 +40,8 @@ func sendAll(reqs ...kmsg.Request) script {
 	}
 }
 
-// play returns a node's reactions to a script, and the principal that the connection has afterwards.
+// play runs a script on a new connection to one node. It returns the node's responses as text,
+// followed by the principal that the connection has afterwards.
 func (c *comparison) play(side int, listener string, s script) string {
 	w := dial(c.T, c.addrs[side][listener], c.tlsFor(listener))
 	defer w.Close()
@@ -67,7 +69,8 @@ func (p *nodePair) aliceLogin(mechanism string) sasl.Mechanism {
 	return plainLogin("alice")
 }
 
-// compareLogins compares error codes, error messages, session lifetimes and when a node closes the connection.
+// compareLogins checks that Moldau and Apache Kafka handle SASL logins in the same way. It compares
+// error codes, error messages, session lifetimes, and the step at which a node closes the connection.
 func compareLogins(c *comparison) {
 	for _, name := range mechanisms {
 		m := c.aliceLogin(name)
@@ -111,7 +114,8 @@ func compareLoginOrder(c *comparison) {
 	})
 }
 
-// futureAPIVersions has a version that no broker serves. The response has version 0.
+// futureAPIVersions is an ApiVersions request with a version that no broker supports. A broker
+// answers it in version 0.
 type futureAPIVersions struct{ *kmsg.ApiVersionsRequest }
 
 func (*futureAPIVersions) GetVersion() int16 { return 99 }
@@ -165,7 +169,7 @@ func compareBearerTokens(c *comparison) {
 		"a bearer token that is no JWT":       logIn(bearerLogin("opaque")),
 		"a session ends with its JWT": func(w *wire) error {
 			err := withClaims(fields{"exp": time.Now().Unix() + 2})(w)
-			w.transcript = nil // The lifetime depends on the load.
+			w.transcript = nil // Do not compare the session lifetime, because it depends on timing.
 			eventually(c.T, func() error {
 				if w.askPrincipal() != errClosed.Error() {
 					return errors.New("the connection is open after its JWT has expired")

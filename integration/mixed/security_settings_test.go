@@ -23,7 +23,8 @@ import (
 // password is the password of all users and keystores.
 const password = "test-secret"
 
-// The names of listeners. Only the controller's is not the name of its protocol.
+// The names of the listeners. Each listener is named after its security protocol, except the
+// controller listener.
 const (
 	plaintext          = "PLAINTEXT"
 	ssl                = "SSL"
@@ -55,7 +56,8 @@ num.io.threads=2
 log.cleaner.dedupe.buffer.size=2097152
 `
 
-// loginModules returns the JAAS settings of listeners. Nodes log in as admin. PLAIN also accepts users.
+// loginModules returns the JAAS settings for the listeners. Nodes log in to each other as admin. The
+// PLAIN mechanism accepts admin and the given users.
 func loginModules(users []string, listeners ...string) string {
 	var accepted, settings strings.Builder
 	for _, user := range append([]string{"admin"}, users...) {
@@ -73,8 +75,9 @@ func loginModules(users []string, listeners ...string) string {
 	return settings.String()
 }
 
-// listenOn replaces the client listener of a node by the named ones; the first keeps its address.
-// It returns the addresses of all listeners.
+// listenOn replaces the client listener of a node with the named listeners. The first one gets the
+// address of the replaced listener, and is also the inter-broker listener. The result maps the name
+// of each listener to its address.
 func (n *node) listenOn(t *testing.T, first string, more ...string) map[string]string {
 	t.Helper()
 	addrs := map[string]string{first: n.addr, controllerListener: n.controllerAddr}
@@ -94,7 +97,8 @@ type keystores struct {
 	clientTLS       *tls.Config
 }
 
-// newKeystores runs Java's keytool. The truststore has trusted or, if that is nil, the nodes' certificate.
+// newKeystores creates a keystore and a truststore with Java's keytool. The truststore contains the
+// certificate in trusted. If trusted is nil, it contains the nodes' own certificate.
 func newKeystores(t *testing.T, trusted *x509.Certificate) keystores {
 	t.Helper()
 	dir := t.TempDir()
@@ -130,7 +134,7 @@ func plainLogin(user string) sasl.Mechanism {
 	return plain.Auth{User: user, Pass: password}.AsMechanism()
 }
 
-// scramCredential returns the fields of a request that creates a user.
+// scramCredential returns the fields of an AlterUserScramCredentials request that creates a user.
 func scramCredential(t *testing.T, user, mechanism string) fields {
 	t.Helper()
 	number, newHash := 1, sha256.New

@@ -17,8 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// TestSecurityMatchesApache starts one node of each product with the same settings, does the same
-// on both, and compares the answers. Each subtest can run alone.
+// TestSecurityMatchesApache checks that the security features of Moldau behave like those of Apache
+// Kafka. It starts one node of each with the same settings, sends the same requests to both, and
+// compares the responses. Each subtest can run alone.
 func TestSecurityMatchesApache(t *testing.T) {
 	nodes := startNodePair(t)
 	run := func(name string, test func(*comparison)) {
@@ -28,7 +29,7 @@ func TestSecurityMatchesApache(t *testing.T) {
 			test(c)
 		})
 	}
-	run("rights", compareRights) // First, because it lists the topics and groups that other subtests leave.
+	run("rights", compareRights) // Runs first, because it would list the topics and groups of the other subtests.
 	run("acls", compareACLRequests)
 	run("users", compareUserRequests)
 	run("quotas", compareQuotaRequests)
@@ -39,13 +40,15 @@ func TestSecurityMatchesApache(t *testing.T) {
 	run("key-rotation", rotateSigningKeys)
 }
 
-// pairProducts is the order of the products in all arrays of two.
+// pairProducts defines the index of each product in the two-element arrays of these tests. Such an
+// index is called a side: 0 is Apache Kafka, and 1 is Moldau.
 var pairProducts = [2]product{apache, moldau}
 
-// nodePair is two clusters of one node.
+// nodePair is an Apache Kafka node and a Moldau node with the same settings. Each is a separate
+// cluster.
 type nodePair struct {
 	keystores
-	addrs     [2]map[string]string // By the name of the listener.
+	addrs     [2]map[string]string // The addresses of each node, by listener name.
 	provider  *identityProvider
 	authority *tls.Certificate // Signs the certificates of clients.
 
@@ -92,7 +95,7 @@ func (p *nodePair) tlsFor(listener string) *tls.Config {
 	return nil
 }
 
-// comparison collects the differences that one subtest finds.
+// comparison collects the differences between Moldau and Apache Kafka that one subtest finds.
 type comparison struct {
 	*testing.T
 	*nodePair
@@ -107,7 +110,8 @@ func newComparison(t *testing.T, p *nodePair) *comparison {
 	return c
 }
 
-// intendedDifferences names the cases whose answers must differ, with a part of Moldau's answer.
+// intendedDifferences lists the cases in which Moldau must differ from Apache Kafka. Each entry has
+// the documented reason, and a text that Moldau's response must contain.
 var intendedDifferences = map[string]struct{ reason, moldauSays string }{
 	"SCRAM with an unknown user":      {"deviations.md#scram-unknown-user", secondMessageFails},
 	"SCRAM with an unknown token":     {"deviations.md#scram-unknown-user", secondMessageFails},
@@ -135,10 +139,12 @@ var intendedDifferences = map[string]struct{ reason, moldauSays string }{
 	"a subject with a T61String":                {"deviations.md#subject-encodings", "CN=café"},
 }
 
-// unimplementedInApache matches the cases of deviations.md#describe-on-controller.
+// unimplementedInApache matches the names of the cases in which Apache Kafka advertises an API on the
+// controller but does not serve it (deviations.md#describe-on-controller).
 var unimplementedInApache = regexp.MustCompile(`^Describe(DelegationToken|UserSCRAMCredentials)\(.* on the controller$`)
 
-// shareFetchOfUnknownTopic matches the cases of deviations.md#share-unknown-topic-id.
+// shareFetchOfUnknownTopic matches the names of the cases in which Apache Kafka fails a whole
+// ShareFetch because of an unknown topic id (deviations.md#share-unknown-topic-id).
 var shareFetchOfUnknownTopic = regexp.MustCompile(`^ShareFetch\(\) v\d+ unknown `)
 
 const secondMessageFails = "SASLAuthenticate {}; SASLAuthenticate {ErrorCode=SASL_AUTHENTICATION_FAILED}"
@@ -155,7 +161,8 @@ func (c *comparison) compare(name string, answers [2]string) {
 	}
 }
 
-// report prints each pair of different answers once, with a sample of its cases.
+// report fails the test if the nodes had unexpected differences. It prints each pair of responses
+// once, with up to four of the cases that got it.
 func (c *comparison) report() {
 	var groups []string
 	for answers, names := range c.differences {
@@ -164,7 +171,7 @@ func (c *comparison) report() {
 		for chunk := range slices.Chunk(names, (len(names)+3)/4) {
 			sample = append(sample, chunk[0])
 		}
-		for len(answers[0]) > 400 && strings.HasPrefix(answers[1], answers[0][:100]) { // Skip a long equal start.
+		for len(answers[0]) > 400 && strings.HasPrefix(answers[1], answers[0][:100]) { // Skip a long common prefix.
 			answers = [2]string{answers[0][50:], answers[1][50:]}
 		}
 		groups = append(groups, fmt.Sprintf("%s (%d in all)\n  Apache: %.400s\n  Moldau: %.400s", strings.Join(sample, " | "), len(names), answers[0], answers[1]))
@@ -175,10 +182,11 @@ func (c *comparison) report() {
 	}
 }
 
-// perNode is a value in fields that each node has chosen itself, such as the id of a topic.
+// perNode is a request value that differs between the two nodes, such as the id of a topic. Each node
+// is sent its own element.
 type perNode [2]any
 
-// pick takes a value from the responses of both nodes.
+// pick extracts one value from the response of each node.
 func pick[R kmsg.Response](resps [2]kmsg.Response, value func(R) any) perNode {
 	return perNode{value(resps[0].(R)), value(resps[1].(R))}
 }
@@ -191,7 +199,7 @@ type pairClient struct {
 	listener string
 	login    sasl.Mechanism // nil without SASL.
 	conns    [2]*wire
-	versions map[kmsg.Key]versionRange // What both nodes serve.
+	versions map[kmsg.Key]versionRange // The API versions that both nodes support.
 }
 
 func (c *comparison) connect(listener string, login sasl.Mechanism) *pairClient {
@@ -207,7 +215,8 @@ func (c *comparison) connect(listener string, login sasl.Mechanism) *pairClient 
 	return p
 }
 
-// requestFor returns the request for one node. The default is the newest version that both serve.
+// requestFor builds the request for one of the two nodes. Unless values sets a version, it uses the
+// newest version that both nodes support.
 func (p *pairClient) requestFor(side int, key kmsg.Key, values fields) kmsg.Request {
 	own := fields{"Version": p.versions[key].newest}.with(values)
 	for name, value := range own {
@@ -232,14 +241,16 @@ func (p *pairClient) send(side int, key kmsg.Key, values fields) (kmsg.Response,
 	return resp, err
 }
 
-// compare compares the summaries of both responses, and returns them.
+// compare sends a request to both nodes and compares the summaries of the responses. It returns the
+// summaries.
 func (p *pairClient) compare(name string, key kmsg.Key, values fields) [2]string {
 	answers := [2]string{summarize(p.send(0, key, values)), summarize(p.send(1, key, values))}
 	p.c.compare(name, answers)
 	return answers
 }
 
-// compareEach compares variants of a request in the order of their names, and waits for their effects.
+// compareEach sends each variant of a request to both nodes, in name order, and compares the
+// responses. Then it waits until both nodes have applied the metadata changes.
 func (p *pairClient) compareEach(key kmsg.Key, base fields, variants map[string]fields) {
 	for _, name := range slices.Sorted(maps.Keys(variants)) {
 		p.compare(name, key, base.with(variants[name]))
@@ -247,7 +258,8 @@ func (p *pairClient) compareEach(key kmsg.Key, base fields, variants map[string]
 	p.c.awaitMetadata()
 }
 
-// require sends a request that must succeed on both nodes. It waits for coordinators that are loading.
+// require sends a request that must succeed on both nodes. It retries after coordinator errors,
+// because a coordinator may still be loading.
 func (p *pairClient) require(key kmsg.Key, values fields) (resps [2]kmsg.Response) {
 	for side := range resps {
 		eventually(p.c.T, func() (err error) {
@@ -264,15 +276,17 @@ func (p *pairClient) require(key kmsg.Key, values fields) (resps [2]kmsg.Respons
 	return resps
 }
 
-// change is like require for a change of the metadata, and waits for its effect.
+// change sends a request that changes the metadata and must succeed on both nodes. It waits until
+// both nodes have applied the change.
 func (p *pairClient) change(key kmsg.Key, values fields) [2]kmsg.Response {
 	resps := p.require(key, values)
 	p.c.awaitMetadata()
 	return resps
 }
 
-// awaitMetadata waits until both brokers have applied all changes so far. It creates an ACL and
-// waits for it, because Apache Kafka applies ACLs after topics, users, quotas and tokens.
+// awaitMetadata waits until both brokers have applied all earlier metadata changes. It creates an ACL
+// as a marker and waits until both return it. The marker is an ACL because Apache Kafka applies ACLs
+// after topics, users, quotas and tokens.
 func (c *comparison) awaitMetadata() {
 	marker := parseACL(c.T, "marker", "allow read group "+rand.Text())
 	c.admin.require(kmsg.CreateACLs, marker)

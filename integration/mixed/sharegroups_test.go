@@ -10,9 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestShareStateMoves consumes a queue while the group coordinator, the share coordinator and the
-// partition's leader move between the products, through all eight placements. Both products write
-// snapshots and prune the log of the share coordinator meanwhile.
+// TestShareStateMoves checks that a share group keeps its delivery state when three roles move
+// between Moldau and Apache Kafka: the group coordinator, the share coordinator and the partition
+// leader. It covers all eight combinations. The settings make the share coordinators write snapshots
+// and prune their log often.
 func TestShareStateMoves(t *testing.T) {
 	const rounds, perRound = 9, 4
 	c := newCluster(t, staticVoters, `offsets.topic.num.partitions=1
@@ -29,11 +30,12 @@ group.share.delivery.count.limit=10
 	c.setShareStartOffset(0)
 	for round := range int64(rounds) {
 		placement := round % 8
-		placement ^= placement >> 1 // In this order, each round moves one role.
+		placement ^= placement >> 1 // A Gray code, so each round moves only one role.
 		for bit, topic := range []string{"__share_group_state", "__consumer_offsets", "jobs"} {
 			c.lead(topic, 1+int32(placement>>bit&1))
 		}
-		// The first record is always released, so the state must remember all later records.
+		// Offset 0 is released in every round, so the start offset never advances. The share state
+		// must therefore keep all later records.
 		deliveries := map[int64]int32{0: int32(round) + 1}
 		for offset := round * perRound; offset < (round+1)*perRound; offset++ {
 			must(t, producer.ProduceSync(c.limited(), kgo.StringRecord("job")).FirstErr())
@@ -49,7 +51,7 @@ group.share.delivery.count.limit=10
 		}
 		return err
 	})
-	for coordinator := range int32(2) { // Each product initializes and deletes states at the other.
+	for coordinator := range int32(2) { // Each group coordinator initializes and deletes state in the other product's share coordinator.
 		c.lead("__consumer_offsets", 1+coordinator)
 		c.lead("__share_group_state", 2-coordinator)
 		c.setShareStartOffset(1)
@@ -60,7 +62,9 @@ group.share.delivery.count.limit=10
 	}
 }
 
-// consumeQueue requires exactly the given offsets with their delivery counts. It accepts all but offset 0.
+// consumeQueue checks that a new member of the share group gets exactly the offsets in deliveries,
+// each with the given delivery count. The member releases offset 0, accepts the other records, and
+// leaves the group.
 func (c *cluster) consumeQueue(deliveries map[int64]int32) {
 	cl, memberID := c.client(), fmt.Sprint("member-", deliveries[0])
 	heartbeat := &kmsg.ShareGroupHeartbeatRequest{GroupID: "workers", MemberID: memberID, SubscribedTopicNames: []string{"jobs"}}
@@ -124,7 +128,8 @@ func (c *cluster) setShareStartOffset(offset int64) {
 	})
 }
 
-// awaitShareLag waits until both brokers report the lag. One of them has to ask the other.
+// awaitShareLag waits until both brokers report the wanted lag of the share group. One of the brokers
+// must get the data from the other.
 func (c *cluster) awaitShareLag(cl *kgo.Client, want int64) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
 		GroupID: "workers", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "jobs", Partitions: []int32{0}}},

@@ -22,8 +22,9 @@ import (
 
 const telemetryMaxBytes = 100_000
 
-// TestTelemetryMatchesApache sends every sequence of three telemetry requests to both products, each
-// sequence as a new client instance. The interval is so long that it never ends within a sequence.
+// TestTelemetryMatchesApache checks that Moldau and Apache Kafka give the same responses to every
+// sequence of three telemetry requests. Each sequence uses a new client instance id. The push
+// interval is so long that it never ends during a sequence.
 func TestTelemetryMatchesApache(t *testing.T) {
 	plugin := t.TempDir()
 	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.home(), "libs", "*"), "../../compat/apache/TelemetryReceiver.java").CombinedOutput(); err != nil {
@@ -118,7 +119,8 @@ func awaitSubscription(t *testing.T, w *wire, prefix string) {
 	})
 }
 
-// TestTelemetryOfJavaClient checks that the deltas of a Java producer add up to its number of records.
+// TestTelemetryOfJavaClient checks that Moldau adds up the delta metrics that a Java producer pushes.
+// The total in /metrics must equal the number of records sent.
 func TestTelemetryOfJavaClient(t *testing.T) {
 	n, admin := &node{product: moldau, roles: combined}, freeAddr(t)
 	newCluster(t, staticVoters, "auto.create.topics.enable=true\nmoldau.admin.listener="+admin+"\n", n).formatAndStart()

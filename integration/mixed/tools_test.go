@@ -16,12 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// threeOf returns three nodes that are brokers and controllers.
+// threeOf returns three nodes of a product. Each is both a broker and a controller.
 func threeOf(p product) []*node {
 	return []*node{{product: p, roles: combined}, {product: p, roles: combined}, {product: p, roles: combined}}
 }
 
-// TestStartWithoutFormat starts three empty nodes in every order, and prints how long they take.
+// TestStartWithoutFormat checks that three unformatted Moldau nodes form a cluster, in whichever
+// order they are launched. It logs how long the start takes.
 func TestStartWithoutFormat(t *testing.T) {
 	for _, quorum := range []string{bootstrapServers, staticVoters} {
 		var took []time.Duration
@@ -37,7 +38,8 @@ func TestStartWithoutFormat(t *testing.T) {
 	}
 }
 
-// TestToolsAnswerAlike compares the output of Apache's tools for three nodes of each product.
+// TestToolsAnswerAlike checks that Apache Kafka's command-line tools print the same output for a
+// Moldau cluster as for an Apache Kafka cluster, apart from ids and numbers.
 func TestToolsAnswerAlike(t *testing.T) {
 	theirs := newCluster(t, bootstrapServers, "", threeOf(apache)...)
 	var initial []string
@@ -70,7 +72,8 @@ func TestToolsAnswerAlike(t *testing.T) {
 		}
 	}
 
-	// A client that is given the address of a controller gets the same refusal.
+	// A client that sends Metadata to a controller listener must get the same error from both
+	// clusters.
 	var refusals [2]string
 	for i, c := range []*cluster{theirs, ours} {
 		_, err := kmsg.NewPtrMetadataRequest().RequestWith(c.limited(), c.client(kgo.SeedBrokers(c.nodes[0].controllerAddr)).SeedBrokers()[0])
@@ -81,7 +84,8 @@ func TestToolsAnswerAlike(t *testing.T) {
 	}
 }
 
-// tool runs a command line of Apache's tools. BROKER and CONTROLLER stand for addresses.
+// tool runs a command line with one of Apache Kafka's tools and returns the output. It replaces the
+// words BROKER and CONTROLLER with the addresses of a running node.
 func (c *cluster) tool(input, command string) string {
 	c.Helper()
 	n := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.cmd != nil })]
@@ -94,8 +98,8 @@ var (
 	anyNumber = regexp.MustCompile(`\d+`)
 )
 
-// shape returns the sorted lines of a tool's output, without the ids and numbers that differ between
-// any two clusters. Features keep their levels.
+// shape returns the sorted lines of a tool's output. It replaces ids and numbers with placeholders,
+// because they differ between any two clusters. It keeps the levels of features.
 func shape(out string) (lines []string) {
 	for line := range strings.Lines(out) {
 		if strings.HasPrefix(line, "Feature:") {
@@ -109,8 +113,8 @@ func shape(out string) (lines []string) {
 	return lines
 }
 
-// TestQuickStart plays Kafka's quick start for several brokers with Apache's scripts. Then it
-// replaces the disk of a controller.
+// TestQuickStart checks that Kafka's quick start for several brokers works on Moldau with Apache
+// Kafka's scripts. It also checks that a controller can rejoin the quorum after it has lost its disk.
 func TestQuickStart(t *testing.T) {
 	c := newCluster(t, bootstrapServers, "offsets.topic.replication.factor=3\n", threeOf(moldau)...)
 	c.start(c.nodes...)

@@ -20,7 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// responseTimeout is shorter than patience, because a test continues after a missing response.
+// responseTimeout limits the wait for one response. It is shorter than the limit of other waits,
+// because a test continues after a missing response.
 const responseTimeout = 30 * time.Second
 
 var (
@@ -28,11 +29,12 @@ var (
 	errNoResponse = errors.New("no response")
 )
 
-// wire is a connection that sends only what a test tells it to send, and never retries.
+// wire is a raw connection to a broker. Unlike a client, it sends only the requests that the test
+// gives it, and never retries.
 type wire struct {
 	net.Conn
 	t          *testing.T
-	transcript []string // The broker's reactions to the steps of a login.
+	transcript []string // A summary of the broker's response to each step of a login.
 }
 
 // dial connects with TLS unless config is nil. The first request does the TLS handshake.
@@ -86,10 +88,11 @@ func (w *wire) request(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(in.Src)
 }
 
-// invalidToken begins the message about a rejected bearer token.
+// invalidToken is the prefix of the error message for a rejected bearer token.
 const invalidToken = `{"status":"invalid_token"}`
 
-// step sends a request and adds the reaction to the transcript. It returns the broker's SASL message.
+// step sends a request and adds a summary of the response to the transcript. It returns the SASL
+// bytes of the response, if there are any.
 func (w *wire) step(req kmsg.Request) (message []byte, err error) {
 	resp, err := w.request(req)
 	line := summarize(resp, err)
@@ -147,8 +150,9 @@ func (w *wire) runMechanism(m sasl.Mechanism, send func([]byte) ([]byte, error))
 	return err
 }
 
-// askPrincipal returns a summary that has the connection's principal. It asks for a delegation token
-// with an invalid renewer, because the refusal names the principal and changes nothing.
+// askPrincipal returns the summary of a response that names the connection's principal. It requests a
+// delegation token with an invalid renewer, because the error response names the principal and the
+// request changes nothing.
 func (w *wire) askPrincipal() string {
 	return summarize(w.request(newRequest(kmsg.CreateDelegationToken, fields{"Version": 2, "PrincipalType": "Group"})))
 }

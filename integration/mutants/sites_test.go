@@ -24,7 +24,8 @@ func f(a, b int, r *response) {
 }
 `
 
-// TestSites: every kind of fault is found where it can be, and nothing else is.
+// TestSites checks that findMutationsInFile finds exactly the expected mutations in a small source
+// file, and that each mutation changes the source.
 func TestSites(t *testing.T) {
 	sites, err := findMutationsInFile("x.go", []byte(source))
 	if err != nil {
@@ -56,7 +57,8 @@ func TestSites(t *testing.T) {
 	}
 }
 
-// TestCommands: each -- begins another command, and none is empty.
+// TestCommands checks that splitArgsIntoCommands starts a new command at each "--", and rejects an
+// empty command.
 func TestCommands(t *testing.T) {
 	for text, want := range map[string][][]string{
 		"a b":         {{"a", "b"}},

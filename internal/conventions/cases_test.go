@@ -11,10 +11,12 @@ import (
 	"testing"
 )
 
-// casesPage lists faults that other brokers had, and the tests that check them here.
+// casesPage is the document that lists known bugs of other brokers, called cases. For each case it
+// names the tests that show that Moldau does not have the bug.
 const casesPage = "docs/reports/0004-cases.md"
 
-// caseAreas maps each area of cases to its last number. All numbers are odd.
+// caseAreas maps the prefix of a case id, such as P in P01, to the highest number with that prefix.
+// Cases have only odd numbers.
 var caseAreas = map[string]int{"P": 19, "F": 23, "G": 23, "T": 21, "A": 25, "S": 19, "ST": 15, "C": 13, "O": 19}
 
 var (
@@ -24,13 +26,14 @@ var (
 	goTest     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
 )
 
-// caseEntry is a row of the table: the id of the case, the tests that it names, the remark.
+// caseEntry is a row of the table in casesPage: the id of a case, a remark, and the names of the
+// tests that cover the case.
 type caseEntry struct {
 	id, remark string
 	names      []string
 }
 
-// caseEntries returns the rows of the table in a page.
+// caseEntries parses the rows of the table of cases from the text of a Markdown page.
 func caseEntries(text string) (rows []caseEntry) {
 	for _, m := range caseRow.FindAllStringSubmatch(text, -1) {
 		row := caseEntry{id: m[1], remark: strings.TrimSpace(m[5])}
@@ -42,8 +45,8 @@ func caseEntries(text string) (rows []caseEntry) {
 	return rows
 }
 
-// scenarioCases returns the cases that each scenario refers to. It reads the source of the
-// scenarios, because they are in another module.
+// scenarioCases maps the id of each compatibility scenario to the ids of the cases that it refers to.
+// It reads the source files of the scenarios, because they are in another module.
 func scenarioCases(t *testing.T, root string) map[string][]string {
 	t.Helper()
 	cases := map[string][]string{}
@@ -83,7 +86,8 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// wrongCases returns what is wrong with a table of cases, compared with the tests below root.
+// wrongCases compares a table of cases with the tests, scripts and scenarios below root. It returns a
+// message for each mismatch.
 func wrongCases(t *testing.T, root, table string) (wrong []string) {
 	t.Helper()
 	complain := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
@@ -94,7 +98,7 @@ func wrongCases(t *testing.T, root, table string) (wrong []string) {
 		}
 	}
 	scenarios := scenarioCases(t, root)
-	told := map[string][]string{} // The cases that the table gives each scenario.
+	told := map[string][]string{} // For each scenario, the cases whose rows name it.
 	for _, row := range caseEntries(table) {
 		if !missing[row.id] {
 			complain("%s is in the table twice, or is no case", row.id)
@@ -135,7 +139,7 @@ func wrongCases(t *testing.T, root, table string) (wrong []string) {
 
 func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
-// testsOf returns the names of the tests of one folder.
+// testsOf returns the names of the test and fuzz functions in one folder.
 func testsOf(t *testing.T, root, folder string) (names []string) {
 	t.Helper()
 	for _, path := range glob(t, root, folder+"/*_test.go") {
@@ -146,14 +150,16 @@ func testsOf(t *testing.T, root, folder string) (names []string) {
 	return names
 }
 
-// TestCasesAreTested checks that the tests and scenarios that the table names exist.
+// TestCasesAreTested checks that casesPage lists every case, and that the tests, scripts and
+// scenarios that it names exist.
 func TestCasesAreTested(t *testing.T) {
 	for _, w := range wrongCases(t, ".", read(t, filepath.FromSlash(casesPage))) {
 		t.Errorf("%s: %s", casesPage, w)
 	}
 }
 
-// TestWrongCases checks tables against a tree of one test, one script and one scenario.
+// TestWrongCases checks that wrongCases reports each kind of mistake in a table of cases. It uses a
+// fake repository with one test, one script and one scenario.
 func TestWrongCases(t *testing.T) {
 	root := t.TempDir()
 	write(t, root, "broker/x_test.go", "package broker\n\nfunc TestX(t *testing.T) {}\n")
@@ -171,7 +177,7 @@ func TestWrongCases(t *testing.T) {
 	for name, tc := range map[string]struct {
 		row  int
 		text string
-		want string // Part of the complaint; empty: none.
+		want string // Part of the expected message, or empty if the table is correct.
 	}{
 		"nothing":                       {0, sound[0], ""},
 		"a test that is gone":           {0, "| P01 | a | b | `broker TestGone` | |\n", "P01: there is no TestGone in broker"},

@@ -13,11 +13,12 @@ import (
 var (
 	// deviationRow matches a row of docs/deviations.md: its id, then three more cells.
 	deviationRow = regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|(?:[^|\n]*[^|\\s][^|\n]*\\|){3}$")
-	// deviationUse matches a reference to a row in Go code.
+	// deviationUse matches a place where Go code refers to a row of docs/deviations.md, and captures
+	// the id of the row.
 	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.ReportKnownDeviation\("|deviations \+ ")([a-z0-9-]+)`)
 )
 
-// ids returns what the pattern captures in the text.
+// ids returns the first capture group of each match of pattern in text.
 func ids(pattern *regexp.Regexp, text string) []string {
 	var found []string
 	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
@@ -26,8 +27,8 @@ func ids(pattern *regexp.Regexp, text string) []string {
 	return found
 }
 
-// TestDeviations checks that each row of docs/deviations.md is complete and has an id of
-// its own, and that the rows that the code refers to exist.
+// TestDeviations checks that each row of docs/deviations.md is complete and has a unique id. It also
+// checks that each id that Go code refers to has a row.
 func TestDeviations(t *testing.T) {
 	page, err := os.ReadFile("docs/deviations.md")
 	if err != nil {

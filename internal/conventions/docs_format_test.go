@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// TestFormatPagesShowTheGoldenFiles checks that each page of docs/format shows the golden
-// files that it links, unchanged, and has a section about crashes. The packages that decode
-// the files check their explanations, each in its TestFormatPage.
+// TestFormatPagesShowTheGoldenFiles checks that each page in docs/format shows the current content of
+// the golden files that it links to, and has a section about crashes. Every golden file must appear
+// on a page. The explanations in the files are checked elsewhere, by TestFormatPage in the packages
+// that decode them.
 func TestFormatPagesShowTheGoldenFiles(t *testing.T) {
 	pages, err := filepath.Glob("docs/format/*.md")
 	if err != nil || len(pages) == 0 {

@@ -11,20 +11,20 @@ import (
 )
 
 var (
-	// quoted matches a code span, link a Markdown link with its target.
+	// quoted matches a Markdown code span. link matches a Markdown link and captures its target.
 	quoted = regexp.MustCompile("`([^`\n]+)`")
 	link   = regexp.MustCompile(`\]\(([^)#\s]+)(?:#[^)]*)?\)`)
-	// pathLike matches code spans that can only be paths of this repository.
+	// pathLike matches the text of a code span that looks like the path of a file or folder.
 	pathLike = regexp.MustCompile(`^(\.ci/|[a-z0-9_-]+/)*[A-Za-z0-9_.-]+(\.go|\.md|\.xml|\.yml)$|^(\.ci/)?[a-z0-9_-]+(/[a-z0-9_.-]+)+/?$`)
 )
 
-// missing returns the files that a document names and that do not exist below root: the
-// targets of its relative links, and its code spans that look like paths, which start at
-// the root. dir is the folder of the document.
+// missing returns the paths that a document names but that do not exist below root. It checks the
+// targets of links, which are relative to dir, the folder of the document. It also checks code spans
+// that look like paths, which are relative to root.
 func missing(root, dir, text string) []string {
 	exists := func(name string) bool {
 		if within(name, "bin") {
-			return false // Only a build makes it, so it does not exist everywhere.
+			return false // A build creates bin, so a fresh checkout does not have it.
 		}
 		_, err := os.Stat(filepath.Join(root, filepath.FromSlash(name)))
 		return err == nil
@@ -43,8 +43,8 @@ func missing(root, dir, text string) []string {
 	return slices.Compact(found)
 }
 
-// foreign reports whether a code span is an import path of another module or of the
-// standard library, which looks like a path of this repository.
+// foreign reports whether a code span is an import path of another module or of the standard library.
+// Such a path looks like a path in this repository, but must not be checked as one.
 func foreign(span string) bool {
 	first, _, nested := strings.Cut(span, "/")
 	return nested && strings.Contains(first, ".") && first != ".ci" ||
@@ -88,7 +88,8 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 	}
 }
 
-// TestMissing checks documents against a tree of two files.
+// TestMissing checks which links and code spans are reported as paths that do not exist. It uses a
+// small fake repository.
 func TestMissing(t *testing.T) {
 	root := t.TempDir()
 	plant(t, root, "broker/internal/api/table.go", "fmt")

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestGoroutinesAreNamed checks that the table of goroutines in ARCHITECTURE.md names each
-// file that starts one.
+// TestGoroutinesAreNamed checks that the section "Goroutines" of docs/ARCHITECTURE.md lists each file
+// of the broker's production code that starts a goroutine.
 func TestGoroutinesAreNamed(t *testing.T) {
 	text, err := os.ReadFile("docs/ARCHITECTURE.md")
 	if err != nil {

@@ -39,7 +39,8 @@ var rooms = map[string][]string{
 	"integration/inprocess": {"broker/brokertest", "compat"},
 }
 
-// walls forbid single imports that rooms allows. The test prints the reason.
+// walls forbids some imports that the table rooms would allow. Test files are exempt. The field why
+// is printed with each violation.
 var walls = []struct {
 	from, to []string
 	why      string
@@ -79,7 +80,8 @@ var walls = []struct {
 // apart lists folders whose subfolders must not import each other.
 var apart = []string{"compat/scenarios"}
 
-// home says that only the folders in may import the packages imports.
+// home is a rule that only certain folders may import certain packages. The field imports lists the
+// packages, and the field "in" lists the folders.
 type home struct {
 	imports []string
 	in      []string
@@ -134,8 +136,9 @@ var pure = []string{
 	"logstore/producer",
 }
 
-// A pure package must not import impure. The packages in harmless are allowed although a
-// prefix of theirs is in impure: the caller passes in the random source and the logger.
+// A pure package must not import the packages in the list impure, or packages below them. The list
+// harmless has the exceptions. For example, math/rand/v2 and log/slog are allowed because the caller
+// passes in the random source and the logger.
 var (
 	impure   = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand"}
 	harmless = []string{"math/rand/v2", "log/slog", "net/netip"}
@@ -144,13 +147,12 @@ var (
 // clocks lists the functions of package time that read the clock or wait.
 var clocks = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
-// seeded lists the functions of math/rand/v2 that do not use the random source of the
-// process.
+// seeded lists the functions of math/rand/v2 that do not use the global random source.
 var seeded = []string{"New", "NewPCG", "NewChaCha8", "NewZipf"}
 
-// file is one Go file. Its path is relative to the root of the repository and has
-// slashes. unpure is filled only for code of pure packages: it lists the statements that
-// such a package must not have.
+// file describes one Go file. Its path is relative to the root of the repository and uses forward
+// slashes. The field unpure is set only for production code of pure packages: it lists the file's
+// uses of goroutines, channels, the clock and the global random source.
 type file struct {
 	path    string
 	imports []string
@@ -166,8 +168,8 @@ func within(dir string, folders ...string) bool {
 	})
 }
 
-// violations returns a sentence for each import and each statement that breaks a rule of
-// the tables above, in the order of the files.
+// violations returns a message for each import and each statement that breaks one of the layering
+// rules in this file. The messages are in the order of the files.
 func violations(files []file) []string {
 	var found []string
 	for _, f := range files {
@@ -186,12 +188,13 @@ func violations(files []file) []string {
 	return found
 }
 
-// ours returns the folder of an imported package of this module.
+// ours returns the folder of an imported package, relative to the root of the repository. ok is false
+// if the package is not part of this repository.
 func ours(imported string) (dir string, ok bool) {
 	return strings.CutPrefix(imported, module+"/")
 }
 
-// room returns the longest entry of rooms that covers dir.
+// room returns the longest key of the map rooms that is dir or a parent folder of dir.
 func room(dir string) (name string, ok bool) {
 	for folder := range rooms {
 		if (dir == folder || folder != "." && within(dir, folder)) && len(folder) > len(name) {
@@ -225,7 +228,8 @@ func againstWalls(f file, imported string) []string {
 	for _, w := range walls {
 		from := path.Dir(f.path)
 		if within(from, w.from...) && slices.ContainsFunc(w.to, func(t string) bool {
-			// Inside the forbidden folder t only the package t itself is forbidden.
+			// If the importing package is itself below the folder t, only the package t is forbidden,
+			// and the packages below t are allowed.
 			return to == t || within(to, t) && !within(from, t)
 		}) {
 			found = append(found, w.why)
@@ -251,7 +255,7 @@ func againstHomes(f file, imported string) []string {
 	return found
 }
 
-// pure reports whether the file is code of a pure package, and no test.
+// pure reports whether the file belongs to a pure package and is not a test file.
 func (f file) pure() bool { return !f.isTest() && within(path.Dir(f.path), pure...) }
 
 func againstPurity(f file, imported string) []string {
@@ -264,8 +268,8 @@ func againstPurity(f file, imported string) []string {
 	return []string{"a pure package does no I/O and uses no lock and no context"}
 }
 
-// unpure lists the statements of a file that a pure package must not have, each with its
-// line.
+// unpure returns a message with a line number for each use of a goroutine, a channel, the clock or
+// the global random source in a file. A pure package must use none of them.
 func unpure(fset *token.FileSet, parsed *ast.File) []string {
 	packages := map[string]string{} // The imports, by their name in this file.
 	for _, spec := range parsed.Imports {
@@ -316,9 +320,9 @@ func unpure(fset *token.FileSet, parsed *ast.File) []string {
 	return found
 }
 
-// scan reads every Go file below root, including files for other systems and files of nested
-// modules. It parses the files itself instead of calling "go list", because the go command
-// would then answer from its test cache and miss a new violation.
+// scan parses every Go file below root, including files for other operating systems and files of
+// nested modules. It does not call "go list", because the test cache would then not know which files
+// the test depends on. A cached result could hide a new violation.
 func scan(root string) ([]file, error) {
 	var files []file
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -365,7 +369,8 @@ func scan(root string) ([]file, error) {
 	return files, err
 }
 
-// TestLayering checks the whole repository.
+// TestLayering checks that no Go file in the repository breaks the import rules or the rules for pure
+// packages.
 func TestLayering(t *testing.T) {
 	files, err := scan(".")
 	if err != nil {
@@ -379,7 +384,7 @@ func TestLayering(t *testing.T) {
 	}
 }
 
-// TestLayeringNamesFolders checks that each folder in the tables above exists.
+// TestLayeringNamesFolders checks that the folders that the layering rules name exist.
 func TestLayeringNamesFolders(t *testing.T) {
 	named := slices.Concat(slices.Collect(maps.Keys(rooms)), pure)
 	for _, may := range rooms {
@@ -398,7 +403,8 @@ func TestLayeringNamesFolders(t *testing.T) {
 	}
 }
 
-// TestLayeringFindsImpureCode puts one statement at a time into a package.
+// TestLayeringFindsImpureCode checks that each use of a goroutine, a channel, the clock or the global
+// random source in a pure package is reported. Similar code that is allowed must not be reported.
 func TestLayeringFindsImpureCode(t *testing.T) {
 	for name, tc := range map[string]struct{ path, code, want string }{
 		"a goroutine":                 {"coordinator/txn/x.go", "func f() { go f() }", "line 3 starts a goroutine"},
@@ -435,13 +441,13 @@ func TestLayeringFindsImpureCode(t *testing.T) {
 	}
 }
 
-// TestLayeringFindsViolation scans a small tree with one import, and wants the violation
-// that the case names. Similar imports that are allowed want none.
+// TestLayeringFindsViolation checks that each kind of forbidden import is reported once, and that
+// similar allowed imports are not reported. Each case uses a small fake repository.
 func TestLayeringFindsViolation(t *testing.T) {
 	const kgo = "github.com/twmb/franz-go/pkg/kgo"
 	for name, tc := range map[string]struct {
 		path, imported string
-		want           string // Part of the only violation; empty: no violation.
+		want           string // Part of the one expected violation, or empty if the import is allowed.
 	}{
 		"broker imports logstore":             {"broker/x.go", module + "/logstore", ""},
 		"logstore imports coordinator":        {"logstore/x.go", module + "/coordinator", "logstore may import"},
@@ -500,7 +506,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 			root := t.TempDir()
 			plant(t, root, "protocol/clean.go", "fmt")
 			plant(t, root, tc.path, tc.imported)
-			// scan skips these two.
+			// These two files must not be reported, because testdata and hidden folders are skipped.
 			plant(t, root, "logstore/testdata/x.go", module+"/broker")
 			plant(t, root, ".apache/x.go", module+"/broker")
 
@@ -537,9 +543,9 @@ func write(t *testing.T, root, name, text string) {
 	}
 }
 
-// TestRequirementsHaveAHome fails if go.mod requires a module that no rule of homes
-// covers. Whoever imports the broker downloads what go.mod requires, so each new
-// requirement needs a folder that it is for.
+// TestRequirementsHaveAHome checks that the table homes says, for each direct requirement in go.mod,
+// which folders may import it. Every program that imports the broker downloads these requirements, so
+// a new one must be added on purpose.
 func TestRequirementsHaveAHome(t *testing.T) {
 	text, err := os.ReadFile("go.mod")
 	if err != nil {

@@ -13,10 +13,12 @@ import (
 	"testing"
 )
 
-// sleeps returns the positions of time.Sleep in a test file that does not import
-// testing/synctest. Only in a synctest bubble does a sleep take exactly its time, and none
-// of the real time. A file without tests may sleep if its package has bubbles, because the
-// tests in the bubbles call it.
+// sleeps returns the positions of the forbidden uses of time.Sleep in a test file. Sleeping is
+// allowed only in a synctest bubble, where it is exact and takes no real time. So a file may sleep if
+// it imports testing/synctest.
+//
+// The parameter bubbles says whether any file of the package imports testing/synctest. If so, a file
+// that has only helpers may sleep too, because tests in bubbles call the helpers.
 func sleeps(name string, source any, bubbles bool) ([]string, error) {
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
@@ -47,7 +49,7 @@ func sleeps(name string, source any, bubbles bool) ([]string, error) {
 
 const synctest = "testing/synctest"
 
-// TestNoSleepOutsideBubble checks every test file of the repository.
+// TestNoSleepOutsideBubble checks that test files use time.Sleep only together with testing/synctest.
 func TestNoSleepOutsideBubble(t *testing.T) {
 	files, err := scan(".")
 	if err != nil {
@@ -75,13 +77,13 @@ func TestNoSleepOutsideBubble(t *testing.T) {
 	}
 }
 
-// TestSleeps looks for sleeps in small files.
+// TestSleeps checks which uses of time.Sleep are reported as forbidden, using small source files.
 func TestSleeps(t *testing.T) {
 	const call = "func TestF() { time.Sleep(1) }"
 	for name, tc := range map[string]struct {
 		imports string
 		body    string
-		bubbles bool // In other files of the package.
+		bubbles bool // Whether other files of the package use synctest.
 		want    int
 	}{
 		"a sleep":                {`"time"`, call, false, 1},

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// TestInbox polls what was put, commits the offsets after it once, and keeps a failure.
+// TestInbox checks that Poll returns the records that were put into a RecordQueue, and that their
+// offsets are committed only once. It also checks that the queue keeps its first error.
 func TestInbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, never := NewRecordQueue(), make(chan struct{})
@@ -47,6 +48,6 @@ func TestInbox(t *testing.T) {
 		}
 		done := make(chan struct{})
 		close(done)
-		in.Put(done, "a", Record{}) // Returns, though nobody polls.
+		in.Put(done, "a", Record{}) // Put must return because done is closed, although nobody polls.
 	})
 }

@@ -12,11 +12,10 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// TestCompactedRuns writes a key again and again between others, so that compaction
-// empties whole segments, and reads the topic with a limit that holds a batch: every
-// answer brings a record, for some clients take one that does not for a record that is
-// larger than their limit, and give the partition up. At Apache Kafka, set
-// log.cleaner.backoff.ms to a second.
+// TestCompactedRuns checks that every fetch returns a record, even where compaction has emptied whole
+// segments and the fetch limit fits only one batch. This matters because some clients conclude from a
+// response without records that a record exceeds their limit, and stop reading the partition. To run
+// the test against Apache Kafka, set log.cleaner.backoff.ms=1000 there.
 func TestCompactedRuns(t *testing.T) {
 	within(t, time.Minute, func(t *scenario.T) {
 		topic := t.CreateUniqueTopic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
@@ -26,7 +25,7 @@ func TestCompactedRuns(t *testing.T) {
 			}
 			t.MustProduce(topic, third("again", "again", fmt.Sprint("key", i)))
 		}
-		t.MustProduce(topic, third("again", "again", "end")) // The open segment stays as it is.
+		t.MustProduce(topic, third("again", "again", "end")) // The active segment is not compacted.
 		want := []string{"key0", "key1", "key2", "key3", "key4", "again", "key5", "again", "again", "end"}
 		t.WaitUntil("compaction of all but the open segment", func() bool {
 			keys, empty := readNarrow(t, topic)
@@ -35,7 +34,8 @@ func TestCompactedRuns(t *testing.T) {
 	}, "log.cleaner.backoff.ms=1000")
 }
 
-// third is a batch of records that make three of a batch larger than half a segment.
+// third returns a batch with one record of 200,000 bytes for each key. With three keys, the batch is
+// larger than half a segment.
 func third(keys ...string) scenario.Batch {
 	var b scenario.Batch
 	for _, k := range keys {
@@ -44,8 +44,8 @@ func third(keys ...string) scenario.Batch {
 	return b
 }
 
-// readNarrow reads a topic from its start to its end with fetches that are no larger
-// than a batch, and returns the keys and how many answers brought no record.
+// readNarrow reads a whole topic with a fetch limit that fits only one full batch. It returns the
+// record keys and the number of responses that had no record.
 func readNarrow(t *scenario.T, topic string) (keys []string, empty int) {
 	const limit = 610_000
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)

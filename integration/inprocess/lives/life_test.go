@@ -14,14 +14,15 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// life is a scenario over restarts and long times, which only a broker of ours in
-// a bubble can be put through.
+// life is a scenario that can also restart its broker and let hours pass. It needs an in-process
+// Moldau broker in a testing/synctest bubble.
 type life struct {
 	*scenario.T
 	mb *brokertest.Cluster
 }
 
-// live plays f in a bubble with a broker, however long it takes.
+// live runs f against a new broker in a testing/synctest bubble. The time limit is so long that f can
+// wait for many simulated hours.
 func live(t *testing.T, f func(l *life), config ...string) {
 	t.Helper()
 	liveFor(t, lifetime, f, config...)
@@ -39,10 +40,11 @@ func liveFor(t *testing.T, limit time.Duration, f func(l *life), config ...strin
 	})
 }
 
-// lifetime is the limit of what waits for hours.
+// lifetime is the time limit, in simulated time, for scenarios that wait for hours.
 const lifetime = 1000 * time.Hour
 
-// judge fails the test if a scenario did not pass.
+// judge fails the test if a scenario did not pass, and logs the scenario's last requests and
+// responses.
 func judge(t *testing.T, end scenario.Result) {
 	t.Helper()
 	if end.Why == "" {
@@ -55,26 +57,28 @@ func judge(t *testing.T, end scenario.Result) {
 	t.Error(end.Why)
 }
 
-// restart ends the broker in one of its ways and starts it again.
+// restart calls end to stop, kill or crash the broker, and then starts the broker again.
 func (l *life) restart(end func(...int)) {
 	end()
 	l.mb.Restart()
 	l.CloseConnections()
 }
 
-// sleep lets time pass, in which idle connections close.
+// sleep lets simulated time pass. It then closes the scenario's connections, because the broker may
+// have closed them as idle.
 func (l *life) sleep(d time.Duration) {
 	time.Sleep(d)
 	l.CloseConnections()
 }
 
-// ends are the ways in which a broker ends.
+// ends returns the functions that stop and kill the broker, by name.
 func (l *life) ends() map[string]func(...int) {
 	return map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill}
 }
 
-// TestFreshBroker is case F23 and the first step of T15: a broker on which nothing was
-// done yet answers what admin tools and libraries ask first, and at once.
+// TestFreshBroker checks that a new, empty broker immediately answers the first requests of admin
+// tools and client libraries. This is case F23 and the first step of case T15 in
+// docs/reports/0004-cases.md.
 func TestFreshBroker(t *testing.T) {
 	live(t, func(l *life) {
 		began := time.Now()
@@ -103,8 +107,9 @@ func TestFreshBroker(t *testing.T) {
 	})
 }
 
-// TestLeaderEpochs is redpanda#11864 and KAFKA-10432: the history of leader epochs
-// is known after restarts, and answers name the largest epoch not above the asked.
+// TestLeaderEpochs checks that the broker remembers earlier leader epochs across restarts. A response
+// must name the largest epoch that is not above the requested one. See redpanda#11864 and
+// KAFKA-10432.
 func TestLeaderEpochs(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)
@@ -141,8 +146,8 @@ func TestLeaderEpochs(t *testing.T) {
 	})
 }
 
-// TestStaticMemberSurvivesRestart is KAFKA-8500: who is which instance is in the
-// log, not only in memory.
+// TestStaticMemberSurvivesRestart checks that the coordinator still knows the member id of a
+// group.instance.id after a restart (KAFKA-8500).
 func TestStaticMemberSurvivesRestart(t *testing.T) {
 	live(t, func(l *life) {
 		for name, end := range l.ends() {
@@ -165,8 +170,8 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 	})
 }
 
-// TestOffsetsExpire is KAFKA-8069 (KIP-211): the time of a commit is in the log,
-// and counts from when the group became empty.
+// TestOffsetsExpire checks that committed offsets expire when the group has been empty for
+// offsets.retention.minutes. Restarts must not reset this time (KAFKA-8069, KIP-211).
 func TestOffsetsExpire(t *testing.T) {
 	live(t, func(l *life) {
 		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
@@ -182,13 +187,14 @@ func TestOffsetsExpire(t *testing.T) {
 		}
 		l.sleep(29 * time.Minute)
 		scenario.RequireEqual(l.T, "offset a minute before", l.tryCommitted(group, topic), 5)
-		l.sleep(12 * time.Minute) // It is looked for every ten.
+		l.sleep(12 * time.Minute) // The coordinator looks for expired offsets every ten minutes.
 		scenario.RequireEqual(l.T, "offset after", l.tryCommitted(group, topic), -1)
 		scenario.RequireEqual(l.T, "state", l.GroupState(group), "Dead")
 	}, "offsets.retention.minutes=120")
 }
 
-// TestOffsetsOfMembersDoNotExpire is the other half of KIP-211.
+// TestOffsetsOfMembersDoNotExpire checks that committed offsets do not expire while the group has a
+// member (KIP-211).
 func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 	live(t, func(l *life) {
 		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
@@ -205,7 +211,8 @@ func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 	}, "offsets.retention.minutes=120")
 }
 
-// tryCommitted is a committed offset, or -2 while the coordinator loads.
+// tryCommitted returns the group's committed offset for partition 0. It returns -2 if the request
+// fails, for example while the coordinator loads.
 func (l *life) tryCommitted(group, topic string) int64 {
 	resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](l.T, 7, l.NewOffsetFetchRequest(7, group, topic, 0))
 	if resp.ErrorCode != 0 {
@@ -214,8 +221,8 @@ func (l *life) tryCommitted(group, topic string) int64 {
 	return resp.Topics[0].Partitions[0].Offset
 }
 
-// TestRetentionBySize is redpanda#9526: a segment goes only when what remains is
-// still as large as retention.bytes.
+// TestRetentionBySize checks that the broker deletes a segment only if the remaining log still has at
+// least retention.bytes (redpanda#9526).
 func TestRetentionBySize(t *testing.T) {
 	live(t, func(l *life) {
 		size := len(scenario.NewBatchOfSize(1_000_000).Bytes())
@@ -236,8 +243,8 @@ func TestRetentionBySize(t *testing.T) {
 	})
 }
 
-// TestRetentionByTime counts from a segment's newest record, and lets the active
-// segment go too.
+// TestRetentionByTime checks that retention.ms counts from the newest record of a segment, and that
+// it also deletes the active segment.
 func TestRetentionByTime(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1, "retention.ms=3600000")
@@ -252,8 +259,8 @@ func TestRetentionByTime(t *testing.T) {
 	})
 }
 
-// TestRecordsSurvive is the promise: nothing acknowledged is lost by kill -9, and
-// with flush.messages=1 by a power cut.
+// TestRecordsSurvive checks that acknowledged records survive a clean stop, a kill and a power
+// failure. The topic has flush.messages=1, which is needed for the power failure.
 func TestRecordsSurvive(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1, "flush.messages=1")
@@ -276,8 +283,8 @@ func TestRecordsSurvive(t *testing.T) {
 	})
 }
 
-// TestProducersSurvive: what was appended once is known as such after a restart,
-// until the producer is forgotten.
+// TestProducersSurvive checks that the broker still detects duplicate batches of an idempotent
+// producer after a restart, until the producer's state expires.
 func TestProducersSurvive(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)
@@ -285,8 +292,8 @@ func TestProducersSurvive(t *testing.T) {
 		for s := range int32(7) {
 			l.RequireNoErrorCode("produce", l.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
 		}
-		// A kill is mended by reading the log again: the last five are known. A snapshot,
-		// which a clean stop leaves, has Kafka's format and with it the last one only.
+		// After a kill, the broker reads the log again and knows the last five batches. After a clean
+		// stop, it loads a producer snapshot in Kafka's format, which has only the last batch.
 		for _, end := range []struct {
 			name   string
 			run    func(...int)
@@ -313,7 +320,8 @@ func TestProducersSurvive(t *testing.T) {
 	})
 }
 
-// TestTopicsSurvive: what admin requests were answered for holds after a restart.
+// TestTopicsSurvive checks that acknowledged changes of topics, partitions and configs survive a
+// restart.
 func TestTopicsSurvive(t *testing.T) {
 	live(t, func(l *life) {
 		for name, end := range l.ends() {
@@ -337,15 +345,16 @@ func TestTopicsSurvive(t *testing.T) {
 			scenario.RequireEqual(l.T, "retention.ms", l.TopicConfigValue(kept, "retention.ms"), "777777")
 			scenario.RequireEqual(l.T, "max.message.bytes", l.TopicConfigValue(kept, "max.message.bytes"), "5555")
 			scenario.RequireEqual(l.T, "end", l.EndOffset(kept), 5)
-			if name == "stop" { // Otherwise the start may be that of the last checkpoint.
+			if name == "stop" { // After a kill, the start offset may come from an older checkpoint.
 				scenario.RequireEqual(l.T, "start", l.StartOffset(kept), 2)
 			}
 		}
 	})
 }
 
-// TestRetentionSynonyms is KAFKA-17584: hours from the file, milliseconds set at
-// run time, and back.
+// TestRetentionSynonyms checks that a dynamic log.retention.ms overrides a static
+// log.retention.hours, and that the static value applies again after the dynamic one is deleted
+// (KAFKA-17584).
 func TestRetentionSynonyms(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)
@@ -363,8 +372,8 @@ func TestRetentionSynonyms(t *testing.T) {
 	}, "log.retention.hours=1")
 }
 
-// TestConnectionsLeaveNothing is kfake@78168694: half a request and a hang-up cost
-// no goroutine.
+// TestConnectionsLeaveNothing checks that the broker leaks no goroutines when clients disconnect
+// during or right after a request. See commit 78168694 of franz-go's kfake.
 func TestConnectionsLeaveNothing(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)
@@ -390,7 +399,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 	})
 }
 
-// TestSessionsEndWithTheBroker: a fetch session is not known after a restart.
+// TestSessionsEndWithTheBroker checks that the broker does not know a fetch session after a restart.
 func TestSessionsEndWithTheBroker(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.CreateUniqueTopic(1)

@@ -13,17 +13,17 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// These are scenarios that take a broker with other settings than the usual. With
-// MOLDAU_COMPAT they are played against that broker, which must have the settings
-// of those that -run names; so they were confirmed at Apache Kafka 4.2.2.
+// The scenarios in this file need a broker with non-default settings. If MOLDAU_COMPAT holds the
+// address of a broker, they run against that broker. It must have the settings of the tests that -run
+// selects. The scenarios were confirmed in this way against Apache Kafka 4.2.2.
 
-// with plays f against a broker with settings.
+// with runs the scenario f against a broker that has the given settings.
 func with(t *testing.T, f func(t *scenario.T), config ...string) {
 	t.Helper()
 	within(t, lifetime, f, config...)
 }
 
-// within plays f likewise, with a limit of time.
+// within runs the scenario f, with a time limit, against a broker that has the given settings.
 func within(t *testing.T, limit time.Duration, f func(t *scenario.T), config ...string) {
 	t.Helper()
 	addr := os.Getenv("MOLDAU_COMPAT")
@@ -38,7 +38,7 @@ func within(t *testing.T, limit time.Duration, f func(t *scenario.T), config ...
 	judge(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: f}))
 }
 
-// scenarioOf is how the scenario of an id is played.
+// scenarioOf returns the function that runs the compatibility scenario with the given id.
 func scenarioOf(t *scenario.T, id string) func(t *scenario.T) {
 	all := compat.Scenarios()
 	i := slices.IndexFunc(all, func(s scenario.Scenario) bool { return s.ID == id })
@@ -102,7 +102,7 @@ func TestAutoCreationDisabled(t *testing.T) {
 
 func TestAutoCreationAsKafka(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		scenarioOf(t, "metadata.auto-create")(t) // What deviates fails the test.
+		scenarioOf(t, "metadata.auto-create")(t) // Here even a known deviation from Kafka fails the test.
 	}, "moldau.auto.create.topics.wait=false")
 }
 

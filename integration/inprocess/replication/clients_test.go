@@ -63,7 +63,8 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-// A former leader names the new one and its address for clients (KIP-951).
+// TestLeaderHints checks that a former leader tells clients the id, epoch and address of the new
+// leader (KIP-951).
 func TestLeaderHints(t *testing.T) {
 	play(t, 3, func(c cluster) {
 		c.create([]int32{1, 2, 3})

@@ -23,7 +23,7 @@ type cluster struct {
 	*testing.T
 }
 
-// play runs a test on a new cluster in a bubble.
+// play runs a test on a new cluster in a testing/synctest bubble.
 func play(t *testing.T, nodes int, test func(cluster), opts ...brokertest.Option) {
 	t.Helper()
 	t.Parallel()
@@ -39,10 +39,11 @@ func (c cluster) must(err error) {
 	}
 }
 
-// wait lets time pass in the bubble.
+// wait lets simulated time pass in the testing/synctest bubble.
 func wait(d time.Duration) { <-time.After(d) }
 
-// ask sends a request to the active controller's node, and lets the other nodes learn the result.
+// ask sends a request to the node of the active controller. It then waits a second, so that the other
+// nodes learn the result.
 func (c cluster) ask(req kmsg.Request) kmsg.Response {
 	c.Helper()
 	resp, err := c.DoAt(c.Context(), c.Controller(), req)
@@ -51,7 +52,8 @@ func (c cluster) ask(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// create creates the topic with one partition on these nodes. The first one leads.
+// create creates the test topic with one partition on the given replicas. The first replica is the
+// leader.
 func (c cluster) create(replicas []int32, configs ...string) {
 	c.Helper()
 	t := kmsg.CreateTopicsRequestTopic{
@@ -76,7 +78,7 @@ func (c cluster) describe() kmsg.DescribeTopicPartitionsResponseTopic {
 	return t
 }
 
-// wantLeader checks the leader of the first partition; -1 is none.
+// wantLeader checks the leader of partition 0. A want of -1 means that there is no leader.
 func (c cluster) wantLeader(want int32) {
 	c.Helper()
 	if p := c.describe().Partitions[0]; p.LeaderID != want {
@@ -84,7 +86,7 @@ func (c cluster) wantLeader(want int32) {
 	}
 }
 
-// The kinds of ElectLeaders.
+// These are the election types of an ElectLeaders request.
 const preferred, unclean = 0, 1
 
 func (c cluster) elect(kind int8) error {
@@ -118,7 +120,7 @@ func (c cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// produced writes a record by a new client, and returns the request that the client sent.
+// produced writes a record with a new client, and returns the Produce request that the client sent.
 func (c cluster) produced(value string, opts ...kgo.Opt) *kmsg.ProduceRequest {
 	c.Helper()
 	sent := make(chan kmsg.Request, 1)

@@ -80,14 +80,15 @@ func TestUncleanElection(t *testing.T) {
 				c.Restart(1)
 				c.Settle()
 				c.Stop(2)
-				c.wantValues("a", "c") // Node 1 has given up "b".
+				c.wantValues("a", "c") // Node 1 has truncated "b".
 			})
 		})
 	}
 }
 
-// The last in-sync replica loses its records in a power cut. It must not lead, because another
-// replica has all that was acknowledged (KIP-966).
+// TestEligibleReplicaLeadsAfterPowerCut checks that the last in-sync replica does not become leader
+// after it has lost records in a power failure. An eligible leader replica has all acknowledged
+// records and must become leader instead (KIP-966).
 func TestEligibleReplicaLeadsAfterPowerCut(t *testing.T) {
 	play(t, 5, func(c cluster) {
 		c.create([]int32{1, 2}, "min.insync.replicas=2")
@@ -108,7 +109,8 @@ func TestEligibleReplicaLeadsAfterPowerCut(t *testing.T) {
 	})
 }
 
-// Clients of a broker must not notice that the controller moves, also not on the node that takes over.
+// TestAdminRequestsDuringControllerChange checks that admin requests succeed right after the active
+// controller stops, even on the node that takes over.
 func TestAdminRequestsDuringControllerChange(t *testing.T) {
 	play(t, 3, func(c cluster) {
 		for range 10 {

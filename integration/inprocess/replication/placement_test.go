@@ -22,7 +22,8 @@ func TestReplicasAreInDifferentRacks(t *testing.T) {
 		brokertest.NodeConfig(4, "broker.rack=west"))
 }
 
-// reassign moves the partition to these nodes. Without nodes it cancels a move.
+// reassign moves partition 0 to the given replicas. Without arguments, it cancels a running
+// reassignment.
 func (c cluster) reassign(replicas ...int32) {
 	c.Helper()
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -47,7 +48,7 @@ func TestReassignmentMovesRecords(t *testing.T) {
 		c.reassign(3, 4)
 		c.wantReplicas(3, 4)
 		c.write("b")
-		c.reassign(1) // It has deleted its replica a moment ago.
+		c.reassign(1) // Node 1 deleted its replica a moment ago.
 		c.wantReplicas(1)
 		c.wantValues("a", "b")
 	})
@@ -74,7 +75,7 @@ func TestQuietPartitionStaysInSync(t *testing.T) {
 	play(t, 3, func(c cluster) {
 		c.create([]int32{1, 2, 3})
 		c.write("a")
-		for range 100 { // Seconds, which is three times replica.lag.time.max.ms.
+		for range 100 { // Each round takes a second, so this is over three times replica.lag.time.max.ms.
 			if p := c.describe().Partitions[0]; len(p.ISR) != 3 {
 				c.Fatalf("%+v", p)
 			}

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// TestReplication plays the scenarios for several brokers against three nodes, with both ways in
-// which a node ends.
+// TestReplication checks that all replication scenarios pass on a cluster of three nodes. It runs
+// them twice: once with a clean shutdown of node 1, and once with a crash of that node.
 func TestReplication(t *testing.T) {
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/differential"
 )
 
-// TestFuzz: two brokers that are the same do not differ, and two of which one is set
-// otherwise do, in a script of as few steps as that takes.
+// TestFuzz checks that the differential fuzzer finds no difference between two identical brokers. It
+// also checks that the fuzzer finds a different log.retention.ms, and prints only a few steps to
+// reproduce the difference.
 func TestFuzz(t *testing.T) {
 	plain := func(more ...string) string {
 		return brokertest.Start(t, brokertest.Config(append(more, "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2")...)).Addr()

@@ -2,5 +2,6 @@
 
 package suite_test
 
-// patience: see race_test.go.
+// patience multiplies the time limit of each scenario. Without the race detector, the normal limit is
+// enough.
 const patience = 1

@@ -14,11 +14,12 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// hostile is what a broker might say to whoever reads the report.
+// hostile is text that a malicious broker could send to inject HTML or JavaScript into the report.
 const hostile = `</pre></script><script>alert(1)</script>" onload='x' <!-- & {{.}}`
 
-// pageOf renders a report and reads it as a browser would at its strictest: every
-// element that is opened is closed.
+// pageOf renders a report as HTML. It returns the page, the id attributes and the number of elements
+// for each tag name. It fails the test if the page is not well formed, or has an event handler or a
+// src attribute.
 func pageOf(t *testing.T, r, against *compat.Report) (text string, ids []string, elements map[string]int) {
 	t.Helper()
 	var b bytes.Buffer
@@ -51,8 +52,8 @@ func pageOf(t *testing.T, r, against *compat.Report) (text string, ids []string,
 	}
 }
 
-// markup is a page in XML's spelling: what script and style hold is taken out, and
-// attributes without a value get one.
+// markup converts an HTML page so that an XML parser accepts it. It removes the doctype and the
+// content of the script and style elements. It also gives a value to attributes that have none.
 func markup(t *testing.T, text string) string {
 	t.Helper()
 	for _, name := range []string{"script", "style"} {
@@ -79,7 +80,7 @@ func TestPage(t *testing.T) {
 		t.Errorf("%d scenarios and %d scripts", elements["details"], elements["script"])
 	}
 	for _, want := range []string{
-		`>50 %</b>`, // Three of six that apply did not fail.
+		`>50 %</b>`, // Three of the six applicable scenarios did not fail.
 		`<dt>at</dt><dd>topics</dd><dt>expected</dt><dd class="want">7</dd><dt>got</dt><dd class="got">0</dd>`,
 		`<pre class="request">MetadataRequest v1 {Topics:[]}</pre>`,
 		"<dt>not undone</dt><dd>a setting</dd>",
@@ -97,7 +98,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestPageOfTwo: both brokers have their column, and what differs is marked.
+// TestPageOfTwo checks that an HTML report that compares two brokers has a column for each broker,
+// and marks the scenarios with different outcomes.
 func TestPageOfTwo(t *testing.T) {
 	here := &compat.Report{Bootstrap: "one:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Failed, Why: "p: got 1, want 2"}}}
 	there := &compat.Report{Bootstrap: "two:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Passed}, {ID: "b.z", Area: "b", Outcome: compat.Deviates}}}
@@ -116,7 +118,7 @@ func TestPageOfTwo(t *testing.T) {
 	}
 }
 
-// TestPageOfAHostileBroker: what a broker says is text, wherever it stands.
+// TestPageOfAHostileBroker checks that the HTML report escapes all text that comes from a broker.
 func TestPageOfAHostileBroker(t *testing.T) {
 	r := &compat.Report{
 		Bootstrap: hostile, APIs: []compat.AdvertisedAPI{{Name: hostile, Versions: []scenario.APIVersionResult{{}}}},

@@ -2,7 +2,7 @@
 
 package suite_test
 
-// patience is how many times its limit a scenario may take. One that asks in every
-// version makes some hundred requests, which took more than its 20 s under the race
-// detector on a machine that had other work.
+// patience multiplies the time limit of each scenario, because the race detector slows the broker
+// down. A scenario that tries every API version sends hundreds of requests. On a busy machine, such a
+// scenario exceeded its limit of 20 s.
 const patience = 6

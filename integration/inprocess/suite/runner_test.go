@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// made are scenarios that end in every way there is.
+// made holds fake scenarios that together produce every possible outcome.
 var made = []scenario.Scenario{
 	{ID: "a.passes", Says: "It passes.", Run: func(*scenario.T) {}},
 	{ID: "a.deviates", Says: "It deviates.", Run: func(t *scenario.T) { t.ReportKnownDeviation("null-array", "on purpose") }},
@@ -81,7 +81,8 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// TestFailuresAreReadable: what was wanted, what came, and the exchange.
+// TestFailuresAreReadable checks that the text report of a failed scenario shows the expected value,
+// the actual value, and the last request and response.
 func TestFailuresAreReadable(t *testing.T) {
 	var table bytes.Buffer
 	if err := play(t, compat.Runner{}).WriteTable(&table); err != nil {
@@ -102,8 +103,9 @@ func TestFailuresAreReadable(t *testing.T) {
 	}
 }
 
-// TestSettingsAreTakenBack: also of a scenario whose limit is over, or whose
-// connection is broken, and a refusal is told.
+// TestSettingsAreTakenBack checks that the runner resets the broker configs that a scenario has
+// changed, even if the scenario timed out or closed its connection. If the broker rejects a reset,
+// the report must say so.
 func TestSettingsAreTakenBack(t *testing.T) {
 	const key = "log.retention.ms"
 	change := func(t *scenario.T) {

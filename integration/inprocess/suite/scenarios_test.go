@@ -15,8 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// address is the broker under test: MOLDAU_COMPAT if set (the control, say, with
-// MOLDAU_COMPAT_STRICT=1), else one of ours in this process.
+// address returns the address of the broker under test. If MOLDAU_COMPAT is set, it returns that
+// value; otherwise it starts Moldau in this process. To test Apache Kafka, set MOLDAU_COMPAT to its
+// address and set MOLDAU_COMPAT_STRICT=1.
 func address(t *testing.T) string {
 	if addr := os.Getenv("MOLDAU_COMPAT"); addr != "" {
 		return addr
@@ -25,8 +26,8 @@ func address(t *testing.T) string {
 	return brokertest.Start(t, brokertest.Config("offsets.topic.num.partitions=4", "moldau.admin.listener=127.0.0.1:0")).Addr()
 }
 
-// TestScenarios plays every scenario that is not slow over sockets, as they are
-// played against Apache Kafka; with MOLDAU_COMPAT_SLOW the slow ones too.
+// TestScenarios checks that no compatibility scenario fails over TCP, the same way as they run
+// against Apache Kafka. It skips the slow scenarios unless MOLDAU_COMPAT_SLOW is set.
 func TestScenarios(t *testing.T) {
 	r := compat.Runner{
 		Bootstrap: address(t), Parallel: 16,
@@ -50,7 +51,7 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// judge fails the test for every scenario that failed.
+// judge reports a test error for each failed scenario, with its last requests and responses.
 func judge(t *testing.T, report *compat.Report) {
 	for _, res := range report.Results {
 		if res.Outcome != compat.Failed {
@@ -64,8 +65,8 @@ func judge(t *testing.T, report *compat.Report) {
 	}
 }
 
-// TestSlowScenarios plays in a bubble, where a session times out in no time, what
-// is slow elsewhere.
+// TestSlowScenarios checks that no slow scenario fails. It runs them in a synctest bubble, where
+// waiting for a session timeout takes no real time.
 func TestSlowScenarios(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
@@ -82,8 +83,8 @@ func TestSlowScenarios(t *testing.T) {
 	})
 }
 
-// TestKafkasRebalanceDelay plays the scenarios of groups against a broker that waits, as
-// Kafka does by default, 3 s for more members when a group gets its first one.
+// TestKafkasRebalanceDelay checks that no group scenario fails with Kafka's default of 3 s for
+// group.initial.rebalance.delay.ms.
 func TestKafkasRebalanceDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=3000"))
@@ -96,8 +97,8 @@ func TestKafkasRebalanceDelay(t *testing.T) {
 	})
 }
 
-// TestFirstQuestion plays scenarios whose question is the first one that a broker is
-// asked: no coordinator of groups serves yet.
+// TestFirstQuestion checks that a broker answers ConsumerGroupDescribe for an empty group id
+// correctly right after its start, when no group coordinator is running yet.
 func TestFirstQuestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
@@ -113,7 +114,9 @@ func TestFirstQuestion(t *testing.T) {
 	})
 }
 
-// TestScenariosAreWellFormed holds the list to its own rules.
+// TestScenariosAreWellFormed checks that each scenario has a valid and unique id, a description that
+// ends with a period, and a function to run. If a scenario names a Kafka release, the release must be
+// valid.
 func TestScenariosAreWellFormed(t *testing.T) {
 	id := regexp.MustCompile(`^[a-z]+(\.[a-z0-9-]+)+$`)
 	seen := map[string]bool{}
@@ -134,8 +137,9 @@ func TestScenariosAreWellFormed(t *testing.T) {
 	}
 }
 
-// TestRestarts plays what restarts the broker, with the ways in which one ends. It does so
-// over sockets: clients that never rest would keep a bubble's time from passing.
+// TestRestarts checks that the scenarios that restart the broker pass, both after a clean shutdown
+// and after a crash. It uses TCP instead of a synctest bubble, because clients that are never idle
+// would stop the fake clock from advancing.
 func TestRestarts(t *testing.T) {
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
