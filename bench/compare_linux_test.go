@@ -23,15 +23,15 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "the disk | is on fire")
 		os.Exit(1)
 	}
-	if err := runFloor(os.Args[1:]); err != nil {
+	if err := runMinimalServerCommand(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-// runFloor runs the minimal server's command until it ends or receives SIGTERM. A stop by SIGTERM is
+// runMinimalServerCommand runs the minimal server's command until it ends or receives SIGTERM. A stop by SIGTERM is
 // not an error.
-func runFloor(args []string) error {
+func runMinimalServerCommand(args []string) error {
 	ctx, stop := ossignal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	cmd := NewRootCommand()

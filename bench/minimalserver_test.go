@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// startFloor runs a MinimalServer until the test ends. It returns the server as a benchmark target,
+// startMinimalServer runs a MinimalServer until the test ends. It returns the server as a benchmark target,
 // and its data directory.
-func startFloor(t *testing.T) (TargetBroker, string) {
+func startMinimalServer(t *testing.T) (TargetBroker, string) {
 	t.Helper()
 	dir := t.TempDir()
 	f, err := NewMinimalServer("127.0.0.1:0", dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
@@ -40,7 +40,7 @@ func startFloor(t *testing.T) (TargetBroker, string) {
 // TestDriversAgainstFloor runs the produce, consume and end-to-end benchmarks against the minimal
 // server. It checks the numbers of records, bytes and latency samples that they report.
 func TestDriversAgainstFloor(t *testing.T) {
-	target, dir := startFloor(t)
+	target, dir := startMinimalServer(t)
 	target.PID = os.Getpid()
 	for name, tc := range map[string]struct {
 		drive          func(ctx context.Context, t TargetBroker) (Result, error)
@@ -90,7 +90,7 @@ func TestDriversAgainstFloor(t *testing.T) {
 // TestFloorKeepsOrderAndBytes checks that the minimal server returns the produced records unchanged
 // and in order.
 func TestFloorKeepsOrderAndBytes(t *testing.T) {
-	target, _ := startFloor(t)
+	target, _ := startMinimalServer(t)
 	target.Partitions = 1
 	topic, remove, err := target.ensureTopic(t.Context())
 	if err != nil {

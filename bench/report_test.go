@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// spent returns a Result for one million records with a total size of 1 GiB. cpu is the broker's CPU
+// resultWithCPU returns a Result for one million records with a total size of 1 GiB. cpu is the broker's CPU
 // time, and rate is in records per second.
-func spent(cpu time.Duration, rate float64) Result {
+func resultWithCPU(cpu time.Duration, rate float64) Result {
 	return Result{
 		Records: 1_000_000, Bytes: gib, Elapsed: time.Duration(1_000_000 / rate * float64(time.Second)),
 		Broker: &ResourceUsage{CPU: cpu, AnonPeakBytes: 10 << 20, FilePeakBytes: 300 << 20},
@@ -31,24 +31,24 @@ func TestVerdicts(t *testing.T) {
 		met   []bool
 	}{
 		"exactly at both limits": {plain, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1500*time.Millisecond, 650)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1500*time.Millisecond, 650)},
 		}, []bool{true, true}},
 		"a little past both": {plain, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1510*time.Millisecond, 640)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1510*time.Millisecond, 640)},
 		}, []bool{false, false}},
 		"as dear as one peer, cheaper than the other": {plain, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(time.Second, 1000)},
-			nameKfake: {Result: spent(time.Second, 1000)}, nameApache: {Result: spent(2*time.Second, 1000)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(time.Second, 1000)},
+			nameKfake: {Result: resultWithCPU(time.Second, 1000)}, nameApache: {Result: resultWithCPU(2*time.Second, 1000)},
 		}, []bool{true, true, false, true}},
 		"ours failed": {plain, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
-			nameApache: {Result: spent(2*time.Second, 1000)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
+			nameApache: {Result: resultWithCPU(2*time.Second, 1000)},
 		}, []bool{false, false, false}},
 		"the floor was below the clock's tick": {workloadPerformanceGoals{cpuToFloor: 1.5}, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(0, 1000)}, nameOurs: {Result: spent(0, 1000)},
+			nameMinimalServer: {Result: resultWithCPU(0, 1000)}, nameOurs: {Result: resultWithCPU(0, 1000)},
 		}, []bool{false}},
 		"memory": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
-			nameOurs: {Result: spent(0, 1000)},
+			nameOurs: {Result: resultWithCPU(0, 1000)},
 		}, []bool{true, false}},
 		"memory of a run that failed": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
 			nameOurs: {Result: Result{Broker: &ResourceUsage{AnonPeakBytes: 1, FilePeakBytes: 1}}, err: errors.New("no")},
@@ -57,13 +57,13 @@ func TestVerdicts(t *testing.T) {
 			nameOurs: {Result: Result{}},
 		}, []bool{false, false}},
 		"as fast as another": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{
-			nameOurs: {Result: spent(0, 1000)}, nameApache: {Result: spent(0, 1000)},
+			nameOurs: {Result: resultWithCPU(0, 1000)}, nameApache: {Result: resultWithCPU(0, 1000)},
 		}, []bool{true}},
 		"slower than another": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{
-			nameOurs: {Result: spent(0, 999)}, nameApache: {Result: spent(0, 1000)},
+			nameOurs: {Result: resultWithCPU(0, 999)}, nameApache: {Result: resultWithCPU(0, 1000)},
 		}, []bool{false}},
-		"the other is not there": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{nameOurs: {Result: spent(0, 999)}}, nil},
-		"nothing promised":       {workloadPerformanceGoals{}, map[string]workloadResult{nameOurs: {Result: spent(0, 1)}}, nil},
+		"the other is not there": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{nameOurs: {Result: resultWithCPU(0, 999)}}, nil},
+		"nothing promised":       {workloadPerformanceGoals{}, map[string]workloadResult{nameOurs: {Result: resultWithCPU(0, 1)}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := workloadReportRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkPerformanceGoals()
@@ -80,7 +80,7 @@ func TestVerdicts(t *testing.T) {
 }
 
 func TestMedian(t *testing.T) {
-	c := func(d time.Duration) workloadResult { return workloadResult{Result: spent(d, 1)} }
+	c := func(d time.Duration) workloadResult { return workloadResult{Result: resultWithCPU(d, 1)} }
 	failed := workloadResult{err: errors.New("no")}
 	for name, tc := range map[string]struct {
 		cells []workloadResult
@@ -116,7 +116,7 @@ func TestMedian(t *testing.T) {
 // applies only to workloads that have a CPU goal, and not to Apache Kafka.
 func TestStandardError(t *testing.T) {
 	run := func(cpu time.Duration) workloadResult {
-		return workloadResult{Result: spent(cpu*time.Millisecond, 1000)}
+		return workloadResult{Result: resultWithCPU(cpu*time.Millisecond, 1000)}
 	}
 	cells := []workloadResult{run(90), run(100), run(110)} // A standard deviation of 10 %.
 	if got := standardError(cells, cpuPerGiB); math.Abs(got-0.1/math.Sqrt(3)) > 1e-9 {
@@ -141,7 +141,7 @@ func TestStandardError(t *testing.T) {
 // median run.
 func TestCombine(t *testing.T) {
 	run := func(cpu, p99 time.Duration, anon int64) workloadResult {
-		r := spent(cpu, 1000)
+		r := resultWithCPU(cpu, 1000)
 		r.Latency.P99, r.Broker.AnonPeakBytes = p99, anon
 		return workloadResult{Result: r}
 	}
@@ -163,7 +163,7 @@ func TestReport(t *testing.T) {
 		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
 		peers:            []string{nameMinimalServer, nameOurs, nameApache},
 		rows: []workloadReportRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1250*time.Millisecond, 900)},
 			nameApache: {err: errors.New("two\nlines"), failed: 2, runs: 3},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it", count: 50, units: "things", want: restartPerformanceGoals{done: 2 * time.Second}}, map[string]restartResult{
@@ -264,7 +264,7 @@ func TestCutShort(t *testing.T) {
 		brokerComparison: brokerComparison{report: path},
 		peers:            []string{nameMinimalServer, nameOurs},
 		rows: []workloadReportRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
-			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1250*time.Millisecond, 900)},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
 		atRest:    map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {}},

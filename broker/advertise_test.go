@@ -17,12 +17,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// serveAt runs a broker with the given settings until the test ends, and returns two functions. ask
+// startForAdvertiseTest runs a broker with the given settings until the test ends, and returns two functions. ask
 // connects from the IP address from to the listener at dial, and returns the host that the broker
 // advertises there. log returns the broker's log so far.
-func serveAt(t *testing.T, settings map[string]string) (ask func(from, dial string) string, log func() string) {
+func startForAdvertiseTest(t *testing.T, settings map[string]string) (ask func(from, dial string) string, log func() string) {
 	t.Helper()
-	w := &world{t: t, net: memnet.New(), log: &logLines{}, done: make(chan error, 1)}
+	w := &testBroker{t: t, net: memnet.New(), log: &logBuffer{}, done: make(chan error, 1)}
 	b, err := New(Config{
 		Dir: "/data", Settings: settings, FS: vfs.NewMemFS(), ListenFunc: w.net.Listen,
 		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
@@ -35,7 +35,7 @@ func serveAt(t *testing.T, settings map[string]string) (ask func(from, dial stri
 	w.stop = stop
 	go func() { w.done <- b.Run(ctx) }()
 	<-b.Ready()
-	t.Cleanup(w.end)
+	t.Cleanup(w.shutdown)
 	return func(from, dial string) string {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(dial), kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return w.net.DialFrom(ctx, from, network, dial)
@@ -59,7 +59,7 @@ const misleading = "a client was told an address that is its own machine's"
 // own machine must cause no warning.
 func TestMisledClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ask, log := serveAt(t, map[string]string{
+		ask, log := startForAdvertiseTest(t, map[string]string{
 			"listeners":                      "IN://172.31.255.2:9092,OUT://172.31.255.2:9093",
 			"advertised.listeners":           "IN://broker:9092,OUT://localhost:19093",
 			"listener.security.protocol.map": "IN:PLAINTEXT,OUT:PLAINTEXT",
@@ -92,7 +92,7 @@ func TestMisledClient(t *testing.T) {
 // address that the client connected to. The broker must log one line for the listener and no warning.
 func TestReachedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ask, log := serveAt(t, map[string]string{"listeners": "PLAINTEXT://:9092"})
+		ask, log := startForAdvertiseTest(t, map[string]string{"listeners": "PLAINTEXT://:9092"})
 		if got := ask("172.31.255.3", ":9092"); got != "" {
 			t.Errorf("told %q, want what was dialled", got)
 		}

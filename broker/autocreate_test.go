@@ -17,7 +17,7 @@ import (
 // recreateDelay, the request creates the topic, as in Kafka.
 func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		serveOnce(t, Config{FS: vfs.NewMemFS()}, func(w *world) {
+		withBroker(t, Config{FS: vfs.NewMemFS()}, func(w *testBroker) {
 			cl := w.client()
 			defer cl.Close()
 			metadata := func(topic string) (partitions int, err error) {

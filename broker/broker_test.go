@@ -25,48 +25,48 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// world is a broker whose network and disk are in memory. It runs in a synctest bubble.
-type world struct {
+// testBroker is a broker whose network and disk are in memory. It runs in a synctest bubble.
+type testBroker struct {
 	*Broker
 	t    *testing.T
 	net  *memnet.Network
 	disk *vfs.MemFS
-	log  *logLines
+	log  *logBuffer
 	stop context.CancelFunc
 	done chan error
 }
 
 const memAddr = "127.0.0.1:9092"
 
-// start starts a broker on a new in-memory network and waits until it is ready. The broker stops when
+// startBroker starts a broker on a new in-memory network and waits until it is ready. The broker stops when
 // the test ends, at the latest.
-func start(t *testing.T, disk *vfs.MemFS, settings map[string]string) *world {
+func startBroker(t *testing.T, disk *vfs.MemFS, settings map[string]string) *testBroker {
 	t.Helper()
-	return startOn(t, memnet.New(), disk, settings)
+	return startOnNetwork(t, memnet.New(), disk, settings)
 }
 
-// startOn starts a broker on an existing network, so that the clients of an earlier broker can reach
+// startOnNetwork starts a broker on an existing network, so that the clients of an earlier broker can reach
 // it.
-func startOn(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *world {
+func startOnNetwork(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *testBroker {
 	t.Helper()
-	return startWith(t, net, disk, disk, settings)
+	return startWithFS(t, net, disk, disk, settings)
 }
 
-// startWith starts a broker that accesses disk through fsys, which can inject faults, for example.
-func startWith(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *world {
+// startWithFS starts a broker that accesses disk through fsys, which can inject faults, for example.
+func startWithFS(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *testBroker {
 	t.Helper()
-	w, err := tryStart(t, net, disk, fsys, settings)
+	w, err := tryStartBroker(t, net, disk, fsys, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
-// tryStart starts a broker like startWith, but returns an error if the broker fails or is not ready
+// tryStartBroker starts a broker like startWithFS, but returns an error if the broker fails or is not ready
 // within a minute.
-func tryStart(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*world, error) {
+func tryStartBroker(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*testBroker, error) {
 	t.Helper()
-	w := &world{t: t, net: net, disk: disk, log: &logLines{}, done: make(chan error, 1)}
+	w := &testBroker{t: t, net: net, disk: disk, log: &logBuffer{}, done: make(chan error, 1)}
 	all := map[string]string{"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
 	for k, v := range settings {
 		all[k] = v
@@ -91,12 +91,12 @@ func tryStart(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, s
 		<-w.done
 		return nil, fmt.Errorf("the broker waits for %s:\n%s", b.Waiting(), w.log)
 	}
-	t.Cleanup(w.end)
+	t.Cleanup(w.shutdown)
 	return w, nil
 }
 
-// end stops the broker cleanly.
-func (w *world) end() {
+// shutdown stops the broker cleanly.
+func (w *testBroker) shutdown() {
 	if w.done == nil {
 		return
 	}
@@ -108,7 +108,7 @@ func (w *world) end() {
 }
 
 // client returns a new franz-go client of the broker.
-func (w *world) client(opts ...kgo.Opt) *kgo.Client {
+func (w *testBroker) client(opts ...kgo.Opt) *kgo.Client {
 	w.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(memAddr),
@@ -123,28 +123,28 @@ func (w *world) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// member returns a client that consumes a topic as a member of a group.
-func (w *world) member(topic, group string) *kgo.Client {
+// groupClient returns a client that consumes a topic as a member of a group.
+func (w *testBroker) groupClient(topic, group string) *kgo.Client {
 	// Auto-commit is disabled because it blocks on a mutex while the client joins the group. The fake
 	// clock of synctest does not advance while a goroutine waits for a mutex.
 	return w.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.DisableAutoCommit())
 }
 
-// logLines collects log output. It is safe for concurrent use.
-type logLines struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu struct {
 		sync.Mutex
 		b strings.Builder
 	}
 }
 
-func (l *logLines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.b.Write(p)
 }
 
-func (l *logLines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.b.String()
@@ -179,11 +179,11 @@ func consume(t *testing.T, cl *kgo.Client, n int) {
 
 func TestProduceAndConsumeByGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), nil)
+		w := startBroker(t, vfs.NewMemFS(), nil)
 		p := w.client()
 		produce(t, p, "lines", 0, 50)
 		p.Close()
-		c := w.member("lines", "g")
+		c := w.groupClient("lines", "g")
 		consume(t, c, 50)
 		if err := c.CommitUncommittedOffsets(t.Context()); err != nil {
 			t.Error(err)
@@ -193,13 +193,13 @@ func TestProduceAndConsumeByGroup(t *testing.T) {
 		p = w.client()
 		produce(t, p, "lines", 50, 51)
 		p.Close()
-		c = w.member("lines", "g")
+		c = w.groupClient("lines", "g")
 		r := c.PollFetches(t.Context()).Records()
 		if len(r) != 1 || string(r[0].Value) != "50" {
 			t.Errorf("a second member of the group read %v", r)
 		}
 		c.Close()
-		w.end()
+		w.shutdown()
 	})
 }
 
@@ -207,11 +207,11 @@ func TestProduceAndConsumeByGroup(t *testing.T) {
 func TestStartWaitsForNoTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		w := start(t, vfs.NewMemFS(), nil)
+		w := startBroker(t, vfs.NewMemFS(), nil)
 		if took := time.Since(began); took > 0 {
 			t.Errorf("the start waited for %v", took)
 		}
-		w.end()
+		w.shutdown()
 	})
 }
 
@@ -230,8 +230,8 @@ func TestRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := start(t, disk, tc.settings)
-				cl := w.member("lines", "g")
+				w := startBroker(t, disk, tc.settings)
+				cl := w.groupClient("lines", "g")
 				produce(t, cl, "lines", 0, 20)
 				consume(t, cl, 20)
 				if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
@@ -240,25 +240,25 @@ func TestRestart(t *testing.T) {
 				var after *vfs.MemFS
 				if tc.clean {
 					cl.Close()
-					w.end()
+					w.shutdown()
 					after = disk
 				} else {
 					after = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 					cl.Close()
-					w.end()
+					w.shutdown()
 				}
-				w = start(t, after, tc.settings)
+				w = startBroker(t, after, tc.settings)
 				cl = w.client(kgo.ConsumeTopics("lines"))
 				consume(t, cl, 20)
 				produce(t, cl, "lines", 20, 21)
 				cl.Close()
-				cl = w.member("lines", "g")
+				cl = w.groupClient("lines", "g")
 				r := cl.PollFetches(t.Context()).Records()
 				if len(r) != 1 || r[0].Offset != 20 {
 					t.Errorf("the group went on with %v, want the record at 20", r)
 				}
 				cl.Close()
-				w.end()
+				w.shutdown()
 			})
 		})
 	}
@@ -268,11 +268,11 @@ func TestRestart(t *testing.T) {
 // lines that test harnesses for Kafka wait for.
 func TestLogIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), nil)
+		w := startBroker(t, vfs.NewMemFS(), nil)
 		cl := w.client()
 		produce(t, cl, "lines", 0, 1)
 		cl.Close()
-		w.end()
+		w.shutdown()
 		log := w.log.String()
 		if n := strings.Count(log, "\n"); n >= 15 {
 			t.Errorf("%d lines:\n%s", n, log)
@@ -291,7 +291,7 @@ func TestLogIsShort(t *testing.T) {
 func TestDirectoryOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		start(t, disk, nil).end()
+		startBroker(t, disk, nil).shutdown()
 		run := func(c Config) error {
 			c.Dir, c.FS, c.Listen, c.ListenFunc = "/data", disk, memAddr, memnet.New().Listen
 			b, err := New(c)
@@ -330,7 +330,7 @@ func TestDirectoryOfAnother(t *testing.T) {
 func TestDamagedMetaProperties(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		start(t, disk, nil).end()
+		startBroker(t, disk, nil).shutdown()
 		const path = "/data/meta.properties"
 		whole, err := vfs.ReadFile(disk, path)
 		if err != nil {
@@ -344,7 +344,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 			if err := harm(); err != nil {
 				t.Fatal(err)
 			}
-			_, err := tryStart(t, memnet.New(), disk, disk, nil)
+			_, err := tryStartBroker(t, memnet.New(), disk, disk, nil)
 			if _, ok := errors.AsType[*MetaPropertiesError](err); !ok {
 				t.Errorf("%s: %v, want a *MetaPropertiesError", name, err)
 			}
@@ -362,7 +362,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 		if err := vfs.WriteFileAtomic(disk, path, []byte(text+"K4ffiM4zQ6OmJ7ZXLiWIZQ\n")); err != nil {
 			t.Fatal(err)
 		}
-		_, err = tryStart(t, memnet.New(), disk, disk, nil)
+		_, err = tryStartBroker(t, memnet.New(), disk, disk, nil)
 		if _, ok := errors.AsType[*quorum.LogOwnerMismatchError](err); !ok {
 			t.Errorf("another directory id: %v, want a *quorum.ForeignLogError", err)
 		}
@@ -370,7 +370,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 		if err := vfs.WriteFileAtomic(disk, path, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		start(t, disk, nil).end()
+		startBroker(t, disk, nil).shutdown()
 	})
 }
 
@@ -378,8 +378,8 @@ func TestDamagedMetaProperties(t *testing.T) {
 // checks that each response has the version of its request and contains no UNKNOWN_SERVER_ERROR.
 func TestEmptyRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), nil)
-		served := askRaw(t, w, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
+		w := startBroker(t, vfs.NewMemFS(), nil)
+		served := sendAndValidate(t, w, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
 		keys := served.(*kmsg.ApiVersionsResponse).ApiKeys
 		if len(keys) < 40 {
 			t.Fatalf("only %d APIs are served: %v", len(keys), keys)
@@ -393,26 +393,26 @@ func TestEmptyRequests(t *testing.T) {
 					if v < 3 {
 						// Like Kafka, the broker advertises Produce versions 0 to 2 for old clients,
 						// but does not serve them.
-						if _, _, err := exchange(t.Context(), w, req); !errors.Is(err, io.EOF) {
+						if _, _, err := rawRoundTrip(t.Context(), w, req); !errors.Is(err, io.EOF) {
 							t.Errorf("Produce version %d: %v, want a connection that is closed", v, err)
 						}
 						continue
 					}
 				}
-				askRaw(t, w, req)
+				sendAndValidate(t, w, req)
 			}
 		}
-		w.end()
+		w.shutdown()
 	})
 }
 
-// askRaw sends req over a new connection, in exactly the version that req has. A normal client would
+// sendAndValidate sends req over a new connection, in exactly the version that req has. A normal client would
 // choose the version itself. The test fails if the response is not valid in that version or contains
 // UNKNOWN_SERVER_ERROR.
-func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
+func sendAndValidate(t *testing.T, w *testBroker, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	name := fmt.Sprintf("%s version %d", kmsg.NameForKey(req.Key()), req.GetVersion())
-	resp, wire, err := exchange(t.Context(), w, req)
+	resp, wire, err := rawRoundTrip(t.Context(), w, req)
 	if err != nil {
 		t.Errorf("%s: %v", name, err)
 		return resp
@@ -426,9 +426,9 @@ func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// exchange sends a request over a new connection and reads the response. wire is the encoded response
+// rawRoundTrip sends a request over a new connection and reads the response. wire is the encoded response
 // without its header.
-func exchange(ctx context.Context, w *world, req kmsg.Request) (resp kmsg.Response, wire []byte, err error) {
+func rawRoundTrip(ctx context.Context, w *testBroker, req kmsg.Request) (resp kmsg.Response, wire []byte, err error) {
 	resp = req.ResponseKind()
 	conn, err := w.net.Dial(ctx, "tcp", memAddr)
 	if err != nil {

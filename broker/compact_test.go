@@ -22,9 +22,9 @@ func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		settings := map[string]string{"log.cleaner.backoff.ms": "1000"}
-		w := start(t, disk, settings)
+		w := startBroker(t, disk, settings)
 		cl := w.client()
-		createCompacted(t, cl, "table")
+		createCompactedTopic(t, cl, "table")
 		want := map[string]string{}
 		for i := range 300 {
 			k, v := fmt.Sprint("key", i%17), fmt.Sprint("value", i)
@@ -39,7 +39,7 @@ func TestCompactedTopic(t *testing.T) {
 			time.Sleep(2 * time.Millisecond) // Each record gets its own segment.
 		}
 		time.Sleep(10 * time.Second)
-		records, got := readTable(t, w, "table", 300)
+		records, got := readLatestValues(t, w, "table", 300)
 		if !maps.Equal(got, want) || records > 100 {
 			t.Errorf("%d records, %v; want %v", records, got, want)
 		}
@@ -47,16 +47,16 @@ func TestCompactedTopic(t *testing.T) {
 			t.Error("the cleaner told nothing")
 		}
 		cl.Close()
-		w.end()
-		w = start(t, disk, settings)
+		w.shutdown()
+		w = startBroker(t, disk, settings)
 		cl = w.client()
 		defer cl.Close()
-		if again, got := readTable(t, w, "table", 300); again != records || !maps.Equal(got, want) {
+		if again, got := readLatestValues(t, w, "table", 300); again != records || !maps.Equal(got, want) {
 			t.Errorf("after a restart %d records, %v", again, got)
 		}
-		changePolicy(t, cl, "table", "delete")
-		deleteBelow(t, cl, "table", 300)
-		w.end()
+		setCleanupPolicy(t, cl, "table", "delete")
+		deleteRecordsBefore(t, cl, "table", 300)
+		w.shutdown()
 	})
 }
 
@@ -83,11 +83,11 @@ func TestCleanerSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMemFS(), tc.settings)
-				defer w.end()
+				w := startBroker(t, vfs.NewMemFS(), tc.settings)
+				defer w.shutdown()
 				cl := w.client()
 				defer cl.Close()
-				createWith(t, cl, "table", map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
+				createTopicWithConfigs(t, cl, "table", map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
 				for i := range 60 {
 					r := &kgo.Record{Topic: "table", Key: fmt.Append(nil, i%30), Value: []byte("v")}
 					if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
@@ -105,12 +105,12 @@ func TestCleanerSettings(t *testing.T) {
 	}
 }
 
-func createCompacted(t *testing.T, cl *kgo.Client, topic string) {
+func createCompactedTopic(t *testing.T, cl *kgo.Client, topic string) {
 	t.Helper()
-	createWith(t, cl, topic, map[string]string{"cleanup.policy": "compact", "segment.bytes": "1048576", "segment.ms": "1", "min.cleanable.dirty.ratio": "0.1"})
+	createTopicWithConfigs(t, cl, topic, map[string]string{"cleanup.policy": "compact", "segment.bytes": "1048576", "segment.ms": "1", "min.cleanable.dirty.ratio": "0.1"})
 }
 
-func createWith(t *testing.T, cl *kgo.Client, topic string, settings map[string]string) {
+func createTopicWithConfigs(t *testing.T, cl *kgo.Client, topic string, settings map[string]string) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	rt := kmsg.NewCreateTopicsRequestTopic()
@@ -127,9 +127,9 @@ func createWith(t *testing.T, cl *kgo.Client, topic string, settings map[string]
 	}
 }
 
-// readTable reads a topic up to the record at offset end-1. It returns the number of records and the
+// readLatestValues reads a topic up to the record at offset end-1. It returns the number of records and the
 // latest value of each key.
-func readTable(t *testing.T, w *world, topic string, end int64) (records int, values map[string]string) {
+func readLatestValues(t *testing.T, w *testBroker, topic string, end int64) (records int, values map[string]string) {
 	t.Helper()
 	cl := w.client(kgo.ConsumeTopics(topic))
 	defer cl.Close()
@@ -153,7 +153,7 @@ func readTable(t *testing.T, w *world, topic string, end int64) (records int, va
 	return records, values
 }
 
-func changePolicy(t *testing.T, cl *kgo.Client, topic, policy string) {
+func setCleanupPolicy(t *testing.T, cl *kgo.Client, topic, policy string) {
 	t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -168,7 +168,7 @@ func changePolicy(t *testing.T, cl *kgo.Client, topic, policy string) {
 	}
 }
 
-func deleteBelow(t *testing.T, cl *kgo.Client, topic string, offset int64) {
+func deleteRecordsBefore(t *testing.T, cl *kgo.Client, topic string, offset int64) {
 	t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	rt := kmsg.NewDeleteRecordsRequestTopic()

@@ -34,10 +34,10 @@ func TestConnectionLimitsOfZero(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMemFS(), tc.settings)
+				w := startBroker(t, vfs.NewMemFS(), tc.settings)
 				got := map[string]string{}
 				for ip := range tc.want {
-					got[ip] = w.outcome(t, ip)
+					got[ip] = w.tryConnectFrom(t, ip)
 				}
 				if diff := cmp.Diff(tc.want, got); diff != "" {
 					t.Error(diff)
@@ -51,11 +51,11 @@ func TestConnectionLimitsOfZero(t *testing.T) {
 // second. Apache Kafka 4.2 also answered the fourth connection three seconds after the first.
 func TestConnectionRateOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), map[string]string{"max.connection.creation.rate": "0"})
-		w.outcome(t, "10.0.0.1")
+		w := startBroker(t, vfs.NewMemFS(), map[string]string{"max.connection.creation.rate": "0"})
+		w.tryConnectFrom(t, "10.0.0.1")
 		began := time.Now()
 		for range 3 {
-			if got := w.outcome(t, "10.0.0.1"); got != "answered" {
+			if got := w.tryConnectFrom(t, "10.0.0.1"); got != "answered" {
 				t.Error(got)
 			}
 		}
@@ -65,9 +65,9 @@ func TestConnectionRateOfZero(t *testing.T) {
 	})
 }
 
-// outcome connects from ip and sends a request. It returns "answered", "waits", "closed" or the text
+// tryConnectFrom connects from ip and sends a request. It returns "answered", "waits", "closed" or the text
 // of an unexpected error.
-func (w *world) outcome(t *testing.T, ip string) string {
+func (w *testBroker) tryConnectFrom(t *testing.T, ip string) string {
 	t.Helper()
 	nc, err := w.net.DialFrom(t.Context(), ip, "tcp", memAddr)
 	if err != nil {

@@ -15,17 +15,17 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// consumer returns a client that joins group "g" with the consumer protocol (KIP-848). topics is a
+// regexConsumer returns a client that joins group "g" with the consumer protocol (KIP-848). topics is a
 // regular expression. The client blocks rebalances between a poll and its commit, because the commit
 // would fail if the client gave up a partition in between.
-func (w *world) consumer(topics string) *kgo.Client {
+func (w *testBroker) regexConsumer(topics string) *kgo.Client {
 	return w.client(kgo.ConsumeRegex(), kgo.ConsumeTopics(topics), kgo.ConsumerGroup("g"),
 		kgo.ServerSideBalancer(), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
 }
 
-// poll consumes for the duration long and commits what it has read. It counts in into how often it
+// pollAndCommit consumes for the duration long and commits what it has read. It counts in into how often it
 // has read each record value.
-func poll(t *testing.T, cl *kgo.Client, long time.Duration, into map[int]int) {
+func pollAndCommit(t *testing.T, cl *kgo.Client, long time.Duration, into map[int]int) {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), long)
 	defer stop()
@@ -74,17 +74,17 @@ func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeRespo
 func TestConsumerGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		w := start(t, disk, nil)
+		w := startBroker(t, disk, nil)
 		p := w.client()
 		createTopics(t, p, 2, "lines-a", "lines-b", "other")
 		produce(t, p, "lines-a", 0, 20)
 		produce(t, p, "lines-b", 20, 40)
 		produce(t, p, "other", 99, 100)
 		got := make(map[int]int)
-		one, two := w.consumer("lines-.*"), w.consumer("lines-.*")
+		one, two := w.regexConsumer("lines-.*"), w.regexConsumer("lines-.*")
 		for range 6 {
-			poll(t, one, 5*time.Second, got)
-			poll(t, two, 5*time.Second, got)
+			pollAndCommit(t, one, 5*time.Second, got)
+			pollAndCommit(t, two, 5*time.Second, got)
 		}
 		g := describeGroup(t, p)
 		if g.State != "Stable" || len(g.Members) != 2 {
@@ -103,12 +103,12 @@ func TestConsumerGroup(t *testing.T) {
 		}
 
 		after := disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
-		w.end()
-		again := startOn(t, w.net, after, nil)
+		w.shutdown()
+		again := startOnNetwork(t, w.net, after, nil)
 		produce(t, p, "lines-b", 40, 60)
 		for range 6 {
-			poll(t, one, 5*time.Second, got)
-			poll(t, two, 5*time.Second, got)
+			pollAndCommit(t, one, 5*time.Second, got)
+			pollAndCommit(t, two, 5*time.Second, got)
 		}
 		if g := describeGroup(t, p); g.State != "Stable" || len(g.Members) != 2 {
 			t.Errorf("after the kill the group is %+v", g)
@@ -124,6 +124,6 @@ func TestConsumerGroup(t *testing.T) {
 		for _, cl := range []*kgo.Client{one, two, p} {
 			cl.Close()
 		}
-		again.end()
+		again.shutdown()
 	})
 }

@@ -39,12 +39,12 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := newNodes(t)
+				n := newTestCluster(t)
 				n.extra["min.insync.replicas"] = "2"
-				n.launchThree("controller")
+				n.launchThreeNodes("controller")
 				for _, id := range []int{4, 5} {
 					n.launch(id, "broker")
-					n.await(id)
+					n.awaitReady(id)
 				}
 				if _, err := n.admin(4).CreateTopic(t.Context(), 1, 2, nil, "lines"); err != nil {
 					t.Fatal(err)
@@ -52,15 +52,15 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 				if err := n.client(4).ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("acknowledged")}).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
-				n.end(5)
-				n.end(4)
+				n.stopNode(5)
+				n.stopNode(4)
 				time.Sleep(time.Minute)
 				if err := damage(n.disks[4]); err != nil {
 					t.Fatal(err)
 				}
 				for _, id := range []int{4, 5} {
 					n.launch(id, "broker")
-					n.await(id)
+					n.awaitReady(id)
 				}
 				time.Sleep(time.Minute)
 				for _, id := range []int{4, 5} {
@@ -78,14 +78,14 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 // node 3.
 func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		n.stopNode(3)
 		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "committed"); err != nil {
 			t.Fatal(err)
 		}
-		n.end(1)
-		n.end(2)
+		n.stopNode(1)
+		n.stopNode(2)
 		err := editFile(n.disks[2], "/data/"+metadataDir+"/00000000000000000000.log", func(b []byte) []byte {
 			return b[:strings.Index(string(b), "committed")]
 		})
@@ -94,7 +94,7 @@ func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 		}
 		n.launch(3, "broker,controller")
 		for range 2 { // The node must remember the loss after a restart.
-			n.end(2)
+			n.stopNode(2)
 			damaged := n.launch(2, "broker,controller")
 			time.Sleep(30 * time.Second)
 			if damaged.Waiting() == "" || !strings.Contains(damaged.log.String(), "cannot vote") {
@@ -102,7 +102,7 @@ func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 			}
 		}
 		n.launch(1, "broker,controller")
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, "committed"); !errors.Is(err, kerr.TopicAlreadyExists) {
 			t.Errorf("creating the topic again: %v", err)
 		}

@@ -20,7 +20,7 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		settings := map[string]string{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
-		w := start(t, disk, settings)
+		w := startBroker(t, disk, settings)
 		transact := func(id string) {
 			t.Helper()
 			cl := w.client(kgo.TransactionalID(id))
@@ -50,7 +50,7 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		w.end()
+		w.shutdown()
 		for _, topic := range []string{offsetsTopic, transactionsTopic} {
 			path := filepath.Join("/data", topic+"-0", "00000000000000000000.log")
 			log, err := vfs.ReadFile(disk, path)
@@ -62,7 +62,7 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		w = start(t, disk, settings)
+		w = startBroker(t, disk, settings)
 		for i := range 9 {
 			transact(fmt.Sprint("t", i))
 		}
@@ -84,6 +84,6 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 				t.Errorf("the log does not name the damage of %s:\n%s", topic, w.log)
 			}
 		}
-		w.end()
+		w.shutdown()
 	})
 }

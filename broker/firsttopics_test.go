@@ -15,11 +15,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// serveOnce starts a broker, calls the given function when the broker is ready, and stops the broker.
+// withBroker starts a broker, calls the given function when the broker is ready, and stops the broker.
 // It returns the broker's log.
-func serveOnce(t *testing.T, c Config, ask func(*world)) string {
+func withBroker(t *testing.T, c Config, ask func(*testBroker)) string {
 	t.Helper()
-	w := &world{t: t, net: memnet.New(), log: &logLines{}, done: make(chan error, 1)}
+	w := &testBroker{t: t, net: memnet.New(), log: &logBuffer{}, done: make(chan error, 1)}
 	c.Dir, c.Listen, c.ListenFunc = "/data", memAddr, w.net.Listen
 	c.Logger = slog.New(slog.NewTextHandler(w.log, nil))
 	b, err := New(c)
@@ -37,7 +37,7 @@ func serveOnce(t *testing.T, c Config, ask func(*world)) string {
 		t.Fatalf("the broker ended: %v", err)
 	}
 	ask(w)
-	w.end()
+	w.shutdown()
 	return w.log.String()
 }
 
@@ -53,7 +53,7 @@ func TestFirstTopics(t *testing.T) {
 			{Name: "kept", Partitions: 3, Replicas: 1, Configs: map[string]string{"cleanup.policy": "compact"}},
 			{Name: "far", Replicas: 2},
 		}}
-		look := func(w *world) {
+		look := func(w *testBroker) {
 			cl := w.client()
 			defer cl.Close()
 			topics, err := kadm.NewClient(cl).ListTopics(t.Context())
@@ -77,13 +77,13 @@ func TestFirstTopics(t *testing.T) {
 				}
 			}
 		}
-		log := serveOnce(t, c, look)
+		log := withBroker(t, c, look)
 		for _, name := range []string{"no/name", "far"} {
 			if !strings.Contains(log, "or use `moldau topics create`\" topic="+name) {
 				t.Errorf("nothing is said of %s:\n%s", name, log)
 			}
 		}
-		if log := serveOnce(t, c, look); strings.Contains(log, "topic created at the start") {
+		if log := withBroker(t, c, look); strings.Contains(log, "topic created at the start") {
 			t.Errorf("topics were made again:\n%s", log)
 		}
 	})
@@ -94,8 +94,8 @@ func TestFirstTopics(t *testing.T) {
 func TestKeepClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		id := func(want string) func(*world) {
-			return func(w *world) {
+		id := func(want string) func(*testBroker) {
+			return func(w *testBroker) {
 				cl := w.client()
 				defer cl.Close()
 				meta, err := kadm.NewClient(cl).BrokerMetadata(t.Context())
@@ -105,16 +105,16 @@ func TestKeepClusterID(t *testing.T) {
 			}
 		}
 		const first, second = "4L6g3nShT-eMCtK--X86sw", "5L6g3nShT-eMCtK--X86sw"
-		log := serveOnce(t, Config{FS: disk, ClusterID: first, KeepClusterID: true}, id(first))
+		log := withBroker(t, Config{FS: disk, ClusterID: first, KeepClusterID: true}, id(first))
 		if strings.Contains(log, "keeps its cluster id") {
 			t.Errorf("a new directory was warned about:\n%s", log)
 		}
-		log = serveOnce(t, Config{FS: disk, ClusterID: second, KeepClusterID: true}, id(first))
+		log = withBroker(t, Config{FS: disk, ClusterID: second, KeepClusterID: true}, id(first))
 		if !strings.Contains(log, "keeps its cluster id") || !strings.Contains(log, second) {
 			t.Errorf("no warning names %s:\n%s", second, log)
 		}
 		// Like Kafka 4.2, the broker accepts any text as the cluster id, not only a UUID.
-		serveOnce(t, Config{FS: vfs.NewMemFS(), ClusterID: "bad", KeepClusterID: true}, id("bad"))
+		withBroker(t, Config{FS: vfs.NewMemFS(), ClusterID: "bad", KeepClusterID: true}, id("bad"))
 	})
 }
 
@@ -124,7 +124,7 @@ func TestNodeZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		for round := range 2 {
-			w := start(t, disk, map[string]string{"node.id": "0"})
+			w := startBroker(t, disk, map[string]string{"node.id": "0"})
 			cl := w.client()
 			produce(t, cl, "t", round*3, round*3+3)
 			meta, err := kadm.NewClient(cl).BrokerMetadata(t.Context())
@@ -132,10 +132,10 @@ func TestNodeZero(t *testing.T) {
 				t.Errorf("cluster %+v (%v), want node 0 alone", meta, err)
 			}
 			cl.Close()
-			member := w.member("t", fmt.Sprint("g", round))
+			member := w.groupClient("t", fmt.Sprint("g", round))
 			consume(t, member, round*3+3)
 			member.Close()
-			w.end()
+			w.shutdown()
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestFormatNamesTheCluster(t *testing.T) {
 }
 
 // formatNode formats the disk of a node that knows three bootstrap servers.
-func (n *nodes) formatNode(id int, first FirstVoters) error {
+func (n *testCluster) formatNode(id int, first FirstVoters) error {
 	n.extra["controller.quorum.voters"] = ""
 	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
 	settings := maps.Clone(n.extra)
@@ -63,14 +63,14 @@ func TestFormatWithFirstVoters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := newNodes(t)
+				n := newTestCluster(t)
 				for i, first := range firsts {
 					if err := n.formatNode(i+1, first); err != nil {
 						t.Fatal(err)
 					}
 					n.launch(i+1, "broker,controller")
 				}
-				n.await(1, 2)
+				n.awaitReady(1, 2)
 				if _, err := n.admin(2).CreateTopic(t.Context(), 1, 2, nil, "orders"); err != nil {
 					t.Error(err)
 				}
@@ -81,7 +81,7 @@ func TestFormatWithFirstVoters(t *testing.T) {
 
 func TestFormatRefusesWrongVoters(t *testing.T) {
 	for _, list := range []string{"1", "1@node-1:9093", firstVoter[2:], firstVoter + "A", firstVoter + "," + firstVoter} {
-		if newNodes(t).formatNode(1, FirstVoters{List: list}) == nil {
+		if newTestCluster(t).formatNode(1, FirstVoters{List: list}) == nil {
 			t.Errorf("%q was accepted", list)
 		}
 	}

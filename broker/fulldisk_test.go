@@ -25,7 +25,7 @@ func TestStartOnFullDisk(t *testing.T) {
 		t.Run(fmt.Sprintf("after %d writes", n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := start(t, disk, nil)
+				w := startBroker(t, disk, nil)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 20)
 				offsets := make(kadm.Offsets)
@@ -34,21 +34,21 @@ func TestStartOnFullDisk(t *testing.T) {
 					t.Fatal(err)
 				}
 				cl.Close()
-				w.end()
+				w.shutdown()
 
-				before := segments(t, disk, "/data")
+				before := readSegmentFiles(t, disk, "/data")
 				fault := vfs.NewFaultFS(disk)
 				fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Skip: n, Times: -1, Err: syscall.ENOSPC})
 				fault.AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Skip: n, Times: -1, Err: syscall.ENOSPC})
-				startFull(t, fault)
-				after := segments(t, disk, "/data")
+				startOnFullDisk(t, fault)
+				after := readSegmentFiles(t, disk, "/data")
 				for name, content := range before {
 					if !strings.HasPrefix(after[name], content) {
 						t.Errorf("%s does not begin with what it held", name)
 					}
 				}
 
-				w = start(t, disk, nil)
+				w = startBroker(t, disk, nil)
 				cl = w.client(kgo.ConsumeTopics("lines"))
 				consume(t, cl, 20)
 				got, err := kadm.NewClient(cl).FetchOffsets(t.Context(), "g")
@@ -60,15 +60,15 @@ func TestStartOnFullDisk(t *testing.T) {
 				}
 				produce(t, cl, "lines", 20, 21)
 				cl.Close()
-				w.end()
+				w.shutdown()
 			})
 		})
 	}
 }
 
-// startFull starts a broker on a full disk, and stops it if it becomes ready. If the broker fails,
+// startOnFullDisk starts a broker on a full disk, and stops it if it becomes ready. If the broker fails,
 // the error must be ENOSPC and must name a file.
-func startFull(t *testing.T, fsys vfs.FS) {
+func startOnFullDisk(t *testing.T, fsys vfs.FS) {
 	t.Helper()
 	b, err := New(Config{Dir: "/data", FS: fsys, Listen: memAddr, ListenFunc: memnet.New().Listen})
 	if err != nil {
@@ -93,8 +93,8 @@ func startFull(t *testing.T, fsys vfs.FS) {
 	}
 }
 
-// segments returns the content of every log segment under dir, by path.
-func segments(t *testing.T, disk vfs.FS, dir string) map[string]string {
+// readSegmentFiles returns the content of every log segment under dir, by path.
+func readSegmentFiles(t *testing.T, disk vfs.FS, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	logs, err := disk.ReadDir(dir)

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-func (n *nodes) expectAdminResponse(id int, path string, status int, text string) {
+func (n *testCluster) expectAdminResponse(id int, path string, status int, text string) {
 	n.t.Helper()
 	web := &http.Client{Transport: &http.Transport{DialContext: n.net.Dial, DisableKeepAlives: true}}
 	resp, err := web.Get(fmt.Sprintf("http://node-%d:9464%s", id, path))
@@ -31,7 +31,7 @@ func (n *nodes) expectAdminResponse(id int, path string, status int, text string
 
 func TestHealthChecksFollowTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		launch := func(id int) {
 			n.extra[config.AdminListener] = fmt.Sprintf("node-%d:9464", id)
 			n.launch(id, "broker,controller")
@@ -50,7 +50,7 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 
 		launch(2)
 		launch(3)
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		expect("/v1/ready/", 204, "")
 		expect("/v1/broker-state", 200, `{"brokerState":3}`)
 		expect("/metrics", 200, "moldau_")
@@ -58,7 +58,7 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 		if _, err := n.admin(2).CreateTopic(t.Context(), 2, 3, nil, "orders"); err != nil {
 			t.Fatal(err)
 		}
-		n.end(1)
+		n.stopNode(1)
 		var mayReplicate atomic.Bool
 		n.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			if strings.HasSuffix(address, ":9092") && !mayReplicate.Load() {
@@ -67,14 +67,14 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 			return n.net.Dial(ctx, network, address)
 		}
 		launch(1)
-		n.await(1)
+		n.awaitReady(1)
 		expect("/readyz", 503, "2 replicas of this broker are not in sync")
 		mayReplicate.Store(true)
 		time.Sleep(20 * time.Second)
 		expect("/readyz", 200, "ok")
 
-		n.end(2)
-		n.end(3)
+		n.stopNode(2)
+		n.stopNode(3)
 		time.Sleep(20 * time.Second)
 		expect("/readyz", 503, "no controller has accepted a heartbeat")
 		expect("/livez", 200, "ok")
@@ -103,7 +103,7 @@ func (c breakableConn) Write(p []byte) (int, error) {
 // followers still know the id of their last leader.
 func TestControllersWithoutMajorityAreNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		var cutOff atomic.Bool
 		n.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := n.net.Dial(ctx, network, address)
@@ -116,7 +116,7 @@ func TestControllersWithoutMajorityAreNotReady(t *testing.T) {
 			n.extra[config.AdminListener] = fmt.Sprintf("node-%d:9464", id)
 			n.launch(id, "controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		// Ask many times, because a node without a leader keeps changing its role.
 		expectOfAllNodes := func(status int, text string) {
 			t.Helper()

@@ -47,10 +47,10 @@ func TestHostileRequests(t *testing.T) {
 	defer runtime.GC()
 	defer runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
-		var most allocations
+		var most peakAllocation
 		for done, seed := 0, *hostileSeed; done < *hostileMutations; seed++ {
 			n := min(hostileRound, *hostileMutations-done)
-			s := newSiege(t, seed, &most)
+			s := newRequestFuzzer(t, seed, &most)
 			s.run(n)
 			s.stop()
 			if t.Failed() {
@@ -64,37 +64,37 @@ func TestHostileRequests(t *testing.T) {
 	})
 }
 
-// siege sends mutated requests to the handlers of an in-memory broker and checks the responses.
-type siege struct {
+// requestFuzzer sends mutated requests to the handlers of an in-memory broker and checks the responses.
+type requestFuzzer struct {
 	t       *testing.T
 	rng     *rand.Rand
 	fill    *hostile.RequestGenerator
 	env     *api.HandlerEnv
 	conn    api.Conn
-	log     *logLines
+	log     *logBuffer
 	served  []kmsg.ApiVersionsResponseApiKey
 	last    hostile.EncodedRequest
-	most    *allocations
+	most    *peakAllocation
 	current string // Describes the current mutation in failure messages.
 	stop    func()
 }
 
-func newSiege(t *testing.T, seed uint64, most *allocations) *siege {
-	s := &siege{t: t, rng: rand.New(rand.NewPCG(seed, 17)), log: &logLines{}, most: most}
+func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestFuzzer {
+	s := &requestFuzzer{t: t, rng: rand.New(rand.NewPCG(seed, 17)), log: &logBuffer{}, most: most}
 	s.fill = hostile.NewRequestGenerator(s.rng, []string{"t", "u", "absent"}, []string{"g", "h"})
 	r, stop := serveInMemory(t, s.log)
 	s.stop = stop
 	s.env = r.newHandlerEnv(new(protocol.BufferPool))
 	peer := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
 	s.conn = api.Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS", Peer: peer, Local: peer}
-	s.served = s.routes()
+	s.served = s.advertisedAPIs()
 	return s
 }
 
 // serveInMemory runs a broker that has the topics t and u.
-func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
+func serveInMemory(t *testing.T, log *logBuffer) (r *runningNode, stop func()) {
 	b, err := New(Config{
-		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: noListener, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Settings: map[string]string{
 			"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0",
 			"moldau.admin.listener": "localhost:9464", // It enables the telemetry APIs.
@@ -137,16 +137,16 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	return r, stop
 }
 
-// noListener returns a listener that never accepts a connection. It is for tests that call the
+// listenIdle returns a listener that never accepts a connection. It is for tests that call the
 // handlers directly or send no requests.
-func noListener(_, _ string) (net.Listener, error) {
-	return &silent{closed: make(chan struct{})}, nil
+func listenIdle(_, _ string) (net.Listener, error) {
+	return &idleListener{closed: make(chan struct{})}, nil
 }
 
-type silent struct{ closed chan struct{} }
+type idleListener struct{ closed chan struct{} }
 
-func (s *silent) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
-func (s *silent) Close() error {
+func (s *idleListener) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
+func (s *idleListener) Close() error {
 	select {
 	case <-s.closed:
 	default:
@@ -154,17 +154,17 @@ func (s *silent) Close() error {
 	}
 	return nil
 }
-func (s *silent) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
+func (s *idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
 
-// routes returns the APIs and versions that the broker advertises.
-func (s *siege) routes() []kmsg.ApiVersionsResponseApiKey {
+// advertisedAPIs returns the APIs and versions that the broker advertises.
+func (s *requestFuzzer) advertisedAPIs() []kmsg.ApiVersionsResponseApiKey {
 	resp := s.send(hostile.EncodeAndLocateFields(&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "siege", ClientSoftwareVersion: "1"}))
 	return resp.(*kmsg.ApiVersionsResponse).ApiKeys
 }
 
 // run sends n mutated requests. It generates a valid request, sends it, and then sends up to 12
 // mutations of it.
-func (s *siege) run(n int) {
+func (s *requestFuzzer) run(n int) {
 	for n > 0 && !s.t.Failed() {
 		key := s.served[s.rng.IntN(len(s.served))]
 		version := key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
@@ -193,20 +193,20 @@ const patience = 500 * time.Millisecond
 
 // send passes a request to the handlers, and checks the response and the allocated memory. It returns
 // nil if there is no valid response.
-func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
+func (s *requestFuzzer) send(f hostile.EncodedRequest) kmsg.Response {
 	ctx, hangUp := context.WithTimeout(context.Background(), patience)
 	defer hangUp()
 	call := &api.RawRequest{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
-	s.env.Audit = func(_ *api.RawRequest, resp kmsg.Response) { s.audit(f, resp) }
-	defer s.explain(f)
-	before := allocated()
+	s.env.Audit = func(_ *api.RawRequest, resp kmsg.Response) { s.checkResponse(f, resp) }
+	defer s.reportPanic(f)
+	before := totalAllocatedBytes()
 	answer, err := s.env.Serve(ctx, call)
-	grown := allocated() - before
-	if limit := uint64(len(f.Body)*protocol.DecodeFactor) + allowance(f.Key); grown > limit {
+	grown := totalAllocatedBytes() - before
+	if limit := uint64(len(f.Body)*protocol.DecodeFactor) + baseAllocationLimit(f.Key); grown > limit {
 		s.fail(f, "%d bytes allocated for a request of %d", grown, len(f.Body))
 	}
 	if grown > s.most.bytes {
-		*s.most = allocations{grown, kmsg.NameForKey(f.Key), f.Version, len(f.Body)}
+		*s.most = peakAllocation{grown, kmsg.NameForKey(f.Key), f.Version, len(f.Body)}
 	}
 	if answer.Release != nil {
 		defer answer.Release()
@@ -214,13 +214,13 @@ func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
 	if err != nil || answer.None {
 		return nil
 	}
-	return s.decode(f, answer)
+	return s.decodeResponse(f, answer)
 }
 
-// allowance returns how many bytes a request of the given API may allocate regardless of its size.
+// baseAllocationLimit returns how many bytes a request of the given API may allocate regardless of its size.
 // Some APIs get more, because a few bytes can create ten thousand partitions or delete all partitions
 // of a topic.
-func allowance(key int16) uint64 {
+func baseAllocationLimit(key int16) uint64 {
 	switch kmsg.Key(key) {
 	case kmsg.CreateTopics, kmsg.CreatePartitions, kmsg.DeleteTopics:
 		return 512 << 20
@@ -228,28 +228,28 @@ func allowance(key int16) uint64 {
 	return 64 << 20
 }
 
-// explain recovers from a panic and fails the test with the request that caused it. It must be
+// reportPanic recovers from a panic and fails the test with the request that caused it. It must be
 // deferred.
-func (s *siege) explain(f hostile.EncodedRequest) {
+func (s *requestFuzzer) reportPanic(f hostile.EncodedRequest) {
 	if r := recover(); r != nil {
 		s.fail(f, "panic: %v\n%s", r, debug.Stack())
 	}
 }
 
-func (s *siege) fail(f hostile.EncodedRequest, format string, args ...any) {
+func (s *requestFuzzer) fail(f hostile.EncodedRequest, format string, args ...any) {
 	s.t.Helper()
 	s.t.Errorf("%s version %d, %s: %s\n%x", kmsg.NameForKey(f.Key), f.Version, s.current, fmt.Sprintf(format, args...), f.Body)
 }
 
-func (s *siege) audit(f hostile.EncodedRequest, resp kmsg.Response) {
+func (s *requestFuzzer) checkResponse(f hostile.EncodedRequest, resp kmsg.Response) {
 	if found := api.FindUnknownServerErrors(resp); found != nil {
 		s.fail(f, "UNKNOWN_SERVER_ERROR: %v", found)
 	}
 	s.fill.RememberIDsFromResponse(resp)
 }
 
-// decode decodes a response as a client would. It fails the test if that is not possible.
-func (s *siege) decode(f hostile.EncodedRequest, answer api.EncodedResponse) kmsg.Response {
+// decodeResponse decodes a response as a client would. It fails the test if that is not possible.
+func (s *requestFuzzer) decodeResponse(f hostile.EncodedRequest, answer api.EncodedResponse) kmsg.Response {
 	var wire []byte
 	for _, p := range answer.Parts {
 		if p.Span == nil {
@@ -276,24 +276,24 @@ func (s *siege) decode(f hostile.EncodedRequest, answer api.EncodedResponse) kms
 		s.fail(f, "the answer does not decode: %v", err)
 		return nil
 	}
-	s.audit(f, resp)
+	s.checkResponse(f, resp)
 	return resp
 }
 
-// allocations describes the request that has allocated the most memory.
-type allocations struct {
+// peakAllocation describes the request that has allocated the most memory.
+type peakAllocation struct {
 	bytes   uint64
 	api     string
 	version int16
 	size    int
 }
 
-func (a *allocations) String() string {
+func (a *peakAllocation) String() string {
 	return fmt.Sprintf("%d KiB by %s version %d of %d bytes", a.bytes>>10, a.api, a.version, a.size)
 }
 
-// allocated returns the total number of heap bytes that the process has allocated so far.
-func allocated() uint64 {
+// totalAllocatedBytes returns the total number of heap bytes that the process has allocated so far.
+func totalAllocatedBytes() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()

@@ -18,25 +18,25 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// launchThree starts nodes 1 to 3 and waits until they serve.
-func (n *nodes) launchThree(roles string) {
+// launchThreeNodes starts nodes 1 to 3 and waits until they serve.
+func (n *testCluster) launchThreeNodes(roles string) {
 	n.t.Helper()
 	for id := 1; id <= 3; id++ {
 		n.launch(id, roles)
 	}
-	n.await(1, 2, 3)
+	n.awaitReady(1, 2, 3)
 }
 
 // useBootstrapServers makes the nodes that start later use controller.quorum.bootstrap.servers
 // instead of static voters, as Kafka's own server.properties does.
-func (n *nodes) useBootstrapServers() {
+func (n *testCluster) useBootstrapServers() {
 	n.extra["controller.quorum.voters"] = ""
 	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
 }
 
-// refused waits until a node exits. It checks that the node's error is a single line that contains
+// expectExitError waits until a node exits. It checks that the node's error is a single line that contains
 // all the given parts.
-func (n *nodes) refused(id int, parts ...string) {
+func (n *testCluster) expectExitError(id int, parts ...string) {
 	n.t.Helper()
 	m := n.all[id]
 	select {
@@ -52,8 +52,8 @@ func (n *nodes) refused(id int, parts ...string) {
 	}
 }
 
-// describe sends DescribeQuorum to a node and returns the state of the metadata partition.
-func (n *nodes) describe(of int) kmsg.DescribeQuorumResponseTopicPartition {
+// describeQuorum sends DescribeQuorum to a node and returns the state of the metadata partition.
+func (n *testCluster) describeQuorum(of int) kmsg.DescribeQuorumResponseTopicPartition {
 	n.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -68,7 +68,7 @@ func TestBootstrapServersFormACluster(t *testing.T) {
 	for name, pause := range map[string]time.Duration{"together": 0, "one after the other": 7 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := newNodes(t)
+				n := newTestCluster(t)
 				n.useBootstrapServers()
 				n.launch(7, "broker")
 				for _, id := range []int{3, 1, 2} {
@@ -76,11 +76,11 @@ func TestBootstrapServersFormACluster(t *testing.T) {
 					n.launch(id, "broker,controller")
 				}
 				began := time.Now()
-				n.await(1, 2, 3, 7)
+				n.awaitReady(1, 2, 3, 7)
 				if took := time.Since(began); pause == 0 && took >= time.Second {
 					t.Errorf("they served after %v", took)
 				}
-				n.end(n.leader(7))
+				n.stopNode(n.quorumLeader(7))
 				if _, err := n.admin(7).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
 					t.Errorf("after the leader has stopped: %v", err)
 				}
@@ -93,9 +93,9 @@ func TestBootstrapServersFormACluster(t *testing.T) {
 // removes the old voter and adds the new one.
 func TestReplaceVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.useBootstrapServers()
-		n.launchThree("broker,controller")
+		n.launchThreeNodes("broker,controller")
 		remove := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState, want error) {
 			t.Helper()
 			req := &kmsg.RemoveRaftVoterRequest{VoterID: v.ReplicaID, VoterDirectoryID: v.ReplicaDirectoryID}
@@ -113,15 +113,15 @@ func TestReplaceVoter(t *testing.T) {
 				t.Fatalf("adding: %+v, %v, want %v", resp, err, want)
 			}
 		}
-		n.end(3)
+		n.stopNode(3)
 		n.disks[3] = nil
 		m := n.launch(3, "broker,controller")
-		n.await(3)
+		n.awaitReady(3)
 		if !strings.Contains(m.log.String(), "remove-controller") {
 			t.Errorf("the log does not say what to do:\n%s", m.log)
 		}
 		time.Sleep(5 * time.Second)
-		q := n.describe(1)
+		q := n.describeQuorum(1)
 		old, fresh := q.CurrentVoters[2], q.Observers[0]
 		add(fresh.ReplicaDirectoryID, kerr.DuplicateVoter)
 		remove(fresh, kerr.VoterNotFound)
@@ -132,7 +132,7 @@ func TestReplaceVoter(t *testing.T) {
 		// After the leader is removed, two voters remain, so every majority needs the new voter.
 		remove(q.CurrentVoters[q.LeaderID-1], nil)
 		time.Sleep(10 * time.Second)
-		if now := n.describe(1); now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
+		if now := n.describeQuorum(1); now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
 			t.Errorf("after leader %d was removed: %+v", q.LeaderID, now)
 		}
 		if _, err := n.admin(int(q.LeaderID)).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
@@ -145,15 +145,15 @@ func TestReplaceVoter(t *testing.T) {
 // leader, so that the other voters can reach it.
 func TestVoterChangesItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.useBootstrapServers()
-		n.launchThree("broker,controller")
-		leader := n.leader(1)
+		n.launchThreeNodes("broker,controller")
+		leader := n.quorumLeader(1)
 		moved := leader%3 + 1
-		n.end(moved)
+		n.stopNode(moved)
 		n.extra["listeners"] = "PLAINTEXT://moved:9092,CONTROLLER://moved:9093"
 		n.launch(moved, "broker,controller")
-		n.await(moved)
+		n.awaitReady(moved)
 		time.Sleep(10 * time.Second)
 		req := kmsg.NewPtrDescribeQuorumRequest()
 		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -161,7 +161,7 @@ func TestVoterChangesItsAddress(t *testing.T) {
 		if err != nil || resp.Nodes[moved-1].Listeners[0].Host != "moved" {
 			t.Fatalf("the quorum is %+v, %v", resp, err)
 		}
-		n.end(leader)
+		n.stopNode(leader)
 		if _, err := n.admin(moved%3+1).CreateTopic(t.Context(), 1, 2, nil, "t"); err != nil {
 			t.Errorf("without the old leader: %v", err)
 		}
@@ -172,14 +172,14 @@ func TestVoterChangesItsAddress(t *testing.T) {
 // Only nodes 1 and 2 have a committed topic, so the wiped node 2 must not elect node 3.
 func TestWipedControllerDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		n.stopNode(3)
 		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "committed"); err != nil {
 			t.Fatal(err)
 		}
-		n.end(1)
-		n.end(2)
+		n.stopNode(1)
+		n.stopNode(2)
 		n.disks[2] = nil
 		wiped := n.launch(2, "broker,controller")
 		n.launch(3, "broker,controller")
@@ -188,8 +188,8 @@ func TestWipedControllerDoesNotVote(t *testing.T) {
 			t.Fatalf("the wiped node serves, or does not say why it waits:\n%s", wiped.log)
 		}
 		n.launch(1, "broker,controller")
-		n.await(1, 2, 3)
-		n.end(1) // Node 2 has caught up, and votes again.
+		n.awaitReady(1, 2, 3)
+		n.stopNode(1) // Node 2 has caught up, and votes again.
 		if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, "committed"); !errors.Is(err, kerr.TopicAlreadyExists) {
 			t.Errorf("creating the topic again: %v", err)
 		}
@@ -198,25 +198,25 @@ func TestWipedControllerDoesNotVote(t *testing.T) {
 
 func TestVoterListsDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("controller")
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
+		n.stopNode(3)
 		n.extra["controller.quorum.voters"] = "1@node-1:9093,2@node-2:9093,3@node-3:9093,4@node-4:9093"
 		time.Sleep(5 * time.Second)
 		n.launch(3, "controller")
-		n.refused(3, "controller.quorum.voters", "[1 2 3]", "the same list")
+		n.expectExitError(3, "controller.quorum.voters", "[1 2 3]", "the same list")
 	})
 }
 
 func TestDuplicateBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("controller")
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
 		n.launch(7, "broker")
-		n.await(7)
+		n.awaitReady(7)
 		n.extra["node.id"] = "7"
 		n.launch(8, "broker")
-		n.refused(8, "another running broker has node.id 7")
+		n.expectExitError(8, "another running broker has node.id 7")
 		if m, err := n.admin(7).BrokerMetadata(t.Context()); err != nil || len(m.Brokers) != 1 || m.Brokers[0].Host != "node-7" {
 			t.Errorf("brokers %+v, %v", m.Brokers, err)
 		}
@@ -228,10 +228,10 @@ func TestDuplicateBroker(t *testing.T) {
 // broker's replicas are incomplete.
 func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
 		for id := 1; id <= 3; id++ {
-			n.end(id)
+			n.stopNode(id)
 		}
 		before, err := vfs.ReadFile(n.disks[1], "/data/.kafka_cleanshutdown")
 		if err != nil {
@@ -239,7 +239,7 @@ func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 		}
 		n.launch(1, "broker,controller")
 		time.Sleep(10 * time.Second)
-		n.end(1)
+		n.stopNode(1)
 		if after, err := vfs.ReadFile(n.disks[1], "/data/.kafka_cleanshutdown"); err != nil || !bytes.Equal(before, after) {
 			t.Errorf("the mark was %s and is %s, %v", before, after, err)
 		}
@@ -268,9 +268,9 @@ func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
 // before 3.7 did not write one.
 func TestDirectoryWithoutID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		n.stopNode(3)
 		text, err := vfs.ReadFile(n.disks[3], "/data/meta.properties")
 		if err == nil {
 			err = vfs.WriteFileAtomic(n.disks[3], "/data/meta.properties", regexp.MustCompile(`directory\.id=.*\n`).ReplaceAll(text, nil))
@@ -279,7 +279,7 @@ func TestDirectoryWithoutID(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.launch(3, "broker,controller")
-		n.await(3)
+		n.awaitReady(3)
 	})
 }
 
@@ -287,10 +287,10 @@ func TestDirectoryWithoutID(t *testing.T) {
 // create __consumer_offsets, because it would have too few replicas.
 func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.launch(1, "broker,controller")
 		n.launch(2, "broker,controller")
-		n.await(1, 2)
+		n.awaitReady(1, 2)
 		find := func() error {
 			req := &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"g"}}
 			resp, err := req.RequestWith(t.Context(), n.client(1).SeedBrokers()[0])
@@ -303,7 +303,7 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 			t.Errorf("with two brokers: %v", err)
 		}
 		n.launch(3, "broker,controller")
-		n.await(3)
+		n.awaitReady(3)
 		if err := find(); err != nil {
 			t.Errorf("with three brokers: %v", err)
 		}
@@ -314,17 +314,17 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 // name the other voters. It must not become a cluster of its own.
 func TestControllerWithoutItsVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
+		n.stopNode(3)
 		for _, voters := range []string{"", "3@node-3:9093"} {
 			n.extra["controller.quorum.voters"] = voters
 			n.launch(3, "broker,controller")
-			n.refused(3, "voters [1 2 3]", "its own settings")
+			n.expectExitError(3, "voters [1 2 3]", "its own settings")
 		}
 		clear(n.extra)
 		n.launch(3, "broker,controller")
-		n.await(3)
+		n.awaitReady(3)
 	})
 }
 
@@ -332,10 +332,10 @@ func TestControllerWithoutItsVoters(t *testing.T) {
 // a majority, but they must not replace the log of the third controller.
 func TestEmptyMajorityWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("controller")
-		n.end(2)
-		n.end(3)
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
+		n.stopNode(2)
+		n.stopNode(3)
 		time.Sleep(10 * time.Second)
 		n.disks[2], n.disks[3] = nil, nil
 		n.launch(2, "controller")
@@ -351,22 +351,22 @@ func TestEmptyMajorityWaits(t *testing.T) {
 // logs, and that the broker then refuses to start again.
 func TestConflictOutlivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("controller")
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
 		n.launch(7, "broker")
-		n.await(7)
+		n.awaitReady(7)
 		if _, err := n.admin(7).CreateTopic(t.Context(), 50, 1, nil, "t"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		for id := 1; id <= 3; id++ {
-			n.end(id)
-			damage(t, n.disks[id], "deleted", "*.log")
+			n.stopNode(id)
+			damageMetadataFiles(t, n.disks[id], "deleted", "*.log")
 		}
-		n.launchThree("controller")
-		n.refused(7, "lost records")
+		n.launchThreeNodes("controller")
+		n.expectExitError(7, "lost records")
 		n.launch(7, "broker")
-		n.refused(7, "lost records", "quorum-conflict")
+		n.expectExitError(7, "lost records", "quorum-conflict")
 	})
 }
 
@@ -375,11 +375,11 @@ func TestConflictOutlivesRestart(t *testing.T) {
 // majority for commits.
 func TestDuplicateStaticVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("controller")
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
 		n.extra["node.id"] = "2"
 		n.launch(8, "controller")
-		n.refused(8, "node.id", "node-2:9093")
+		n.expectExitError(8, "node.id", "node-2:9093")
 		if files, _ := n.disks[8].ReadDir("/data"); len(files) > 0 {
 			t.Errorf("the data directory has %v", files)
 		}

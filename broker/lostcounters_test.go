@@ -16,13 +16,13 @@ func TestMetadataLogLosesItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/data/" + metadataDir + "/00000000000000000000.log"
 		disk := vfs.NewMemFS()
-		w := start(t, disk, nil)
+		w := startBroker(t, disk, nil)
 		cl := w.client()
 		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
 			t.Fatal(err)
 		}
 		cl.Close()
-		w.end()
+		w.shutdown()
 		early, err := vfs.ReadFile(disk, path)
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func TestMetadataLogLosesItsEnd(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			w = start(t, disk, nil)
+			w = startBroker(t, disk, nil)
 			cl = w.client()
 			produce(t, cl, "t", life, life+1)
 			ends, err := kadm.NewClient(cl).ListEndOffsets(t.Context(), "t")
@@ -51,7 +51,7 @@ func TestMetadataLogLosesItsEnd(t *testing.T) {
 			}
 			lastEpoch = end.LeaderEpoch
 			cl.Close()
-			w.end()
+			w.shutdown()
 		}
 	})
 }

@@ -22,7 +22,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := start(t, disk, nil)
+				w := startBroker(t, disk, nil)
 				cl := w.client()
 				adm := kadm.NewClient(cl)
 				produce(t, cl, "first", 0, 3)
@@ -37,7 +37,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 				}
 				produce(t, cl, "last", 0, 3)
 				cl.Close()
-				w.end()
+				w.shutdown()
 
 				path := "/data/" + metadataDir + "/00000000000000000000.log"
 				log, err := vfs.ReadFile(disk, path)
@@ -53,7 +53,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 				copyTopicID(t, disk, "first-0", "first-20261225")
 				copyTopicID(t, disk, "last-0", "last-2147483647")
 				for range 2 { // The second start finds nothing to restore.
-					w = start(t, disk, nil)
+					w = startBroker(t, disk, nil)
 					for _, topic := range []string{"first", "last"} {
 						cl = w.client()
 						if all, err := kadm.NewClient(cl).ListTopics(t.Context()); err != nil || len(all[topic].Partitions) != 1 {
@@ -73,7 +73,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 						t.Errorf("topics %v, %v", topics.Names(), err)
 					}
 					cl.Close()
-					w.end()
+					w.shutdown()
 				}
 				if strings.Contains(w.log.String(), "had lost topics") {
 					t.Error("the second start restored topics again")

@@ -29,9 +29,9 @@ var fileHarms = map[string]func([]byte) []byte{
 	"deleted":      nil,
 }
 
-// damage applies fileHarms[harm] to each file in the metadata directory whose name matches one of the
+// damageMetadataFiles applies fileHarms[harm] to each file in the metadata directory whose name matches one of the
 // patterns. It reports whether any file matched.
-func damage(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
+func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
 	t.Helper()
 	dir := "/data/" + metadataDir
 	files, err := disk.ReadDir(dir)
@@ -69,21 +69,21 @@ func TestDamagedMetadataFiles(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				whole := vfs.NewMemFS()
 				for i := range 3 {
-					w := start(t, whole, settings)
+					w := startBroker(t, whole, settings)
 					cl := w.client()
 					produce(t, cl, "first", 3*i, 3*i+3)
 					produce(t, cl, fmt.Sprint("t", i), 0, 3)
 					cl.Close()
 					time.Sleep(time.Minute)
-					w.end()
+					w.shutdown()
 				}
 				for _, files := range [][]string{{"*.log"}, {"*.checkpoint"}, {"quorum-state"}, {"*.log", "*.checkpoint"}, {"*.log", "*.checkpoint", "quorum-state"}} {
 					for _, harm := range slices.Sorted(maps.Keys(fileHarms)) {
 						disk := whole.SimulateCrash(nil, vfs.CrashKeepAll)
-						if !damage(t, disk, harm, files...) {
+						if !damageMetadataFiles(t, disk, harm, files...) {
 							t.Fatalf("there is no file %s", files)
 						}
-						if problem := serveTwice(t, disk, settings); problem != "" {
+						if problem := checkTwoStarts(t, disk, settings); problem != "" {
 							t.Errorf("%s %s: %s", files, harm, problem)
 						}
 					}
@@ -93,13 +93,13 @@ func TestDamagedMetadataFiles(t *testing.T) {
 	}
 }
 
-// serveTwice starts a broker twice on the disk of TestDamagedMetadataFiles. Both starts must serve
+// checkTwoStarts starts a broker twice on the disk of TestDamagedMetadataFiles. Both starts must serve
 // all topics, and the second must repair nothing. It returns a description of the first problem, or
 // "".
-func serveTwice(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
+func checkTwoStarts(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
 	t.Helper()
 	for life := range 2 {
-		w, err := tryStart(t, memnet.New(), disk, disk, settings)
+		w, err := tryStartBroker(t, memnet.New(), disk, disk, settings)
 		if err != nil {
 			return err.Error()
 		}
@@ -112,7 +112,7 @@ func serveTwice(t *testing.T, disk *vfs.MemFS, settings map[string]string) (prob
 			return fmt.Sprintf("topics %v, %v\n%s", topics.Names(), err, w.log)
 		}
 		cl.Close()
-		w.end()
+		w.shutdown()
 		if log := w.log.String(); life == 1 && (strings.Contains(log, "damaged") || strings.Contains(log, "lost")) {
 			return "the second start repairs again:\n" + log
 		}
@@ -124,11 +124,11 @@ func serveTwice(t *testing.T, disk *vfs.MemFS, settings map[string]string) (prob
 // from the other controllers.
 func TestDamagedMetadataInCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		topics := 0
 		for _, files := range [][]string{{"*.log"}, {"*.checkpoint"}, {"*.log", "*.checkpoint"}} {
 			for _, harm := range slices.Sorted(maps.Keys(fileHarms)) {
@@ -136,10 +136,10 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 					t.Fatal(err)
 				}
 				topics++
-				n.end(2)
-				damage(t, n.disks[2], harm, files...)
+				n.stopNode(2)
+				damageMetadataFiles(t, n.disks[2], harm, files...)
 				n.launch(2, "broker,controller")
-				n.await(2)
+				n.awaitReady(2)
 				got, err := n.admin(2).ListTopics(t.Context())
 				if err != nil || len(got) != topics {
 					t.Errorf("%s %s: %d of %d topics, %v\n%s", files, harm, len(got), topics, err, n.all[2].log)
@@ -148,8 +148,8 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 		}
 		// A controller that has lost its recorded vote must not start, because it could help to elect
 		// a second leader.
-		n.end(2)
-		damage(t, n.disks[2], "garbage", "quorum-state")
+		n.stopNode(2)
+		damageMetadataFiles(t, n.disks[2], "garbage", "quorum-state")
 		m := n.launch(2, "broker,controller")
 		delete(n.all, 2)
 		if err := <-m.done; err == nil || !strings.Contains(err.Error(), "quorum-state is damaged") {
@@ -162,8 +162,8 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 // a batch's offset, length, leader epoch and magic. The checksum does not cover these fields.
 func TestDamagedMetadataBatchHeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
-		n.launchThree("broker,controller")
+		n := newTestCluster(t)
+		n.launchThreeNodes("broker,controller")
 		for at := range 17 {
 			topic := fmt.Sprintf("topic-%02d", at)
 			for _, name := range []string{topic, topic + "-next"} { // Only a following batch reveals a damaged epoch.
@@ -172,7 +172,7 @@ func TestDamagedMetadataBatchHeader(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Second) // Node 2 copies the records.
-			n.end(2)
+			n.stopNode(2)
 			const segment = "/data/" + metadataDir + "/00000000000000000000.log"
 			var intact []byte
 			if err := editFile(n.disks[2], segment, func(log []byte) []byte {
@@ -187,7 +187,7 @@ func TestDamagedMetadataBatchHeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			n.launch(2, "broker,controller")
-			n.await(2)
+			n.awaitReady(2)
 			if log, err := vfs.ReadFile(n.disks[2], segment); !bytes.Contains(log, intact) {
 				t.Fatalf("byte %d of the header was not repaired: %v\n%s", at, err, n.all[2].log)
 			}

@@ -23,7 +23,7 @@ import (
 func TestCoordinatorMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "127.0.0.1:9644"
-		w := start(t, vfs.NewMemFS(), map[string]string{
+		w := startBroker(t, vfs.NewMemFS(), map[string]string{
 			config.AdminListener: address, "transaction.state.log.num.partitions": "2",
 		})
 		cl := w.client(kgo.TransactionalID("t"))
@@ -64,14 +64,14 @@ func TestCoordinatorMetrics(t *testing.T) {
 		if t.Failed() {
 			t.Logf("%s", page)
 		}
-		w.end()
+		w.shutdown()
 	})
 }
 
 func TestAdminListenerEnablesTelemetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), map[string]string{config.AdminListener: "127.0.0.1:9644", "telemetry.max.bytes": "77"})
-		resp := askRaw(t, w, kmsg.NewPtrGetTelemetrySubscriptionsRequest()).(*kmsg.GetTelemetrySubscriptionsResponse)
+		w := startBroker(t, vfs.NewMemFS(), map[string]string{config.AdminListener: "127.0.0.1:9644", "telemetry.max.bytes": "77"})
+		resp := sendAndValidate(t, w, kmsg.NewPtrGetTelemetrySubscriptionsRequest()).(*kmsg.GetTelemetrySubscriptionsResponse)
 		if resp.TelemetryMaxBytes != 77 || resp.ClientInstanceID == [16]byte{} {
 			t.Errorf("got %+v, want a new instance id and a limit of 77 bytes", resp)
 		}

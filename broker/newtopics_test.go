@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// wantShape checks the number of partitions and the replication factor of a topic. Its Metadata
+// expectTopicLayout checks the number of partitions and the replication factor of a topic. Its Metadata
 // request may auto-create the topic.
-func (n *nodes) wantShape(at int, topic string, partitions, replicas int) {
+func (n *testCluster) expectTopicLayout(at int, topic string, partitions, replicas int) {
 	n.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
@@ -27,14 +27,14 @@ func (n *nodes) wantShape(at int, topic string, partitions, replicas int) {
 // broker. Users set these defaults on brokers, and the controllers may not have them.
 func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.launch(1, "controller")
 		n.launch(2, "controller")
 		n.extra["num.partitions"], n.extra["default.replication.factor"] = "4", "2"
 		n.launch(7, "broker")
 		n.launch(8, "broker")
-		n.await(7, 8)
-		n.wantShape(7, "orders", 4, 2)
+		n.awaitReady(7, 8)
+		n.expectTopicLayout(7, "orders", 4, 2)
 	})
 }
 
@@ -43,31 +43,31 @@ func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 // retention would delete the records of the coordinators.
 func TestAutoCreateUsesSettingsOfInternalTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		for _, prefix := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			n.extra[prefix+".num.partitions"], n.extra[prefix+".replication.factor"] = "5", "2"
 		}
 		n.launch(1, "broker,controller")
 		n.launch(2, "broker,controller")
-		n.await(1, 2)
+		n.awaitReady(1, 2)
 		for _, topic := range []string{offsetsTopic, transactionsTopic, shareStateTopic} {
-			n.wantShape(1, topic, 5, 2)
+			n.expectTopicLayout(1, topic, 5, 2)
 		}
 	})
 }
 
 func TestFirstTopicsWaitForBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.topics = []Topic{{Name: "orders", Partitions: 2, Replicas: 3}, {Name: "impossible", Replicas: 4}, {Name: "last", Replicas: 2}}
 		n.launch(1, "broker,controller")
 		n.topics = nil
 		n.launch(2, "broker,controller")
 		time.Sleep(10 * time.Second)
 		n.launch(3, "broker,controller")
-		n.await(1, 2, 3)
-		n.wantShape(1, "orders", 2, 3)
-		n.wantShape(1, "last", 1, 2)
+		n.awaitReady(1, 2, 3)
+		n.expectTopicLayout(1, "orders", 2, 3)
+		n.expectTopicLayout(1, "last", 1, 2)
 	})
 }
 
@@ -76,21 +76,21 @@ func TestFirstTopicsWaitForBrokers(t *testing.T) {
 // single controller that more brokers will join.
 func TestInternalTopicWaitsForConfiguredReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.extra = map[string]string{
 			"controller.quorum.voters": "1@node-1:9093", "offsets.topic.replication.factor": "2", "offsets.topic.num.partitions": "1",
 		}
 		n.launch(1, "broker,controller")
-		n.await(1)
+		n.awaitReady(1)
 		if n.admin(1).FindGroupCoordinators(t.Context(), "early").Ok() {
 			t.Error("one broker has made a coordinator")
 		}
 		n.launch(2, "broker")
-		n.await(2)
+		n.awaitReady(2)
 		if err := n.admin(1).FindGroupCoordinators(t.Context(), "late").Error(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		n.wantShape(1, offsetsTopic, 1, 2)
+		n.expectTopicLayout(1, offsetsTopic, 1, 2)
 	})
 }

@@ -45,8 +45,8 @@ func failNextSync(fault *vfs.FaultFS, partition int) {
 	fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
 }
 
-// endFailed stops a broker whose disk has failed, and checks that Run returns an error.
-func (w *world) endFailed() {
+// shutdownExpectingError stops a broker whose disk has failed, and checks that Run returns an error.
+func (w *testBroker) shutdownExpectingError() {
 	w.t.Helper()
 	w.stop()
 	if err := <-w.done; err == nil {
@@ -61,10 +61,10 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		fault := vfs.NewFaultFS(disk)
-		w := startWith(t, memnet.New(), disk, fault, map[string]string{
+		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{
 			"log.flush.interval.messages": "1", "offsets.topic.num.partitions": "1",
 		})
-		defer w.endFailed()
+		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()
 		produce(t, cl, "lines", 0, 1)
@@ -95,8 +95,8 @@ func TestOffsetsOfDeletedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		fault := vfs.NewFaultFS(disk)
-		w := startWith(t, memnet.New(), disk, fault, map[string]string{"log.flush.interval.messages": "1"})
-		defer w.endFailed()
+		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{"log.flush.interval.messages": "1"})
+		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()
 		adm := kadm.NewClient(cl)

@@ -15,7 +15,7 @@ import (
 // reassignments as Kafka does. With one node, these requests cannot change anything.
 func TestPlacementOnOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), nil)
+		w := startBroker(t, vfs.NewMemFS(), nil)
 		cl := w.client()
 		defer cl.Close()
 		adm := kadm.NewClient(cl)

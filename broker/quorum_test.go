@@ -19,36 +19,36 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// nodes is a cluster whose network and disks are in memory. It runs in a synctest bubble. Node ids
+// testCluster is a cluster whose network and disks are in memory. It runs in a synctest bubble. Node ids
 // begin at 1.
-type nodes struct {
+type testCluster struct {
 	t     *testing.T
 	net   *memnet.Network
 	dial  func(ctx context.Context, network, address string) (net.Conn, error) // Used by the nodes that start later.
 	disks map[int]*vfs.MemFS
-	all   map[int]*member
+	all   map[int]*testNode
 	extra map[string]string // Settings of every node.
 	// cluster is the cluster id of the nodes that start later. It is empty if they get none.
 	cluster string
 	topics  []Topic // Config.Topics of the nodes that start later.
 }
 
-// member is one running node of a test cluster.
-type member struct {
+// testNode is one running node of a test cluster.
+type testNode struct {
 	*Broker
 
-	log  *logLines
+	log  *logBuffer
 	stop context.CancelFunc
 	done chan error
 }
 
-func newNodes(t *testing.T) *nodes {
+func newTestCluster(t *testing.T) *testCluster {
 	network := memnet.New()
-	return &nodes{t: t, net: network, dial: network.Dial, disks: map[int]*vfs.MemFS{}, all: map[int]*member{}, extra: map[string]string{}}
+	return &testCluster{t: t, net: network, dial: network.Dial, disks: map[int]*vfs.MemFS{}, all: map[int]*testNode{}, extra: map[string]string{}}
 }
 
 // launch starts a node with the given roles and does not wait for it.
-func (n *nodes) launch(id int, roles string) *member {
+func (n *testCluster) launch(id int, roles string) *testNode {
 	n.t.Helper()
 	if n.disks[id] == nil {
 		n.disks[id] = vfs.NewMemFS()
@@ -65,7 +65,7 @@ func (n *nodes) launch(id int, roles string) *member {
 		"controller.quorum.voters": "1@node-1:9093,2@node-2:9093,3@node-3:9093",
 	}
 	maps.Copy(settings, n.extra)
-	m := &member{log: &logLines{}, done: make(chan error, 1)}
+	m := &testNode{log: &logBuffer{}, done: make(chan error, 1)}
 	var err error
 	m.Broker, err = New(Config{
 		Dir: "/data", ClusterID: n.cluster, Settings: settings, FS: n.disks[id], ListenFunc: n.net.Listen, DialFunc: n.dial,
@@ -78,13 +78,13 @@ func (n *nodes) launch(id int, roles string) *member {
 	m.stop = stop
 	go func() { m.done <- m.Run(ctx) }()
 	n.all[id] = m
-	n.t.Cleanup(func() { n.end(id) })
+	n.t.Cleanup(func() { n.stopNode(id) })
 	return m
 }
 
-// await waits until the given nodes are ready. It fails the test if a node exits or takes more than a
+// awaitReady waits until the given nodes are ready. It fails the test if a node exits or takes more than a
 // minute.
-func (n *nodes) await(ids ...int) {
+func (n *testCluster) awaitReady(ids ...int) {
 	n.t.Helper()
 	for _, id := range ids {
 		m := n.all[id]
@@ -98,8 +98,8 @@ func (n *nodes) await(ids ...int) {
 	}
 }
 
-// end stops a node cleanly.
-func (n *nodes) end(id int) {
+// stopNode stops a node cleanly.
+func (n *testCluster) stopNode(id int) {
 	m := n.all[id]
 	if m == nil {
 		return
@@ -111,10 +111,10 @@ func (n *nodes) end(id int) {
 	}
 }
 
-func (n *nodes) admin(id int) *kadm.Client { return kadm.NewClient(n.client(id)) }
+func (n *testCluster) admin(id int) *kadm.Client { return kadm.NewClient(n.client(id)) }
 
 // client returns a new client whose seed broker is the given node.
-func (n *nodes) client(id int) *kgo.Client {
+func (n *testCluster) client(id int) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9092", id)), kgo.Dialer(n.net.Dial))
 	if err != nil {
@@ -124,8 +124,8 @@ func (n *nodes) client(id int) *kgo.Client {
 	return cl
 }
 
-// leader asks a node for the id of the quorum's leader.
-func (n *nodes) leader(of int) int {
+// quorumLeader asks a node for the id of the quorum's leader.
+func (n *testCluster) quorumLeader(of int) int {
 	n.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
@@ -146,12 +146,12 @@ func (n *nodes) leader(of int) int {
 // election timeout of 1 s.
 func TestEmptyNodesServeSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		began := time.Now()
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		if took := time.Since(began); took >= time.Second {
 			t.Errorf("they served after %v", took)
 		}
@@ -163,7 +163,7 @@ func TestEmptyNodesServeSoon(t *testing.T) {
 // after the active controller has stopped.
 func TestThreeNodesAndABroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.launch(7, "broker")
 		n.launch(3, "broker,controller")
 		time.Sleep(10 * time.Second)
@@ -172,7 +172,7 @@ func TestThreeNodesAndABroker(t *testing.T) {
 		}
 		n.launch(1, "controller")
 		n.launch(2, "broker,controller")
-		n.await(1, 2, 3, 7)
+		n.awaitReady(1, 2, 3, 7)
 
 		for i, id := range []int{2, 3, 7} {
 			topic := fmt.Sprintf("by-%d", id)
@@ -194,8 +194,8 @@ func TestThreeNodesAndABroker(t *testing.T) {
 
 		// After the leader stops, every other broker accepts requests at once, including the node
 		// that becomes the next leader.
-		leader := n.leader(7)
-		n.end(leader)
+		leader := n.quorumLeader(7)
+		n.stopNode(leader)
 		began := time.Now()
 		for id := range n.all {
 			if id == 1 {
@@ -215,11 +215,11 @@ func TestThreeNodesAndABroker(t *testing.T) {
 // belong to another cluster.
 func TestNodeOfAnotherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		n.cluster = "ofSomebodyElse00000000"
 		stranger := n.launch(7, "broker")
 		err := <-stranger.done
@@ -231,9 +231,9 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	})
 }
 
-// controllers sends DescribeCluster to the controller listener of a node. The response lists all
+// describeControllers sends DescribeCluster to the controller listener of a node. The response lists all
 // controllers.
-func (n *nodes) controllers(id int) *kmsg.DescribeClusterResponse {
+func (n *testCluster) describeControllers(id int) *kmsg.DescribeClusterResponse {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9093", id)), kgo.Dialer(n.net.Dial))
 	if err != nil {
@@ -253,11 +253,11 @@ func (n *nodes) controllers(id int) *kmsg.DescribeClusterResponse {
 // changed, and every controller lists all three.
 func TestControllersRegister(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		time.Sleep(time.Second)
 		features := kmsg.NewPtrUpdateFeaturesRequest()
 		features.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "transaction.version", MaxVersionLevel: 1, UpgradeType: 2}}
@@ -266,7 +266,7 @@ func TestControllersRegister(t *testing.T) {
 			t.Errorf("features: %+v, %v", updated, err)
 		}
 		for id := 1; id <= 3; id++ {
-			got := n.controllers(id)
+			got := n.describeControllers(id)
 			if len(got.Brokers) != 3 || got.Brokers[2].Host != "node-3" || got.Brokers[2].Port != 9093 || got.ControllerID < 1 {
 				t.Errorf("controller %d lists %+v", id, got)
 			}
@@ -278,23 +278,23 @@ func TestControllersRegister(t *testing.T) {
 // with its node.id. The two must not fill the log with registrations.
 func TestDuplicateController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.useBootstrapServers() // A duplicate of a static voter would refuse to start.
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		time.Sleep(time.Second)
 		id := 2
-		if n.controllers(1).ControllerID == 2 {
+		if n.describeControllers(1).ControllerID == 2 {
 			id = 3 // A second node with the leader's id would find no leader.
 		}
 		first := n.all[id]
 		n.all[12], n.disks[id] = first, nil
-		t.Cleanup(func() { n.end(12) })
+		t.Cleanup(func() { n.stopNode(12) })
 		n.extra["listeners"] = "CONTROLLER://elsewhere:9093"
 		n.launch(id, "controller")
-		n.await(id)
+		n.awaitReady(id)
 		time.Sleep(30 * time.Second)
 		if count := strings.Count(first.log.String(), "another controller runs with the node.id"); count != 1 {
 			t.Errorf("node %d has reported it %d times\n%s", id, count, first.log)
@@ -306,12 +306,12 @@ func TestDuplicateController(t *testing.T) {
 // all voters and observers have caught up.
 func TestDescribeQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
 		n.launch(7, "broker")
-		n.await(1, 2, 3, 7)
+		n.awaitReady(1, 2, 3, 7)
 		time.Sleep(time.Minute)
 		req := kmsg.NewPtrDescribeQuorumRequest()
 		req.Topics = []kmsg.DescribeQuorumRequestTopic{{
@@ -341,12 +341,12 @@ func TestDescribeQuorum(t *testing.T) {
 // stopped and restarted after each record.
 func TestReplicasTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.extra["min.insync.replicas"] = "2"
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
-		n.await(1, 2, 3)
+		n.awaitReady(1, 2, 3)
 		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
 			t.Fatal(err)
 		}
@@ -367,10 +367,10 @@ func TestReplicasTakeOver(t *testing.T) {
 				t.Fatal(err)
 			}
 			leader := int(topics["t"].Partitions[0].Leader)
-			n.end(leader)
+			n.stopNode(leader)
 			time.Sleep(time.Second)
 			n.launch(leader, "broker,controller")
-			n.await(leader)
+			n.awaitReady(leader)
 		}
 		for i := 0; i < 6; {
 			for r := range cl.PollFetches(t.Context()).RecordsAll() {
@@ -387,18 +387,18 @@ func TestReplicasTakeOver(t *testing.T) {
 // from the controllers. It uses a new broker and a controller that has lost its disk.
 func TestEmptyNodesJoinAnExistingCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNodes(t)
+		n := newTestCluster(t)
 		n.launch(7, "broker")
 		time.Sleep(time.Minute) // No controller runs yet.
 		n.cluster = "4L6g3nShT-eMCtK--X86sw"
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "broker,controller")
 		}
-		n.await(1, 2, 3, 7)
-		n.end(3)
+		n.awaitReady(1, 2, 3, 7)
+		n.stopNode(3)
 		n.cluster, n.disks[3] = "", nil
 		n.launch(3, "broker,controller")
-		n.await(3)
+		n.awaitReady(3)
 		time.Sleep(time.Second) // Wait until all nodes know that node 3 is back.
 		meta, err := n.admin(7).BrokerMetadata(t.Context())
 		if err != nil || meta.Cluster != "4L6g3nShT-eMCtK--X86sw" || len(meta.Brokers) != 4 {

@@ -239,7 +239,7 @@ func TestUnsupportedProtectionStopsTheStart(t *testing.T) {
 		"GSSAPI":                {"listeners": "SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms": "GSSAPI"},
 		"ssl.keystore.location": {"listeners": "SSL://:9092"},
 	} {
-		b, err := New(Config{Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: noListener, Settings: given})
+		b, err := New(Config{Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Settings: given})
 		if err == nil {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()

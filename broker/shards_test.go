@@ -17,8 +17,8 @@ import (
 // TestDeletedShardTopics checks that a coordinator works again after its internal topic is deleted.
 // The topic is created again, and its leader epochs restart at 0.
 func TestDeletedShardTopics(t *testing.T) {
-	for topic, use := range map[string]func(*testing.T, *world) error{
-		transactionsTopic: func(t *testing.T, w *world) error {
+	for topic, use := range map[string]func(*testing.T, *testBroker) error{
+		transactionsTopic: func(t *testing.T, w *testBroker) error {
 			cl := w.client(kgo.TransactionalID("t"))
 			defer cl.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -26,7 +26,7 @@ func TestDeletedShardTopics(t *testing.T) {
 			_, _, err := cl.ProducerID(ctx)
 			return err
 		},
-		offsetsTopic: func(t *testing.T, w *world) error {
+		offsetsTopic: func(t *testing.T, w *testBroker) error {
 			cl := w.client()
 			defer cl.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -38,7 +38,7 @@ func TestDeletedShardTopics(t *testing.T) {
 	} {
 		t.Run(topic, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMemFS(), txnSettings)
+				w := startBroker(t, vfs.NewMemFS(), txnSettings)
 				cl := w.client()
 				defer cl.Close()
 				produce(t, cl, "lines", 0, 1)
@@ -50,7 +50,7 @@ func TestDeletedShardTopics(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				w.end()
+				w.shutdown()
 			})
 		})
 	}
@@ -61,15 +61,15 @@ func TestDeletedShardTopics(t *testing.T) {
 // request has used the coordinator.
 func TestMorePartitionsOfShardTopics(t *testing.T) {
 	const keys = 12
-	for topic, check := range map[string]func(*testing.T, *world){
-		transactionsTopic: func(t *testing.T, w *world) {
+	for topic, check := range map[string]func(*testing.T, *testBroker){
+		transactionsTopic: func(t *testing.T, w *testBroker) {
 			for i := range keys {
 				if epoch := producerEpoch(t, w, fmt.Sprint("t", i)); epoch == 0 {
 					t.Errorf("transactional id t%d begins anew", i)
 				}
 			}
 		},
-		offsetsTopic: func(t *testing.T, w *world) {
+		offsetsTopic: func(t *testing.T, w *testBroker) {
 			cl := w.client()
 			defer cl.Close()
 			for i := range keys {
@@ -86,7 +86,7 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 		t.Run(topic, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := start(t, disk, txnSettings)
+				w := startBroker(t, disk, txnSettings)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 1)
 				offsets := make(kadm.Offsets)
@@ -98,8 +98,8 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 					producerEpoch(t, w, fmt.Sprint("t", i))
 				}
 				cl.Close()
-				w.end()
-				w = start(t, disk, txnSettings)
+				w.shutdown()
+				w = startBroker(t, disk, txnSettings)
 				cl = w.client()
 				defer cl.Close()
 				added, err := kadm.NewClient(cl).UpdatePartitions(t.Context(), 11, topic)
@@ -107,14 +107,14 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 					t.Fatal(err)
 				}
 				check(t, w)
-				w.end()
+				w.shutdown()
 			})
 		})
 	}
 }
 
 // producerEpoch initializes a new producer with the given transactional id and returns its epoch.
-func producerEpoch(t *testing.T, w *world, id string) int16 {
+func producerEpoch(t *testing.T, w *testBroker, id string) int16 {
 	t.Helper()
 	cl := w.client(kgo.TransactionalID(id))
 	defer cl.Close()

@@ -20,7 +20,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		fault := vfs.NewFaultFS(disk)
-		w := startWith(t, memnet.New(), disk, fault, map[string]string{
+		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{
 			"metadata.log.max.record.bytes.between.snapshots": "1",
 		})
 		wait := func(ticks time.Duration) {
@@ -34,24 +34,24 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
-		before := snapshotsOf(t, disk)
+		before := countSnapshots(t, disk)
 		wait(2)
 		if n := strings.Count(w.log.String(), "metadata snapshot failed"); n != 1 {
 			t.Errorf("the failure is said %d times, want once:\n%s", n, w.log)
 		}
-		if got := snapshotsOf(t, disk); got != before {
+		if got := countSnapshots(t, disk); got != before {
 			t.Errorf("%d snapshots, %d before the disk was full", got, before)
 		}
 		wait(1)
-		if got := snapshotsOf(t, disk); got != before+1 {
+		if got := countSnapshots(t, disk); got != before+1 {
 			t.Errorf("%d snapshots once the disk has room, want %d:\n%s", got, before+1, w.log)
 		}
 		// No further snapshot is written while the metadata does not change.
 		wait(3)
-		if got := snapshotsOf(t, disk); got != before+1 {
+		if got := countSnapshots(t, disk); got != before+1 {
 			t.Errorf("%d snapshots when nothing more was written, want %d", got, before+1)
 		}
-		w.end()
+		w.shutdown()
 	})
 }
 
@@ -62,9 +62,9 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 		disk := vfs.NewMemFS()
 		before := 0
 		for life := range 5 {
-			w := start(t, disk, map[string]string{"metadata.log.max.record.bytes.between.snapshots": "3000"})
+			w := startBroker(t, disk, map[string]string{"metadata.log.max.record.bytes.between.snapshots": "3000"})
 			if life == 0 {
-				before = snapshotsOf(t, disk)
+				before = countSnapshots(t, disk)
 			}
 			cl := w.client()
 			time.Sleep(15 * time.Second) // The snapshot loop checks every 10 s, so it runs once.
@@ -74,16 +74,16 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 				}
 			}
 			cl.Close()
-			w.end()
+			w.shutdown()
 		}
-		if n := snapshotsOf(t, disk); n == before {
+		if n := countSnapshots(t, disk); n == before {
 			t.Error("no snapshot was written")
 		}
 	})
 }
 
-// snapshotsOf counts the snapshots of the metadata log.
-func snapshotsOf(t *testing.T, disk *vfs.MemFS) int {
+// countSnapshots counts the snapshots of the metadata log.
+func countSnapshots(t *testing.T, disk *vfs.MemFS) int {
 	t.Helper()
 	files, err := disk.ReadDir("/data/" + metadataDir)
 	if err != nil {

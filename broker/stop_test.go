@@ -63,7 +63,7 @@ func TestFailureWhileStopping(t *testing.T) {
 func TestStopBeforeTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		start(t, disk, nil).end()
+		startBroker(t, disk, nil).shutdown()
 		for name, ctx := range map[string]func() context.Context{
 			"canceled": func() context.Context {
 				ctx, stop := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func TestStopBeforeTheStart(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		start(t, disk, nil).end()
+		startBroker(t, disk, nil).shutdown()
 	})
 }
 
@@ -94,14 +94,14 @@ func TestStopBeforeTheStart(t *testing.T) {
 func TestStopWhileRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
-		w := start(t, disk, nil)
+		w := startBroker(t, disk, nil)
 		cl := w.client()
 		for _, topic := range []string{"a", "b", "c"} {
 			produce(t, cl, topic, 0, 20)
 		}
 		disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
 		cl.Close()
-		w.end()
+		w.shutdown()
 
 		for opened := range 3 {
 			fault := vfs.NewFaultFS(disk)
@@ -131,12 +131,12 @@ func TestStopWhileRecovering(t *testing.T) {
 				t.Errorf("the directory is marked as cleanly stopped, at log %d of 3", opened)
 			}
 		}
-		w = start(t, disk, nil)
+		w = startBroker(t, disk, nil)
 		for _, topic := range []string{"a", "b", "c"} {
 			cl := w.client(kgo.ConsumeTopics(topic))
 			consume(t, cl, 20)
 			cl.Close()
 		}
-		w.end()
+		w.shutdown()
 	})
 }

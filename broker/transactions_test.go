@@ -23,8 +23,8 @@ import (
 // txnSettings are broker settings with few partitions, which keep the transaction tests small.
 var txnSettings = map[string]string{"transaction.state.log.num.partitions": "2", "num.partitions": "2"}
 
-// transact produces values to a topic in one transaction.
-func transact(t *testing.T, cl *kgo.Client, topic string, commit bool, values ...string) {
+// produceInTxn produces values to a topic in one transaction.
+func produceInTxn(t *testing.T, cl *kgo.Client, topic string, commit bool, values ...string) {
 	t.Helper()
 	if err := cl.BeginTransaction(); err != nil {
 		t.Fatal(err)
@@ -39,9 +39,9 @@ func transact(t *testing.T, cl *kgo.Client, topic string, commit bool, values ..
 	}
 }
 
-// committed reads a topic with read_committed until no record arrives for 10 s. It returns the sorted
+// readCommittedValues reads a topic with read_committed until no record arrives for 10 s. It returns the sorted
 // values.
-func committed(t *testing.T, w *world, topic string) (values []string) {
+func readCommittedValues(t *testing.T, w *testBroker, topic string) (values []string) {
 	t.Helper()
 	cl := w.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer cl.Close()
@@ -67,12 +67,12 @@ func wantValues(t *testing.T, got []string, want ...string) {
 
 func TestTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), txnSettings)
+		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
-		transact(t, p, "lines", true, "a", "b")
-		transact(t, p, "lines", false, "c", "d")
-		transact(t, p, "lines", true, "e")
-		wantValues(t, committed(t, w, "lines"), "a", "b", "e")
+		produceInTxn(t, p, "lines", true, "a", "b")
+		produceInTxn(t, p, "lines", false, "c", "d")
+		produceInTxn(t, p, "lines", true, "e")
+		wantValues(t, readCommittedValues(t, w, "lines"), "a", "b", "e")
 		// A new producer with the same transactional id fences the old producer and aborts its open
 		// transaction.
 		if err := p.BeginTransaction(); err != nil {
@@ -82,14 +82,14 @@ func TestTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		q := w.client(kgo.TransactionalID("t"))
-		transact(t, q, "lines", true, "f")
+		produceInTxn(t, q, "lines", true, "f")
 		if err := p.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
 			t.Error("the old producer committed")
 		}
-		wantValues(t, committed(t, w, "lines"), "a", "b", "e", "f")
+		wantValues(t, readCommittedValues(t, w, "lines"), "a", "b", "e", "f")
 		p.Close()
 		q.Close()
-		w.end()
+		w.shutdown()
 	})
 }
 
@@ -97,7 +97,7 @@ func TestTransactions(t *testing.T) {
 // until it times out.
 func TestTransactionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), txnSettings)
+		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"), kgo.TransactionTimeout(20*time.Second))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -110,8 +110,8 @@ func TestTransactionTimesOut(t *testing.T) {
 		q.Close()
 		p.Close()
 		time.Sleep(31 * time.Second)
-		wantValues(t, committed(t, w, "lines"), "0")
-		w.end()
+		wantValues(t, readCommittedValues(t, w, "lines"), "0")
+		w.shutdown()
 	})
 }
 
@@ -134,14 +134,14 @@ func TestTransactionsSurvive(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := start(t, disk, settings)
+				w := startBroker(t, disk, settings)
 				var network atomic.Pointer[memnet.Network] // The network of the broker that currently runs.
 				network.Store(w.net)
 				p := w.client(kgo.TransactionalID("t"), kgo.Dialer(func(ctx context.Context, proto, host string) (net.Conn, error) {
 					return network.Load().Dial(ctx, proto, host)
 				}))
-				transact(t, p, "lines", true, "a")
-				transact(t, p, "lines", false, "not this")
+				produceInTxn(t, p, "lines", true, "a")
+				produceInTxn(t, p, "lines", false, "not this")
 				if err := p.BeginTransaction(); err != nil {
 					t.Fatal(err)
 				}
@@ -151,14 +151,14 @@ func TestTransactionsSurvive(t *testing.T) {
 				if !tc.clean {
 					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
-				w.end()
-				w = start(t, disk, settings)
-				defer w.end()
+				w.shutdown()
+				w = startBroker(t, disk, settings)
+				defer w.shutdown()
 				network.Store(w.net)
 				if got := listTransactions(t, w); got["t"] != "Ongoing" {
 					t.Errorf("transactions are %v", got)
 				}
-				wantValues(t, committed(t, w, "lines"), "a")
+				wantValues(t, readCommittedValues(t, w, "lines"), "a")
 				// The same producer continues its open transaction as if the broker had not
 				// restarted.
 				if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("c")}).FirstErr(); err != nil {
@@ -167,14 +167,14 @@ func TestTransactionsSurvive(t *testing.T) {
 				if err := p.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 					t.Fatal(err)
 				}
-				wantValues(t, committed(t, w, "lines"), "a", "b", "c")
+				wantValues(t, readCommittedValues(t, w, "lines"), "a", "b", "c")
 				p.Close()
 			})
 		})
 	}
 }
 
-func listTransactions(t *testing.T, w *world) map[string]string {
+func listTransactions(t *testing.T, w *testBroker) map[string]string {
 	t.Helper()
 	cl := w.client()
 	defer cl.Close()
@@ -193,7 +193,7 @@ func listTransactions(t *testing.T, w *world) map[string]string {
 // deleted, and that the next transaction works. This is case T07 of docs/reports/0004-cases.md.
 func TestDeletedTopicInTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), txnSettings)
+		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -212,10 +212,10 @@ func TestDeletedTopicInTransaction(t *testing.T) {
 		if err := p.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Fatal(err)
 		}
-		transact(t, p, "kept", true, "y")
-		wantValues(t, committed(t, w, "kept"), "x", "y")
+		produceInTxn(t, p, "kept", true, "y")
+		wantValues(t, readCommittedValues(t, w, "kept"), "x", "y")
 		p.Close()
-		w.end()
+		w.shutdown()
 	})
 }
 
@@ -223,12 +223,12 @@ func TestDeletedTopicInTransaction(t *testing.T) {
 // commits. After an abort, the next session must read the same records again.
 func TestConsumeTransformProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), txnSettings)
+		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		in := w.client()
 		produce(t, in, "in", 0, 10)
 		in.Close()
 		for _, commit := range []bool{false, true} {
-			s := w.session(t, "t", "g", "in")
+			s := w.transactSession(t, "t", "g", "in")
 			fs := s.PollFetches(t.Context())
 			if err := s.Begin(); err != nil {
 				t.Fatal(err)
@@ -241,16 +241,16 @@ func TestConsumeTransformProduce(t *testing.T) {
 			}
 			s.Close()
 		}
-		got := committed(t, w, "out")
+		got := readCommittedValues(t, w, "out")
 		if len(got) != 10 || got[0] != "0 commit=true" {
 			t.Errorf("out holds %q", got)
 		}
-		w.end()
+		w.shutdown()
 	})
 }
 
-// session returns a client that consumes a topic as a member of a group and produces in transactions.
-func (w *world) session(t *testing.T, id, group, topic string) *kgo.GroupTransactSession {
+// transactSession returns a client that consumes a topic as a member of a group and produces in transactions.
+func (w *testBroker) transactSession(t *testing.T, id, group, topic string) *kgo.GroupTransactSession {
 	t.Helper()
 	s, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(memAddr), kgo.Dialer(w.net.Dial), kgo.AllowAutoTopicCreation(),
@@ -268,7 +268,7 @@ func (w *world) session(t *testing.T, id, group, topic string) *kgo.GroupTransac
 // case T19 of docs/reports/0004-cases.md.
 func TestFirstInitProducerID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), nil)
+		w := startBroker(t, vfs.NewMemFS(), nil)
 		began := time.Now()
 		cl := w.client(kgo.TransactionalID("t"))
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
@@ -278,12 +278,12 @@ func TestFirstInitProducerID(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 		cl.Close()
-		w.end()
+		w.shutdown()
 	})
 }
 
-// ask sends a request and returns the response as type R. It fails the test if the request fails.
-func ask[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
+// mustRequest sends a request and returns the response as type R. It fails the test if the request fails.
+func mustRequest[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
 	t.Helper()
 	resp, err := cl.Request(t.Context(), req)
 	if err != nil {
@@ -296,7 +296,7 @@ func ask[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
 // WriteTxnMarkers, without the transaction coordinator.
 func TestAbortHangingTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMemFS(), txnSettings)
+		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -315,7 +315,7 @@ func TestAbortHangingTransaction(t *testing.T) {
 		m.ProducerID, m.ProducerEpoch, m.CoordinatorEpoch = id, epoch, -1
 		m.Topics = []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "lines", Partitions: []int32{0, 1}}}
 		req.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}
-		parts := ask[*kmsg.WriteTxnMarkersResponse](t, cl, req).Markers[0].Topics[0].Partitions
+		parts := mustRequest[*kmsg.WriteTxnMarkersResponse](t, cl, req).Markers[0].Topics[0].Partitions
 		for _, p := range parts {
 			if p.ErrorCode != 0 {
 				t.Errorf("marker: %+v", p)
@@ -331,6 +331,6 @@ func TestAbortHangingTransaction(t *testing.T) {
 			}
 		})
 		p.Close()
-		w.end()
+		w.shutdown()
 	})
 }

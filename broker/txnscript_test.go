@@ -39,13 +39,13 @@ func TestTransactionScripts(t *testing.T) {
 	if *control != "" {
 		s := newTxnScript(t, func() (net.Conn, error) { return net.Dial("tcp", *control) })
 		s.prefix = fmt.Sprintf("%x-", time.Now().UnixNano())
-		got = s.play(string(want))
+		got = s.run(string(want))
 	} else {
 		synctest.Test(t, func(t *testing.T) {
-			w := start(t, vfs.NewMemFS(), txnSettings)
+			w := startBroker(t, vfs.NewMemFS(), txnSettings)
 			s := newTxnScript(t, func() (net.Conn, error) { return w.net.Dial(t.Context(), "tcp", memAddr) })
-			got = s.play(string(want))
-			w.end()
+			got = s.run(string(want))
+			w.shutdown()
 		})
 	}
 	if *update {
@@ -64,7 +64,7 @@ type txnScript struct {
 	t         *testing.T
 	conn      net.Conn
 	prefix    string // Prepended to all names, so that they are new to the broker.
-	producers map[string]producerOf
+	producers map[string]scriptProducer
 	ids       map[int64]string // The name of the first producer that got each id, for the output.
 	sent      int32
 
@@ -73,7 +73,7 @@ type txnScript struct {
 	out   strings.Builder
 }
 
-type producerOf struct {
+type scriptProducer struct {
 	id    int64
 	epoch int16
 }
@@ -85,12 +85,12 @@ func newTxnScript(t *testing.T, dial func() (net.Conn, error)) *txnScript {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	return &txnScript{t: t, conn: conn, producers: map[string]producerOf{"none": {-1, -1}}, ids: map[int64]string{-1: "-1"}}
+	return &txnScript{t: t, conn: conn, producers: map[string]scriptProducer{"none": {-1, -1}}, ids: map[int64]string{-1: "-1"}}
 }
 
-// play runs the commands of a script, which are the lines that are not indented. It returns the
+// run runs the commands of a script, which are the lines that are not indented. It returns the
 // script with the new output in place of the old output.
-func (s *txnScript) play(text string) string {
+func (s *txnScript) run(text string) string {
 	defer s.conn.Close()
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -119,10 +119,12 @@ func (s *txnScript) play(text string) string {
 	return s.out.String()
 }
 
-func (s *txnScript) say(format string, args ...any) { fmt.Fprintf(&s.out, "  "+format+"\n", args...) }
+func (s *txnScript) printLine(format string, args ...any) {
+	fmt.Fprintf(&s.out, "  "+format+"\n", args...)
+}
 
-// next removes and returns the next argument of the command. "-" stands for an empty argument.
-func (s *txnScript) next() string {
+// nextArg removes and returns the next argument of the command. "-" stands for an empty argument.
+func (s *txnScript) nextArg() string {
 	if len(s.words) == 0 {
 		s.t.Fatal("a command has too few words")
 	}
@@ -131,18 +133,18 @@ func (s *txnScript) next() string {
 	return strings.TrimPrefix(w, "-")
 }
 
-// name returns the next argument with the script's prefix. Empty names and names of internal topics
+// nextPrefixedArg returns the next argument with the script's prefix. Empty names and names of internal topics
 // get no prefix.
-func (s *txnScript) name() string { return s.ours(s.next()) }
+func (s *txnScript) nextPrefixedArg() string { return s.addPrefix(s.nextArg()) }
 
-func (s *txnScript) ours(w string) string {
+func (s *txnScript) addPrefix(w string) string {
 	if w == "" || strings.HasPrefix(w, "__") {
 		return w
 	}
 	return s.prefix + w
 }
 
-func (s *txnScript) number(name string, or int64) int64 {
+func (s *txnScript) intOption(name string, or int64) int64 {
 	v, ok := s.named[name]
 	if !ok {
 		return or
@@ -154,11 +156,11 @@ func (s *txnScript) number(name string, or int64) int64 {
 	return n
 }
 
-func (s *txnScript) version() int16 { return int16(s.number("v", 0)) }
+func (s *txnScript) requestVersion() int16 { return int16(s.intOption("v", 0)) }
 
-// producer returns the id and epoch of a named producer. For a producer p, "p+1" and "p-1" change the
+// parseProducer returns the id and epoch of a named producer. For a producer p, "p+1" and "p-1" change the
 // epoch by 1, and "p#7" adds 7 to the id.
-func (s *txnScript) producer(w string) producerOf {
+func (s *txnScript) parseProducer(w string) scriptProducer {
 	i := strings.IndexAny(w, "+-#")
 	if i < 0 {
 		i = len(w)
@@ -181,11 +183,11 @@ func (s *txnScript) producer(w string) producerOf {
 	return p
 }
 
-// told formats a producer id and epoch from a response as NAME/EPOCH. If the command has the option
+// saveAndFormatProducer formats a producer id and epoch from a response as NAME/EPOCH. If the command has the option
 // as=NAME, it first stores the producer under that name.
-func (s *txnScript) told(id int64, epoch int16) string {
+func (s *txnScript) saveAndFormatProducer(id int64, epoch int16) string {
 	if as, ok := s.named["as"]; ok && id >= 0 {
-		s.producers[as] = producerOf{id, epoch}
+		s.producers[as] = scriptProducer{id, epoch}
 		if s.ids[id] == "" {
 			s.ids[id] = as
 		}
@@ -196,7 +198,7 @@ func (s *txnScript) told(id int64, epoch int16) string {
 	return fmt.Sprintf("%s/%d", s.ids[id], epoch)
 }
 
-func codeName(c int16) string {
+func errorCodeName(c int16) string {
 	if c == 0 {
 		return "ok"
 	}
@@ -229,9 +231,9 @@ func (s *txnScript) roundTrip(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// again repeats a request while it fails with CONCURRENT_TRANSACTIONS or because the coordinator is
+// roundTripWithRetry repeats a request while it fails with CONCURRENT_TRANSACTIONS or because the coordinator is
 // not ready. code extracts the error code from a response.
-func (s *txnScript) again(req kmsg.Request, code func(kmsg.Response) int16) kmsg.Response {
+func (s *txnScript) roundTripWithRetry(req kmsg.Request, code func(kmsg.Response) int16) kmsg.Response {
 	for {
 		resp := s.roundTrip(req)
 		switch code(resp) {
@@ -243,8 +245,8 @@ func (s *txnScript) again(req kmsg.Request, code func(kmsg.Response) int16) kmsg
 	}
 }
 
-// oneBatch returns an encoded batch with one record.
-func oneBatch(p producerOf, seq int32, transactional bool) []byte {
+// singleRecordBatch returns an encoded batch with one record.
+func singleRecordBatch(p scriptProducer, seq int32, transactional bool) []byte {
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = p.id, p.epoch, seq, transactional
 	b := batch.NewBuilder(m)

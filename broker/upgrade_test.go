@@ -23,7 +23,7 @@ func TestDirectoryOfEtcdRaft(t *testing.T) {
 	disk := copyToMemory(t, os.DirFS("testdata"), "etcd-raft")
 	synctest.Test(t, func(t *testing.T) {
 		for epoch := int32(3); epoch < 5; epoch++ {
-			w := start(t, disk, nil)
+			w := startBroker(t, disk, nil)
 			cl := w.client()
 			topics, err := kadm.NewClient(cl).ListTopics(t.Context())
 			cl.Close()
@@ -34,11 +34,11 @@ func TestDirectoryOfEtcdRaft(t *testing.T) {
 			req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 				Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 			}}
-			resp := askRaw(t, w, req).(*kmsg.DescribeQuorumResponse)
+			resp := sendAndValidate(t, w, req).(*kmsg.DescribeQuorumResponse)
 			if p := resp.Topics[0].Partitions[0]; p.LeaderID != 1 || p.LeaderEpoch != epoch {
 				t.Errorf("leader %d in epoch %d, want 1 in %d", p.LeaderID, p.LeaderEpoch, epoch)
 			}
-			w.end()
+			w.shutdown()
 		}
 	})
 }
@@ -79,7 +79,7 @@ func TestDirectoriesOfApacheKafka(t *testing.T) {
 		metadata.Level42IV1: os.DirFS("../logstore/testdata/kafka-4.2"), metadata.Level44IV2: archive,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newNodes(t)
+			n := newTestCluster(t)
 			n.cluster, n.disks[1] = "", copyToMemory(t, files, "killed")
 			n.checkUpgradeFromLevel(level)
 			if groups, err := n.admin(1).ListGroups(t.Context()); err != nil || len(groups) == 0 {
@@ -92,7 +92,7 @@ func TestDirectoriesOfApacheKafka(t *testing.T) {
 func TestFormatWithOlderRelease(t *testing.T) {
 	for _, level := range []metadata.VersionLevel{metadata.Level37IV0, metadata.Level42IV1} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newNodes(t)
+			n := newTestCluster(t)
 			n.disks[1] = vfs.NewMemFS()
 			levels := map[string]int16{metadata.FeatureMetadataVersion: int16(level)}
 			if _, err := Format(Config{FS: n.disks[1], Dir: "/data", ClusterID: n.cluster, InitialFeatureLevels: levels}, FirstVoters{}); err != nil {
@@ -104,13 +104,13 @@ func TestFormatWithOlderRelease(t *testing.T) {
 }
 
 // checkUpgradeFromLevel starts node 1 alone, raises its metadata.version to the newest and restarts it.
-func (n *nodes) checkUpgradeFromLevel(first metadata.VersionLevel) {
+func (n *testCluster) checkUpgradeFromLevel(first metadata.VersionLevel) {
 	t := n.t
 	n.extra["controller.quorum.voters"] = "1@node-1:9093"
 	for i, level := range []metadata.VersionLevel{first, metadata.NewestLevel} {
-		n.end(1)
+		n.stopNode(1)
 		n.launch(1, "broker,controller")
-		n.await(1)
+		n.awaitReady(1)
 		versions, err := n.admin(1).ApiVersions(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 func BenchmarkAsk(b *testing.B) {
 	rt := coordinator.New(coordinator.Options{
 		Name:     "toy",
-		NewShard: func(int32) coordinator.Shard { return newToy() },
+		NewShard: func(int32) coordinator.Shard { return newKVShard() },
 		Logger:   slog.New(slog.DiscardHandler),
 	})
 	defer rt.Close()

@@ -30,7 +30,7 @@ func (l *gatedLog) Replay(ctx context.Context, f func(batch.Batch) error) error 
 }
 
 func TestLoading(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		now := time.Now()
 		if _, err := r.log.Append(now, []coordinator.Record{{Key: []byte("a"), Value: []byte("1")}}); err != nil {
 			t.Fatal(err)
@@ -44,7 +44,7 @@ func TestLoading(t *testing.T) {
 		}
 		log := &gatedLog{r.log, make(chan struct{})}
 		r.rt.BecomeLeader(0, 1, log)
-		r.fails(get{"a"}, coordinator.ErrLoading)
+		r.expectError(get{"a"}, coordinator.ErrLoading)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := r.rt.WaitUntilLoaded(short); !errors.Is(err, context.DeadlineExceeded) {
@@ -54,8 +54,8 @@ func TestLoading(t *testing.T) {
 			t.Errorf("Broadcast while loading: %v", err)
 		}
 		close(log.gate)
-		r.ready()
-		if a, b := r.ask(get{"a"}), r.ask(get{"b"}); a != "1" || b != "1" {
+		r.waitUntilLoaded()
+		if a, b := r.mustSubmit(get{"a"}), r.mustSubmit(get{"b"}); a != "1" || b != "1" {
 			t.Errorf("loaded a=%v b=%v; want 1 and that of the committed transaction, 1", a, b)
 		}
 	})
@@ -64,17 +64,17 @@ func TestLoading(t *testing.T) {
 // TestLoadsAreBounded checks that the runtime reads at most LoadLimit logs at the same time. A broker
 // may lead thousands of partitions.
 func TestLoadsAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T, _ *rig) {
+	withTestRuntime(t, func(t *testing.T, _ *testRuntime) {
 		rt := coordinator.New(coordinator.Options{
 			Name:      "toy",
-			NewShard:  func(int32) coordinator.Shard { return newToy() },
+			NewShard:  func(int32) coordinator.Shard { return newKVShard() },
 			Logger:    slog.New(slog.DiscardHandler),
 			LoadLimit: 2,
 		})
 		gate := make(chan struct{})
 		var reading atomic.Int32
 		for p := range int32(5) {
-			rt.BecomeLeader(p, 1, &countedLog{gatedLog{coordtest.NewLog(), gate}, &reading})
+			rt.BecomeLeader(p, 1, &replayCountingLog{gatedLog{coordtest.NewLog(), gate}, &reading})
 		}
 		for range 3 {
 			synctest.Wait()
@@ -90,24 +90,24 @@ func TestLoadsAreBounded(t *testing.T) {
 	})
 }
 
-// countedLog is a gatedLog that counts the Replay calls in progress.
-type countedLog struct {
+// replayCountingLog is a gatedLog that counts the Replay calls in progress.
+type replayCountingLog struct {
 	gatedLog
 	reading *atomic.Int32
 }
 
-func (l *countedLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
+func (l *replayCountingLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	l.reading.Add(1)
 	defer l.reading.Add(-1)
 	return l.gatedLog.Replay(ctx, f)
 }
 
 func TestLoadThatFailsIsTriedOnce(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		r.log.InjectReplayError(errors.New("checksum"))
 		r.rt.BecomeLeader(0, 1, r.log)
-		r.ready()
-		r.fails(get{"a"}, coordinator.ErrUnavailable)
+		r.waitUntilLoaded()
+		r.expectError(get{"a"}, coordinator.ErrUnavailable)
 		if len(r.toys) != 2 {
 			t.Errorf("tried to load %d times, want 2", len(r.toys))
 		}

@@ -21,21 +21,21 @@ func TestMetrics(t *testing.T) {
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
 	}
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		r.rt = coordinator.New(coordinator.Options{
 			Name:     "toy",
-			NewShard: func(int32) coordinator.Shard { return newToy() },
+			NewShard: func(int32) coordinator.Shard { return newKVShard() },
 			Logger:   slog.New(slog.DiscardHandler),
 			Metrics:  metrics,
 		})
-		r.elect()
-		r.ask(put{"a", "1"})
+		r.becomeLeader()
+		r.mustSubmit(put{"a", "1"})
 		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("full")})
 		r.rt.SubmitAndWait(t.Context(), 0, put{"a", "2"})
 		r.rt.SubmitAndWait(t.Context(), 0, boom{})
-		r.ready()
+		r.waitUntilLoaded()
 		r.log.FailNextAppend(coordinator.ErrNotCoordinator) // Lost leadership does not count as a failure.
-		r.fails(put{"a", "2"}, coordinator.ErrNotCoordinator)
+		r.expectError(put{"a", "2"}, coordinator.ErrNotCoordinator)
 	})
 	if families, err = reg.Gather(); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ func TestPartition(t *testing.T) {
 		"one unit":                           {"a", 97 % 50},
 		"two units":                          {"ab", (97*31 + 98) % 50},
 		"least integer counts as zero":       {"polygenelubricants", 0},
-		"negative hash is negated":           {"friendly-group", negated("friendly-group", 50)},
+		"negative hash is negated":           {"friendly-group", expectedPartition("friendly-group", 50)},
 		"surrogate pair counts as two units": {"\U0001F600", (0xD83D*31 + 0xDE00) % 50},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -24,9 +24,9 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// negated returns the expected partition of an ASCII key: the absolute value of its Java hash code,
+// expectedPartition returns the expected partition of an ASCII key: the absolute value of its Java hash code,
 // modulo n. It takes the absolute value in 64 bits to avoid an overflow.
-func negated(key string, n int64) int32 {
+func expectedPartition(key string, n int64) int32 {
 	var h int64
 	for _, c := range []byte(key) {
 		h = int64(int32(31*h + int64(c)))

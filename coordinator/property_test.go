@@ -16,20 +16,20 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// asked is an input that the property test has submitted, together with its result.
-type asked struct {
+// submittedInput is an input that the property test has submitted, together with its result.
+type submittedInput struct {
 	in     any
-	result result
+	result asyncResult
 	rests  int64 // The log end offset after the shard processed the input.
 }
 
-// history applies random events to one runtime and checks the runtime's guarantees.
-type history struct {
+// propertyTester applies random events to one runtime and checks the runtime's guarantees.
+type propertyTester struct {
 	t    *rapid.T
 	rt   *coordinator.Runtime
 	log  *coordtest.Log
-	toy  *toy
-	all  []*asked
+	toy  *kvShard
+	all  []*submittedInput
 	puts int
 }
 
@@ -39,12 +39,12 @@ type history struct {
 //   - An input whose append is rejected does not change the state.
 //   - The state always equals the result of replaying the log.
 func TestHistories(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) { inBubble(t, func() { runHistory(rt) }) })
+	rapid.Check(t, func(rt *rapid.T) { runInSynctest(t, func() { runRandomEvents(rt) }) })
 }
 
-// inBubble runs f in a new synctest bubble. If f panics, inBubble repeats the panic outside the
+// runInSynctest runs f in a new synctest bubble. If f panics, runInSynctest repeats the panic outside the
 // bubble, because rapid ends a failing run with a panic and must recover it in its own goroutine.
-func inBubble(t *testing.T, f func()) {
+func runInSynctest(t *testing.T, f func()) {
 	var failed any
 	synctest.Test(t, func(*testing.T) {
 		defer func() { failed = recover() }()
@@ -55,11 +55,11 @@ func inBubble(t *testing.T, f func()) {
 	}
 }
 
-func runHistory(rt *rapid.T) {
-	h := &history{t: rt, log: coordtest.NewLog()}
+func runRandomEvents(rt *rapid.T) {
+	h := &propertyTester{t: rt, log: coordtest.NewLog()}
 	h.rt = coordinator.New(coordinator.Options{
 		Name:     "toy",
-		NewShard: func(int32) coordinator.Shard { h.toy = newToy(); return h.toy },
+		NewShard: func(int32) coordinator.Shard { h.toy = newKVShard(); return h.toy },
 		Logger:   slog.New(slog.DiscardHandler),
 	})
 	defer h.rt.Close()
@@ -67,51 +67,51 @@ func runHistory(rt *rapid.T) {
 	synctest.Wait()
 	h.log.PauseCommits()
 	rt.Repeat(map[string]func(*rapid.T){
-		"put":    h.put,
-		"get":    func(rt *rapid.T) { h.ask(get{key(rt)}) },
-		"sleep":  func(rt *rapid.T) { h.ask(sleep{key(rt), time.Second}) },
+		"put":    h.submitPut,
+		"get":    func(rt *rapid.T) { h.submit(get{randomKey(rt)}) },
+		"sleep":  func(rt *rapid.T) { h.submit(sleep{randomKey(rt), time.Second}) },
 		"tick":   func(*rapid.T) { time.Sleep(time.Second) },
 		"commit": func(rt *rapid.T) { h.log.CommitUpTo(rapid.Int64Range(0, h.log.LogEndOffset()).Draw(rt, "to")) },
-		"refuse": h.refuse,
-		"break":  h.breakLog,
+		"refuse": h.rejectNextAppend,
+		"break":  h.failNextAppend,
 		"": func(*rapid.T) {
 			synctest.Wait()
-			h.check()
+			h.checkInvariants()
 		},
 	})
 	h.log.ResumeCommits()
 	time.Sleep(time.Minute)
 	synctest.Wait()
-	h.atRest()
+	h.checkFinalState()
 }
 
-func key(rt *rapid.T) string { return rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "key") }
+func randomKey(rt *rapid.T) string { return rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "key") }
 
-// ask submits an input in the background, and returns after the shard has processed it. The reply may
+// submit submits an input in the background, and returns after the shard has processed it. The reply may
 // come later.
-func (h *history) ask(in any) *asked {
-	a := &asked{in: in}
+func (h *propertyTester) submit(in any) *submittedInput {
+	a := &submittedInput{in: in}
 	h.all = append(h.all, a)
 	go func() {
 		body, err := h.rt.SubmitAndWait(context.Background(), 0, in)
-		a.result = result{true, body, err}
+		a.result = asyncResult{true, body, err}
 	}()
 	synctest.Wait()
 	a.rests = h.log.LogEndOffset()
 	return a
 }
 
-func (h *history) put(rt *rapid.T) {
+func (h *propertyTester) submitPut(rt *rapid.T) {
 	h.puts++
-	h.ask(put{key(rt), fmt.Sprint(h.puts)})
+	h.submit(put{randomKey(rt), fmt.Sprint(h.puts)})
 }
 
-func (h *history) refuse(rt *rapid.T) {
+func (h *propertyTester) rejectNextAppend(rt *rapid.T) {
 	before := maps.Clone(h.toy.values)
 	why := errors.New("refused")
 	h.log.FailNextAppend(&coordinator.AppendRejectedError{Err: why})
 	h.puts++
-	a := h.ask(put{key(rt), "refused"})
+	a := h.submit(put{randomKey(rt), "refused"})
 	if a.result.done && !errors.Is(a.result.err, why) {
 		rt.Fatalf("refused, and answered %+v", a.result)
 	}
@@ -120,7 +120,7 @@ func (h *history) refuse(rt *rapid.T) {
 	}
 }
 
-func (h *history) breakLog(rt *rapid.T) {
+func (h *propertyTester) failNextAppend(rt *rapid.T) {
 	time.Sleep(2 * time.Hour) // A second failure within an hour would take the shard offline.
 	synctest.Wait()
 	fail := h.log.FailNextAppend
@@ -129,7 +129,7 @@ func (h *history) breakLog(rt *rapid.T) {
 	}
 	fail(errors.New("broken"))
 	h.puts++
-	a := h.ask(put{key(rt), fmt.Sprint(h.puts)})
+	a := h.submit(put{randomKey(rt), fmt.Sprint(h.puts)})
 	if !errors.Is(a.result.err, coordinator.ErrUnavailable) {
 		rt.Fatalf("the append broke, and the answer is %+v", a.result)
 	}
@@ -140,7 +140,7 @@ func (h *history) breakLog(rt *rapid.T) {
 	}
 }
 
-func (h *history) check() {
+func (h *propertyTester) checkInvariants() {
 	for _, a := range h.all {
 		if a.result.done && a.result.err == nil && a.rests > h.log.CommittedOffset() {
 			if _, asleep := a.in.(sleep); !asleep { // The reply to a sleep input may depend on fewer records.
@@ -148,7 +148,7 @@ func (h *history) check() {
 			}
 		}
 	}
-	replayed := newToy()
+	replayed := newKVShard()
 	if err := coordtest.ReplayLogIntoShard(replayed, h.log); err != nil {
 		h.t.Fatal(err)
 	}
@@ -157,11 +157,11 @@ func (h *history) check() {
 	}
 }
 
-// atRest checks that all inputs were answered and that the shard was notified of the last commit.
+// checkFinalState checks that all inputs were answered and that the shard was notified of the last commit.
 // Call it when all records are committed and no timer is left. It ignores sleep inputs, because the
 // test shard never answers a sleep input that another one has replaced.
-func (h *history) atRest() {
-	h.check()
+func (h *propertyTester) checkFinalState() {
+	h.checkInvariants()
 	for _, a := range h.all {
 		if _, asleep := a.in.(sleep); !asleep && !a.result.done {
 			h.t.Fatalf("%#v was never answered", a.in)

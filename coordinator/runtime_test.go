@@ -12,22 +12,22 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// bubble runs f with a new test runtime in a synctest bubble. The bubble fails if a goroutine is left
+// withTestRuntime runs f with a new test runtime in a synctest bubble. The bubble fails if a goroutine is left
 // at the end. A test that does not close its runtime therefore also proves that idle shards have no
 // goroutines.
-func bubble(t *testing.T, f func(*testing.T, *rig)) {
+func withTestRuntime(t *testing.T, f func(*testing.T, *testRuntime)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { f(t, newRig(t)) })
+	synctest.Test(t, func(t *testing.T) { f(t, newTestRuntime(t)) })
 }
 
 func TestAsk(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.fails(get{"a"}, coordinator.ErrNotCoordinator)
-		r.elect()
-		if got := r.ask(put{"a", "1"}); got != "1" {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.expectError(get{"a"}, coordinator.ErrNotCoordinator)
+		r.becomeLeader()
+		if got := r.mustSubmit(put{"a", "1"}); got != "1" {
 			t.Errorf("put answered %v", got)
 		}
-		if got := r.ask(get{"a"}); got != "1" {
+		if got := r.mustSubmit(get{"a"}); got != "1" {
 			t.Errorf("get answered %v", got)
 		}
 	})
@@ -36,12 +36,12 @@ func TestAsk(t *testing.T) {
 // TestReadsWaitToo checks that a read is not answered until all earlier writes are committed.
 // Otherwise the reply could show records that are lost later.
 func TestReadsWaitToo(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.PauseCommits()
-		write, read := r.begin(t.Context(), put{"a", "1"}), (*result)(nil)
+		write, read := r.submitAsync(t.Context(), put{"a", "1"}), (*asyncResult)(nil)
 		synctest.Wait()
-		read = r.begin(t.Context(), get{"a"})
+		read = r.submitAsync(t.Context(), get{"a"})
 		synctest.Wait()
 		if write.done || read.done {
 			t.Fatalf("answered before the commit: write %v, read %v", *write, *read)
@@ -57,22 +57,22 @@ func TestReadsWaitToo(t *testing.T) {
 // TestSends checks that a shard's outgoing message is delivered only after its records are committed.
 // The message must be dropped if the leader epoch ends before the commit.
 func TestSends(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.PauseCommits()
-		r.begin(t.Context(), notify{"a", "1"})
+		r.submitAsync(t.Context(), notify{"a", "1"})
 		synctest.Wait()
 		if len(r.sent) != 0 {
 			t.Fatalf("sent %v before the commit", r.sent)
 		}
 		r.log.CommitAll()
 		synctest.Wait()
-		r.begin(t.Context(), notify{"a", "2"})
+		r.submitAsync(t.Context(), notify{"a", "2"})
 		synctest.Wait()
-		r.prep = func(s *toy) { s.owed = []any{"again"} }
+		r.prep = func(s *kvShard) { s.owed = []any{"again"} }
 		r.rt.BecomeLeader(0, 2, r.log)
 		r.log.ResumeCommits()
-		r.ready()
+		r.waitUntilLoaded()
 		synctest.Wait()
 		if want := []string{"0/1 1", "0/2 again"}; !slices.Equal(r.sent, want) {
 			t.Errorf("sent %v, want %v", r.sent, want)
@@ -83,23 +83,23 @@ func TestSends(t *testing.T) {
 // TestTransactions checks that transactional records take effect only with their commit marker, both
 // immediately and after a reload. A marker that the log rejects must have no effect.
 func TestTransactions(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
-		r.ask(within{"a", "1", 7})
-		r.ask(within{"b", "2", 8})
-		r.ask(put{"c", "3"})
-		if got := r.ask(get{"a"}); got != "" {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
+		r.mustSubmit(within{"a", "1", 7})
+		r.mustSubmit(within{"b", "2", 8})
+		r.mustSubmit(put{"c", "3"})
+		if got := r.mustSubmit(get{"a"}); got != "" {
 			t.Errorf("an open transaction put %v", got)
 		}
 		full := errors.New("disk full")
 		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: full})
-		r.fails(coordinator.TxnMarker{ProducerID: 7, Commit: true}, full)
-		if got := r.ask(get{"a"}); got != "" {
+		r.expectError(coordinator.TxnMarker{ProducerID: 7, Commit: true}, full)
+		if got := r.mustSubmit(get{"a"}); got != "" {
 			t.Errorf("a refused marker put %v", got)
 		}
-		r.ask(coordinator.TxnMarker{ProducerID: 8})
+		r.mustSubmit(coordinator.TxnMarker{ProducerID: 8})
 		r.log.PauseCommits()
-		end := r.begin(t.Context(), coordinator.TxnMarker{ProducerID: 7, Commit: true})
+		end := r.submitAsync(t.Context(), coordinator.TxnMarker{ProducerID: 7, Commit: true})
 		synctest.Wait()
 		if end.done {
 			t.Error("a marker was acknowledged before it is committed")
@@ -108,12 +108,12 @@ func TestTransactions(t *testing.T) {
 		synctest.Wait()
 		for range 2 {
 			for key, want := range map[string]string{"a": "1", "b": "", "c": "3"} {
-				if got := r.ask(get{key}); got != want {
+				if got := r.mustSubmit(get{key}); got != want {
 					t.Errorf("%s is %q, want %q", key, got, want)
 				}
 			}
 			r.rt.BecomeLeader(0, 2, r.log)
-			r.ready()
+			r.waitUntilLoaded()
 		}
 	})
 }
@@ -121,12 +121,12 @@ func TestTransactions(t *testing.T) {
 // TestPublished checks that the shard's OnCommitted method is called for each new committed offset,
 // and that only the callers whose records are committed get a reply.
 func TestPublished(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.PauseCommits()
-		a := r.begin(t.Context(), put{"a", "1"})
+		a := r.submitAsync(t.Context(), put{"a", "1"})
 		synctest.Wait()
-		b := r.begin(t.Context(), put{"b", "2"})
+		b := r.submitAsync(t.Context(), put{"b", "2"})
 		synctest.Wait()
 		r.log.CommitUpTo(1)
 		synctest.Wait()
@@ -135,8 +135,8 @@ func TestPublished(t *testing.T) {
 		}
 		r.log.CommitAll()
 		synctest.Wait()
-		if want := []int64{0, 1, 2}; !slices.Equal(r.toy().told, want) {
-			t.Errorf("Published said %v, want %v", r.toy().told, want)
+		if want := []int64{0, 1, 2}; !slices.Equal(r.newestShard().told, want) {
+			t.Errorf("Published said %v, want %v", r.newestShard().told, want)
 		}
 		if !b.done {
 			t.Error("second put was not answered")
@@ -147,15 +147,15 @@ func TestPublished(t *testing.T) {
 // TestPublishedAfterFailure checks that a shard that is reloaded after a failure is notified of the
 // committed offset, even though the previous shard already knew that offset.
 func TestPublishedAfterFailure(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
-		r.ask(put{"a", "1"})
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
+		r.mustSubmit(put{"a", "1"})
 		r.log.FailNextAppend(errors.New("input/output error"))
-		r.fails(put{"a", "2"}, coordinator.ErrUnavailable)
-		r.ready()
+		r.expectError(put{"a", "2"}, coordinator.ErrUnavailable)
+		r.waitUntilLoaded()
 		synctest.Wait()
-		if want := []int64{1}; !slices.Equal(r.toy().told, want) {
-			t.Errorf("Published said %v, want %v", r.toy().told, want)
+		if want := []int64{1}; !slices.Equal(r.newestShard().told, want) {
+			t.Errorf("Published said %v, want %v", r.newestShard().told, want)
 		}
 	})
 }
@@ -163,14 +163,14 @@ func TestPublishedAfterFailure(t *testing.T) {
 // TestRefused checks that a rejected append fails only its own input, and neither changes nor reloads
 // the shard.
 func TestRefused(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		short := errors.New("not enough in-sync replicas")
 		r.log.PauseCommits()
-		before := r.begin(t.Context(), put{"a", "1"})
+		before := r.submitAsync(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: short})
-		refused := r.begin(t.Context(), put{"a", "2"})
+		refused := r.submitAsync(t.Context(), put{"a", "2"})
 		synctest.Wait()
 		r.log.ResumeCommits()
 		synctest.Wait()
@@ -180,7 +180,7 @@ func TestRefused(t *testing.T) {
 		if !errors.Is(refused.err, short) {
 			t.Errorf("the refused input: %+v", *refused)
 		}
-		if got := r.ask(get{"a"}); got != "1" {
+		if got := r.mustSubmit(get{"a"}); got != "1" {
 			t.Errorf("the refused record shows: %v", got)
 		}
 		if len(r.toys) != 1 {
@@ -192,16 +192,16 @@ func TestRefused(t *testing.T) {
 // TestBrokenAppend checks an append that fails with an unknown outcome. All waiting callers must get
 // ErrUnavailable, and the shard must be reloaded from the log.
 func TestBrokenAppend(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.PauseCommits()
-		waiting := r.begin(t.Context(), put{"a", "1"})
+		waiting := r.submitAsync(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		broken := errors.New("input/output error")
 		r.log.FailNextAppendAfterWrite(broken)
-		failing := r.begin(t.Context(), put{"b", "2"})
+		failing := r.submitAsync(t.Context(), put{"b", "2"})
 		synctest.Wait()
-		for name, res := range map[string]*result{"waiting": waiting, "failing": failing} {
+		for name, res := range map[string]*asyncResult{"waiting": waiting, "failing": failing} {
 			if !errors.Is(res.err, coordinator.ErrUnavailable) {
 				t.Errorf("%s: %+v", name, *res)
 			}
@@ -210,25 +210,25 @@ func TestBrokenAppend(t *testing.T) {
 			t.Errorf("the cause is lost: %v", failing.err)
 		}
 		r.log.ResumeCommits()
-		r.ready()
-		if got := r.ask(get{"b"}); got != "2" {
+		r.waitUntilLoaded()
+		if got := r.mustSubmit(get{"b"}); got != "2" {
 			t.Errorf("after the load b is %q, the log says 2", got)
 		}
 	})
 }
 
 func TestLostLeadershipIsNotAFailure(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.FailNextAppend(coordinator.ErrNotCoordinator)
-		r.fails(put{"a", "1"}, coordinator.ErrNotCoordinator)
-		r.fails(get{"a"}, coordinator.ErrNotCoordinator)
+		r.expectError(put{"a", "1"}, coordinator.ErrNotCoordinator)
+		r.expectError(get{"a"}, coordinator.ErrNotCoordinator)
 		if len(r.toys) != 1 {
 			t.Errorf("read the log %d times; leading is over", len(r.toys))
 		}
 		r.rt.BecomeLeader(0, 2, r.log)
-		r.ready()
-		r.ask(put{"a", "1"})
+		r.waitUntilLoaded()
+		r.mustSubmit(put{"a", "1"})
 	})
 }
 
@@ -247,33 +247,33 @@ func TestFailsAgain(t *testing.T) {
 		"an answer to nobody's call": {reply{99}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, r *rig) {
-				r.elect()
-				r.ask(get{"a"}) // This input gets request ID 1.
+			withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+				r.becomeLeader()
+				r.mustSubmit(get{"a"}) // This input gets request ID 1.
 				fail := func() {
 					t.Helper()
 					if tc.broken != nil {
 						r.log.FailNextAppend(tc.broken)
 					}
-					r.fails(tc.in, coordinator.ErrUnavailable)
+					r.expectError(tc.in, coordinator.ErrUnavailable)
 					synctest.Wait()
 				}
 				fail()
 				if tc.in == (put{"unreadable", ""}) {
 					// The unreadable record is now in the log, so every reload fails.
-					r.fails(get{"a"}, coordinator.ErrUnavailable)
+					r.expectError(get{"a"}, coordinator.ErrUnavailable)
 					return
 				}
-				r.ask(get{"a"})
+				r.mustSubmit(get{"a"})
 				time.Sleep(time.Hour)
 				fail()
-				r.ask(get{"a"})
+				r.mustSubmit(get{"a"})
 				time.Sleep(time.Hour - 1)
 				fail()
-				r.fails(get{"a"}, coordinator.ErrUnavailable)
+				r.expectError(get{"a"}, coordinator.ErrUnavailable)
 				r.rt.BecomeLeader(0, 2, r.log)
-				r.ready()
-				r.ask(get{"a"})
+				r.waitUntilLoaded()
+				r.mustSubmit(get{"a"})
 			})
 		})
 	}
@@ -283,15 +283,15 @@ func TestFailsAgain(t *testing.T) {
 // the shard has already lost its leadership. Otherwise the shard could append after Close has
 // returned.
 func TestCloseWaitsForTheLastAppend(t *testing.T) {
-	for name, before := range map[string]func(*rig){
-		"leading":  func(*rig) {},
-		"resigned": func(r *rig) { r.rt.ResignLeadership(0, 2) },
-		"deleted":  func(r *rig) { r.rt.ResignLeadership(0, -1) },
+	for name, before := range map[string]func(*testRuntime){
+		"leading":  func(*testRuntime) {},
+		"resigned": func(r *testRuntime) { r.rt.ResignLeadership(0, 2) },
+		"deleted":  func(r *testRuntime) { r.rt.ResignLeadership(0, -1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, r *rig) {
-				r.elect()
-				_, _, release := r.atWork()
+			withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+				r.becomeLeader()
+				_, _, release := r.blockShard()
 				before(r)
 				closed := false
 				go func() {
@@ -313,17 +313,17 @@ func TestCloseWaitsForTheLastAppend(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		hold := block{make(chan struct{}), make(chan struct{})}
-		first := r.begin(t.Context(), hold)
+		first := r.submitAsync(t.Context(), hold)
 		<-hold.entered
-		var queued []*result
+		var queued []*asyncResult
 		for range 4 {
-			queued = append(queued, r.begin(t.Context(), put{"a", "1"}))
+			queued = append(queued, r.submitAsync(t.Context(), put{"a", "1"}))
 		}
 		synctest.Wait()
-		r.fails(get{"a"}, coordinator.ErrUnavailable)
+		r.expectError(get{"a"}, coordinator.ErrUnavailable)
 		close(hold.until)
 		synctest.Wait()
 		for _, res := range append(queued, first) {
@@ -337,10 +337,10 @@ func TestQueueIsBounded(t *testing.T) {
 // TestGivingUp checks that a caller can cancel its wait, and that the shard keeps working when it
 // later replies to that caller.
 func TestGivingUp(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		ctx, cancel := context.WithCancel(t.Context())
-		res := r.begin(ctx, sleep{"s", time.Minute})
+		res := r.submitAsync(ctx, sleep{"s", time.Minute})
 		synctest.Wait()
 		cancel()
 		synctest.Wait()
@@ -349,37 +349,37 @@ func TestGivingUp(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
-		r.ask(get{"a"})
+		r.mustSubmit(get{"a"})
 	})
 }
 
 func TestTimers(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		type firing struct {
 			key any
 			at  time.Duration
 		}
 		start := time.Now()
 		var fired []firing
-		r.prep = func(s *toy) {
+		r.prep = func(s *kvShard) {
 			s.fired = func(key any, now time.Time) { fired = append(fired, firing{key, now.Sub(start)}) }
 			s.loaded = []coordinator.TimerUpdate{{Key: "loaded", At: start.Add(5 * time.Second)}}
 		}
-		r.elect()
-		late := r.begin(t.Context(), sleep{"late", 9 * time.Second})
-		soon := r.begin(t.Context(), sleep{"soon", time.Second})
-		never := r.begin(t.Context(), sleep{"never", 2 * time.Second})
-		twin := r.begin(t.Context(), sleep{"moved", 3 * time.Second})
+		r.becomeLeader()
+		late := r.submitAsync(t.Context(), sleep{"late", 9 * time.Second})
+		soon := r.submitAsync(t.Context(), sleep{"soon", time.Second})
+		never := r.submitAsync(t.Context(), sleep{"never", 2 * time.Second})
+		twin := r.submitAsync(t.Context(), sleep{"moved", 3 * time.Second})
 		synctest.Wait()
-		r.ask(cancel{"never"})
-		moved := r.begin(t.Context(), sleep{"moved", 4 * time.Second})
+		r.mustSubmit(cancel{"never"})
+		moved := r.submitAsync(t.Context(), sleep{"moved", 4 * time.Second})
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		want := []firing{{"soon", time.Second}, {"moved", 4 * time.Second}, {"loaded", 5 * time.Second}, {"late", 9 * time.Second}}
 		if !slices.Equal(fired, want) {
 			t.Errorf("fired %v, want %v", fired, want)
 		}
-		for name, res := range map[string]*result{"late": late, "soon": soon, "moved": moved} {
+		for name, res := range map[string]*asyncResult{"late": late, "soon": soon, "moved": moved} {
 			if !res.done || res.body != "awake" {
 				t.Errorf("%s: %+v", name, *res)
 			}
@@ -393,15 +393,15 @@ func TestTimers(t *testing.T) {
 
 // TestDueInOrder checks that timers with the same deadline fire in the order in which they were set.
 func TestDueInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		var fired []any
-		r.prep = func(s *toy) {
+		r.prep = func(s *kvShard) {
 			for key := range 20 {
 				s.loaded = append(s.loaded, coordinator.TimerUpdate{Key: key, At: time.Now().Add(time.Second)})
 			}
 			s.fired = func(key any, _ time.Time) { fired = append(fired, key) }
 		}
-		r.elect()
+		r.becomeLeader()
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		for i, key := range fired {
@@ -416,29 +416,29 @@ func TestDueInOrder(t *testing.T) {
 }
 
 func TestClose(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect()
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader()
 		r.log.PauseCommits()
-		parked := r.begin(t.Context(), put{"a", "1"})
-		asleep := r.begin(t.Context(), sleep{"s", time.Hour})
+		parked := r.submitAsync(t.Context(), put{"a", "1"})
+		asleep := r.submitAsync(t.Context(), sleep{"s", time.Hour})
 		gated := &gatedLog{coordtest.NewLog(), make(chan struct{})}
 		r.rt.BecomeLeader(1, 1, gated)
 		synctest.Wait()
 		r.rt.Close()
 		synctest.Wait()
-		for name, res := range map[string]*result{"parked": parked, "asleep": asleep} {
+		for name, res := range map[string]*asyncResult{"parked": parked, "asleep": asleep} {
 			if !errors.Is(res.err, coordinator.ErrUnavailable) {
 				t.Errorf("%s: %+v", name, *res)
 			}
 		}
-		r.fails(get{"a"}, coordinator.ErrUnavailable)
+		r.expectError(get{"a"}, coordinator.ErrUnavailable)
 		r.rt.BecomeLeader(2, 1, coordtest.NewLog())
 		r.rt.Close()
 	})
 }
 
 func TestBroadcast(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		for partition, value := range []string{"x", "y", "z"} {
 			log := coordtest.NewLog()
 			if _, err := log.Append(time.Now(), []coordinator.Record{{Key: []byte("a"), Value: []byte(value)}}); err != nil {
@@ -446,7 +446,7 @@ func TestBroadcast(t *testing.T) {
 			}
 			r.rt.BecomeLeader(int32(partition), 1, log)
 		}
-		r.ready()
+		r.waitUntilLoaded()
 		got, err := r.rt.SubmitToAllShards(t.Context(), func() any { return get{"a"} })
 		if want := []any{"x", "y", "z"}; err != nil || !slices.Equal(got, want) {
 			t.Errorf("Broadcast = %v, %v; want %v", got, err, want)
@@ -457,17 +457,17 @@ func TestBroadcast(t *testing.T) {
 // TestNextOffset checks that ShardCallContext.NextOffset is the offset of the next record. Reads and
 // rejected appends must not advance it.
 func TestNextOffset(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		var offsets []int64
-		r.prep = func(s *toy) {
+		r.prep = func(s *kvShard) {
 			s.onStep = func(m coordinator.ShardCallContext) { offsets = append(offsets, m.NextOffset) }
 		}
-		r.elect()
-		r.ask(put{"a", "1"})
-		r.ask(get{"a"})
+		r.becomeLeader()
+		r.mustSubmit(put{"a", "1"})
+		r.mustSubmit(get{"a"})
 		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("full")})
 		r.rt.SubmitAndWait(t.Context(), 0, put{"a", "2"})
-		r.ask(put{"a", "3"})
+		r.mustSubmit(put{"a", "3"})
 		if want := []int64{0, 1, 1, 1}; !slices.Equal(offsets, want) {
 			t.Errorf("NextOffset was %v, want %v", offsets, want)
 		}
@@ -477,17 +477,17 @@ func TestNextOffset(t *testing.T) {
 // TestCommitTimeout checks that a caller gets ErrNotCommitted after its reply has waited for
 // CommitTimeout. A later commit must still take effect and answer the other waiting callers.
 func TestCommitTimeout(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect().log.PauseCommits()
-		first := r.begin(t.Context(), put{"a", "1"})
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader().log.PauseCommits()
+		first := r.submitAsync(t.Context(), put{"a", "1"})
 		time.Sleep(2 * time.Second)
-		second := r.begin(t.Context(), get{"a"})
+		second := r.submitAsync(t.Context(), get{"a"})
 		time.Sleep(3*time.Second - 1)
 		synctest.Wait()
 		if first.done {
 			t.Errorf("answered before the limit: %+v", *first)
 		}
-		r.ready() // Orders the read above before the shard's next step, for the race detector.
+		r.waitUntilLoaded() // Orders the read above before the shard's next step, for the race detector.
 		time.Sleep(time.Nanosecond)
 		synctest.Wait()
 		if !first.done || !errors.Is(first.err, coordinator.ErrNotCommitted) || second.done {
@@ -498,7 +498,7 @@ func TestCommitTimeout(t *testing.T) {
 		if !second.done || second.err != nil {
 			t.Errorf("committed in time: %+v", *second)
 		}
-		if got := r.ask(get{"a"}); got != "1" {
+		if got := r.mustSubmit(get{"a"}); got != "1" {
 			t.Errorf("after the late commit the shard has %v", got)
 		}
 	})
@@ -507,16 +507,16 @@ func TestCommitTimeout(t *testing.T) {
 // TestFailedSync checks that waiting callers get an error immediately if the log fails to sync. The
 // shard must not be reloaded before the next election.
 func TestFailedSync(t *testing.T) {
-	bubble(t, func(t *testing.T, r *rig) {
-		r.elect().log.PauseCommits()
-		waits := r.begin(t.Context(), put{"a", "1"})
+	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
+		r.becomeLeader().log.PauseCommits()
+		waits := r.submitAsync(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		r.log.InjectFsyncError(coordinator.ErrNotCoordinator)
 		synctest.Wait()
 		if !waits.done || !errors.Is(waits.err, coordinator.ErrNotCoordinator) {
 			t.Errorf("the waiting caller: %+v", *waits)
 		}
-		r.fails(get{"a"}, coordinator.ErrNotCoordinator)
+		r.expectError(get{"a"}, coordinator.ErrNotCoordinator)
 		if len(r.toys) != 1 {
 			t.Errorf("the shard was loaded %d times", len(r.toys))
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// toy is a minimal shard that stores keys and values in a map. It uses every feature of the runtime.
-type toy struct {
+// kvShard is a minimal shard that stores keys and values in a map. It uses every feature of the runtime.
+type kvShard struct {
 	values  map[string]string                    // Rebuilt from the log.
 	pending map[int64]map[string]string          // The writes of open transactions; rebuilt from the log.
 	sleeper map[any]coordinator.RequestID        // The waiting sleep inputs; only in memory.
@@ -27,8 +27,8 @@ type toy struct {
 	fired   func(key any, now time.Time)         // Called when a timer fires, if set.
 }
 
-func newToy() *toy {
-	return &toy{
+func newKVShard() *kvShard {
+	return &kvShard{
 		values:  make(map[string]string),
 		pending: make(map[int64]map[string]string),
 		sleeper: make(map[any]coordinator.RequestID),
@@ -54,62 +54,62 @@ type (
 	}
 )
 
-func answer(t coordinator.RequestID, body any) coordinator.Effects {
+func replyEffects(t coordinator.RequestID, body any) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Body: body}}}
 }
 
-func (s *toy) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+func (s *kvShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	if s.onStep != nil {
 		s.onStep(m)
 	}
 	switch in := in.(type) {
 	case put:
-		eff := answer(t, in.value)
+		eff := replyEffects(t, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		return eff
 	case notify:
-		eff := answer(t, in.value)
+		eff := replyEffects(t, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		eff.Sends = []any{in.value}
 		return eff
 	case within:
-		eff := answer(t, in.value)
+		eff := replyEffects(t, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		eff.Within = &coordinator.TxnIdentity{ProducerID: in.producerID}
 		return eff
 	case get:
-		return answer(t, s.values[in.key])
+		return replyEffects(t, s.values[in.key])
 	case sleep:
 		s.sleeper[in.key] = t
 		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in.key, At: m.Now.Add(in.d)}}}
 	case cancel:
-		eff := answer(t, "cancelled")
+		eff := replyEffects(t, "cancelled")
 		eff.Timers = []coordinator.TimerUpdate{{Key: in.key}}
 		return eff
 	case reply:
-		return answer(in.to, nil)
+		return replyEffects(in.to, nil)
 	case block:
 		close(in.entered)
 		<-in.until
-		return answer(t, nil)
+		return replyEffects(t, nil)
 	}
 	panic(fmt.Sprintf("toy got %T", in))
 }
 
-func (s *toy) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
+func (s *kvShard) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-func (s *toy) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+func (s *kvShard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	if s.fired != nil {
 		s.fired(key, m.Now)
 	}
 	t := s.sleeper[key]
 	delete(s.sleeper, key)
-	return answer(t, "awake")
+	return replyEffects(t, "awake")
 }
 
-func (s *toy) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
+func (s *kvShard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	if string(r.Key) == "unreadable" {
 		return errors.New("unreadable record")
 	}
@@ -124,36 +124,36 @@ func (s *toy) Replay(at coordinator.RecordMetadata, r coordinator.Record) error 
 	return nil
 }
 
-func (s *toy) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
+func (s *kvShard) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	if commit {
 		maps.Copy(s.values, s.pending[producerID])
 	}
 	delete(s.pending, producerID)
 }
 
-func (s *toy) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
+func (s *kvShard) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
 	return coordinator.Effects{Timers: s.loaded, Sends: s.owed}
 }
 
-func (s *toy) OnCommitted(committed int64) { s.told = append(s.told, committed) }
+func (s *kvShard) OnCommitted(committed int64) { s.told = append(s.told, committed) }
 
-// rig is a coordinator runtime with key-value test shards, together with the log of partition 0.
-type rig struct {
+// testRuntime is a coordinator runtime with key-value test shards, together with the log of partition 0.
+type testRuntime struct {
 	t    *testing.T
 	rt   *coordinator.Runtime
 	log  *coordtest.Log // The log of partition 0.
 	mu   sync.Mutex     // Guards toys while several shards load.
-	toys []*toy         // All shards, in the order of creation.
-	prep func(*toy)     // Called with each new shard, if set.
+	toys []*kvShard     // All shards, in the order of creation.
+	prep func(*kvShard) // Called with each new shard, if set.
 	sent []string       // The delivered messages, as "PARTITION/EPOCH MESSAGE".
 }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t, log: coordtest.NewLog()}
+func newTestRuntime(t *testing.T) *testRuntime {
+	r := &testRuntime{t: t, log: coordtest.NewLog()}
 	r.rt = coordinator.New(coordinator.Options{
 		Name: "toy",
 		NewShard: func(int32) coordinator.Shard {
-			s := newToy()
+			s := newKVShard()
 			if r.prep != nil {
 				r.prep(s)
 			}
@@ -173,25 +173,25 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// elect makes the runtime the leader of partition 0 in epoch 1, and waits until the shard is loaded.
-func (r *rig) elect() *rig {
+// becomeLeader makes the runtime the leader of partition 0 in epoch 1, and waits until the shard is loaded.
+func (r *testRuntime) becomeLeader() *testRuntime {
 	r.rt.BecomeLeader(0, 1, r.log)
-	r.ready()
+	r.waitUntilLoaded()
 	return r
 }
 
-func (r *rig) ready() {
+func (r *testRuntime) waitUntilLoaded() {
 	r.t.Helper()
 	if err := r.rt.WaitUntilLoaded(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// toy returns the most recently created shard.
-func (r *rig) toy() *toy { return r.toys[len(r.toys)-1] }
+// newestShard returns the most recently created shard.
+func (r *testRuntime) newestShard() *kvShard { return r.toys[len(r.toys)-1] }
 
-// ask submits an input to partition 0 and returns the reply. It fails the test on an error.
-func (r *rig) ask(in any) any {
+// mustSubmit submits an input to partition 0 and returns the reply. It fails the test on an error.
+func (r *testRuntime) mustSubmit(in any) any {
 	r.t.Helper()
 	body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in)
 	if err != nil {
@@ -200,39 +200,39 @@ func (r *rig) ask(in any) any {
 	return body
 }
 
-// fails submits an input to partition 0 and checks that the error matches want.
-func (r *rig) fails(in any, want error) {
+// expectError submits an input to partition 0 and checks that the error matches want.
+func (r *testRuntime) expectError(in any, want error) {
 	r.t.Helper()
 	if body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in); !errors.Is(err, want) {
 		r.t.Fatalf("Ask(%#v) = %v, %v; want error %v", in, body, err, want)
 	}
 }
 
-// atWork submits an input that blocks the shard in the middle of a step, and queues a second input.
+// blockShard submits an input that blocks the shard in the middle of a step, and queues a second input.
 // The shard stays blocked until release is called.
-func (r *rig) atWork() (first, second *result, release func()) {
+func (r *testRuntime) blockShard() (first, second *asyncResult, release func()) {
 	hold := block{make(chan struct{}), make(chan struct{})}
-	first = r.begin(r.t.Context(), hold)
+	first = r.submitAsync(r.t.Context(), hold)
 	<-hold.entered
-	second = r.begin(r.t.Context(), get{"a"})
+	second = r.submitAsync(r.t.Context(), get{"a"})
 	synctest.Wait()
 	return first, second, func() { close(hold.until) }
 }
 
-// result is the outcome of a SubmitAndWait call that runs in the background.
-type result struct {
+// asyncResult is the outcome of a SubmitAndWait call that runs in the background.
+type asyncResult struct {
 	done bool
 	body any
 	err  error
 }
 
-// begin submits an input to partition 0 in the background. Call synctest.Wait before you read the
+// submitAsync submits an input to partition 0 in the background. Call synctest.Wait before you read the
 // result.
-func (r *rig) begin(ctx context.Context, in any) *result {
-	res := new(result)
+func (r *testRuntime) submitAsync(ctx context.Context, in any) *asyncResult {
+	res := new(asyncResult)
 	go func() {
 		body, err := r.rt.SubmitAndWait(ctx, 0, in)
-		*res = result{true, body, err}
+		*res = asyncResult{true, body, err}
 	}()
 	return res
 }

@@ -20,7 +20,7 @@ func (c *cluster) checkReplicas(t *testing.T) {
 	defer cancel()
 	differs := ""
 	if err := waitUntil(ctx, "equal logs", func() bool {
-		differs = c.different(t)
+		differs = c.findReplicaMismatch(t)
 		return differs == ""
 	}); err != nil {
 		t.Errorf("%v: %s", err, differs)
@@ -38,9 +38,9 @@ func (c *cluster) checkReplicas(t *testing.T) {
 	}
 }
 
-// different describes the first partition whose log is not the same on all nodes. It returns "" if
+// findReplicaMismatch describes the first partition whose log is not the same on all nodes. It returns "" if
 // all logs are equal.
-func (c *cluster) different(t *testing.T) string {
+func (c *cluster) findReplicaMismatch(t *testing.T) string {
 	t.Helper()
 	dirs, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "*-[0-9]*"))
 	if err != nil || len(dirs) == 0 {
@@ -51,9 +51,9 @@ func (c *cluster) different(t *testing.T) string {
 		if strings.HasPrefix(partition, "__cluster_metadata") {
 			continue // The nodes keep appending to this log, and snapshots replace its beginning.
 		}
-		want := logBytes(t, dir)
+		want := readLogBytes(t, dir)
 		for _, n := range c.nodes[1:] {
-			if got := logBytes(t, filepath.Join(n.dir, partition)); !bytes.Equal(got, want) {
+			if got := readLogBytes(t, filepath.Join(n.dir, partition)); !bytes.Equal(got, want) {
 				return fmt.Sprintf("%s has %d bytes in %s and %d bytes in %s", partition, len(want), c.nodes[0].dir, len(got), n.dir)
 			}
 		}
@@ -61,8 +61,8 @@ func (c *cluster) different(t *testing.T) string {
 	return ""
 }
 
-// logBytes returns the concatenated segment files of the partition in dir.
-func logBytes(t *testing.T, dir string) []byte {
+// readLogBytes returns the concatenated segment files of the partition in dir.
+func readLogBytes(t *testing.T, dir string) []byte {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {

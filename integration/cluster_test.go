@@ -47,14 +47,14 @@ type cluster struct {
 // newCluster starts a cluster of three nodes.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := stoppedCluster(t, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)}, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)})
+	c := newStoppedCluster(t, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)}, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)})
 	c.start(t)
 	return c
 }
 
-// stoppedCluster configures a cluster but does not start it. Node i gets the broker address addrs[i]
+// newStoppedCluster configures a cluster but does not start it. Node i gets the broker address addrs[i]
 // and the controller address controllers[i].
-func stoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
+func newStoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 	t.Helper()
 	var voters []string
 	for i, addr := range controllers {
@@ -88,7 +88,7 @@ func stoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 func (c *cluster) start(t *testing.T) {
 	t.Helper()
 	for i := range c.nodes {
-		c.launch(t, i)
+		c.startNode(t, i)
 	}
 	client, err := kgo.NewClient(append(c.login, kgo.SeedBrokers(c.addrs()...), kgo.AlwaysRetryEOF(), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))...)
 	if err != nil {
@@ -101,9 +101,9 @@ func (c *cluster) start(t *testing.T) {
 	}
 }
 
-// launch starts the process of node i. It does not wait until the node is ready, because the node
+// startNode starts the process of node i. It does not wait until the node is ready, because the node
 // needs the other nodes for that.
-func (c *cluster) launch(t *testing.T, i int) {
+func (c *cluster) startNode(t *testing.T, i int) {
 	t.Helper()
 	_ = os.Remove(c.files[i]) // The file does not exist before the first start.
 	n := c.nodes[i]
@@ -138,14 +138,14 @@ func (c *cluster) addrs() []string {
 	return out
 }
 
-// heal waits until each partition has a leader and all nodes are among its in-sync replicas.
-func (c *cluster) heal(t *testing.T) {
+// awaitFullISR waits until each partition has a leader and all nodes are among its in-sync replicas.
+func (c *cluster) awaitFullISR(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()
 	state := ""
 	err := waitUntil(ctx, "full in-sync replicas", func() bool {
-		state = c.lacking(t.Context())
+		state = c.findHealthProblem(t.Context())
 		return state == ""
 	})
 	if err != nil {
@@ -153,9 +153,9 @@ func (c *cluster) heal(t *testing.T) {
 	}
 }
 
-// lacking describes why the cluster is not healthy, or returns "". In a healthy cluster, all brokers
+// findHealthProblem describes why the cluster is not healthy, or returns "". In a healthy cluster, all brokers
 // are alive, and each partition has a leader and all replicas in sync.
-func (c *cluster) lacking(ctx context.Context) string {
+func (c *cluster) findHealthProblem(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	m, err := c.adm.Metadata(ctx)
@@ -174,13 +174,13 @@ func (c *cluster) lacking(ctx context.Context) string {
 	if len(missing) > 0 {
 		return strings.Join(missing, "; ")
 	}
-	return c.dissent(ctx)
+	return c.findNodeWithoutFullISR(ctx)
 }
 
-// dissent asks each node for its metadata. It describes the first node that fails to answer, or that
+// findNodeWithoutFullISR asks each node for its metadata. It describes the first node that fails to answer, or that
 // reports a partition without a leader or without a full ISR. It returns "" if there is no such node.
 // Asking one node is not enough, because that node may not know of the last fault yet.
-func (c *cluster) dissent(ctx context.Context) string {
+func (c *cluster) findNodeWithoutFullISR(ctx context.Context) string {
 	for id := 1; id <= len(c.nodes); id++ {
 		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.Broker(id))
 		if err != nil {
@@ -197,8 +197,8 @@ func (c *cluster) dissent(ctx context.Context) string {
 	return ""
 }
 
-// disturbance is a fault that makes nodes unavailable for a while, such as a kill or a pause.
-type disturbance struct {
+// nodeFault is a fault that makes nodes unavailable for a while, such as a kill or a pause.
+type nodeFault struct {
 	name string
 	// all is true if the fault hits all nodes at once. Clients make no progress during such a fault.
 	all   bool
@@ -208,19 +208,19 @@ type disturbance struct {
 }
 
 // disturbances lists the faults that TestCluster injects, in this order.
-var disturbances = []disturbance{
+var disturbances = []nodeFault{
 	{name: "kill", begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
-	{name: "pause", begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
+	{name: "pause", begin: signalSender(syscall.SIGSTOP), end: signalSender(syscall.SIGCONT)},
 	{name: "stop", begin: func(t *testing.T, n *MoldauBroker) { n.Stop(t) }},
 	{name: "kill", all: true, begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
 	{name: "new port", begin: func(t *testing.T, n *MoldauBroker) {
 		n.Kill(t)
 		n.addr = findFreeAddr(t)
 	}},
-	{name: "pause", all: true, begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
+	{name: "pause", all: true, begin: signalSender(syscall.SIGSTOP), end: signalSender(syscall.SIGCONT)},
 }
 
-func signal(s syscall.Signal) func(*testing.T, *MoldauBroker) {
+func signalSender(s syscall.Signal) func(*testing.T, *MoldauBroker) {
 	return func(t *testing.T, n *MoldauBroker) {
 		if err := n.cmd.Process.Signal(s); err != nil {
 			t.Fatal(err)
@@ -228,10 +228,10 @@ func signal(s syscall.Signal) func(*testing.T, *MoldauBroker) {
 	}
 }
 
-// disturb injects the fault d into node i, or into all nodes if d.all is set. It then removes the
+// injectFault injects the fault d into node i, or into all nodes if d.all is set. It then removes the
 // fault and waits until all replicas are in sync. If only one node is down, the clients must make
 // progress during the fault.
-func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ progress(t *testing.T) }) {
+func (c *cluster) injectFault(t *testing.T, d nodeFault, i int, load interface{ awaitProgress(t *testing.T) }) {
 	t.Helper()
 	name, nodes := fmt.Sprintf("%s of node %d", d.name, i+1), []int{i}
 	if d.all {
@@ -246,40 +246,40 @@ func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ pr
 		// timeout.
 		_ = waitUntil(t.Context(), "the end of the sessions", func() bool { return time.Since(began) > *clusterSession })
 	} else {
-		load.progress(t)
+		load.awaitProgress(t)
 	}
 	without := time.Since(began)
 	for _, i := range nodes {
 		if d.end != nil {
 			d.end(t, c.nodes[i])
 		} else {
-			c.launch(t, i)
+			c.startNode(t, i)
 		}
 	}
 	for _, i := range nodes {
 		c.awaitReady(t, i)
 	}
-	c.heal(t)
+	c.awaitFullISR(t)
 	whole := time.Since(began)
-	load.progress(t)
+	load.awaitProgress(t)
 	t.Logf("%s: clients went on after %v, the cluster was whole after %v", name, without.Round(time.Millisecond), whole.Round(time.Millisecond))
 }
 
 // TestCluster checks that a cluster neither loses nor duplicates an acknowledged record. It kills,
 // pauses and stops nodes while clients produce, consume and commit offsets.
 func TestCluster(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	c := newCluster(t)
 	if _, err := c.adm.CreateTopic(t.Context(), 3, 3, nil, clusterTopic); err != nil {
 		t.Fatal(err)
 	}
-	c.heal(t)
+	c.awaitFullISR(t)
 
 	load := newClusterLoad(c.addrs())
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var clients sync.WaitGroup
-	for _, run := range []func(context.Context) error{load.produce, load.transact, load.consume, load.consume} {
+	for _, run := range []func(context.Context) error{load.produce, load.writeTransactions, load.consume, load.consume} {
 		clients.Go(func() {
 			if err := run(ctx); err != nil {
 				t.Error(err)
@@ -288,14 +288,14 @@ func TestCluster(t *testing.T) {
 	}
 	defer clients.Wait()
 	defer stop()
-	load.progress(t)
+	load.awaitProgress(t)
 	for n := range *clusterFaults {
-		c.disturb(t, disturbances[n%len(disturbances)], (n+n/len(disturbances))%len(c.nodes), load)
+		c.injectFault(t, disturbances[n%len(disturbances)], (n+n/len(disturbances))%len(c.nodes), load)
 	}
 	stop()
 	clients.Wait()
 	load.addrs = c.addrs() // Some nodes have a new port.
-	load.check(t)
+	load.checkRecordsAndOffsets(t)
 	c.checkReplicas(t)
 	t.Logf("%d records acknowledged, %d of %d transactions ended without an error, %d commits of offsets",
 		len(load.acked), load.ended.Load(), len(load.txns), load.commits.Load())
@@ -319,7 +319,7 @@ func newClusterLoad(addrs []string) *clusterLoad {
 	return &clusterLoad{addrs: addrs, acked: map[string]bool{}, txns: map[string]string{}, committed: map[int32]int64{}}
 }
 
-func (l *clusterLoad) client(opts ...kgo.Opt) (*kgo.Client, error) {
+func (l *clusterLoad) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(l.addrs...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.UnknownTopicRetries(-1), // The load may start before every node knows the topic.
@@ -329,9 +329,9 @@ func (l *clusterLoad) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	}, opts...)...)
 }
 
-// progress waits until the clients have produced new records to every partition, completed new
+// awaitProgress waits until the clients have produced new records to every partition, completed new
 // transactions and committed new offsets.
-func (l *clusterLoad) progress(t *testing.T) {
+func (l *clusterLoad) awaitProgress(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()
@@ -361,7 +361,7 @@ func (l *clusterLoad) progress(t *testing.T) {
 // produce writes numbered records until ctx ends.
 func (l *clusterLoad) produce(ctx context.Context) error {
 	// Without StopProducerOnDataLossDetected the client hides lost records.
-	client, err := l.client(kgo.DefaultProduceTopic(clusterTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	client, err := l.newClient(kgo.DefaultProduceTopic(clusterTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(0), kgo.StopProducerOnDataLossDetected())
 	if err != nil {
 		return err
@@ -392,9 +392,9 @@ func (l *clusterLoad) produce(ctx context.Context) error {
 // perTransaction is the number of records in each transaction.
 const perTransaction = 6
 
-// transact writes transactions until ctx ends. It aborts every third transaction and commits the
+// writeTransactions writes transactions until ctx ends. It aborts every third transaction and commits the
 // others.
-func (l *clusterLoad) transact(ctx context.Context) error {
+func (l *clusterLoad) writeTransactions(ctx context.Context) error {
 	var client *kgo.Client
 	defer func() {
 		if client != nil {
@@ -406,7 +406,7 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 	for n := 0; ctx.Err() == nil || client == nil; n++ { // After an error, one more client must end the open transaction.
 		if client == nil {
 			var err error
-			if client, err = l.client(kgo.DefaultProduceTopic(clusterTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			if client, err = l.newClient(kgo.DefaultProduceTopic(clusterTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 				kgo.ProducerLinger(0), kgo.TransactionalID("transactor"), kgo.TransactionTimeout(30*time.Second)); err != nil {
 				return err
 			}
@@ -444,7 +444,7 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 // consume reads records as a member of a consumer group until ctx ends. It commits offsets after each
 // poll that returns records.
 func (l *clusterLoad) consume(ctx context.Context) error {
-	client, err := l.client(kgo.ConsumeTopics(clusterTopic), kgo.ConsumerGroup(clusterGroup), kgo.DisableAutoCommit(),
+	client, err := l.newClient(kgo.ConsumeTopics(clusterTopic), kgo.ConsumerGroup(clusterGroup), kgo.DisableAutoCommit(),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(250*time.Millisecond))
 	if err != nil {
@@ -488,9 +488,9 @@ func (l *clusterLoad) onCommit(_ *kgo.Client, req *kmsg.OffsetCommitRequest, res
 	}
 }
 
-// check reads the test topic and __consumer_offsets from the beginning. It checks that their contents
+// checkRecordsAndOffsets reads the test topic and __consumer_offsets from the beginning. It checks that their contents
 // match the acknowledgements that the clients received.
-func (l *clusterLoad) check(t *testing.T) {
+func (l *clusterLoad) checkRecordsAndOffsets(t *testing.T) {
 	t.Helper()
 	seen := map[string]int{}
 	next := map[int32]int{} // The smallest number that may follow in each partition.
@@ -561,7 +561,7 @@ func (l *clusterLoad) readAll(t *testing.T, topic string) []*kgo.Record {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()
-	client, err := l.client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	client, err := l.newClient(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	if err != nil {
 		t.Fatal(err)

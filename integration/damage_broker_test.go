@@ -25,16 +25,16 @@ var big = bigendian.BigEndian
 // answerIn is the time limit for one request, including retries, to a broker with damaged files.
 const answerIn = 20 * time.Second
 
-// damageBroker starts a broker on damaged data directories. The field name selects the broker:
+// damageTestBroker starts a broker on damaged data directories. The field name selects the broker:
 // "Moldau" or "Apache".
-type damageBroker struct {
+type damageTestBroker struct {
 	t    *testing.T
 	name string
 }
 
 // start starts the broker on dir and waits until it answers. ok is false if the broker does not
 // start. The function end kills the broker and returns its log output.
-func (b damageBroker) start(dir string) (addr string, end func() string, ok bool) {
+func (b damageTestBroker) start(dir string) (addr string, end func() string, ok bool) {
 	b.t.Helper()
 	port, controller := findTwoFreePorts(b.t)
 	addr = "127.0.0.1:" + port
@@ -67,7 +67,7 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 		<-ended
 		return log.String()
 	}
-	client := damageClient(b.t, addr)
+	client := newDamageTestClient(b.t, addr)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(b.t.Context(), readyIn)
 	defer cancel()
@@ -93,31 +93,31 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 	return addr, end, err == nil
 }
 
-// look starts the broker on dir and reports how much data survived the damage. It reads each topic
+// measureRecovery starts the broker on dir and reports how much data survived the damage. It reads each topic
 // and writes one new record to it. For Moldau, it then kills and restarts the broker and checks that
 // the new records are still there.
 //
 // Some names in topics are not real topics, but stand for a damaged partition of a coordinator. For
 // these names it counts the surviving groups or transactional ids.
-func (b damageBroker) look(dir string, topics []string) damageOutcome {
+func (b damageTestBroker) measureRecovery(dir string, topics []string) recoveryResult {
 	addr, end, ok := b.start(dir)
 	if !ok {
-		return damageOutcome{}
+		return recoveryResult{}
 	}
 	defer end()
-	out := damageOutcome{started: true, topics: make(map[string]readBack)}
+	out := recoveryResult{started: true, topics: make(map[string]topicRecovery)}
 	ends := make(map[string]int64)
-	client := damageClient(b.t, addr)
+	client := newDamageTestClient(b.t, addr)
 	defer client.Close()
 	list, err := kadm.NewClient(client).ListTopics(b.t.Context())
 	if err != nil {
 		b.t.Logf("%s lists no topics: %v", b.name, err)
-		return damageOutcome{}
+		return recoveryResult{}
 	}
 	for _, topic := range topics {
-		s := readBack{topics: 1, total: damageTotal}
+		s := topicRecovery{topics: 1, total: damageTotal}
 		if list.Has(topic) {
-			s.records, s.notes = readDamaged(b.t, client, list[topic], 0)
+			s.records, s.notes = countReadableRecords(b.t, client, list[topic], 0)
 			if ends[topic], err = produceOne(b.t, client, topic); err != nil {
 				if b.name != "Apache" {
 					b.t.Fatalf("a new record for %s: %v\n%s", topic, err, end())
@@ -127,7 +127,7 @@ func (b damageBroker) look(dir string, topics []string) damageOutcome {
 		}
 		out.topics[topic] = s
 	}
-	lookCoordinators(b.t, client, damageTopic(partitionFiles[0], harmNames[0]), topics, out.topics)
+	countCoordinatorState(b.t, client, damagedTopicName(partitionFiles[0], harmNames[0]), topics, out.topics)
 	end()
 	if b.name == "Apache" { // Skip the restart, because Apache Kafka starts slowly.
 		for topic, s := range out.topics {
@@ -140,10 +140,10 @@ func (b damageBroker) look(dir string, topics []string) damageOutcome {
 		return out
 	}
 	defer end()
-	client = damageClient(b.t, addr)
+	client = newDamageTestClient(b.t, addr)
 	defer client.Close()
 	for topic, offset := range ends {
-		if n, _ := readDamaged(b.t, client, list[topic], offset); n > 0 {
+		if n, _ := countReadableRecords(b.t, client, list[topic], offset); n > 0 {
 			s := out.topics[topic]
 			s.kept = 1
 			out.topics[topic] = s
@@ -167,9 +167,9 @@ func produceOne(t *testing.T, client *kgo.Client, topic string) (int64, error) {
 	}
 }
 
-// readDamaged counts the committed records of partition 0, starting at the offset from. If it meets a
+// countReadableRecords counts the committed records of partition 0, starting at the offset from. If it meets a
 // problem that would block a consumer forever, it adds a note and skips the problem.
-func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (records int, notes []string) {
+func countReadableRecords(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (records int, notes []string) {
 	t.Helper()
 	note := func(text string) {
 		if !slices.Contains(notes, text) {
@@ -177,7 +177,7 @@ func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from 
 		}
 	}
 	for {
-		got, err := fetchDamaged(t, client, topic, from)
+		got, err := fetchCommitted(t, client, topic, from)
 		if err != nil {
 			return records, append(notes, "no answer")
 		}
@@ -209,9 +209,9 @@ func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from 
 	}
 }
 
-// fetchDamaged fetches committed records from partition 0 of a topic. It retries while the broker is
+// fetchCommitted fetches committed records from partition 0 of a topic. It retries while the broker is
 // not yet the leader.
-func fetchDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (got kmsg.FetchResponseTopicPartition, err error) {
+func fetchCommitted(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (got kmsg.FetchResponseTopicPartition, err error) {
 	t.Helper()
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.MaxWaitMillis, req.MinBytes, req.IsolationLevel, req.SessionEpoch = 1<<20, 1, 1, 1, -1

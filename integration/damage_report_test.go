@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// readBack describes how much of one or more topics a broker could serve after the damage.
-type readBack struct {
+// topicRecovery describes how much of one or more topics a broker could serve after the damage.
+type topicRecovery struct {
 	started bool
 	topics  int
 	total   int // The number of records before the damage.
@@ -18,20 +18,20 @@ type readBack struct {
 	notes   []string // Problems that would have blocked a client.
 }
 
-// damageOutcome is the result of starting a broker on a damaged data directory, with details for each
+// recoveryResult is the result of starting a broker on a damaged data directory, with details for each
 // topic.
-type damageOutcome struct {
+type recoveryResult struct {
 	started bool
-	topics  map[string]readBack
+	topics  map[string]topicRecovery
 }
 
-func (o damageOutcome) of(topic string) readBack {
+func (o recoveryResult) forTopic(topic string) topicRecovery {
 	s := o.topics[topic]
 	s.started = o.started
 	return s
 }
 
-func (o damageOutcome) all() (sum readBack) {
+func (o recoveryResult) sumOfTopics() (sum topicRecovery) {
 	sum.started = o.started
 	for _, s := range o.topics {
 		sum.topics, sum.total, sum.records, sum.kept = sum.topics+s.topics, sum.total+s.total, sum.records+s.records, sum.kept+s.kept
@@ -44,7 +44,7 @@ func (o damageOutcome) all() (sum readBack) {
 	return sum
 }
 
-func (s readBack) String() string {
+func (s topicRecovery) String() string {
 	if !s.started {
 		return "does not start"
 	}
@@ -63,20 +63,20 @@ type damageTable struct{ rows []damageRow }
 
 type damageRow struct {
 	file, harm, stop string
-	seen             map[string]readBack
+	seen             map[string]topicRecovery
 }
 
-func (d *damageTable) add(file, harm, stop, broker string, s readBack) {
+func (d *damageTable) add(file, harm, stop, broker string, s topicRecovery) {
 	i := slices.IndexFunc(d.rows, func(r damageRow) bool { return r.file == file && r.harm == harm && r.stop == stop })
 	if i < 0 {
 		i = len(d.rows)
-		d.rows = append(d.rows, damageRow{file, harm, stop, make(map[string]readBack)})
+		d.rows = append(d.rows, damageRow{file, harm, stop, make(map[string]topicRecovery)})
 	}
 	d.rows[i].seen[broker] = s
 }
 
-// write writes the table to the file that -damage.report names.
-func (d *damageTable) write(t *testing.T) {
+// writeReport writes the table to the file that -damage.report names.
+func (d *damageTable) writeReport(t *testing.T) {
 	t.Helper()
 	if *damageReport == "" {
 		return
@@ -110,9 +110,9 @@ func (d *damageTable) String() string {
 	return b.String()
 }
 
-// judge fails the test if Moldau loses data outside the damaged bytes. If the table has results of
+// checkDataLoss fails the test if Moldau loses data outside the damaged bytes. If the table has results of
 // Apache Kafka, it also fails the test if Moldau does worse than Apache Kafka.
-func (d *damageTable) judge(t *testing.T) {
+func (d *damageTable) checkDataLoss(t *testing.T) {
 	t.Helper()
 	for _, r := range d.rows {
 		ours := r.seen["Moldau"]
@@ -124,7 +124,7 @@ func (d *damageTable) judge(t *testing.T) {
 			t.Errorf("%s: %v; Apache Kafka: %v", name, ours, apache)
 		case r.file == "meta.properties":
 			// A broker cannot rebuild this file, so only the comparison with Apache Kafka applies.
-		case !ours.started || ours.kept < ours.topics || ours.records < ours.total-mayLose(r.file, r.harm) || ours.topics == 0:
+		case !ours.started || ours.kept < ours.topics || ours.records < ours.total-maxLostRecords(r.file, r.harm) || ours.topics == 0:
 			t.Errorf("%s: %v", name, ours)
 		}
 	}

@@ -85,9 +85,9 @@ func coordinatorKey(harm string, n int) string {
 	}
 }
 
-// mayLose returns how many records a partition may lose if the given file suffers the given kind of
+// maxLostRecords returns how many records a partition may lose if the given file suffers the given kind of
 // damage.
-func mayLose(file, harm string) int {
+func maxLostRecords(file, harm string) int {
 	if slices.Contains(coordinatorTopics, file) {
 		return map[string]int{"longer": 0, "shortened": 1, "bits flipped": 1}[harm] + map[string]int{"emptied": coordinatorKeys, "garbage": coordinatorKeys, "deleted": coordinatorKeys}[harm]
 	}
@@ -108,41 +108,41 @@ func mayLose(file, harm string) int {
 // bytes must be readable, and a new record must survive kill -9. With -damage.apache, Moldau must not
 // lose more than Apache Kafka does.
 func TestDamagedFiles(t *testing.T) {
-	brokers := []damageBroker{{t: t, name: "Moldau"}}
+	brokers := []damageTestBroker{{t: t, name: "Moldau"}}
 	if *damageApache {
 		apacheToolPath(t, "kafka-run-class")
-		brokers = append(brokers, damageBroker{t: t, name: "Apache"})
+		brokers = append(brokers, damageTestBroker{t: t, name: "Apache"})
 	}
 	table := &damageTable{}
 	for _, stop := range []string{"clean stop", "kill -9"} {
 		base := filepath.Join(t.TempDir(), "base")
-		makeDamageBase(t, base, stop)
+		fillDataDir(t, base, stop)
 		for _, b := range brokers {
-			s := damageSweep{b, base, stop, table}
-			s.partitions(chosenFiles(slices.Concat(coordinatorTopics, partitionFiles)), harmNames)
-			s.directory(chosenFiles(directoryFiles))
+			s := damageRunner{b, base, stop, table}
+			s.damagePartitionFiles(selectFilesToDamage(slices.Concat(coordinatorTopics, partitionFiles)), harmNames)
+			s.damageBrokerFiles(selectFilesToDamage(directoryFiles))
 		}
 	}
-	table.judge(t)
+	table.checkDataLoss(t)
 }
 
-// chosenFiles returns the files that -damage.files selects.
-func chosenFiles(files []string) []string {
+// selectFilesToDamage returns the files that -damage.files selects.
+func selectFilesToDamage(files []string) []string {
 	return slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *damageFiles) })
 }
 
-// damageSweep starts a broker on damaged copies of the data directory base, and adds the results to a
+// damageRunner starts a broker on damaged copies of the data directory base, and adds the results to a
 // table.
-type damageSweep struct {
-	damageBroker
+type damageRunner struct {
+	damageTestBroker
 	base, stop string
 	table      *damageTable
 }
 
-// partitions applies each kind of damage to each of the files. Every combination uses its own
+// damagePartitionFiles applies each kind of damage to each of the files. Every combination uses its own
 // partition, so one broker start tests them all. If that start fails, the method tries each file
 // separately, and then each kind of damage.
-func (s damageSweep) partitions(files, harms []string) {
+func (s damageRunner) damagePartitionFiles(files, harms []string) {
 	if len(files) == 0 {
 		return
 	}
@@ -150,39 +150,39 @@ func (s damageSweep) partitions(files, harms []string) {
 	var topics []string
 	for _, file := range files {
 		for _, harm := range harms {
-			topics = append(topics, damageTopic(file, harm))
+			topics = append(topics, damagedTopicName(file, harm))
 			if slices.Contains(coordinatorTopics, file) {
-				harmFile(s.t, filepath.Join(dir, fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm))), "newest .log", harm)
+				damageFile(s.t, filepath.Join(dir, fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm))), "newest .log", harm)
 			} else {
-				harmFile(s.t, filepath.Join(dir, damageTopic(file, harm)+"-0"), file, harm)
+				damageFile(s.t, filepath.Join(dir, damagedTopicName(file, harm)+"-0"), file, harm)
 			}
 		}
 	}
-	switch got := s.look(dir, topics); {
+	switch got := s.measureRecovery(dir, topics); {
 	case !got.started && len(files) > 1:
 		for _, file := range files {
-			s.partitions([]string{file}, harms)
+			s.damagePartitionFiles([]string{file}, harms)
 		}
 	case !got.started && len(harms) > 1:
 		for _, harm := range harms {
-			s.partitions(files, []string{harm})
+			s.damagePartitionFiles(files, []string{harm})
 		}
 	default:
 		for _, file := range files {
 			for _, harm := range harms {
-				s.table.add(file, harm, s.stop, s.name, got.of(damageTopic(file, harm)))
+				s.table.add(file, harm, s.stop, s.name, got.forTopic(damagedTopicName(file, harm)))
 			}
 		}
-		s.table.write(s.t)
+		s.table.writeReport(s.t)
 	}
 }
 
-// directory damages the files that affect the whole broker. It starts the broker once for each
+// damageBrokerFiles damages the files that affect the whole broker. It starts the broker once for each
 // combination of file and kind of damage. It reads only a sample of six topics.
-func (s damageSweep) directory(files []string) {
+func (s damageRunner) damageBrokerFiles(files []string) {
 	var topics []string
 	for _, harm := range harmNames {
-		topics = append(topics, damageTopic("partition.metadata", harm))
+		topics = append(topics, damagedTopicName("partition.metadata", harm))
 	}
 	for _, file := range files {
 		if s.name == "Apache" && file == ".moldau_manifest" {
@@ -192,32 +192,32 @@ func (s damageSweep) directory(files []string) {
 			if !*damageAll && harm != "shortened" && harm != "garbage" {
 				continue
 			}
-			if dir := copyDir(s.t, s.base); harmFile(s.t, dir, file, harm) { // Some files exist only after a clean stop.
-				s.table.add(file, harm, s.stop, s.name, s.look(dir, topics).all())
-				s.table.write(s.t)
+			if dir := copyDir(s.t, s.base); damageFile(s.t, dir, file, harm) { // Some files exist only after a clean stop.
+				s.table.add(file, harm, s.stop, s.name, s.measureRecovery(dir, topics).sumOfTopics())
+				s.table.writeReport(s.t)
 			}
 		}
 	}
 }
 
-// damageTopic returns the name of the topic in which the given file gets the given kind of damage.
-func damageTopic(file, harm string) string {
+// damagedTopicName returns the name of the topic in which the given file gets the given kind of damage.
+func damagedTopicName(file, harm string) string {
 	return strings.NewReplacer(" ", "_").Replace("d_" + file + "_" + harm)
 }
 
-// makeDamageBase fills the data directory dir and then ends its broker in the way that stop names. It
+// fillDataDir fills the data directory dir and then ends its broker in the way that stop names. It
 // restarts the broker once while filling, so that checkpoint files exist even after kill -9.
-func makeDamageBase(t *testing.T, dir, stop string) {
+func fillDataDir(t *testing.T, dir, stop string) {
 	t.Helper()
 	m := &MoldauBroker{bin: brokerBinaryPath(t), dir: dir}
 	m.Start(t)
-	client, transactional := damageClient(t, m.addr), damageClient(t, m.addr, kgo.TransactionalID("damage"))
+	client, transactional := newDamageTestClient(t, m.addr), newDamageTestClient(t, m.addr, kgo.TransactionalID("damage"))
 	defer client.Close()
 	defer transactional.Close()
 	var topics []string
 	for _, file := range partitionFiles {
 		for _, harm := range harmNames {
-			topics = append(topics, damageTopic(file, harm))
+			topics = append(topics, damagedTopicName(file, harm))
 		}
 	}
 	age := "60000"
@@ -253,7 +253,7 @@ func makeDamageBase(t *testing.T, dir, stop string) {
 			}
 		}
 		if segment == 0 {
-			fillCoordinators(t, client, m.addr, topics[0])
+			createCoordinatorState(t, client, m.addr, topics[0])
 		}
 		if segment == 1 {
 			m.Stop(t)
@@ -267,9 +267,9 @@ func makeDamageBase(t *testing.T, dir, stop string) {
 	}
 }
 
-// fillCoordinators commits an offset for each test group, and gets a producer id for each
+// createCoordinatorState commits an offset for each test group, and gets a producer id for each
 // transactional id.
-func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
+func createCoordinatorState(t *testing.T, client *kgo.Client, addr, topic string) {
 	t.Helper()
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, 3, -1)
@@ -279,7 +279,7 @@ func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
 			if err := kadm.NewClient(client).CommitAllOffsets(t.Context(), key, offsets); err != nil {
 				t.Fatal(err)
 			}
-			producer := damageClient(t, addr, kgo.TransactionalID(key))
+			producer := newDamageTestClient(t, addr, kgo.TransactionalID(key))
 			_, _, err := producer.ProducerID(t.Context())
 			producer.Close()
 			if err != nil {
@@ -289,16 +289,16 @@ func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
 	}
 }
 
-// lookCoordinators counts the groups and transactional ids that a broker still knows, and stores the
+// countCoordinatorState counts the groups and transactional ids that a broker still knows, and stores the
 // counts in found. It skips a kind of damage if wanted has no coordinator entry for it.
-func lookCoordinators(t *testing.T, client *kgo.Client, topic string, wanted []string, found map[string]readBack) {
+func countCoordinatorState(t *testing.T, client *kgo.Client, topic string, wanted []string, found map[string]topicRecovery) {
 	t.Helper()
 	adm := kadm.NewClient(client)
 	for _, harm := range harmNames {
-		if !slices.ContainsFunc(coordinatorTopics, func(file string) bool { return slices.Contains(wanted, damageTopic(file, harm)) }) {
+		if !slices.ContainsFunc(coordinatorTopics, func(file string) bool { return slices.Contains(wanted, damagedTopicName(file, harm)) }) {
 			continue
 		}
-		groups, ids := readBack{topics: 1, kept: 1, total: coordinatorKeys}, readBack{topics: 1, kept: 1, total: coordinatorKeys}
+		groups, ids := topicRecovery{topics: 1, kept: 1, total: coordinatorKeys}, topicRecovery{topics: 1, kept: 1, total: coordinatorKeys}
 		for n := range coordinatorKeys {
 			ctx, cancel := context.WithTimeout(t.Context(), answerIn)
 			key := coordinatorKey(harm, n)
@@ -312,11 +312,11 @@ func lookCoordinators(t *testing.T, client *kgo.Client, topic string, wanted []s
 			}
 			cancel()
 		}
-		found[damageTopic(coordinatorTopics[0], harm)], found[damageTopic(coordinatorTopics[1], harm)] = groups, ids
+		found[damagedTopicName(coordinatorTopics[0], harm)], found[damagedTopicName(coordinatorTopics[1], harm)] = groups, ids
 	}
 }
 
-func damageClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
+func newDamageTestClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -340,9 +340,9 @@ func copyDir(t *testing.T, from string) string {
 	return to
 }
 
-// harmFile damages a file below dir, and reports whether such a file exists. In file, the prefix
+// damageFile damages a file below dir, and reports whether such a file exists. In file, the prefix
 // "newest" or "older" selects the segment.
-func harmFile(t *testing.T, dir, file, harm string) bool {
+func damageFile(t *testing.T, dir, file, harm string) bool {
 	t.Helper()
 	which, pattern, ok := strings.Cut(file, " ")
 	if !ok {

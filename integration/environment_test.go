@@ -110,17 +110,17 @@ func TestEnvironment(t *testing.T) {
 			start := func(times int) {
 				if tc.before != nil {
 					for _, args := range tc.before(file) {
-						m.call(t, args)
+						m.runCommand(t, args)
 					}
 				}
 				m.startProcess(t, tc.serve(file))
 				m.waitForLine(t, readyLine, times)
 			}
 			start(1)
-			numbers(t, m.addr, 0, 100)
+			produceAndCheckNumbers(t, m.addr, 0, 100)
 			m.Kill(t)
 			start(2)
-			numbers(t, m.addr, 100, 200)
+			produceAndCheckNumbers(t, m.addr, 100, 200)
 			m.Stop(t)
 			if log := m.LogOutput(); !strings.Contains(log, tc.prints) || !strings.Contains(log, "broker stopped") {
 				t.Errorf("the log lacks %q or the clean end:\n%s", tc.prints, log)
@@ -129,8 +129,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// call runs the broker binary with args and waits until it exits. The output goes to the log of m.
-func (m *MoldauBroker) call(t *testing.T, args []string) {
+// runCommand runs the broker binary with args and waits until it exits. The output goes to the log of m.
+func (m *MoldauBroker) runCommand(t *testing.T, args []string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), m.bin, args...)
 	cmd.Env = append(cmd.Environ(), m.env...)
@@ -158,9 +158,9 @@ func (m *MoldauBroker) waitForLine(t *testing.T, text string, times int) {
 	}
 }
 
-// numbers produces the numbers in [from, to). It then checks that the topic has all numbers in [0,
+// produceAndCheckNumbers produces the numbers in [from, to). It then checks that the topic has all numbers in [0,
 // to), in order.
-func numbers(t *testing.T, addr string, from, to int) {
+func produceAndCheckNumbers(t *testing.T, addr string, from, to int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()

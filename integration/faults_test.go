@@ -46,20 +46,20 @@ func TestFaults(t *testing.T) {
 	if !testbed.EnsureLinuxNamespaces(t, "-binary", brokerBinaryPath(t)) {
 		return
 	}
-	kinds := chosenFaults(t)
+	kinds := enabledFaultNames(t)
 	r := newFaultRun(t)
 	var drawn map[string]int
-	r.load.during(func() { drawn = r.drawFaults(kinds) })
-	counts := r.load.check()
-	r.heal(t)
-	r.checkNodes()
-	r.checkLogsForAlarms(t)
+	r.load.runClientsDuring(func() { drawn = r.injectRandomFaults(kinds) })
+	counts := r.load.checkHistory()
+	r.awaitFullISR(t)
+	r.checkNoNodeCrashed()
+	r.checkNoFatalLogLines(t)
 	r.checkReplicas(t)
-	r.report(drawn, counts)
+	r.logSummary(drawn, counts)
 }
 
-// chosenFaults returns the names of the faults that -faults.only allows.
-func chosenFaults(t *testing.T) []string {
+// enabledFaultNames returns the names of the faults that -faults.only allows.
+func enabledFaultNames(t *testing.T) []string {
 	all := slices.Sorted(maps.Keys(faultKinds))
 	if *faultsOnly == "" {
 		return all
@@ -80,7 +80,7 @@ type faultRun struct {
 	t      *testing.T
 	hosts  []testbed.VirtualHost
 	disks  []testbed.RAMDisk
-	load   *historyRun
+	load   *recordedWorkload
 	random *rand.Rand
 	whole  bool // The cluster had recovered from the last fault when the current one began.
 }
@@ -100,8 +100,8 @@ func newFaultRun(t *testing.T) *faultRun {
 		t.Fatal(err)
 	}
 	t.Logf("seed %d; the nodes log to %s", *faultsSeed, evidence)
-	t.Cleanup(func() { r.keepIfFailed(evidence) }) // It runs after the nodes have ended.
-	r.cluster = stoppedCluster(t, addrs, controllers)
+	t.Cleanup(func() { r.keepFilesIfFailed(evidence) }) // It runs after the nodes have ended.
+	r.cluster = newStoppedCluster(t, addrs, controllers)
 	for i, n := range r.nodes {
 		n.wrapper, n.dir = r.hosts[i].Exec, filepath.Join(r.disks[i].Dir, "data")
 		// These times are short, so that the cluster reacts while a fault lasts.
@@ -118,8 +118,8 @@ func newFaultRun(t *testing.T) *faultRun {
 		r.enableSecurity(t)
 	}
 	r.start(t)
-	r.heal(t)
-	r.load = newHistoryRun(t, historyConfig{
+	r.awaitFullISR(t)
+	r.load = newRecordedWorkload(t, workloadConfig{
 		addrs: addrs, seed: *faultsSeed, interval: *faultsInterval, session: 6 * time.Second,
 		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
 		common: append([]kgo.Opt{
@@ -132,11 +132,11 @@ func newFaultRun(t *testing.T) *faultRun {
 	return r
 }
 
-// drawFaults injects random faults for the duration that -faults sets, and returns their counts by
+// injectRandomFaults injects random faults for the duration that -faults sets, and returns their counts by
 // kind. It uses every kind once before it repeats one, so that a short run covers many kinds.
-func (r *faultRun) drawFaults(kinds []string) map[string]int {
+func (r *faultRun) injectRandomFaults(kinds []string) map[string]int {
 	drawn := map[string]int{}
-	r.settle()
+	r.awaitRecovery()
 	var deck []int
 	for end := time.Now().Add(*faultsTime); time.Now().Before(end); deck = deck[1:] {
 		if len(deck) == 0 {
@@ -149,22 +149,22 @@ func (r *faultRun) drawFaults(kinds []string) map[string]int {
 		r.logf("  the fault has ended")
 		// One fault in three hits a cluster that is still recovering.
 		if r.whole = false; r.random.IntN(3) != 0 {
-			r.settle()
+			r.awaitRecovery()
 		}
-		r.waitUpTo(*clusterSession)
-		r.checkNodes()
+		r.sleepRandomTime(*clusterSession)
+		r.checkNoNodeCrashed()
 	}
-	r.settle()
+	r.awaitRecovery()
 	return drawn
 }
 
-// settle waits until all nodes serve, all replicas are in sync and all clients make progress.
-func (r *faultRun) settle() {
+// awaitRecovery waits until all nodes serve, all replicas are in sync and all clients make progress.
+func (r *faultRun) awaitRecovery() {
 	for i := range r.nodes {
 		r.awaitReady(r.t, i)
 	}
-	r.load.progress()
-	r.heal(r.t)
+	r.load.awaitProgress()
+	r.awaitFullISR(r.t)
 	r.logf("  the cluster is whole")
 	r.whole = true
 }
@@ -179,8 +179,8 @@ func (r *faultRun) await(what string, ok func() bool) {
 	}
 }
 
-// waitUpTo sleeps for a random time below limit.
-func (r *faultRun) waitUpTo(limit time.Duration) {
+// sleepRandomTime sleeps for a random time below limit.
+func (r *faultRun) sleepRandomTime(limit time.Duration) {
 	<-time.After(time.Duration(r.random.Int64N(int64(limit))))
 }
 
@@ -193,8 +193,8 @@ func (r *faultRun) logf(format string, args ...any) {
 // alarms matches the log lines that a node must never write, even during a fault.
 var alarms = regexp.MustCompile(`BUG:|panic|fatal error|committed records were cut off`)
 
-// checkNodes fails the test if a node has ended by itself.
-func (r *faultRun) checkNodes() {
+// checkNoNodeCrashed fails the test if a node has ended by itself.
+func (r *faultRun) checkNoNodeCrashed() {
 	for i, n := range r.nodes {
 		if n.hasCrashed() {
 			r.t.Fatalf("node %d has ended by itself", i+1)
@@ -202,9 +202,9 @@ func (r *faultRun) checkNodes() {
 	}
 }
 
-// checkLogsForAlarms fails the test if a node has logged a bug, a panic, a fatal error or the
+// checkNoFatalLogLines fails the test if a node has logged a bug, a panic, a fatal error or the
 // truncation of committed records.
-func (c *cluster) checkLogsForAlarms(t *testing.T) {
+func (c *cluster) checkNoFatalLogLines(t *testing.T) {
 	for i, n := range c.nodes {
 		for line := range strings.Lines(n.LogOutput()) {
 			if alarms.MatchString(line) {
@@ -215,16 +215,16 @@ func (c *cluster) checkLogsForAlarms(t *testing.T) {
 	}
 }
 
-// keepIfFailed keeps the evidence of a failed test. It copies the data directories and the recorded
+// keepFilesIfFailed keeps the evidence of a failed test. It copies the data directories and the recorded
 // client operations to dir, which already holds the nodes' log output. If the test has passed, it
 // removes dir.
-func (r *faultRun) keepIfFailed(dir string) {
+func (r *faultRun) keepFilesIfFailed(dir string) {
 	var err error
 	for _, n := range r.nodes {
 		err = errors.Join(err, n.logFile.Close())
 	}
 	if r.t.Failed() {
-		err = errors.Join(err, r.save(dir))
+		err = errors.Join(err, r.saveDataAndHistory(dir))
 		r.t.Logf("logs, data directories and history are kept in %s", dir)
 	} else {
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -234,7 +234,7 @@ func (r *faultRun) keepIfFailed(dir string) {
 	}
 }
 
-func (r *faultRun) save(dir string) error {
+func (r *faultRun) saveDataAndHistory(dir string) error {
 	for i, n := range r.nodes {
 		if err := os.CopyFS(filepath.Join(dir, fmt.Sprint("node", i+1)), os.DirFS(n.dir)); err != nil {
 			return err
@@ -250,8 +250,8 @@ func (r *faultRun) save(dir string) error {
 	return os.WriteFile(filepath.Join(dir, "history.json"), text, 0o600)
 }
 
-// report prints the run as a row of the table in docs/reports/0014-live-faults.md.
-func (r *faultRun) report(drawn map[string]int, c historyCounts) {
+// logSummary prints the run as a row of the table in docs/reports/0014-live-faults.md.
+func (r *faultRun) logSummary(drawn map[string]int, c workloadCounts) {
 	var kinds []string
 	total := 0
 	for _, kind := range slices.Sorted(maps.Keys(drawn)) {

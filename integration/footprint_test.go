@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// anonymous returns the anonymous resident memory (RssAnon) of a process in bytes. This excludes the
+// anonymousMemoryBytes returns the anonymous resident memory (RssAnon) of a process in bytes. This excludes the
 // pages of memory-mapped files.
-func anonymous(t *testing.T, pid int) int64 {
+func anonymousMemoryBytes(t *testing.T, pid int) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -38,8 +38,8 @@ func anonymous(t *testing.T, pid int) int64 {
 	return 0
 }
 
-// request returns an encoded ApiVersions request, which is the first request of every client.
-func request() []byte {
+// encodeAPIVersionsRequest returns an encoded ApiVersions request, which is the first request of every client.
+func encodeAPIVersionsRequest() []byte {
 	body := kmsg.NewRequestFormatter(kmsg.FormatterClientID("footprint")).
 		AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "footprint", ClientSoftwareVersion: "1"}, 1)
 	return body
@@ -48,16 +48,16 @@ func request() []byte {
 // TestConnections checks that 5,000 idle connections use at most 64 MiB in total, and that the broker
 // still answers another client. Each connection sends one request before it becomes idle.
 func TestConnections(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP footprint: reads /proc")
 	}
 	const connections, limit = 5000, 64 << 20
 	b := NewMoldauBroker(t)
 	b.Start(t)
-	before := anonymous(t, b.cmd.Process.Pid)
+	before := anonymousMemoryBytes(t, b.cmd.Process.Pid)
 
-	frame := request()
+	frame := encodeAPIVersionsRequest()
 	answer := make([]byte, 64<<10)
 	for n := range connections {
 		c, err := net.Dial("tcp", b.Addr())
@@ -76,12 +76,12 @@ func TestConnections(t *testing.T) {
 			t.Fatalf("connection %d: answer to request %d", n, correlation)
 		}
 	}
-	after := anonymous(t, b.cmd.Process.Pid)
+	after := anonymousMemoryBytes(t, b.cmd.Process.Pid)
 	t.Logf("%d connections: %d KiB before, %d KiB after, %d bytes each", connections, before>>10, after>>10, (after-before)/connections)
 	if after-before > limit {
 		t.Errorf("%d connections took %d MiB, want at most %d", connections, (after-before)>>20, limit>>20)
 	}
-	if _, err := admin(t, b.Addr()).ListTopics(t.Context()); err != nil {
+	if _, err := newAdminClient(t, b.Addr()).ListTopics(t.Context()); err != nil {
 		t.Errorf("another client: %v", err)
 	}
 }
@@ -89,13 +89,13 @@ func TestConnections(t *testing.T) {
 // TestHangUpsLeaveNothing checks that the broker leaks no file descriptor when 1,000 clients
 // disconnect in the middle of a request. This is case O09 in docs/reports/0004-cases.md.
 func TestHangUpsLeaveNothing(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP footprint: reads /proc")
 	}
 	b := NewMoldauBroker(t)
 	b.Start(t)
-	if _, err := admin(t, b.Addr()).ListTopics(t.Context()); err != nil {
+	if _, err := newAdminClient(t, b.Addr()).ListTopics(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	open := func() int {
@@ -106,7 +106,7 @@ func TestHangUpsLeaveNothing(t *testing.T) {
 		return len(files)
 	}
 	before := open()
-	frame := request()
+	frame := encodeAPIVersionsRequest()
 	for n := range 1000 {
 		c, err := net.Dial("tcp", b.Addr())
 		if err != nil {

@@ -19,12 +19,12 @@ import (
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
-// historyRun runs the clients of TestHistory or TestFaults and records their operations. After an
+// recordedWorkload runs the clients of TestHistory or TestFaults and records their operations. After an
 // error, it closes the client and continues with a new one, as an application would.
-type historyRun struct {
-	historyConfig
+type recordedWorkload struct {
+	workloadConfig
 	t         *testing.T
-	groups    []historyGroup
+	groups    []processorGroup
 	began     time.Time
 	history   history.History
 	processes atomic.Int64
@@ -37,75 +37,75 @@ type historyRun struct {
 	succeeded sync.Map
 }
 
-// activities returns the names of the activities that must make progress in a healthy cluster: the
+// activityNames returns the names of the activities that must make progress in a healthy cluster: the
 // producers, and the output topic of each group.
-func (r *historyRun) activities() []string {
+func (r *recordedWorkload) activityNames() []string {
 	return append([]string{"plain", "writer-0", "writer-1", "writer-2"}, r.topics()[1:]...)
 }
 
-// add records op in the history. If op was committed, it also counts as progress of the activity.
-func (r *historyRun) add(activity string, op history.ClientOperation) {
+// recordOperation records op in the history. If op was committed, it also counts as progress of the activity.
+func (r *recordedWorkload) recordOperation(activity string, op history.ClientOperation) {
 	r.history.AddOperation(op)
 	if op.Outcome == history.Committed {
 		r.succeeded.Store(activity, op.Begin)
 	}
 }
 
-// progress waits until every activity has committed an operation that began after this call.
-func (r *historyRun) progress() {
+// awaitProgress waits until every activity has committed an operation that began after this call.
+func (r *recordedWorkload) awaitProgress() {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 2*healIn)
 	defer cancel()
-	since := r.now()
-	for _, activity := range r.activities() {
+	since := r.elapsed()
+	for _, activity := range r.activityNames() {
 		if err := waitUntil(ctx, "progress of "+activity, func() bool {
 			began, ok := r.succeeded.Load(activity)
 			return ok && began.(time.Duration) > since
 		}); err != nil {
-			r.finalReader(kgo.ReadCommitted()).explain()
+			r.newFinalReader(kgo.ReadCommitted()).logDiagnostics()
 			r.t.Fatal(err)
 		}
 	}
 }
 
-// now returns the time since the start of the run.
-func (r *historyRun) now() time.Duration { return time.Since(r.began) }
+// elapsed returns the time since the start of the run.
+func (r *recordedWorkload) elapsed() time.Duration { return time.Since(r.began) }
 
-// random returns a separate random number generator for client n of the given kind.
-func (r *historyRun) random(kind, n int) *rand.Rand {
+// newRand returns a separate random number generator for client n of the given kind.
+func (r *recordedWorkload) newRand(kind, n int) *rand.Rand {
 	return rand.New(rand.NewPCG(r.seed, uint64(kind*100+n+1)))
 }
 
-// options returns the options that all clients of the run share, followed by more.
-func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
+// clientOptions returns the options that all clients of the run share, followed by more.
+func (r *recordedWorkload) clientOptions(more ...kgo.Opt) []kgo.Opt {
 	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(r.addrs...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See lostPosition.
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See hasLostPosition.
 	}, r.common, more)
 }
 
-// nextProcess returns a new number that identifies a client in the history.
-func (r *historyRun) nextProcess() int { return int(r.processes.Add(1)) }
+// nextClientNumber returns a new number that identifies a client in the history.
+func (r *recordedWorkload) nextClientNumber() int { return int(r.processes.Add(1)) }
 
-// clients calls work with a new client, closes the client, and repeats this until ctx ends.
-func (r *historyRun) clients(ctx context.Context, work func(cl *kgo.Client, process int), opts ...kgo.Opt) {
+// repeatWithNewClient calls work with a new client, closes the client, and repeats this until ctx ends.
+func (r *recordedWorkload) repeatWithNewClient(ctx context.Context, work func(cl *kgo.Client, process int), opts ...kgo.Opt) {
 	for ctx.Err() == nil {
-		cl, err := kgo.NewClient(r.options(opts...)...)
+		cl, err := kgo.NewClient(r.clientOptions(opts...)...)
 		if err != nil { // The options are invalid, so a retry would fail too.
 			r.t.Error(err)
 			return
 		}
 		keep := context.AfterFunc(r.operations, cl.Close) // Only Close ends a batch in flight.
-		work(cl, r.nextProcess())
+		work(cl, r.nextClientNumber())
 		if keep() {
 			cl.Close()
 		}
 	}
 }
 
-// pause sleeps between two operations. It returns false if ctx ends first.
-func (r *historyRun) pause(ctx context.Context) bool {
+// sleepBetweenOperations sleeps between two operations. It returns false if ctx ends first.
+func (r *recordedWorkload) sleepBetweenOperations(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -114,8 +114,8 @@ func (r *historyRun) pause(ctx context.Context) bool {
 	}
 }
 
-// records returns count records with unique values, for random partitions of the input topic.
-func (r *historyRun) records(random *rand.Rand, count int) []*kgo.Record {
+// newInputRecords returns count records with unique values, for random partitions of the input topic.
+func (r *recordedWorkload) newInputRecords(random *rand.Rand, count int) []*kgo.Record {
 	var list []*kgo.Record
 	for range count {
 		list = append(list, &kgo.Record{
@@ -125,8 +125,8 @@ func (r *historyRun) records(random *rand.Rand, count int) []*kgo.Record {
 	return list
 }
 
-// sent converts produce results to history records. A record that failed gets the offset -1.
-func sent(results kgo.ProduceResults) []history.Record {
+// producedToHistory converts produce results to history records. A record that failed gets the offset -1.
+func producedToHistory(results kgo.ProduceResults) []history.Record {
 	var list []history.Record
 	for _, res := range results {
 		record := history.Record{
@@ -143,21 +143,21 @@ func sent(results kgo.ProduceResults) []history.Record {
 	return list
 }
 
-// polled converts fetched records to history records.
-func polled(fetches kgo.Fetches) []history.Record {
+// fetchesToHistory converts fetched records to history records.
+func fetchesToHistory(fetches kgo.Fetches) []history.Record {
 	var list []history.Record
-	fetches.EachRecord(func(rec *kgo.Record) { list = append(list, received(rec)) })
+	fetches.EachRecord(func(rec *kgo.Record) { list = append(list, toHistoryRecord(rec)) })
 	return list
 }
 
-// lostPosition reports whether a fetch failed because the consumer's offset is out of range or the
+// hasLostPosition reports whether a fetch failed because the consumer's offset is out of range or the
 // log was truncated. The caller must then replace the consumer.
 //
 // Such an error fails the test, except for OFFSET_OUT_OF_RANGE in a cluster. An isolated former
 // leader correctly returns that error, because it lacks the records of the new leader. The consumers
 // do not reset their offsets, because they would then process records twice although the broker is
 // correct.
-func (r *historyRun) lostPosition(fetches kgo.Fetches) (lost bool) {
+func (r *recordedWorkload) hasLostPosition(fetches kgo.Fetches) (lost bool) {
 	fetches.EachError(func(topic string, p int32, err error) {
 		_, truncated := errors.AsType[*kgo.ErrDataLoss](err)
 		if !truncated && !errors.Is(err, kerr.OffsetOutOfRange) {
@@ -172,20 +172,20 @@ func (r *historyRun) lostPosition(fetches kgo.Fetches) (lost bool) {
 	return lost
 }
 
-func received(rec *kgo.Record) history.Record {
+func toHistoryRecord(rec *kgo.Record) history.Record {
 	return history.Record{Partition: partitionOf(rec.Topic, rec.Partition), Offset: rec.Offset, Value: string(rec.Value)}
 }
 
 // writeTransactions writes transactions of one to eight records until ctx ends. It aborts about one
 // transaction in five.
-func (r *historyRun) writeTransactions(ctx context.Context, n int) {
-	random, id := r.random(0, n), fmt.Sprint("writer-", n)
-	r.clients(ctx, func(cl *kgo.Client, process int) {
-		for r.pause(ctx) {
-			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Aborted}
-			err := r.transact(cl, &op, r.records(random, 1+random.IntN(8)), random.IntN(5) != 0)
-			op.End = r.now()
-			r.add(id, op)
+func (r *recordedWorkload) writeTransactions(ctx context.Context, n int) {
+	random, id := r.newRand(0, n), fmt.Sprint("writer-", n)
+	r.repeatWithNewClient(ctx, func(cl *kgo.Client, process int) {
+		for r.sleepBetweenOperations(ctx) {
+			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Aborted}
+			err := r.writeTransaction(cl, &op, r.newInputRecords(random, 1+random.IntN(8)), random.IntN(5) != 0)
+			op.End = r.elapsed()
+			r.recordOperation(id, op)
 			if err != nil {
 				return
 			}
@@ -193,15 +193,15 @@ func (r *historyRun) writeTransactions(ctx context.Context, n int) {
 	}, kgo.TransactionalID(id), kgo.TransactionTimeout(historyTransactionTimeout))
 }
 
-// transact writes one transaction and stores its result in op. It completes the transaction even if
+// writeTransaction writes one transaction and stores its result in op. It completes the transaction even if
 // the client's loop is stopped. After an error, the caller must replace the client.
-func (r *historyRun) transact(cl *kgo.Client, op *history.ClientOperation, records []*kgo.Record, commit bool) error {
+func (r *recordedWorkload) writeTransaction(cl *kgo.Client, op *history.ClientOperation, records []*kgo.Record, commit bool) error {
 	ctx := r.operations
 	if err := cl.BeginTransaction(); err != nil {
 		return err
 	}
 	results := cl.ProduceSync(ctx, records...)
-	op.Sends = sent(results)
+	op.Sends = producedToHistory(results)
 	if results.FirstErr() != nil || !commit {
 		return cl.EndTransaction(ctx, kgo.TryAbort)
 	}
@@ -213,46 +213,46 @@ func (r *historyRun) transact(cl *kgo.Client, op *history.ClientOperation, recor
 	return nil
 }
 
-// writePlain sends records without transactions. It does not wait for their acknowledgements,
+// writeWithoutTransactions sends records without transactions. It does not wait for their acknowledgements,
 // so that several batches are in flight when a broker fails.
-func (r *historyRun) writePlain(ctx context.Context) {
-	random := r.random(1, 0)
-	r.clients(ctx, func(cl *kgo.Client, process int) {
+func (r *recordedWorkload) writeWithoutTransactions(ctx context.Context) {
+	random := r.newRand(1, 0)
+	r.repeatWithNewClient(ctx, func(cl *kgo.Client, process int) {
 		var failed atomic.Bool
-		for r.pause(ctx) && !failed.Load() {
-			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Committed}
-			cl.Produce(r.operations, r.records(random, 1)[0], func(rec *kgo.Record, err error) {
-				op.Sends, op.End = sent(kgo.ProduceResults{{Record: rec, Err: err}}), r.now()
+		for r.sleepBetweenOperations(ctx) && !failed.Load() {
+			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Committed}
+			cl.Produce(r.operations, r.newInputRecords(random, 1)[0], func(rec *kgo.Record, err error) {
+				op.Sends, op.End = producedToHistory(kgo.ProduceResults{{Record: rec, Err: err}}), r.elapsed()
 				if err != nil {
 					op.Outcome = history.Unknown
 					failed.Store(true)
 				}
-				r.add("plain", op)
+				r.recordOperation("plain", op)
 			})
 		}
 		_ = cl.Flush(r.operations) // It fails only if the test has failed.
 	}, kgo.ProducerLinger(0))
 }
 
-// read polls all topics with read_committed until ctx ends. At random times it starts again with a
+// runConsumer polls all topics with read_committed until ctx ends. At random times it starts again with a
 // new client.
-func (r *historyRun) read(ctx context.Context, n int) {
-	random := r.random(2, n)
-	r.clients(ctx, func(cl *kgo.Client, process int) {
-		for r.pause(ctx) && random.IntN(300) != 0 {
-			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Committed}
+func (r *recordedWorkload) runConsumer(ctx context.Context, n int) {
+	random := r.newRand(2, n)
+	r.repeatWithNewClient(ctx, func(cl *kgo.Client, process int) {
+		for r.sleepBetweenOperations(ctx) && random.IntN(300) != 0 {
+			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Committed}
 			fetches := cl.PollFetches(ctx)
-			op.Polls, op.End = polled(fetches), r.now()
+			op.Polls, op.End = fetchesToHistory(fetches), r.elapsed()
 			r.history.AddOperation(op)
-			if r.lostPosition(fetches) {
+			if r.hasLostPosition(fetches) {
 				return
 			}
 		}
-	}, r.reading(r.readFrom, kgo.ReadCommitted())...)
+	}, r.consumerOptions(r.readFrom, kgo.ReadCommitted())...)
 }
 
 // topics returns the input topic, followed by the output topic of each group.
-func (r *historyRun) topics() []string {
+func (r *recordedWorkload) topics() []string {
 	topics := []string{historyIn}
 	for _, g := range r.groups {
 		topics = append(topics, g.out)
@@ -260,19 +260,19 @@ func (r *historyRun) topics() []string {
 	return topics
 }
 
-// reading returns the options that make a client consume all topics of the run.
-func (r *historyRun) reading(from kgo.Offset, level kgo.IsolationLevel) []kgo.Opt {
+// consumerOptions returns the options that make a client consume all topics of the run.
+func (r *recordedWorkload) consumerOptions(from kgo.Offset, level kgo.IsolationLevel) []kgo.Opt {
 	return []kgo.Opt{kgo.ConsumeTopics(r.topics()...), kgo.ConsumeStartOffset(from), kgo.FetchIsolationLevel(level)}
 }
 
-// process runs member n of group g until ctx ends. The member writes one output record for each input
+// runProcessor runs member n of group g until ctx ends. The member writes one output record for each input
 // record, in transactions that also commit the group's offsets. It aborts about one transaction in
 // ten. At random times it leaves the group and joins again.
-func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
-	random := r.random(3, n)
+func (r *recordedWorkload) runProcessor(ctx context.Context, g processorGroup, n int) {
+	random := r.newRand(3, n)
 	var moved atomic.Bool
 	move := func(context.Context, *kgo.Client, map[string][]int32) { moved.Store(true) }
-	opts := r.options(
+	opts := r.clientOptions(
 		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(historyTransactionTimeout),
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
@@ -286,32 +286,32 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 			return
 		}
 		keep := context.AfterFunc(r.operations, session.Close)
-		r.processAs(ctx, session, r.nextProcess(), g.out, random, &moved)
+		r.runProcessorSession(ctx, session, r.nextClientNumber(), g.out, random, &moved)
 		if keep() {
 			session.Close()
 		}
 	}
 }
 
-// processAs processes input records in one session, until an error occurs, ctx ends or the member
+// runProcessorSession processes input records in one session, until an error occurs, ctx ends or the member
 // randomly leaves. moved is true if the consumer's positions may have been reset since its previous
 // operation, by a rebalance or an abort.
-func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSession, process int, out string,
+func (r *recordedWorkload) runProcessorSession(ctx context.Context, session *kgo.GroupTransactSession, process int, out string,
 	random *rand.Rand, moved *atomic.Bool,
 ) {
-	for r.pause(ctx) && random.IntN(200) != 0 {
+	for r.sleepBetweenOperations(ctx) && random.IntN(200) != 0 {
 		fetches := session.PollRecords(ctx, 1+random.IntN(r.maxPoll))
-		if r.lostPosition(fetches) {
+		if r.hasLostPosition(fetches) {
 			return
 		}
 		if fetches.NumRecords() == 0 {
 			continue
 		}
-		op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Aborted}
-		op.Moved, op.Polls = moved.Swap(false), polled(fetches)
-		err := r.derive(session, &op, out, random.IntN(10) != 0)
-		op.End = r.now()
-		r.add(out, op)
+		op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Aborted}
+		op.Moved, op.Polls = moved.Swap(false), fetchesToHistory(fetches)
+		err := r.writeOutputRecords(session, &op, out, random.IntN(10) != 0)
+		op.End = r.elapsed()
+		r.recordOperation(out, op)
 		if err != nil {
 			return
 		}
@@ -321,9 +321,9 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 	}
 }
 
-// derive writes one record to the topic out for each record that op polled, in one transaction. It
+// writeOutputRecords writes one record to the topic out for each record that op polled, in one transaction. It
 // then commits or aborts the transaction and stores the result in op.
-func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.ClientOperation, out string, commit bool) error {
+func (r *recordedWorkload) writeOutputRecords(session *kgo.GroupTransactSession, op *history.ClientOperation, out string, commit bool) error {
 	ctx := r.operations
 	if err := session.Begin(); err != nil {
 		return err
@@ -336,7 +336,7 @@ func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Clien
 		})
 	}
 	results := session.ProduceSync(ctx, records...)
-	op.Sends = sent(results)
+	op.Sends = producedToHistory(results)
 	commit = commit && results.FirstErr() == nil
 	committed, err := session.End(ctx, kgo.TransactionEndTry(commit))
 	switch {
@@ -350,7 +350,7 @@ func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Clien
 
 // finalReader reads all topics from the beginning, to get their final contents.
 type finalReader struct {
-	*historyRun
+	*recordedWorkload
 	cl   *kgo.Client
 	adm  *kadm.Client
 	seen map[history.Partition][]history.Record
@@ -359,16 +359,16 @@ type finalReader struct {
 	withMarkers map[history.Partition][]history.Record
 }
 
-func (r *historyRun) finalReader(level kgo.IsolationLevel) *finalReader {
+func (r *recordedWorkload) newFinalReader(level kgo.IsolationLevel) *finalReader {
 	r.t.Helper()
 	// Keep the transaction markers, because a marker can be the last record of a partition.
-	cl, err := kgo.NewClient(r.options(append(r.reading(kgo.NewOffset().AtStart(), level), kgo.KeepControlRecords())...)...)
+	cl, err := kgo.NewClient(r.clientOptions(append(r.consumerOptions(kgo.NewOffset().AtStart(), level), kgo.KeepControlRecords())...)...)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(cl.Close)
 	return &finalReader{
-		historyRun: r, cl: cl, adm: kadm.NewClient(cl), withMarkers: make(map[history.Partition][]history.Record),
+		recordedWorkload: r, cl: cl, adm: kadm.NewClient(cl), withMarkers: make(map[history.Partition][]history.Record),
 		seen: make(map[history.Partition][]history.Record), next: make(map[history.Partition]int64),
 	}
 }
@@ -383,13 +383,13 @@ func (f *finalReader) readAll(done func() bool) {
 	for !f.atEnd(ctx) || !done() {
 		if ctx.Err() != nil {
 			f.t.Errorf("after two minutes without writers there are open transactions or records to process")
-			f.explain()
+			f.logDiagnostics()
 			return
 		}
 		poll, stop := context.WithTimeout(ctx, time.Second)
 		fetches := f.cl.PollFetches(poll)
 		stop()
-		fetches.EachRecord(f.take)
+		fetches.EachRecord(f.addRecord)
 		fetches.EachError(func(topic string, p int32, err error) {
 			if !errors.Is(err, context.DeadlineExceeded) { // A timeout only means that no record arrived.
 				f.t.Logf("the final reader, %s: %v", partitionOf(topic, p), err)
@@ -398,10 +398,10 @@ func (f *finalReader) readAll(done func() bool) {
 	}
 }
 
-func (f *finalReader) take(rec *kgo.Record) {
+func (f *finalReader) addRecord(rec *kgo.Record) {
 	p := partitionOf(rec.Topic, rec.Partition)
 	f.next[p] = rec.Offset + 1
-	record := received(rec)
+	record := toHistoryRecord(rec)
 	if rec.Attrs.IsControl() {
 		record.Value = ""
 	} else {
@@ -425,9 +425,9 @@ func (f *finalReader) atEnd(ctx context.Context) bool {
 	return behind == 0
 }
 
-// processed reports whether every group has written at least as many output records as there are
+// isAllInputProcessed reports whether every group has written at least as many output records as there are
 // input records.
-func (f *finalReader) processed() bool {
+func (f *finalReader) isAllInputProcessed() bool {
 	count := func(topic string) (n int) {
 		for _, p := range partitionsOf(topic) {
 			n += len(f.seen[p])
@@ -442,9 +442,9 @@ func (f *finalReader) processed() bool {
 	return true
 }
 
-// explain logs the groups, their offsets and the open transactions, to help find out why the clients
+// logDiagnostics logs the groups, their offsets and the open transactions, to help find out why the clients
 // make no progress.
-func (f *finalReader) explain() {
+func (f *finalReader) logDiagnostics() {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
 	for _, g := range f.groups {

@@ -15,22 +15,22 @@ import (
 
 const offsetsTopic = "__consumer_offsets"
 
-// observe repeatedly records the end offsets of the input partitions and the committed offsets of all
+// sampleOffsets repeatedly records the end offsets of the input partitions and the committed offsets of all
 // groups, until ctx ends. It ignores errors, because brokers are often down.
-func (r *historyRun) observe(ctx context.Context) {
-	r.clients(ctx, func(cl *kgo.Client, _ int) {
-		for r.pause(ctx) {
+func (r *recordedWorkload) sampleOffsets(ctx context.Context) {
+	r.repeatWithNewClient(ctx, func(cl *kgo.Client, _ int) {
+		for r.sleepBetweenOperations(ctx) {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-			r.observeEnds(ctx, kadm.NewClient(cl))
+			r.sampleEndOffsets(ctx, kadm.NewClient(cl))
 			for _, g := range r.groups {
-				r.observeCommits(ctx, cl, g.name)
+				r.sampleCommittedOffsets(ctx, cl, g.name)
 			}
 			cancel()
 		}
 	})
 }
 
-func (r *historyRun) observeEnds(ctx context.Context, adm *kadm.Client) {
+func (r *recordedWorkload) sampleEndOffsets(ctx context.Context, adm *kadm.Client) {
 	stable, err := adm.ListCommittedOffsets(ctx, historyIn) // Read first, so that it cannot exceed the high watermark.
 	if err != nil {
 		return
@@ -46,10 +46,10 @@ func (r *historyRun) observeEnds(ctx context.Context, adm *kadm.Client) {
 	})
 }
 
-// observeCommits records the committed offsets of a group together with the leader epoch of its
+// sampleCommittedOffsets records the committed offsets of a group together with the leader epoch of its
 // coordinator. The OffsetFetch response does not have that epoch. So the method reads the
 // coordinator's metadata before and after the request, and drops the sample if it changed.
-func (r *historyRun) observeCommits(ctx context.Context, cl *kgo.Client, group string) {
+func (r *recordedWorkload) sampleCommittedOffsets(ctx context.Context, cl *kgo.Client, group string) {
 	at, ok := coordinatorOf(ctx, cl, group)
 	if !ok {
 		return
@@ -80,12 +80,12 @@ func (r *historyRun) observeCommits(ctx context.Context, cl *kgo.Client, group s
 	}
 }
 
-// leadership is the leader of a partition and its leader epoch.
-type leadership struct{ node, epoch int32 }
+// leaderAndEpoch is the leader of a partition and its leader epoch.
+type leaderAndEpoch struct{ node, epoch int32 }
 
 // coordinatorOf asks a broker for the leader of a group's partition of __consumer_offsets.
-func coordinatorOf(ctx context.Context, broker kmsg.Requestor, group string) (leadership, bool) {
-	none := leadership{-1, -1}
+func coordinatorOf(ctx context.Context, broker kmsg.Requestor, group string) (leaderAndEpoch, bool) {
+	none := leaderAndEpoch{-1, -1}
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(offsetsTopic)}}
 	resp, err := req.RequestWith(ctx, broker)
@@ -99,7 +99,7 @@ func coordinatorOf(ctx context.Context, broker kmsg.Requestor, group string) (le
 	partitions := resp.Topics[0].Partitions
 	for _, p := range partitions {
 		if p.Partition == (max(hash, -hash)&math.MaxInt32)%int32(len(partitions)) {
-			return leadership{p.Leader, p.LeaderEpoch}, p.Leader >= 0
+			return leaderAndEpoch{p.Leader, p.LeaderEpoch}, p.Leader >= 0
 		}
 	}
 	return none, false

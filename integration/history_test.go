@@ -46,19 +46,19 @@ func TestHistory(t *testing.T) {
 	m := NewMoldauBroker(t, historySettings...)
 	m.Start(t)
 	t.Logf("-history.seed %d", *historySeed)
-	r := newHistoryRun(t, historyConfig{
+	r := newRecordedWorkload(t, workloadConfig{
 		addrs: []string{m.Addr()}, seed: *historySeed,
 		interval: 10 * time.Millisecond, maxPoll: 30, readFrom: kgo.NewOffset().AtStart(),
 		// If a restart loses the fact that a member left, the group waits until that member's session
 		// expires. The timeout is short, so that this happens before the next restart.
 		session: 2 * time.Second,
 	})
-	r.during(func() { t.Logf("%d restarts", restartAgainAndAgain(t, m)) })
-	t.Logf("%+v", r.check())
+	r.runClientsDuring(func() { t.Logf("%d restarts", restartRepeatedly(t, m)) })
+	t.Logf("%+v", r.checkHistory())
 }
 
-// historyConfig configures the clients of a historyRun.
-type historyConfig struct {
+// workloadConfig configures the clients of a recordedWorkload.
+type workloadConfig struct {
 	addrs    []string // All brokers. Each gets a replica of every partition.
 	seed     uint64
 	interval time.Duration // The pause between two operations of one client.
@@ -68,14 +68,14 @@ type historyConfig struct {
 	common   []kgo.Opt     // More options for all clients.
 }
 
-// newHistoryRun creates the topics and returns a run whose clients are not started yet.
-func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
+// newRecordedWorkload creates the topics and returns a run whose clients are not started yet.
+func newRecordedWorkload(t *testing.T, cfg workloadConfig) *recordedWorkload {
 	t.Helper()
-	r := &historyRun{historyConfig: cfg, t: t, began: time.Now(), groups: []historyGroup{
+	r := &recordedWorkload{workloadConfig: cfg, t: t, began: time.Now(), groups: []processorGroup{
 		{name: "classic", out: "classic-out"},
 		{name: "consumer", out: "consumer-out", options: []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer())}},
 	}}
-	created, err := admin(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
+	created, err := newAdminClient(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
 		map[string]*string{"segment.bytes": new("1048576")}, r.topics()...)
 	if err := errors.Join(err, created.Error()); err != nil {
 		t.Fatal(err)
@@ -88,9 +88,9 @@ func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
 	return r
 }
 
-// during runs the clients until the function faults returns. Then it waits until the groups have
+// runClientsDuring runs the clients until the function faults returns. Then it waits until the groups have
 // processed all records, and adds the final contents of the topics to the history.
-func (r *historyRun) during(faults func()) {
+func (r *recordedWorkload) runClientsDuring(faults func()) {
 	var abandon context.CancelFunc
 	r.operations, abandon = context.WithCancel(r.t.Context())
 	writing, stopWriting := context.WithCancel(r.operations)
@@ -99,14 +99,14 @@ func (r *historyRun) during(faults func()) {
 	for n := range 3 {
 		writers.Go(func() { r.writeTransactions(writing, n) })
 	}
-	writers.Go(func() { r.writePlain(writing) })
-	writers.Go(func() { r.observe(writing) })
+	writers.Go(func() { r.writeWithoutTransactions(writing) })
+	writers.Go(func() { r.sampleOffsets(writing) })
 	for n := range 2 {
-		writers.Go(func() { r.read(writing, n) })
+		writers.Go(func() { r.runConsumer(writing, n) })
 	}
 	for _, g := range r.groups {
 		for n := range 2 {
-			processors.Go(func() { r.process(processing, g, n) })
+			processors.Go(func() { r.runProcessor(processing, g, n) })
 		}
 	}
 	defer processors.Wait()
@@ -118,29 +118,29 @@ func (r *historyRun) during(faults func()) {
 	faults()
 	stopWriting()
 	writers.Wait()
-	final := r.finalReader(kgo.ReadCommitted())
-	final.readAll(final.processed)
+	final := r.newFinalReader(kgo.ReadCommitted())
+	final.readAll(final.isAllInputProcessed)
 	stopProcessing()
 	processors.Wait()
 	final.readAll(func() bool { return true })
-	logs := r.finalReader(kgo.ReadUncommitted())
+	logs := r.newFinalReader(kgo.ReadUncommitted())
 	logs.readAll(func() bool { return true })
 	r.history.Final, r.history.Logs = final.seen, logs.withMarkers
 }
 
-// historyCounts counts the operations, records and anomalies of a historyRun.
-type historyCounts struct {
+// workloadCounts counts the operations, records and anomalies of a recordedWorkload.
+type workloadCounts struct {
 	committed, aborted, unknown int // Transactions and plain sends.
 	acknowledged, polled        int // Records.
 	marks, commits              int // Samples of watermarks and of committed offsets.
 	anomalies                   int
 }
 
-// check fails the test if the recorded operations show an anomaly, or if an expected kind of
+// checkHistory fails the test if the recorded operations show an anomaly, or if an expected kind of
 // operation never happened.
-func (r *historyRun) check() historyCounts {
+func (r *recordedWorkload) checkHistory() workloadCounts {
 	t := r.t
-	counts := historyCounts{marks: len(r.history.Marks), commits: len(r.history.Commits)}
+	counts := workloadCounts{marks: len(r.history.Marks), commits: len(r.history.Commits)}
 	for _, op := range r.history.Ops {
 		counts.polled += len(op.Polls)
 		switch {
@@ -188,9 +188,9 @@ func partitionOf(topic string, p int32) history.Partition {
 	return history.Partition(fmt.Sprintf("%s-%d", topic, p))
 }
 
-// restartAgainAndAgain kills or stops the broker every few seconds and starts it again, for the
+// restartRepeatedly kills or stops the broker every few seconds and starts it again, for the
 // duration that -history sets. It returns the number of restarts.
-func restartAgainAndAgain(t *testing.T, m *MoldauBroker) (restarts int) {
+func restartRepeatedly(t *testing.T, m *MoldauBroker) (restarts int) {
 	random := rand.New(rand.NewPCG(*historySeed, 0))
 	end := time.After(*historyTime)
 	for {
@@ -209,8 +209,8 @@ func restartAgainAndAgain(t *testing.T, m *MoldauBroker) (restarts int) {
 	}
 }
 
-// historyGroup is a group that copies the records of one topic to another.
-type historyGroup struct {
+// processorGroup is a group that copies the records of one topic to another.
+type processorGroup struct {
 	name, out string
 	options   []kgo.Opt
 }

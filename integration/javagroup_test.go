@@ -30,8 +30,8 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
 	b.Start(t)
-	adm := admin(t, b.Addr())
-	g := &patternGroup{t: t, addr: b.Addr(), taken: map[taken]int{}, want: map[string][]string{}}
+	adm := newAdminClient(t, b.Addr())
+	g := &regexConsumerGroup{t: t, addr: b.Addr(), taken: map[consumedRecord]int{}, want: map[string][]string{}}
 	for _, topic := range []string{"orders-eu", "orders-us", "orders-eur", "orders-e1", "old-orders-eu"} {
 		createTopic(t, adm, topic, memberPartitions)
 	}
@@ -39,34 +39,34 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 		g.produce(topic, 30)
 		delete(g.want, topic) // The topic does not match the pattern.
 	}
-	members := []*member{g.join(), g.join(), g.join()}
-	g.waitUntil("each member to own two partitions", func() bool { return owns(members) == "2 2 2" })
+	members := []*javaGroupMember{g.startMember(), g.startMember(), g.startMember()}
+	g.waitUntil("each member to own two partitions", func() bool { return ownedPartitionCounts(members) == "2 2 2" })
 
 	g.produce("orders-eu", 1500)
 	g.produce("orders-us", 1500)
-	g.waitUntil("a third to be taken", func() bool { return g.count() >= 1000 })
+	g.waitUntil("a third to be taken", func() bool { return g.consumedCount() >= 1000 })
 	b.Kill(t)
 	b.Start(t)
 	createTopic(t, adm, "orders-as", memberPartitions)
 	g.produce("orders-as", 900)
-	g.waitUntil("each member to own three partitions", func() bool { return owns(members) == "3 3 3" })
-	g.waitUntil("all to be taken", func() bool { return g.count() >= 3900 })
+	g.waitUntil("each member to own three partitions", func() bool { return ownedPartitionCounts(members) == "3 3 3" })
+	g.waitUntil("all to be taken", func() bool { return g.consumedCount() >= 3900 })
 
 	members[1].program.closeStdinAndWait(t)
 	members = append(members[:1], members[2])
-	g.waitUntil("the rest of the members to own all", func() bool { s := owns(members); return s == "4 5" || s == "5 4" })
+	g.waitUntil("the rest of the members to own all", func() bool { s := ownedPartitionCounts(members); return s == "4 5" || s == "5 4" })
 	g.produce("orders-eu", 1500)
-	members = append(members, g.join())
-	g.waitUntil("some more to be taken", func() bool { return g.count() >= 4000 })
+	members = append(members, g.startMember())
+	g.waitUntil("some more to be taken", func() bool { return g.consumedCount() >= 4000 })
 	b.Kill(t)
 	b.Start(t)
 	g.produce("orders-us", 600)
-	g.waitUntil("the newcomer to own its share", func() bool { return owns(members) == "3 3 3" })
-	g.waitUntil("the rest to be taken", func() bool { return g.count() >= 6000 })
+	g.waitUntil("the newcomer to own its share", func() bool { return ownedPartitionCounts(members) == "3 3 3" })
+	g.waitUntil("the rest to be taken", func() bool { return g.consumedCount() >= 6000 })
 	for _, m := range members {
 		m.program.closeStdinAndWait(t)
 	}
-	g.check(adm)
+	g.checkConsumedOnce(adm)
 }
 
 // TestJavaPatternRefused checks that the broker rejects a regular expression that is valid in Java
@@ -75,36 +75,36 @@ func TestJavaPatternRefused(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
 	b.Start(t)
-	g := &patternGroup{t: t, addr: b.Addr()}
-	m := g.joinBy(`orders-(?!eu)[a-z]+`)
+	g := &regexConsumerGroup{t: t, addr: b.Addr()}
+	m := g.startMemberWithPattern(`orders-(?!eu)[a-z]+`)
 	m.program.wait(t, programEndsIn)
-	if !m.refused() {
+	if !m.wasRejected() {
 		t.Errorf("the member was not told that its expression is none; it wrote\n%s", m.program.stderr.String())
 	}
 }
 
-// taken is a record that a group member has consumed.
-type taken struct {
+// consumedRecord is a record that a group member has consumed.
+type consumedRecord struct {
 	topic     string
 	partition int32
 	offset    int64
 	value     string
 }
 
-// patternGroup is a consumer group with a regex subscription. It tracks the records that the group
+// regexConsumerGroup is a consumer group with a regex subscription. It tracks the records that the group
 // should consume and those that it has consumed.
-type patternGroup struct {
+type regexConsumerGroup struct {
 	t    *testing.T
 	addr string
 	want map[string][]string // By topic, the values in the order produced.
 
 	mu    sync.Mutex
-	taken map[taken]int // How often each record was consumed.
+	taken map[consumedRecord]int // How often each record was consumed.
 	bad   []string
 }
 
-// member is a Java process that is a member of the consumer group.
-type member struct {
+// javaGroupMember is a Java process that is a member of the consumer group.
+type javaGroupMember struct {
 	program *javaProcess
 	mu      struct {
 		sync.Mutex
@@ -113,17 +113,19 @@ type member struct {
 	}
 }
 
-func (g *patternGroup) join() *member { return g.joinBy(memberPattern) }
+func (g *regexConsumerGroup) startMember() *javaGroupMember {
+	return g.startMemberWithPattern(memberPattern)
+}
 
-func (g *patternGroup) joinBy(pattern string) *member {
+func (g *regexConsumerGroup) startMemberWithPattern(pattern string) *javaGroupMember {
 	g.t.Helper()
-	m := &member{}
-	m.program = startJavaProcess(g.t, func(line string) { g.line(m, line) }, "Member", g.addr, memberGroup, pattern)
+	m := &javaGroupMember{}
+	m.program = startJavaProcess(g.t, func(line string) { g.handleOutputLine(m, line) }, "Member", g.addr, memberGroup, pattern)
 	return m
 }
 
-// line parses one line of a member's output and records what it reports.
-func (g *patternGroup) line(m *member, line string) {
+// handleOutputLine parses one line of a member's output and records what it reports.
+func (g *regexConsumerGroup) handleOutputLine(m *javaGroupMember, line string) {
 	what, rest, _ := strings.Cut(line, "\t")
 	switch what {
 	case "owns", "refused":
@@ -134,7 +136,7 @@ func (g *patternGroup) line(m *member, line string) {
 	case "record":
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		var r taken
+		var r consumedRecord
 		if _, err := fmt.Sscan(rest, &r.topic, &r.partition, &r.offset, &r.value); err != nil {
 			g.bad = append(g.bad, line)
 			return
@@ -147,14 +149,14 @@ func (g *patternGroup) line(m *member, line string) {
 	}
 }
 
-func (m *member) refused() bool {
+func (m *javaGroupMember) wasRejected() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.refused
 }
 
-// owns returns the number of partitions that each member owns, for example "2 2 2".
-func owns(members []*member) string {
+// ownedPartitionCounts returns the number of partitions that each member owns, for example "2 2 2".
+func ownedPartitionCounts(members []*javaGroupMember) string {
 	var all []string
 	for _, m := range members {
 		m.mu.Lock()
@@ -164,24 +166,24 @@ func owns(members []*member) string {
 	return strings.Join(all, " ")
 }
 
-// count returns the number of distinct records that the members have consumed.
-func (g *patternGroup) count() int {
+// consumedCount returns the number of distinct records that the members have consumed.
+func (g *regexConsumerGroup) consumedCount() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.taken)
 }
 
-func (g *patternGroup) waitUntil(what string, ok func() bool) {
+func (g *regexConsumerGroup) waitUntil(what string, ok func() bool) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(g.t.Context(), 4*time.Minute)
 	defer cancel()
 	if err := waitUntil(ctx, what, ok); err != nil {
-		g.t.Fatalf("%v; %d records are taken", err, g.count())
+		g.t.Fatalf("%v; %d records are taken", err, g.consumedCount())
 	}
 }
 
 // produce writes n records to a topic, round-robin over its partitions.
-func (g *patternGroup) produce(topic string, n int) {
+func (g *regexConsumerGroup) produce(topic string, n int) {
 	g.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(g.addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -200,9 +202,9 @@ func (g *patternGroup) produce(topic string, n int) {
 	}
 }
 
-// check checks that the group consumed every produced record exactly once, and that its committed
+// checkConsumedOnce checks that the group consumed every produced record exactly once, and that its committed
 // offsets equal the end offsets.
-func (g *patternGroup) check(adm *kadm.Client) {
+func (g *regexConsumerGroup) checkConsumedOnce(adm *kadm.Client) {
 	g.t.Helper()
 	for _, line := range g.bad {
 		g.t.Errorf("a member wrote %q", line)
@@ -217,7 +219,7 @@ func (g *patternGroup) check(adm *kadm.Client) {
 		for i, value := range values {
 			total++
 			p := i % memberPartitions
-			r := taken{topic, int32(p), ends[p], value}
+			r := consumedRecord{topic, int32(p), ends[p], value}
 			ends[p]++
 			if n := g.taken[r]; n != 1 {
 				g.t.Errorf("%s was taken %d times from partition %d, offset %d", value, n, p, r.offset)

@@ -25,9 +25,9 @@ func TestShareTools(t *testing.T) {
 	skipWithoutJavaShareFlag(t)
 	const file = "testdata/share.session"
 	java := newJavaTools(t)
-	want := playSessions(t, NewApacheBroker(t), []string{file}, java.run)[file]
-	got := playSessions(t, NewMoldauBroker(t), []string{file}, java.run)[file]
-	for i, line := range sessionLines(t, file) {
+	want := runSessionFiles(t, NewApacheBroker(t), []string{file}, java.run)[file]
+	got := runSessionFiles(t, NewMoldauBroker(t), []string{file}, java.run)[file]
+	for i, line := range readSessionFile(t, file) {
 		if !strings.Contains(want[i], "\nexit 0\n") || got[i] != want[i] {
 			t.Errorf("%s\nApache:\n%s\nMoldau:\n%s", line.text, want[i], got[i])
 		}
@@ -51,7 +51,7 @@ func TestShareConsumerOfJava(t *testing.T) {
 	for mode := range outputs {
 		configureShareGroup(t, client, mode, 30*time.Second, 3)
 	}
-	createTopic(t, admin(t, b.Addr()), queueTopic, 1)
+	createTopic(t, newAdminClient(t, b.Addr()), queueTopic, 1)
 	for mode, output := range outputs {
 		defer startJavaProcess(t, func(line string) { output <- line }, "ShareWorker", b.Addr(), queueTopic, mode, mode).closeStdinAndWait(t)
 	}

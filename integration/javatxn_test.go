@@ -26,10 +26,10 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
 	b.Start(t)
-	createTopic(t, admin(t, b.Addr()), txnTopic, writerPartitions)
+	createTopic(t, newAdminClient(t, b.Addr()), txnTopic, writerPartitions)
 
 	var read valuesByPartition
-	reader := startJavaProcess(t, read.add, "Reader", b.Addr(), txnTopic, "read_committed")
+	reader := startJavaProcess(t, read.addLine, "Reader", b.Addr(), txnTopic, "read_committed")
 	var done atomic.Int64
 	var all []*javaProcess
 	for w := range writers {
@@ -55,7 +55,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	reader.closeStdinAndWait(t)
 	for p := range int32(writerPartitions) {
 		for w := range writers {
-			compareLists(t, fmt.Sprintf("partition %d of %s", p, writerID(w)), read.of(p, writerID(w)+"/"), committedValues(w, p))
+			compareLists(t, fmt.Sprintf("partition %d of %s", p, writerID(w)), read.valuesWithPrefix(p, writerID(w)+"/"), committedValues(w, p))
 		}
 	}
 	if got, want := read.len(), writers*writerTransactions*4/5*writerRecords; got != want {
@@ -65,7 +65,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	// A read_uncommitted consumer must get the aborted records. Otherwise the checks above would not
 	// prove that the broker filters them.
 	var uncommitted valuesByPartition
-	startJavaProcess(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeStdinAndWait(t)
+	startJavaProcess(t, uncommitted.addLine, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeStdinAndWait(t)
 	if got, least := uncommitted.len(), writers*writerTransactions*writerRecords; got < least {
 		t.Errorf("%d records with the aborted ones, want at least %d", got, least)
 	}
@@ -115,9 +115,9 @@ type record struct {
 	key, value string
 }
 
-// add parses one output line of the Java program Reader. It stores the line as a bad line if the line
+// addLine parses one output line of the Java program Reader. It stores the line as a bad line if the line
 // is malformed, or if its offset is not above the previous offset of the partition.
-func (v *valuesByPartition) add(line string) {
+func (v *valuesByPartition) addLine(line string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	fields := strings.SplitN(line, "\t", 4)
@@ -146,8 +146,8 @@ func (v *valuesByPartition) len() int {
 	return v.mu.count + len(v.mu.bad)
 }
 
-// of returns the values in a partition that begin with prefix, in offset order.
-func (v *valuesByPartition) of(partition int32, prefix string) (values []string) {
+// valuesWithPrefix returns the values in a partition that begin with prefix, in offset order.
+func (v *valuesByPartition) valuesWithPrefix(partition int32, prefix string) (values []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, r := range v.mu.values[partition] {

@@ -39,7 +39,7 @@ func TestKafkaTools(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no sessions: %v", err)
 	}
-	ours := toolLinks(t)
+	ours := createToolSymlinks(t)
 	brokers := map[string]func(t *testing.T) Broker{
 		"moldau": func(t *testing.T) Broker {
 			return NewMoldauBroker(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "offsets.topic.num.partitions=4",
@@ -49,13 +49,13 @@ func TestKafkaTools(t *testing.T) {
 	}
 	for _, kind := range []string{"moldau", "apache"} {
 		t.Run(kind, func(t *testing.T) {
-			apaches := playSessions(t, brokers[kind](t), files, java.run)
-			own := playSessions(t, brokers[kind](t), files, func(t *testing.T, c call) (string, string, int) { return runOurs(t, ours, c) })
+			apaches := runSessionFiles(t, brokers[kind](t), files, java.run)
+			own := runSessionFiles(t, brokers[kind](t), files, func(t *testing.T, c toolInvocation) (string, string, int) { return runMoldauTool(t, ours, c) })
 			for _, file := range files {
 				t.Run(strings.TrimSuffix(filepath.Base(file), ".session"), func(t *testing.T) {
-					for i, line := range sessionLines(t, file) {
+					for i, line := range readSessionFile(t, file) {
 						if apaches[file][i] != own[file][i] {
-							t.Errorf("%s\n%s", line.text, differing(apaches[file][i], own[file][i]))
+							t.Errorf("%s\n%s", line.text, diffLines(apaches[file][i], own[file][i]))
 						}
 					}
 				})
@@ -64,28 +64,28 @@ func TestKafkaTools(t *testing.T) {
 	}
 }
 
-// playSessions starts b, runs the commands of the session files in order, and stops b. It returns the
+// runSessionFiles starts b, runs the commands of the session files in order, and stops b. It returns the
 // normalized result of each command, by file.
-func playSessions(t *testing.T, b Broker, files []string, run func(*testing.T, call) (stdout, stderr string, code int)) map[string][]string {
+func runSessionFiles(t *testing.T, b Broker, files []string, run func(*testing.T, toolInvocation) (stdout, stderr string, code int)) map[string][]string {
 	t.Helper()
 	b.Start(t)
 	outcomes := map[string][]string{}
 	for _, file := range files {
-		dir := sessionDir(t)
-		for _, line := range sessionLines(t, file) {
+		dir := createSessionDir(t)
+		for _, line := range readSessionFile(t, file) {
 			c := line.parse(b.Addr(), dir)
 			stdout, stderr, code := run(t, c)
-			outcomes[file] = append(outcomes[file], line.outcome(c, b.Addr(), stdout, stderr, code))
-			line.settle(t, b)
+			outcomes[file] = append(outcomes[file], line.formatResult(c, b.Addr(), stdout, stderr, code))
+			line.awaitEffect(t, b)
 		}
 	}
 	b.Stop(t)
 	return outcomes
 }
 
-// toolLinks returns a new directory with one symbolic link to the moldau binary for each Kafka tool
+// createToolSymlinks returns a new directory with one symbolic link to the moldau binary for each Kafka tool
 // name.
-func toolLinks(t *testing.T) string {
+func createToolSymlinks(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	bin := brokerBinaryPath(t)
@@ -106,8 +106,8 @@ func toolLinks(t *testing.T) string {
 	return dir
 }
 
-// toolLine is one command line of a session file.
-type toolLine struct {
+// toolCommandLine is one command line of a session file.
+type toolCommandLine struct {
 	text string
 	// These fields come from annotations after " ## " at the end of the line. "any order" ignores the
 	// order of the output lines; it is for tools that print in hash map order. "own stderr" ignores
@@ -123,20 +123,20 @@ type toolLine struct {
 	set []string
 }
 
-func sessionLines(t *testing.T, file string) []toolLine {
+func readSessionFile(t *testing.T, file string) []toolCommandLine {
 	t.Helper()
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var lines []toolLine
+	var lines []toolCommandLine
 	for text := range strings.Lines(string(content)) {
 		text = strings.TrimSpace(text)
 		if text == "" || strings.HasPrefix(text, "#") {
 			continue
 		}
 		text, marks, _ := strings.Cut(text, " ## ")
-		line := toolLine{text: text, anyOrder: strings.Contains(marks, "any order"), ownStderr: strings.Contains(marks, "own stderr")}
+		line := toolCommandLine{text: text, anyOrder: strings.Contains(marks, "any order"), ownStderr: strings.Contains(marks, "own stderr")}
 		_, line.gone, _ = strings.Cut(marks, "gone ")
 		if _, set, ok := strings.Cut(marks, "set "); ok {
 			line.set = strings.Fields(set)
@@ -146,9 +146,9 @@ func sessionLines(t *testing.T, file string) []toolLine {
 	return lines
 }
 
-// sessionDir creates the directory that session files refer to as $DIR, with the input files that
+// createSessionDir creates the directory that session files refer to as $DIR, with the input files that
 // they need.
-func sessionDir(t *testing.T) string {
+func createSessionDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	node := "process.roles=broker,controller\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
@@ -169,8 +169,8 @@ func sessionDir(t *testing.T) string {
 	return dir
 }
 
-// call is one invocation of a tool, with its arguments, standard input and working directory.
-type call struct {
+// toolInvocation is one invocation of a tool, with its arguments, standard input and working directory.
+type toolInvocation struct {
 	tool  string // Without .sh.
 	args  []string
 	stdin string
@@ -180,8 +180,8 @@ type call struct {
 // parse splits the command line as a simple shell would. Text in single quotes stays one word.
 // Variables are expanded; $B is the broker's address. A printf command before a pipe becomes standard
 // input, with its escapes expanded.
-func (l toolLine) parse(addr, dir string) call {
-	c := call{dir: dir}
+func (l toolCommandLine) parse(addr, dir string) toolInvocation {
+	c := toolInvocation{dir: dir}
 	text := l.text
 	if input, rest, ok := strings.Cut(text, " | "); ok {
 		quoted := strings.Trim(strings.TrimPrefix(input, "printf "), "'")
@@ -203,10 +203,10 @@ func (l toolLine) parse(addr, dir string) call {
 	return c
 }
 
-// outcome returns the text that the test compares for a command: the normalized standard output, the
+// formatResult returns the text that the test compares for a command: the normalized standard output, the
 // exit code and the first line of standard error.
-func (l toolLine) outcome(c call, addr, stdout, stderr string, code int) string {
-	clean := func(s string) string { return normalizeTool(s, addr, c.dir) }
+func (l toolCommandLine) formatResult(c toolInvocation, addr, stdout, stderr string, code int) string {
+	clean := func(s string) string { return normalizeToolOutput(s, addr, c.dir) }
 	out := strings.Split(clean(stdout), "\n")
 	if l.anyOrder {
 		slices.Sort(out)
@@ -218,19 +218,19 @@ func (l toolLine) outcome(c call, addr, stdout, stderr string, code int) string 
 	return fmt.Sprintf("%s\nexit %d\nstderr %s", strings.Join(out, "\n"), code, first)
 }
 
-// settle waits until the broker shows the topic deletion or config change that the line's annotation
+// awaitEffect waits until the broker shows the topic deletion or config change that the line's annotation
 // names. It returns at once if there is no such annotation.
-func (l toolLine) settle(t *testing.T, b Broker) {
+func (l toolCommandLine) awaitEffect(t *testing.T, b Broker) {
 	t.Helper()
 	if l.gone == "" && l.set == nil {
 		return
 	}
-	adm := admin(t, b.Addr())
+	adm := newAdminClient(t, b.Addr())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := waitUntil(ctx, "the effect of "+l.text, func() bool {
 		if l.set != nil {
-			return isSet(ctx, adm, l.set[0], l.set[1], l.set[2], l.set[3])
+			return hasConfigValue(ctx, adm, l.set[0], l.set[1], l.set[2], l.set[3])
 		}
 		topics, err := adm.ListTopics(ctx)
 		return err == nil && !topics.Has(l.gone)
@@ -239,9 +239,9 @@ func (l toolLine) settle(t *testing.T, b Broker) {
 	}
 }
 
-// isSet reports whether the dynamic config key of a topic or broker has the given value. The name "-"
+// hasConfigValue reports whether the dynamic config key of a topic or broker has the given value. The name "-"
 // means the default for all brokers, and the value "-" means not set.
-func isSet(ctx context.Context, adm *kadm.Client, kind, name, key, value string) bool {
+func hasConfigValue(ctx context.Context, adm *kadm.Client, kind, name, key, value string) bool {
 	var found kadm.ResourceConfigs
 	var err error
 	source := kmsg.ConfigSourceDynamicTopicConfig
@@ -271,8 +271,8 @@ func isSet(ctx context.Context, adm *kadm.Client, kind, name, key, value string)
 	return now == value
 }
 
-// runOurs runs Moldau's version of a tool, through its symbolic link in the directory bin.
-func runOurs(t *testing.T, bin string, c call) (stdout, stderr string, code int) {
+// runMoldauTool runs Moldau's version of a tool, through its symbolic link in the directory bin.
+func runMoldauTool(t *testing.T, bin string, c toolInvocation) (stdout, stderr string, code int) {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(bin, c.tool+".sh"), c.args...)
 	cmd.Dir, cmd.Stdin = c.dir, strings.NewReader(c.stdin)
@@ -338,7 +338,7 @@ func newJavaTools(t *testing.T) *javaTools {
 	return j
 }
 
-func (j *javaTools) run(t *testing.T, c call) (stdout, stderr string, code int) {
+func (j *javaTools) run(t *testing.T, c toolInvocation) (stdout, stderr string, code int) {
 	t.Helper()
 	class, ok := j.classes[c.tool]
 	if !ok {
@@ -387,9 +387,9 @@ var (
 	toolID       = regexp.MustCompile(`\b[A-Za-z0-9_-]{22}\b`)
 )
 
-// normalizeTool replaces the parts of a tool's output that vary between runs, such as times, ports
+// normalizeToolOutput replaces the parts of a tool's output that vary between runs, such as times, ports
 // and ids.
-func normalizeTool(s, addr, dir string) string {
+func normalizeToolOutput(s, addr, dir string) string {
 	s = toolAdvice.ReplaceAllString(s, "")
 	s = toolQuorum.ReplaceAllString(s, "${1}N")
 	s = toolController.ReplaceAllString(s, "CONTROLLER://HOST:PORT")
@@ -414,8 +414,8 @@ func normalizeTool(s, addr, dir string) string {
 	return out.String() + s[last:]
 }
 
-// differing formats the lines in which Apache Kafka's output a and Moldau's output b differ.
-func differing(a, b string) string {
+// diffLines formats the lines in which Apache Kafka's output a and Moldau's output b differ.
+func diffLines(a, b string) string {
 	var out strings.Builder
 	x, y := strings.Split(a, "\n"), strings.Split(b, "\n")
 	for i := range max(len(x), len(y)) {

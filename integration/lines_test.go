@@ -20,7 +20,7 @@ import (
 func TestLines(t *testing.T) {
 	b := newBroker(t)
 	b.Start(t)
-	adm := admin(t, b.Addr())
+	adm := newAdminClient(t, b.Addr())
 
 	for _, partitions := range []int32{1, 12} {
 		for _, p := range producers {
@@ -48,8 +48,8 @@ func TestLines(t *testing.T) {
 	t.Run("dump-log after stop", func(t *testing.T) { verifyWithDumpLogTool(t, b.Dir()) })
 }
 
-// patience returns the time limit for one client to produce or consume the whole text.
-func patience() time.Duration { return 3*time.Minute + time.Duration(*lines)*100*time.Microsecond }
+// clientTimeout returns the time limit for one client to produce or consume the whole text.
+func clientTimeout() time.Duration { return 3*time.Minute + time.Duration(*lines)*100*time.Microsecond }
 
 // produceAcrossKill writes the test text with the producer p. It kills the broker when a third of the
 // text is stored and the second third is being sent. The producer gets the last third after the
@@ -58,7 +58,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClien
 	t.Helper()
 	run := p.start(t, b.Addr(), topic)
 	createTopic(t, adm, topic, partitions)
-	ctx, cancel := context.WithTimeout(t.Context(), patience())
+	ctx, cancel := context.WithTimeout(t.Context(), clientTimeout())
 	defer cancel()
 
 	back := make(chan struct{})
@@ -74,7 +74,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClien
 			return true
 		default:
 		}
-		n, err := records(ctx, adm, topic)
+		n, err := topicRecordCount(ctx, adm, topic)
 		return err == nil && n >= int64(*lines)/3
 	})
 	b.Kill(t)
@@ -86,7 +86,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClien
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	n, err := records(ctx, adm, topic)
+	n, err := topicRecordCount(ctx, adm, topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClien
 func consumeAll(t *testing.T, b Broker, c consumerClient, topic string, ordered, kill bool) {
 	t.Helper()
 	run := c.start(t, b.Addr(), topic)
-	ctx, cancel := context.WithTimeout(t.Context(), patience())
+	ctx, cancel := context.WithTimeout(t.Context(), clientTimeout())
 	defer cancel()
 
 	into := newRecordDeliveryChecker(*lines, ordered)

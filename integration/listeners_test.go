@@ -18,7 +18,7 @@ import (
 // file has two listeners that each advertise their own address, a node id, a rack, topic defaults,
 // and keys that Moldau does not use.
 func TestServerProperties(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	inside, outside, ops := findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)
 	_, outsidePort, err := net.SplitHostPort(outside)
 	if err != nil {
@@ -49,7 +49,7 @@ no.such.key=1
 	b.startWithArgs(t, "--config", file)
 
 	for _, l := range []struct{ dial, want string }{{inside, inside}, {outside, "localhost:" + outsidePort}} {
-		meta, err := admin(t, l.dial).BrokerMetadata(t.Context())
+		meta, err := newAdminClient(t, l.dial).BrokerMetadata(t.Context())
 		if err != nil {
 			t.Fatalf("by %s: %v", l.dial, err)
 		}
@@ -61,7 +61,7 @@ no.such.key=1
 			t.Errorf("by %s: node %d at %s, rack %v; want 3 at %s, rack-a", l.dial, got.NodeID, addr, got.Rack, l.want)
 		}
 	}
-	adm := admin(t, outside)
+	adm := newAdminClient(t, outside)
 	if _, err := adm.CreateTopic(t.Context(), -1, -1, nil, "by-default"); err != nil {
 		t.Fatal(err)
 	}
@@ -69,16 +69,16 @@ no.such.key=1
 	if err != nil || len(topics["by-default"].Partitions) != 5 {
 		t.Errorf("%d partitions by default (%v), want 5", len(topics["by-default"].Partitions), err)
 	}
-	notCreated(t, outside, adm)
-	adminListener(t, ops)
+	checkNoAutoCreation(t, outside, adm)
+	checkAdminEndpoints(t, ops)
 	if !strings.Contains(b.LogOutput(), "no.such.key") {
 		t.Errorf("an unknown key was not warned about:\n%s", b.LogOutput())
 	}
 }
 
-// notCreated checks that producing to an unknown topic fails and does not create the topic. The
+// checkNoAutoCreation checks that producing to an unknown topic fails and does not create the topic. The
 // broker must have auto.create.topics.enable=false.
-func notCreated(t *testing.T, addr string, adm *kadm.Client) {
+func checkNoAutoCreation(t *testing.T, addr string, adm *kadm.Client) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1))
 	if err != nil {
@@ -93,9 +93,9 @@ func notCreated(t *testing.T, addr string, adm *kadm.Client) {
 	}
 }
 
-// adminListener checks that the admin listener at addr serves the health, metrics and pprof
+// checkAdminEndpoints checks that the admin listener at addr serves the health, metrics and pprof
 // endpoints.
-func adminListener(t *testing.T, addr string) {
+func checkAdminEndpoints(t *testing.T, addr string) {
 	t.Helper()
 	for path, want := range map[string]string{
 		"/livez":                 "",

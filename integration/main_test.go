@@ -39,8 +39,8 @@ func newBroker(t *testing.T) Broker {
 	}
 }
 
-// admin returns an admin client that is closed when the test ends.
-func admin(t *testing.T, addr string, opts ...kgo.Opt) *kadm.Client {
+// newAdminClient returns an admin client that is closed when the test ends.
+func newAdminClient(t *testing.T, addr string, opts ...kgo.Opt) *kadm.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append(slices.Clip(opts), kgo.SeedBrokers(addr))...)
 	if err != nil {
@@ -60,8 +60,8 @@ func createTopic(t *testing.T, adm *kadm.Client, topic string, partitions int32)
 	}
 }
 
-// records returns the number of records in a topic, as the sum of its end offsets.
-func records(ctx context.Context, adm *kadm.Client, topic string) (int64, error) {
+// topicRecordCount returns the number of records in a topic, as the sum of its end offsets.
+func topicRecordCount(ctx context.Context, adm *kadm.Client, topic string) (int64, error) {
 	ends, err := adm.ListEndOffsets(ctx, topic)
 	if err != nil {
 		return 0, err

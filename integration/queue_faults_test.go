@@ -23,29 +23,29 @@ func TestQueueFaults(t *testing.T) {
 	if *queueFaultsTime == 0 {
 		t.Skip("SKIP faults of queues: they take minutes; run make queue-faults")
 	}
-	c := startQueueCluster(t, *queueNodes)
-	load := startQueueLoad(t, c)
-	load.progress(t)
+	c := startShareGroupCluster(t, *queueNodes)
+	load := startShareGroupLoad(t, c)
+	load.awaitProgress(t)
 	random := rand.New(rand.NewPCG(*faultsSeed, 0))
 	// Leave out the port change, because clients could not find a one-node cluster on a new port.
-	kinds := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool { return d.name == "new port" })
+	kinds := slices.DeleteFunc(slices.Clone(disturbances), func(d nodeFault) bool { return d.name == "new port" })
 	faults := 0
 	for end := time.Now().Add(*queueFaultsTime); time.Now().Before(end); faults++ {
 		d := kinds[random.IntN(len(kinds))]
 		d.all = d.all || len(c.nodes) == 1
-		c.disturb(t, d, random.IntN(len(c.nodes)), load)
+		c.injectFault(t, d, random.IntN(len(c.nodes)), load)
 		if len(c.nodes) > 1 {
 			c.moveLeadersRandomly(t, random)
-			load.progress(t)
+			load.awaitProgress(t)
 		}
 		<-time.After(time.Duration(random.Int64N(int64(2 * queueLockDuration)))) // Let some locks expire.
 	}
 	t.Logf("%d faults on %d nodes, seed %d", faults, len(c.nodes), *faultsSeed)
 	load.drainAndCheck(t)
-	c.checkLogsForAlarms(t)
+	c.checkNoFatalLogLines(t)
 }
 
-func startQueueCluster(t *testing.T, nodes int) *cluster {
+func startShareGroupCluster(t *testing.T, nodes int) *cluster {
 	settings := []string{
 		"group.share.min.record.lock.duration.ms=1000", "share.coordinator.state.topic.num.partitions=4",
 		// Snapshots and pruning must happen within a short run.
@@ -61,14 +61,14 @@ func startQueueCluster(t *testing.T, nodes int) *cluster {
 	for range nodes {
 		addrs, controllers = append(addrs, findFreeAddr(t)), append(controllers, findFreeAddr(t))
 	}
-	c := stoppedCluster(t, addrs, controllers)
+	c := newStoppedCluster(t, addrs, controllers)
 	for _, n := range c.nodes {
 		for _, setting := range settings {
 			n.args = append(n.args, "--set", setting)
 		}
 	}
 	c.start(t)
-	c.heal(t)
+	c.awaitFullISR(t)
 	return c
 }
 

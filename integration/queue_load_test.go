@@ -25,9 +25,9 @@ const (
 	queueDeliveryLimit       = 10
 )
 
-// queueLoad runs the producers and the share group members of TestQueueFaults, and records what they
+// shareGroupLoad runs the producers and the share group members of TestQueueFaults, and records what they
 // see.
-type queueLoad struct {
+type shareGroupLoad struct {
 	cluster                    *cluster
 	topicID                    [16]byte
 	began                      time.Time
@@ -40,18 +40,18 @@ type queueLoad struct {
 	}
 }
 
-func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
+func startShareGroupLoad(t *testing.T, c *cluster) *shareGroupLoad {
 	configureShareGroup(t, c.client, queueGroup, queueLockDuration, queueDeliveryLimit)
 	created, err := c.adm.CreateTopic(t.Context(), queuePartitions, -1, nil, queueTopic)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.heal(t)
-	producer, err := kgo.NewClient(append(queueClientOptions(c), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))...)
+	c.awaitFullISR(t)
+	producer, err := kgo.NewClient(append(shareClientOptions(c), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &queueLoad{cluster: c, topicID: created.ID, began: time.Now()}
+	l := &shareGroupLoad{cluster: c, topicID: created.ID, began: time.Now()}
 	l.mu.history = history.ShareGroupHistory{LockDuration: queueLockDuration, DeliveryLimit: queueDeliveryLimit}
 	l.stopProducers = startRepeating(t, queuePartitions, func(_ context.Context, worker int, random *rand.Rand) {
 		l.produceBatch(t.Context(), producer, int32(worker), random)
@@ -61,7 +61,7 @@ func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
 	return l
 }
 
-func queueClientOptions(c *cluster) []kgo.Opt {
+func shareClientOptions(c *cluster) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(c.addrs()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(2 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * *clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
@@ -105,11 +105,11 @@ func startRepeating(t *testing.T, workers int, step func(ctx context.Context, wo
 	}
 }
 
-func queueRecord(r *kgo.Record) history.Record {
+func toShareHistoryRecord(r *kgo.Record) history.Record {
 	return history.Record{Partition: history.Partition(fmt.Sprint(queueTopic, "-", r.Partition)), Offset: r.Offset, Value: string(r.Value)}
 }
 
-func (l *queueLoad) produceBatch(ctx context.Context, producer *kgo.Client, partition int32, random *rand.Rand) {
+func (l *shareGroupLoad) produceBatch(ctx context.Context, producer *kgo.Client, partition int32, random *rand.Rand) {
 	batch := make([]*kgo.Record, 1+random.IntN(12))
 	for i := range batch {
 		batch[i] = &kgo.Record{Topic: queueTopic, Partition: partition, Value: fmt.Append(nil, random.Uint64())}
@@ -119,13 +119,13 @@ func (l *queueLoad) produceBatch(ctx context.Context, producer *kgo.Client, part
 	defer l.mu.Unlock()
 	for _, result := range results {
 		if result.Err == nil {
-			l.mu.history.Produced = append(l.mu.history.Produced, queueRecord(result.Record))
+			l.mu.history.Produced = append(l.mu.history.Produced, toShareHistoryRecord(result.Record))
 		}
 	}
 }
 
-// progress waits until more records of every partition have been acknowledged.
-func (l *queueLoad) progress(t *testing.T) {
+// awaitProgress waits until more records of every partition have been acknowledged.
+func (l *shareGroupLoad) awaitProgress(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()
@@ -141,7 +141,7 @@ func (l *queueLoad) progress(t *testing.T) {
 
 // drainAndCheck stops the producers and waits until the share group has no lag. Then it checks the
 // recorded deliveries for anomalies.
-func (l *queueLoad) drainAndCheck(t *testing.T) {
+func (l *shareGroupLoad) drainAndCheck(t *testing.T) {
 	l.stopProducers()
 	ctx, cancel := context.WithTimeout(t.Context(), healIn)
 	defer cancel()

@@ -14,12 +14,12 @@ import (
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
-// queueSession is one share session of a group member in TestQueueFaults. It sends raw requests,
+// shareSession is one share session of a group member in TestQueueFaults. It sends raw requests,
 // because a client library hides their times and results. Its methods that return a bool report
 // whether the session can continue.
-type queueSession struct {
+type shareSession struct {
 	history.ShareSession
-	load      *queueLoad
+	load      *shareGroupLoad
 	random    *rand.Rand
 	leader    *kgo.Broker
 	partition int32
@@ -27,13 +27,13 @@ type queueSession struct {
 }
 
 // runSession consumes one partition until a request fails, or until the member disconnects on purpose.
-func (l *queueLoad) runSession(ctx context.Context, worker int, random *rand.Rand) {
-	client, err := kgo.NewClient(queueClientOptions(l.cluster)...)
+func (l *shareGroupLoad) runSession(ctx context.Context, worker int, random *rand.Rand) {
+	client, err := kgo.NewClient(shareClientOptions(l.cluster)...)
 	if err != nil {
 		panic(err) // This cannot happen, because the producer was created with the same options.
 	}
 	defer client.Close()
-	s := &queueSession{load: l, random: random, partition: int32(worker % queuePartitions)}
+	s := &shareSession{load: l, random: random, partition: int32(worker % queuePartitions)}
 	// Each session has a new member id, so that the late end of an old session cannot release the
 	// locks of the new session.
 	s.Member = fmt.Sprintf("m%d-%x", worker, random.Uint64())
@@ -49,9 +49,9 @@ func (l *queueLoad) runSession(ctx context.Context, worker int, random *rand.Ran
 	l.mu.history.Sessions = append(l.mu.history.Sessions, new(s.ShareSession))
 }
 
-func (s *queueSession) now() time.Duration { return time.Since(s.load.began) }
+func (s *shareSession) elapsed() time.Duration { return time.Since(s.load.began) }
 
-func (s *queueSession) joinAndFindLeader(ctx context.Context, client *kgo.Client, memberID string) bool {
+func (s *shareSession) joinAndFindLeader(ctx context.Context, client *kgo.Client, memberID string) bool {
 	ctx, cancel := context.WithTimeout(ctx, *clusterSession)
 	defer cancel()
 	join := &kmsg.ShareGroupHeartbeatRequest{GroupID: queueGroup, MemberID: memberID, SubscribedTopicNames: []string{queueTopic}}
@@ -64,7 +64,7 @@ func (s *queueSession) joinAndFindLeader(ctx context.Context, client *kgo.Client
 	return err == nil && ok && p.Leader >= 0
 }
 
-func (s *queueSession) isLeaderUnchanged(ctx context.Context) bool {
+func (s *shareSession) isLeaderUnchanged(ctx context.Context) bool {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: queueTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{
 		{Partition: s.partition, CurrentLeaderEpoch: s.LeaderEpoch, Timestamp: -1},
@@ -73,8 +73,8 @@ func (s *queueSession) isLeaderUnchanged(ctx context.Context) bool {
 	return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
 }
 
-func (s *queueSession) fetch(ctx context.Context) bool {
-	began := s.now()
+func (s *shareSession) fetch(ctx context.Context) bool {
+	began := s.elapsed()
 	if !s.isLeaderUnchanged(ctx) {
 		return false
 	}
@@ -98,8 +98,8 @@ func (s *queueSession) fetch(ctx context.Context) bool {
 	for _, acquired := range p.AcquiredRecords {
 		for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
 			s.Deliveries = append(s.Deliveries, history.RecordDelivery{
-				Record: queueRecord(&kgo.Record{Partition: s.partition, Offset: offset, Value: values[offset]}),
-				Count:  int(acquired.DeliveryCount), FetchSent: began, FetchAnswered: s.now(),
+				Record: toShareHistoryRecord(&kgo.Record{Partition: s.partition, Offset: offset, Value: values[offset]}),
+				Count:  int(acquired.DeliveryCount), FetchSent: began, FetchAnswered: s.elapsed(),
 			})
 		}
 	}
@@ -108,7 +108,7 @@ func (s *queueSession) fetch(ctx context.Context) bool {
 
 // acknowledge waits for a moment, and then acknowledges the records with random acknowledgement
 // types.
-func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.RecordDelivery) bool {
+func (s *shareSession) acknowledge(ctx context.Context, deliveries []history.RecordDelivery) bool {
 	<-time.After(time.Duration(s.random.Int64N(int64(*faultsInterval))))
 	req := &kmsg.ShareAcknowledgeRequest{GroupID: new(queueGroup), MemberID: &s.Member, ShareSessionEpoch: s.epoch}
 	p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: s.partition}
@@ -116,7 +116,7 @@ func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.Rec
 		d := &deliveries[i]
 		// Always accept a record after its third delivery. This stays far below the delivery limit,
 		// which also counts deliveries whose response was lost.
-		if d.Ack, d.AckSent = history.Accept, s.now(); d.Count <= 3 && s.random.IntN(2) == 0 {
+		if d.Ack, d.AckSent = history.Accept, s.elapsed(); d.Count <= 3 && s.random.IntN(2) == 0 {
 			d.Ack = history.AcknowledgementType(s.random.IntN(int(history.Renew) + 1))
 		}
 		if d.Ack != history.Ignore {
@@ -143,7 +143,7 @@ func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.Rec
 		outcome = history.Aborted
 	}
 	for i := range deliveries {
-		deliveries[i].AckOutcome, deliveries[i].AckAnswered = outcome, s.now()
+		deliveries[i].AckOutcome, deliveries[i].AckAnswered = outcome, s.elapsed()
 	}
 	return true
 }

@@ -17,7 +17,7 @@ import (
 // does not stop other brokers on this machine.
 func TestServerStartAndStop(t *testing.T) {
 	const nodeID = 73912
-	bin := toolLinks(t)
+	bin := createToolSymlinks(t)
 	dir := t.TempDir()
 	addr := findFreeAddr(t)
 	file := filepath.Join(dir, "server.properties")
@@ -44,7 +44,7 @@ func TestServerStartAndStop(t *testing.T) {
 	if err := waitUntil(ctx, "the broker", func() bool { return strings.Contains(log.String(), "Kafka Server started") }); err != nil {
 		t.Fatalf("%v\n%s", err, log.String())
 	}
-	meta, err := admin(t, addr).BrokerMetadata(ctx)
+	meta, err := newAdminClient(t, addr).BrokerMetadata(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

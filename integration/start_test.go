@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// ours skips the test if -against selects a broker other than Moldau.
-func ours(t *testing.T) {
+// skipUnlessMoldau skips the test if -against selects a broker other than Moldau.
+func skipUnlessMoldau(t *testing.T) {
 	t.Helper()
 	if *against != "moldau" {
 		t.Skipf("SKIP binary: -against %s", *against)
@@ -28,12 +28,12 @@ func ours(t *testing.T) {
 // same directory again. The log must be short and have the lines that test harnesses wait for. The
 // broker must stop quickly, exit with code 0 and leave the clean shutdown marker.
 func TestStartAndStop(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	b := NewMoldauBroker(t)
 	before := 0
 	for _, start := range []string{"first", "second"} {
 		b.Start(t)
-		if _, err := admin(t, b.Addr()).ListTopics(t.Context()); err != nil {
+		if _, err := newAdminClient(t, b.Addr()).ListTopics(t.Context()); err != nil {
 			t.Errorf("%s start: %v", start, err)
 		}
 		began := time.Now()
@@ -64,7 +64,7 @@ func TestStartAndStop(t *testing.T) {
 // must exit with a non-zero code, name the cause in its last output line, and leave the directory
 // unchanged.
 func TestRefusals(t *testing.T) {
-	ours(t)
+	skipUnlessMoldau(t)
 	formatted := func(t *testing.T) string {
 		b := NewMoldauBroker(t)
 		b.Start(t)
@@ -132,8 +132,8 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, args, names := tc.prepare(t)
-			before := tree(t, dir)
-			out, code := refuse(t, append([]string{"serve", "--data-dir", dir, "--listen", "127.0.0.1:0"}, args...))
+			before := readFileTree(t, dir)
+			out, code := runUntilExit(t, append([]string{"serve", "--data-dir", dir, "--listen", "127.0.0.1:0"}, args...))
 			if code == 0 {
 				t.Errorf("exit code 0, want another; output:\n%s", out)
 			}
@@ -144,16 +144,16 @@ func TestRefusals(t *testing.T) {
 			if strings.Contains(out, "goroutine ") || strings.Count(out, "\n") > 8 {
 				t.Errorf("more than a line of explanation:\n%s", out)
 			}
-			if after := tree(t, dir); !maps.Equal(before, after) {
+			if after := readFileTree(t, dir); !maps.Equal(before, after) {
 				t.Errorf("the directory was touched:\nbefore %q\nafter %q", before, after)
 			}
 		})
 	}
 }
 
-// refuse runs the broker binary and returns its output and exit code. It fails the test if the binary
+// runUntilExit runs the broker binary and returns its output and exit code. It fails the test if the binary
 // does not exit by itself.
-func refuse(t *testing.T, args []string) (out string, code int) {
+func runUntilExit(t *testing.T, args []string) (out string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -170,9 +170,9 @@ func refuse(t *testing.T, args []string) (out string, code int) {
 	return string(text), 0
 }
 
-// tree returns the contents of all files below dir, or of dir itself if it is a file, by path. It
+// readFileTree returns the contents of all files below dir, or of dir itself if it is a file, by path. It
 // leaves out the files that a running broker keeps changing.
-func tree(t *testing.T, dir string) map[string]string {
+func readFileTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

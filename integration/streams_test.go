@@ -29,7 +29,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	requireJava(t)
 	b := newBroker(t)
 	b.Start(t)
-	adm := admin(t, b.Addr())
+	adm := newAdminClient(t, b.Addr())
 	createTopic(t, adm, streamsInput, streamsPartitions)
 	createTopic(t, adm, streamsOutput, streamsPartitions)
 	state := filepath.Join(t.TempDir(), "state")
@@ -37,7 +37,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 		return startJavaProcess(t, func(string) {}, "WordCount", b.Addr(), "word-count", streamsInput, streamsOutput, state)
 	}
 	var out valuesByPartition
-	reader := startJavaProcess(t, out.add, "Reader", b.Addr(), streamsOutput, "read_committed")
+	reader := startJavaProcess(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
 	app := run()
 
 	rng := rand.New(rand.NewPCG(1, 2))

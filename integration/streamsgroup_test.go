@@ -32,11 +32,11 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 		"group.streams.min.heartbeat.interval.ms=1000", "group.streams.heartbeat.interval.ms=1000",
 		"group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin")
 	b.Start(t)
-	adm := admin(t, b.Addr())
+	adm := newAdminClient(t, b.Addr())
 	createTopic(t, adm, streamsInput, streamsPartitions)
 	createTopic(t, adm, streamsOutput, streamsPartitions)
 	var out valuesByPartition
-	reader := startJavaProcess(t, out.add, "Reader", b.Addr(), streamsOutput, "read_committed")
+	reader := startJavaProcess(t, out.addLine, "Reader", b.Addr(), streamsOutput, "read_committed")
 	startApp := func(settings ...string) *javaProcess {
 		args := append([]string{b.Addr(), streamsGroupID, streamsInput, streamsOutput, t.TempDir()}, settings...)
 		return startJavaProcess(t, func(string) {}, "WordCount", args...)

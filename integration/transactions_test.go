@@ -27,12 +27,12 @@ const (
 func TestTransactionsAcrossKill(t *testing.T) {
 	b := newBroker(t)
 	b.Start(t)
-	createTopic(t, admin(t, b.Addr()), txnTopic, txnPartitions)
-	h := newOutcomes()
+	createTopic(t, newAdminClient(t, b.Addr()), txnTopic, txnPartitions)
+	h := newTxnOutcomes()
 	var stop atomic.Bool
 	var writers sync.WaitGroup
 	for w := range txnWriters {
-		writers.Go(func() { h.write(t, b.Addr(), w, &stop) })
+		writers.Go(func() { h.writeTransactions(t, b.Addr(), w, &stop) })
 	}
 	for kill := range txnKills {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -47,45 +47,45 @@ func TestTransactionsAcrossKill(t *testing.T) {
 	}
 	stop.Store(true)
 	writers.Wait()
-	h.check(t, readCommitted(t, b.Addr()))
+	h.checkConsumed(t, readCommitted(t, b.Addr()))
 	b.Stop(t)
 	verifyWithDumpLogTool(t, b.Dir())
 }
 
-// outcome is the result of a transaction, as far as its producer knows it.
-type outcome int8
+// txnOutcome is the result of a transaction, as far as its producer knows it.
+type txnOutcome int8
 
 const (
-	unknown   outcome = iota // The commit was requested but not confirmed.
-	committed                // The commit was confirmed.
-	aborted                  // The producer never requested a commit.
+	unknown   txnOutcome = iota // The commit was requested but not confirmed.
+	committed                   // The commit was confirmed.
+	aborted                     // The producer never requested a commit.
 )
 
-// outcomes records the result of every transaction, by the name of the transaction.
-type outcomes struct {
+// txnOutcomes records the result of every transaction, by the name of the transaction.
+type txnOutcomes struct {
 	ended atomic.Int64
 	mu    struct {
 		sync.Mutex
-		byName map[string]outcome
+		byName map[string]txnOutcome
 	}
 }
 
-func newOutcomes() *outcomes {
-	h := new(outcomes)
-	h.mu.byName = make(map[string]outcome)
+func newTxnOutcomes() *txnOutcomes {
+	h := new(txnOutcomes)
+	h.mu.byName = make(map[string]txnOutcome)
 	return h
 }
 
-func (h *outcomes) note(name string, o outcome) {
+func (h *txnOutcomes) record(name string, o txnOutcome) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.byName[name] = o
 	h.ended.Add(1)
 }
 
-// write writes transactions until stop is set. After an error it creates a new client with the same
+// writeTransactions writes transactions until stop is set. After an error it creates a new client with the same
 // transactional id, as a restarted application would.
-func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
+func (h *txnOutcomes) writeTransactions(t *testing.T, addr string, w int, stop *atomic.Bool) {
 	var cl *kgo.Client
 	for i := 0; !stop.Load(); i++ {
 		if cl == nil {
@@ -99,8 +99,8 @@ func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
 			}
 		}
 		name := fmt.Sprintf("%d-%d", w, i)
-		o, err := transact(t.Context(), cl, name, i%5 != 4)
-		h.note(name, o)
+		o, err := writeTransaction(t.Context(), cl, name, i%5 != 4)
+		h.record(name, o)
 		if err != nil {
 			cl.Close()
 			cl = nil
@@ -111,8 +111,8 @@ func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
 	}
 }
 
-// transact writes one transaction. After an error, the caller must replace the client.
-func transact(ctx context.Context, cl *kgo.Client, name string, commit bool) (outcome, error) {
+// writeTransaction writes one transaction. After an error, the caller must replace the client.
+func writeTransaction(ctx context.Context, cl *kgo.Client, name string, commit bool) (txnOutcome, error) {
 	if err := cl.BeginTransaction(); err != nil {
 		return aborted, err
 	}
@@ -167,9 +167,9 @@ func readCommitted(t *testing.T, addr string) map[string]map[string]int {
 	}
 }
 
-// check checks that the consumed records in seen match the transaction results that the producers
+// checkConsumed checks that the consumed records in seen match the transaction results that the producers
 // recorded.
-func (h *outcomes) check(t *testing.T, seen map[string]map[string]int) {
+func (h *txnOutcomes) checkConsumed(t *testing.T, seen map[string]map[string]int) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()

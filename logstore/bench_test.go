@@ -15,8 +15,8 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{1 << 10, 16 << 10, 128 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
-			_, l := onDisk(b, Options{}, Config{Delete: true, SegmentBytes: 256 << 20})
-			batch := records(1, t0, strings.Repeat("x", size-80))
+			_, l := openLogOnDisk(b, Options{}, Config{Delete: true, SegmentBytes: 256 << 20})
+			batch := plainBatch(1, t0, strings.Repeat("x", size-80))
 			b.SetBytes(int64(len(batch)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -30,9 +30,9 @@ func BenchmarkAppend(b *testing.B) {
 
 // BenchmarkReadTail reads the newest batch, as a consumer without lag does.
 func BenchmarkReadTail(b *testing.B) {
-	_, l := onDisk(b, Options{}, Config{})
+	_, l := openLogOnDisk(b, Options{}, Config{})
 	for range 100 {
-		mustAppend(b, l, records(10, t0, "value"))
+		mustAppend(b, l, plainBatch(10, t0, "value"))
 	}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -49,7 +49,7 @@ func BenchmarkReadTail(b *testing.B) {
 func BenchmarkReadRandom(b *testing.B) {
 	for _, segments := range []int{10, 100_000} {
 		b.Run(fmt.Sprintf("%d_segments", segments), func(b *testing.B) {
-			l := manySegments(b, segments)
+			l := newLogWithSegments(b, segments)
 			rng := rand.New(rand.NewPCG(1, 2))
 			end := l.EndPosition().Offset
 			b.ReportAllocs()
@@ -64,20 +64,20 @@ func BenchmarkReadRandom(b *testing.B) {
 	}
 }
 
-// manySegments makes a log of n segments of two batches each.
-func manySegments(tb testing.TB, n int) *Log {
+// newLogWithSegments makes a log of n segments of two batches each.
+func newLogWithSegments(tb testing.TB, n int) *Log {
 	// The log is in memory, because creating so many real files takes minutes.
 	_, l := openLog(tb, vfs.NewMemFS(), Config{SegmentBytes: 200, IndexIntervalBytes: 1 << 20})
 	for range 2 * n {
-		mustAppend(tb, l, records(2, t0, "value"))
+		mustAppend(tb, l, plainBatch(2, t0, "value"))
 	}
 	return l
 }
 
 // BenchmarkLocate finds a batch in one large segment through its index on disk.
 func BenchmarkLocate(b *testing.B) {
-	_, l := onDisk(b, Options{}, Config{SegmentBytes: 1 << 30})
-	batch := records(1, t0, strings.Repeat("x", 1000))
+	_, l := openLogOnDisk(b, Options{}, Config{SegmentBytes: 1 << 30})
+	batch := plainBatch(1, t0, strings.Repeat("x", 1000))
 	for range 200_000 {
 		if _, err := l.Append(t0, batch, 1, producer.Client); err != nil {
 			b.Fatal(err)
@@ -107,7 +107,7 @@ func BenchmarkOpen(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		mustAppend(b, l, records(2, t0, "value"))
+		mustAppend(b, l, plainBatch(2, t0, "value"))
 	}
 	closeStore(b, s)
 	for b.Loop() {

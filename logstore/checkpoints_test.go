@@ -10,15 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// unsyncedRename makes the next sync of the data directory fail. A checkpoint file that is then
+// failNextDirSync makes the next sync of the data directory fail. A checkpoint file that is then
 // renamed into place has its new content, but a power cut may bring back the old content.
-func unsyncedRename(fs *vfs.FaultFS) {
+func failNextDirSync(fs *vfs.FaultFS) {
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
 }
 
-// pointOf returns the offset of partition t-0 in the named checkpoint file, or 0 if the file has no
+// readCheckpointOffset returns the offset of partition t-0 in the named checkpoint file, or 0 if the file has no
 // such entry.
-func pointOf(t *testing.T, fs vfs.FS, name string) int64 {
+func readCheckpointOffset(t *testing.T, fs vfs.FS, name string) int64 {
 	t.Helper()
 	list, err := checkpoint.ReadOffsets(fs, dataDir+"/"+name)
 	if err != nil {
@@ -48,23 +48,23 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 300})
 			for l.SegmentCount() < 4 {
-				mustAppend(t, l, records(1, t0, "value"))
+				mustAppend(t, l, plainBatch(1, t0, "value"))
 			}
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			unsyncedRename(fs)
+			failNextDirSync(fs)
 			if err := s.writeOffsetCheckpoints(); err == nil {
 				t.Fatal("points written without a sync of the directory")
 			}
-			if pointOf(t, disk, checkpoint.RecoveryPoints) == 0 {
+			if readCheckpointOffset(t, disk, checkpoint.RecoveryPoints) == 0 {
 				t.Fatal("no recovery point was written")
 			}
 			if err := cut(l); err != nil {
 				t.Fatal(err)
 			}
 			for _, after := range []*vfs.MemFS{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll), disk.SimulateCrash(nil, vfs.CrashKeepAll)} {
-				if got := pointOf(t, after, checkpoint.RecoveryPoints); got > 1 {
+				if got := readCheckpointOffset(t, after, checkpoint.RecoveryPoints); got > 1 {
 					t.Errorf("recovery point %d of a log that ends at 1", got)
 				}
 			}
@@ -79,24 +79,24 @@ func TestUnsyncedLogStart(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	for range 20 {
-		mustAppend(t, l, records(1, t0, "value"))
+		mustAppend(t, l, plainBatch(1, t0, "value"))
 	}
 	l.SetHighWatermark(20)
 	if err := l.AdvanceStartOffset(15); err != nil {
 		t.Fatal(err)
 	}
-	unsyncedRename(fs)
+	failNextDirSync(fs)
 	if err := s.writeOffsetCheckpoints(); err == nil {
 		t.Fatal("points written without a sync of the directory")
 	}
-	if got := pointOf(t, disk, checkpoint.LogStarts); got != 15 {
+	if got := readCheckpointOffset(t, disk, checkpoint.LogStarts); got != 15 {
 		t.Fatalf("log start %d was written", got)
 	}
 	if err := l.TruncateFully(5); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		mustAppend(t, l, records(1, t0, "value"))
+		mustAppend(t, l, plainBatch(1, t0, "value"))
 	}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
@@ -117,13 +117,13 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 		cfg := Config{SegmentBytes: 300, Delete: true, RetentionBytes: 1, RetentionAge: -1}
 		s, l := openLog(t, fs, cfg)
 		for l.SegmentCount() < 4 {
-			mustAppend(t, l, records(1, t0, "value"))
+			mustAppend(t, l, plainBatch(1, t0, "value"))
 		}
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
 		l.SetHighWatermark(l.EndPosition().Offset)
-		unsyncedRename(fs)
+		failNextDirSync(fs)
 		if err := s.RunMaintenance(time.Now()); err == nil {
 			t.Fatal("retention without a sync of the directory")
 		}
@@ -136,7 +136,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
-		if got := pointOf(t, after, checkpoint.LogStarts); got != l.StartOffset() {
+		if got := readCheckpointOffset(t, after, checkpoint.LogStarts); got != l.StartOffset() {
 			t.Errorf("log start %d is durable, files below %d are gone", got, l.StartOffset())
 		}
 	})
@@ -150,14 +150,14 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	for range 20 {
-		mustAppend(t, l, records(1, t0, "value"))
+		mustAppend(t, l, plainBatch(1, t0, "value"))
 	}
 	l.SetHighWatermark(5)
 	if err := s.writeHighWatermarks(); err != nil {
 		t.Fatal(err)
 	}
 	l.SetHighWatermark(10)
-	unsyncedRename(fs)
+	failNextDirSync(fs)
 	if err := s.writeHighWatermarks(); err == nil {
 		t.Fatal("written without a sync of the directory")
 	}
@@ -168,7 +168,7 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, after := range []*vfs.MemFS{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll)} {
-		if got := pointOf(t, after, checkpoint.HighWatermarks); got != 5 {
+		if got := readCheckpointOffset(t, after, checkpoint.HighWatermarks); got != 5 {
 			t.Errorf("high watermark %d on disk, is 5", got)
 		}
 	}

@@ -20,28 +20,30 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// table is the model of a compacted topic. It holds every record that was ever written.
-type table struct {
-	rows    []row
+// compactionModel is the model of a compacted topic. It holds every record that was ever written.
+type compactionModel struct {
+	rows    []modelRecord
 	aborted map[string]bool // By transaction name.
 	txn     map[int64]string
 	count   int
 }
 
-type row struct {
+type modelRecord struct {
 	offset     int64
 	key, value string
 	txn        string // Empty if the record is not in a transaction.
 }
 
-// draw returns a random number in [0, n). It is backed by a seeded generator or by rapid.
-type draw func(n int) int
+// randIntFunc returns a random number in [0, n). It is backed by a seeded generator or by rapid.
+type randIntFunc func(n int) int
 
-// newTable returns a model without records.
-func newTable() *table { return &table{aborted: map[string]bool{}, txn: map[int64]string{}} }
+// newCompactionModel returns a model without records.
+func newCompactionModel() *compactionModel {
+	return &compactionModel{aborted: map[string]bool{}, txn: map[int64]string{}}
+}
 
-// append adds a random batch to the log and to the model.
-func (m *table) append(t testing.TB, l *Log, pick draw) {
+// appendRandomBatch adds a random batch to the log and to the model.
+func (m *compactionModel) appendRandomBatch(t testing.TB, l *Log, pick randIntFunc) {
 	t.Helper()
 	m.count++
 	value := fmt.Sprint("v", m.count)
@@ -61,7 +63,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 			commit := pick(2) == 0
 			m.aborted[m.txn[pid]] = !commit
 			delete(m.txn, pid)
-			mustAppend(t, l, marker(pid, 0, commit, t0))
+			mustAppend(t, l, markerBatch(pid, 0, commit, t0))
 			return
 		}
 		if pid == 1 && m.txn[pid] == "" {
@@ -70,7 +72,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	}
 	bl := batch.NewBuilder(meta)
 	for i := range 1 + pick(4) {
-		r := row{l.EndPosition().Offset + int64(i), fmt.Sprint("k", pick(6)), value, ""}
+		r := modelRecord{l.EndPosition().Offset + int64(i), fmt.Sprint("k", pick(6)), value, ""}
 		if pick(4) == 0 {
 			r.value = ""
 		}
@@ -87,9 +89,9 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	mustAppend(t, l, bl.Build())
 }
 
-// checkEmptied fails the test if compaction kept an empty batch without need. Some clients give up if
+// checkEmptyBatches fails the test if compaction kept an empty batch without need. Some clients give up if
 // a fetch response has only empty batches. Call it directly after a compaction round.
-func checkEmptied(t testing.TB, l *Log) {
+func checkEmptyBatches(t testing.TB, l *Log) {
 	t.Helper()
 	for b, err := range l.Batches(l.StartOffset(), l.cleaned.Load()) {
 		if err != nil {
@@ -109,9 +111,9 @@ func checkEmptied(t testing.TB, l *Log) {
 	}
 }
 
-// latest returns the value of each key that a consumer must have after it reads from offset start to
+// latestValues returns the value of each key that a consumer must have after it reads from offset start to
 // the end.
-func (m *table) latest(start int64) map[string]string {
+func (m *compactionModel) latestValues(start int64) map[string]string {
 	values := make(map[string]string)
 	for _, r := range m.rows {
 		switch {
@@ -133,19 +135,19 @@ func TestCompactModel(t *testing.T) {
 		cfg := compacted
 		cfg.DeleteRetention = rapid.SampledFrom([]time.Duration{1, time.Hour}).Draw(rt, "delete retention")
 		cfg.SegmentBytes = rapid.Int64Range(400, 1500).Draw(rt, "segment bytes")
-		disk, m := vfs.NewMemFS(), newTable()
+		disk, m := vfs.NewMemFS(), newCompactionModel()
 		s, l := openLog(t, disk, cfg)
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "pick") }
 		check := func() {
-			if diff := cmp.Diff(m.latest(l.StartOffset()), latest(t, l)); diff != "" {
+			if diff := cmp.Diff(m.latestValues(l.StartOffset()), readLatestValues(t, l)); diff != "" {
 				rt.Fatalf("values (-written +read)\n%s", diff)
 			}
 		}
 		rt.Repeat(map[string]func(*rapid.T){
-			"append": func(*rapid.T) { m.append(t, l, pick) },
+			"append": func(*rapid.T) { m.appendRandomBatch(t, l, pick) },
 			"append many": func(*rapid.T) {
 				for range 10 {
-					m.append(t, l, pick)
+					m.appendRandomBatch(t, l, pick)
 				}
 			},
 			"commit": func(*rapid.T) { commitAll(l) },
@@ -153,7 +155,7 @@ func TestCompactModel(t *testing.T) {
 				before := l.cleaned.Load()
 				s.compactAll(context.Background(), CleanerConfig{MapBytes: int64(24 * (1 + pick(12)))}.withDefaults())
 				if l.cleaned.Load() != before {
-					checkEmptied(t, l)
+					checkEmptyBatches(t, l)
 				}
 			},
 			"delete records": func(*rapid.T) {
@@ -169,14 +171,14 @@ func TestCompactModel(t *testing.T) {
 				}
 			},
 			"restart": func(*rapid.T) {
-				before := known(l.ProducerStates())
+				before := clearMarkerFields(l.ProducerStates())
 				if pick(2) == 0 {
 					closeStore(t, s)
 				} else if err := s.CloseWithoutFlush(); err != nil { // kill -9: the page cache survives.
 					rt.Fatal(err)
 				}
 				s, l = openLog(t, disk, cfg)
-				if diff := cmp.Diff(before, known(l.ProducerStates())); diff != "" {
+				if diff := cmp.Diff(before, clearMarkerFields(l.ProducerStates())); diff != "" {
 					rt.Fatalf("producers (-before +after)\n%s", diff)
 				}
 			},
@@ -191,10 +193,10 @@ func TestCompactModel(t *testing.T) {
 	})
 }
 
-// known clears the coordinator epoch and the timestamp of each producer, because a log cannot always
+// clearMarkerFields clears the coordinator epoch and the timestamp of each producer, because a log cannot always
 // rebuild them from its batches. As in Kafka, compaction may remove a producer's last transaction
 // marker, which holds the coordinator epoch, if the producer wrote data after it.
-func known(list []producer.SnapshotEntry) []producer.SnapshotEntry {
+func clearMarkerFields(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 	for i := range list {
 		list[i].CoordinatorEpoch, list[i].TimestampMs = -1, 0
 	}
@@ -207,7 +209,7 @@ func known(list []producer.SnapshotEntry) []producer.SnapshotEntry {
 func TestCrashWhileCompacting(t *testing.T) {
 	for seed := *crashSeed; seed < *crashSeed+1+uint64(*crashOps/100); seed++ {
 		rng := rand.New(rand.NewPCG(seed, 9))
-		disk, m := vfs.NewMemFS(), newTable()
+		disk, m := vfs.NewMemFS(), newCompactionModel()
 		fault := vfs.NewFaultFS(disk)
 		cfg := compacted
 		cfg.DeleteRetention, cfg.FileDeleteDelay = 1, 1
@@ -215,13 +217,13 @@ func TestCrashWhileCompacting(t *testing.T) {
 		cuts := 0
 		for round := range 2 {
 			for range 25 {
-				m.append(t, l, rng.IntN)
+				m.appendRandomBatch(t, l, rng.IntN)
 			}
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
 			commitAll(l)
-			want, producers, end := m.latest(0), known(l.ProducerStates()), l.EndPosition().Offset
+			want, producers, end := m.latestValues(0), clearMarkerFields(l.ProducerStates()), l.EndPosition().Offset
 			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 				// Test only a sample of the many opens and writes, because none of them is synced
 				// yet.
@@ -231,11 +233,11 @@ func TestCrashWhileCompacting(t *testing.T) {
 				for _, mode := range vfs.CrashModes() {
 					cuts++
 					after := disk.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
-					inspectFuture(t, fmt.Sprintf("seed %d, round %d, %v, before %v %s", seed, round, mode, e.Op, e.Path),
+					checkCompactedLogAfterCrash(t, fmt.Sprintf("seed %d, round %d, %v, before %v %s", seed, round, mode, e.Op, e.Path),
 						after, cfg, rng.IntN(2) == 0, want, producers, end)
 				}
 				if strings.HasSuffix(e.To, ".log.deleted") && rng.IntN(3) == 0 {
-					crashAgain(t, rng, disk, cfg, want, producers, end)
+					crashDuringSwapRecovery(t, rng, disk, cfg, want, producers, end)
 				}
 			})
 			compactNow(s)
@@ -255,9 +257,9 @@ func TestCrashWhileCompacting(t *testing.T) {
 	}
 }
 
-// crashAgain simulates a crash during a segment swap, and then power cuts while the next start
+// crashDuringSwapRecovery simulates a crash during a segment swap, and then power cuts while the next start
 // completes that swap.
-func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.SnapshotEntry, end int64) {
+func crashDuringSwapRecovery(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
 	first := disk.SimulateCrash(rng, vfs.CrashKeepAll)
 	fault := vfs.NewFaultFS(first)
@@ -266,11 +268,11 @@ func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want 
 			return
 		}
 		for _, mode := range vfs.CrashModes() {
-			inspectFuture(t, fmt.Sprintf("second cut, %v, before %v %s", mode, e.Op, e.Path),
+			checkCompactedLogAfterCrash(t, fmt.Sprintf("second cut, %v, before %v %s", mode, e.Op, e.Path),
 				first.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode), cfg, rng.IntN(2) == 0, want, producers, end)
 		}
 	})
-	s, err := tryOpen(fault, cfg)
+	s, err := tryOpenStore(fault, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -280,14 +282,14 @@ func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want 
 	}
 }
 
-// inspectFuture opens the log on a disk after a power cut. It checks the keys, the producers and the
+// checkCompactedLogAfterCrash opens the log on a disk after a power cut. It checks the keys, the producers and the
 // end offset, then compacts the log and checks the keys again.
-func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.SnapshotEntry, end int64) {
+func checkCompactedLogAfterCrash(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.SnapshotEntry, end int64) {
 	t.Helper()
 	if !compacts { // Simulate a change of cleanup.policy before the restart.
 		cfg.Compact, cfg.Delete = false, true
 	}
-	s, err := tryOpen(disk, cfg)
+	s, err := tryOpenStore(disk, cfg)
 	if err != nil {
 		t.Fatalf("%s: %v", where, err)
 	}
@@ -302,18 +304,18 @@ func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, comp
 			t.Fatalf("%s: segment %d ends at %d, the next begins at %d: %v", where, segs[i].BaseOffset(), end, segs[i+1].BaseOffset(), err)
 		}
 	}
-	if diff := cmp.Diff(want, latest(t, l)); diff != "" {
+	if diff := cmp.Diff(want, readLatestValues(t, l)); diff != "" {
 		t.Fatalf("%s: values (-want +got)\n%s", where, diff)
 	}
-	if diff := cmp.Diff(producers, known(l.ProducerStates())); diff != "" {
+	if diff := cmp.Diff(producers, clearMarkerFields(l.ProducerStates())); diff != "" {
 		t.Fatalf("%s: producers (-want +got)\n%s", where, diff)
 	}
 	l.SetHighWatermark(math.MaxInt64)
 	compactNow(s) // Repeat the interrupted compaction.
 	if compacts {
-		checkEmptied(t, l)
+		checkEmptyBatches(t, l)
 	}
-	if got := latest(t, l); !maps.Equal(want, got) {
+	if got := readLatestValues(t, l); !maps.Equal(want, got) {
 		t.Fatalf("%s: after another round %v, want %v", where, got, want)
 	}
 	closeStore(t, s)

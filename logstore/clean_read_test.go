@@ -38,7 +38,7 @@ func TestFetchAtGap(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for i := range 40 {
-		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), "k"))
 	}
 	commitAll(l)
 	compactNow(s)
@@ -55,7 +55,7 @@ func TestPinnedReaderSurvives(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for i := range 40 {
-		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), "k"))
 	}
 	commitAll(l)
 	span, err := l.Read(0, 300, l.EndPosition(), true)
@@ -94,7 +94,7 @@ func TestReadWhileCompacted(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, l := openLog(t, vfs.NewMemFS(), compacted)
 				for i := range 60 {
-					mustAppend(t, l, keyed(time.Now(), codec.None, fmt.Sprint("value", i), fmt.Sprint("key", i%7), "common"))
+					mustAppend(t, l, keyedBatch(time.Now(), codec.None, fmt.Sprint("value", i), fmt.Sprint("key", i%7), "common"))
 				}
 				commitAll(l)
 				read, last := 0, int64(-1)
@@ -130,10 +130,10 @@ func TestAbortedTxnsOfRemovedSegment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, l := openLog(t, vfs.NewMemFS(), cfg)
 			defer closeStore(t, s)
-			mustAppend(t, l, keyedOf(batch.HeaderFields{ProducerID: 1, Transactional: true}, t0, "aborted", "k"))
-			mustAppend(t, l, marker(1, 0, false, t0))
+			mustAppend(t, l, keyedBatchWithHeader(batch.HeaderFields{ProducerID: 1, Transactional: true}, t0, "aborted", "k"))
+			mustAppend(t, l, markerBatch(1, 0, false, t0))
 			for range 20 {
-				mustAppend(t, l, keyed(t0, 0, "new", "k"))
+				mustAppend(t, l, keyedBatch(t0, 0, "new", "k"))
 			}
 			commitAll(l)
 			span, err := l.Read(0, 1, l.EndPosition(), true)

@@ -25,15 +25,15 @@ var compacted = Config{
 	ProducerIDExpiry: math.MaxInt64, DeleteRetention: time.Hour,
 }
 
-// keyed returns a batch with one record for each key, all with the same value. An empty value makes
+// keyedBatch returns a batch with one record for each key, all with the same value. An empty value makes
 // the records tombstones.
-func keyed(at time.Time, c codec.Codec, value string, keys ...string) batch.Batch {
+func keyedBatch(at time.Time, c codec.Codec, value string, keys ...string) batch.Batch {
 	m := plainMeta
 	m.Codec = c
-	return keyedOf(m, at, value, keys...)
+	return keyedBatchWithHeader(m, at, value, keys...)
 }
 
-func keyedOf(m batch.HeaderFields, at time.Time, value string, keys ...string) batch.Batch {
+func keyedBatchWithHeader(m batch.HeaderFields, at time.Time, value string, keys ...string) batch.Batch {
 	bl := batch.NewBuilder(m)
 	for _, k := range keys {
 		var v []byte
@@ -51,14 +51,14 @@ func commitAll(l *Log) { l.SetHighWatermark(l.EndPosition().Offset) }
 // compactNow runs all compaction rounds that are due.
 func compactNow(s *Store) { s.compactAll(context.Background(), CleanerConfig{}.withDefaults()) }
 
-// latest reads the whole log as a consumer does, and returns the last value of each key. It omits
+// readLatestValues reads the whole log as a consumer does, and returns the last value of each key. It omits
 // deleted keys and aborted transactions. It fails the test if a record has the header of another
 // record.
-func latest(t testing.TB, l *Log) map[string]string {
+func readLatestValues(t testing.TB, l *Log) map[string]string {
 	t.Helper()
 	values := make(map[string]string)
 	at := int64(-1)
-	for rest := drain(t, l, l.StartOffset(), 300); len(rest) > 0; {
+	for rest := readToEnd(t, l, l.StartOffset(), 300); len(rest) > 0; {
 		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			t.Fatal(err)
@@ -114,7 +114,7 @@ func TestCompact(t *testing.T) {
 	want := map[string]string{}
 	for i := range 60 {
 		k, v := fmt.Sprint("key", i%7), fmt.Sprint("value", i)
-		mustAppend(t, l, keyed(t0, codec.Codec(i%5), v, k, "common"))
+		mustAppend(t, l, keyedBatch(t0, codec.Codec(i%5), v, k, "common"))
 		want[k], want["common"] = v, v
 	}
 	commitAll(l)
@@ -123,7 +123,7 @@ func TestCompact(t *testing.T) {
 	if l.Size() > before/2 || l.EndPosition() != end || l.StartOffset() != 0 {
 		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.EndPosition())
 	}
-	if got := latest(t, l); !maps.Equal(got, want) {
+	if got := readLatestValues(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	// A second compaction has nothing to do, and must change nothing.
@@ -142,7 +142,7 @@ func TestCompact(t *testing.T) {
 	}
 	s, l = openLog(t, disk, compacted)
 	defer closeStore(t, s)
-	if got := latest(t, l); !maps.Equal(got, want) || l.cleaned.Load() != end.Segment {
+	if got := readLatestValues(t, l); !maps.Equal(got, want) || l.cleaned.Load() != end.Segment {
 		t.Errorf("after a restart %v, cleaned %d", got, l.cleaned.Load())
 	}
 }
@@ -155,7 +155,7 @@ func TestCompactSmallMap(t *testing.T) {
 	want, segments := map[string]string{}, 0
 	for i := range 80 {
 		k := fmt.Sprint("key", i*i%11)
-		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), k))
+		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), k))
 		want[k] = fmt.Sprint(i)
 	}
 	commitAll(l)
@@ -164,7 +164,7 @@ func TestCompactSmallMap(t *testing.T) {
 	if l.SegmentCount() > segments/2 {
 		t.Errorf("%d segments of %d, small ones were not put together", l.SegmentCount(), segments)
 	}
-	if got := latest(t, l); !maps.Equal(got, want) {
+	if got := readLatestValues(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	if got := l.cleaned.Load(); got != l.EndPosition().Segment {
@@ -179,7 +179,7 @@ func TestTombstone(t *testing.T) {
 		s, l := openLog(t, vfs.NewMemFS(), compacted)
 		defer closeStore(t, s)
 		present := func() bool {
-			for rest := drain(t, l, 0, 1000); len(rest) > 0; {
+			for rest := readToEnd(t, l, 0, 1000); len(rest) > 0; {
 				b, after, _ := batch.ParseFirstBatch(rest)
 				rest = after
 				it := b.Records(0)
@@ -193,13 +193,13 @@ func TestTombstone(t *testing.T) {
 		}
 		round := func() {
 			for range 20 {
-				mustAppend(t, l, keyed(t0, 0, "filler", "k"))
+				mustAppend(t, l, keyedBatch(t0, 0, "filler", "k"))
 			}
 			commitAll(l)
 			compactNow(s)
 		}
-		mustAppend(t, l, keyed(t0, 0, "v", "gone"))
-		mustAppend(t, l, keyed(t0, 0, "", "gone"))
+		mustAppend(t, l, keyedBatch(t0, 0, "v", "gone"))
+		mustAppend(t, l, keyedBatch(t0, 0, "", "gone"))
 		round()
 		time.Sleep(time.Hour - time.Second)
 		if round(); !present() {
@@ -223,7 +223,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 		cfg.SegmentBytes = 100
 		s, l := openLog(t, fault, cfg)
 		for i, b := range []batch.Batch{
-			keyed(t0, 0, "stays", "other"), keyed(t0, 0, "old", "k"), tombstone(t0, "k"), keyed(t0, 0, "v", "open"),
+			keyedBatch(t0, 0, "stays", "other"), keyedBatch(t0, 0, "old", "k"), tombstoneBatch(t0, "k"), keyedBatch(t0, 0, "v", "open"),
 		} {
 			b.SetBaseOffset(int64(i))
 			b.SetLeaderEpoch(0)
@@ -244,8 +244,8 @@ func TestCrashRevivesNothing(t *testing.T) {
 			}
 			for _, mode := range vfs.CrashModes() {
 				after := disk.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
-				inspectFuture(t, fmt.Sprintf("seed %d, %v, before %v %s", seed, mode, e.Op, e.Path), after, cfg, true,
-					map[string]string{"other": "stays", "open": "v"}, known(l.ProducerStates()), 4)
+				checkCompactedLogAfterCrash(t, fmt.Sprintf("seed %d, %v, before %v %s", seed, mode, e.Op, e.Path), after, cfg, true,
+					map[string]string{"other": "stays", "open": "v"}, clearMarkerFields(l.ProducerStates()), 4)
 			}
 		})
 		compactNow(s)
@@ -257,8 +257,8 @@ func TestCrashRevivesNothing(t *testing.T) {
 	}
 }
 
-// tombstone returns a batch with one tombstone whose delete horizon is the time since.
-func tombstone(since time.Time, key string) batch.Batch {
+// tombstoneBatch returns a batch with one tombstone whose delete horizon is the time since.
+func tombstoneBatch(since time.Time, key string) batch.Batch {
 	bl := batch.NewBuilder(plainMeta)
 	bl.Append(since.UnixMilli(), []byte(key), nil)
 	b, err := bl.Build().FilterRecords(func(int32) bool { return true }, since.UnixMilli())
@@ -275,7 +275,7 @@ func TestCompactedByAnother(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
 	for range 60 {
-		mustAppend(t, l, keyed(t0, 0, "v", "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
 	}
 	commitAll(l)
 	compactNow(s)
@@ -300,17 +300,17 @@ func TestTruncateIntoGap(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
 	for i := range 60 {
-		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, fmt.Sprint(i), "k"))
 	}
 	commitAll(l)
 	compactNow(s)
 	if err := l.Truncate(20); err != nil {
 		t.Fatal(err)
 	}
-	if at := mustAppend(t, l, keyed(t0, 0, "20", "k")); at.Base != 20 {
+	if at := mustAppend(t, l, keyedBatch(t0, 0, "20", "k")); at.Base != 20 {
 		t.Errorf("appended at %d", at.Base)
 	}
-	far := keyed(t0, 0, "70", "k")
+	far := keyedBatch(t0, 0, "70", "k")
 	far.SetBaseOffset(70)
 	far.SetLeaderEpoch(firstBatch(t, l, 20).LeaderEpoch())
 	if err := l.AppendAsFollower(t0, far); err != nil {
@@ -340,12 +340,12 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for range 10 {
-		mustAppend(t, l, keyed(t0, 0, "old", "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, "old", "k"))
 	}
 	m := batch.HeaderFields{ProducerID: 1, Transactional: true}
-	open := mustAppend(t, l, keyedOf(m, t0, "open", "k")).Base
+	open := mustAppend(t, l, keyedBatchWithHeader(m, t0, "open", "k")).Base
 	for range 20 {
-		mustAppend(t, l, keyed(t0, 0, "new", "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, "new", "k"))
 	}
 	commitAll(l)
 	compactNow(s)
@@ -355,9 +355,9 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	if b := firstBatch(t, l, open); b.BaseOffset() != open {
 		t.Errorf("the open batch became %d", b.BaseOffset())
 	}
-	mustAppend(t, l, marker(1, 0, false, t0))
+	mustAppend(t, l, markerBatch(1, 0, false, t0))
 	for range 10 {
-		mustAppend(t, l, keyed(t0, 0, "newer", "k"))
+		mustAppend(t, l, keyedBatch(t0, 0, "newer", "k"))
 	}
 	commitAll(l)
 	compactNow(s)
@@ -369,7 +369,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	if list, err := l.AbortedTxns(0, l.EndPosition().Offset); err != nil || len(list) != 1 || list[0].First != open {
 		t.Errorf("aborted %v, %v", list, err)
 	}
-	if got := latest(t, l); !maps.Equal(got, map[string]string{"k": "newer"}) {
+	if got := readLatestValues(t, l); !maps.Equal(got, map[string]string{"k": "newer"}) {
 		t.Error(got)
 	}
 }
@@ -381,7 +381,7 @@ func TestPolicyChanges(t *testing.T) {
 	defer closeStore(t, s)
 	fill := func() {
 		for range 30 {
-			mustAppend(t, l, keyed(t0, 0, "v", "k"))
+			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
 		}
 		commitAll(l)
 	}
@@ -418,7 +418,7 @@ func TestStartInOpenSegment(t *testing.T) {
 	defer closeStore(t, s)
 	fill := func() {
 		for range 30 {
-			mustAppend(t, l, keyed(t0, 0, "v", "k"))
+			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
 		}
 		commitAll(l)
 	}
@@ -432,7 +432,7 @@ func TestStartInOpenSegment(t *testing.T) {
 	if got := l.cleaned.Load(); got != l.EndPosition().Segment || l.damaged.Load() {
 		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.EndPosition().Segment)
 	}
-	if got := latest(t, l); got["k"] != "v" {
+	if got := readLatestValues(t, l); got["k"] != "v" {
 		t.Error(got)
 	}
 }
@@ -451,7 +451,7 @@ func TestCompactionStops(t *testing.T) {
 			fault := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fault, compacted)
 			for range 60 {
-				mustAppend(t, l, keyed(t0, 0, "v", "k"))
+				mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
 			}
 			commitAll(l)
 			if err := l.Flush(); err != nil {
@@ -460,7 +460,7 @@ func TestCompactionStops(t *testing.T) {
 			st := l.state.Load()
 			done := false
 			fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
-				if !done && segmentFile(e.Path, ".log.cleaned") {
+				if !done && hasFileSuffix(e.Path, ".log.cleaned") {
 					done = true
 					if err := act(s, l); err != nil {
 						t.Error(err)
@@ -480,7 +480,7 @@ func TestCompactionStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
-				if segmentFile(e.Name(), ".cleaned") || segmentFile(e.Name(), ".swap") {
+				if hasFileSuffix(e.Name(), ".cleaned") || hasFileSuffix(e.Name(), ".swap") {
 					t.Errorf("%s was left", e.Name())
 				}
 			}
@@ -489,7 +489,7 @@ func TestCompactionStops(t *testing.T) {
 	}
 }
 
-func segmentFile(name, suffix string) bool {
+func hasFileSuffix(name, suffix string) bool {
 	return len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix
 }
 
@@ -528,7 +528,7 @@ func TestCompactLoop(t *testing.T) {
 		}()
 		synctest.Wait()
 		for range 40 {
-			mustAppend(t, l, keyed(t0, 0, "v", "k"))
+			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
 		}
 		commitAll(l)
 		time.Sleep(time.Minute - time.Second)

@@ -56,10 +56,10 @@ func syncTree(t *testing.T, fsys vfs.FS, dir string, into map[string]string) {
 	}
 }
 
-// closeMany closes a store with many changed logs and simulates a power cut. It returns the surviving
+// closeManyLogsAndCrash closes a store with many changed logs and simulates a power cut. It returns the surviving
 // files and the number of syncs of single files or directories. Call number failAt of SyncAll fails.
 // If foreign is true, the logs appear to be on another volume.
-func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string, syncs int64) {
+func closeManyLogsAndCrash(t *testing.T, foreign bool, failAt int) (files map[string]string, syncs int64) {
 	t.Helper()
 	mem, calls := vfs.NewMemFS(), 0
 	fault := vfs.NewFaultFS(mem)
@@ -75,7 +75,7 @@ func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string,
 		if err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, l, produced(7, 0, 0, 2, false, t0))
+		mustAppend(t, l, producerBatch(7, 0, 0, 2, false, t0))
 	}
 	var count atomic.Int64
 	fault.SetBeforeSyncHook(func(vfs.FileSystemCall) { count.Add(1) })
@@ -89,9 +89,9 @@ func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string,
 // TestManyLogsAreSyncedTogether checks that one sync of the whole file system leaves the same durable
 // files as a sync of each log.
 func TestManyLogsAreSyncedTogether(t *testing.T) {
-	want, oneByOne := closeMany(t, true, 0)
+	want, oneByOne := closeManyLogsAndCrash(t, true, 0)
 	for name, failAt := range map[string]int{"both syncs work": 0, "the first fails": 1, "the second fails": 2} {
-		got, syncs := closeMany(t, false, failAt)
+		got, syncs := closeManyLogsAndCrash(t, false, failAt)
 		t.Logf("%s: %d syncs instead of %d", name, syncs, oneByOne)
 		if !maps.Equal(want, got) {
 			t.Errorf("%s: %s", name, cmp.Diff(want, got))

@@ -35,10 +35,10 @@ var (
 func TestCrashAtEverySync(t *testing.T) {
 	for seed := *crashSeed; seed < *crashSeed+2; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			c := newCrasher(t, seed)
+			c := newCrashTester(t, seed)
 			for i := range *crashOps {
 				c.op = fmt.Sprintf("seed %d, op %d", seed, i)
-				c.step()
+				c.runRandomOp()
 			}
 			closeStore(t, c.store)
 			if c.cuts == 0 {
@@ -48,8 +48,8 @@ func TestCrashAtEverySync(t *testing.T) {
 	}
 }
 
-// crasher runs random operations on a log, and tracks what the log may contain after a crash.
-type crasher struct {
+// crashTester runs random operations on a log, and tracks what the log may contain after a crash.
+type crashTester struct {
 	t     *testing.T
 	rng   *rand.Rand
 	disk  *vfs.MemFS
@@ -68,8 +68,8 @@ type crasher struct {
 	op        string
 }
 
-func newCrasher(t *testing.T, seed uint64) *crasher {
-	c := &crasher{
+func newCrashTester(t *testing.T, seed uint64) *crashTester {
+	c := &crashTester{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMemFS(), now: t0,
 		cfg: Config{
 			SegmentBytes: 900, IndexIntervalBytes: 150, FlushMessages: 1, Delete: true, RetentionBytes: 4000,
@@ -78,15 +78,15 @@ func newCrasher(t *testing.T, seed uint64) *crasher {
 		timelines: [][]batch.Batch{nil},
 	}
 	c.fs = vfs.NewFaultFS(c.disk)
-	c.fs.SetBeforeSyncHook(func(vfs.FileSystemCall) { c.cut() })
+	c.fs.SetBeforeSyncHook(func(vfs.FileSystemCall) { c.checkPowerCuts() })
 	c.store, c.log = openLog(t, c.fs, c.cfg)
 	return c
 }
 
-// current returns the batches that the log has when no crash happens.
-func (c *crasher) current() *[]batch.Batch { return &c.timelines[len(c.timelines)-1] }
+// currentBatches returns the batches that the log has when no crash happens.
+func (c *crashTester) currentBatches() *[]batch.Batch { return &c.timelines[len(c.timelines)-1] }
 
-func (c *crasher) step() {
+func (c *crashTester) runRandomOp() {
 	c.now = c.now.Add(time.Duration(c.rng.IntN(900)) * time.Millisecond)
 	switch p := c.rng.IntN(100); {
 	case p < 70:
@@ -105,7 +105,7 @@ func (c *crasher) step() {
 		c.start = c.log.StartOffset()
 	case p < 98:
 		c.start = c.log.HighWatermark().Offset // Maintenance also applies retention.
-		c.maintain()
+		c.runMaintenance()
 		c.start = c.log.StartOffset()
 	default:
 		closeStore(c.t, c.store)
@@ -113,9 +113,9 @@ func (c *crasher) step() {
 	}
 }
 
-// maintain runs the store's maintenance. Sometimes it makes one directory sync fail, so that a
+// runMaintenance runs the store's maintenance. Sometimes it makes one directory sync fail, so that a
 // visible change may be lost in a power cut. If the log fails because of that, it reopens the store.
-func (c *crasher) maintain() {
+func (c *crashTester) runMaintenance() {
 	if c.rng.IntN(2) == 0 {
 		c.now = c.now.Add(c.store.opt.PointsInterval)
 	}
@@ -133,7 +133,7 @@ func (c *crasher) maintain() {
 	}
 }
 
-func (c *crasher) must(err error) {
+func (c *crashTester) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatalf("%s: %v", c.op, err)
@@ -141,7 +141,7 @@ func (c *crasher) must(err error) {
 }
 
 // append adds a random batch. In most cases it also flushes and acknowledges the batch.
-func (c *crasher) append() {
+func (c *crashTester) append() {
 	pid := int64(c.rng.IntN(3))
 	e := producer.SnapshotEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
 	for _, known := range c.log.ProducerStates() {
@@ -152,17 +152,17 @@ func (c *crasher) append() {
 	var b batch.Batch
 	switch txn := e.TxnFirst >= 0; c.rng.IntN(4) {
 	case 0:
-		b = records(1+c.rng.IntN(4), c.now, "plain")
+		b = plainBatch(1+c.rng.IntN(4), c.now, "plain")
 	case 1:
 		if txn {
-			b = marker(pid, 0, c.rng.IntN(2) == 0, c.now)
+			b = markerBatch(pid, 0, c.rng.IntN(2) == 0, c.now)
 			break
 		}
 		fallthrough
 	case 2:
-		b = produced(pid, 0, e.LastSequence+1, 1+c.rng.IntN(3), txn, c.now)
+		b = producerBatch(pid, 0, e.LastSequence+1, 1+c.rng.IntN(3), txn, c.now)
 	case 3:
-		b = produced(pid, 0, e.LastSequence+1, 1+c.rng.IntN(3), true, c.now)
+		b = producerBatch(pid, 0, e.LastSequence+1, 1+c.rng.IntN(3), true, c.now)
 	}
 	o := producer.Client
 	if b.IsControl() {
@@ -173,7 +173,7 @@ func (c *crasher) append() {
 	stamped := bytes.Clone(b)
 	batch.Batch(stamped).SetBaseOffset(c.log.EndPosition().Offset)
 	batch.Batch(stamped).SetLeaderEpoch(int32(len(c.op)))
-	*c.current() = append(*c.current(), stamped)
+	*c.currentBatches() = append(*c.currentBatches(), stamped)
 	a, err := c.log.Append(c.now, b, int32(len(c.op)), o)
 	c.must(err)
 	if c.rng.IntN(4) == 0 || !a.FlushDue {
@@ -184,10 +184,10 @@ func (c *crasher) append() {
 	c.log.SetHighWatermark(c.acked)
 }
 
-func (c *crasher) truncate() {
+func (c *crashTester) truncate() {
 	end := c.log.EndPosition().Offset
 	to := max(end-c.rng.Int64N(8), c.log.StartOffset())
-	cut := *c.current()
+	cut := *c.currentBatches()
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
 		cut = cut[:len(cut)-1]
 	}
@@ -204,18 +204,18 @@ func (c *crasher) truncate() {
 	c.timelines = c.timelines[1:]
 }
 
-// cut simulates a power cut at this moment in every crash mode, and checks each resulting log.
-func (c *crasher) cut() {
+// checkPowerCuts simulates a power cut at this moment in every crash mode, and checks each resulting log.
+func (c *crashTester) checkPowerCuts() {
 	for _, mode := range vfs.CrashModes() {
 		c.cuts++
 		seed := c.rng.Uint64()
 		after := c.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode)
 		where := fmt.Sprintf("%s, power cut %d (%v)", c.op, c.cuts, mode)
-		s, err := tryOpen(after, c.cfg)
+		s, err := tryOpenStore(after, c.cfg)
 		if err != nil {
 			c.t.Fatalf("%s: %v", where, err)
 		}
-		c.inspect(where, s)
+		c.checkRecoveredLog(where, s)
 		closeStore(c.t, s)
 		if l, ok := s.Log("t", 0); ok && l.onDisk.Load() {
 			if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
@@ -225,8 +225,8 @@ func (c *crasher) cut() {
 	}
 }
 
-// inspect checks the log of a store that was opened after a power cut. It also appends to the log.
-func (c *crasher) inspect(where string, s *Store) {
+// checkRecoveredLog checks the log of a store that was opened after a power cut. It also appends to the log.
+func (c *crashTester) checkRecoveredLog(where string, s *Store) {
 	l, ok := s.Log("t", 0)
 	if !ok {
 		if c.acked > c.start {
@@ -247,12 +247,12 @@ func (c *crasher) inspect(where string, s *Store) {
 	if l.StartOffset() > c.start && l.StartOffset() > 0 {
 		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.StartOffset(), c.start)
 	}
-	if !c.possible(got, l.StartOffset()) {
+	if !c.matchesTimeline(got, l.StartOffset()) {
 		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndPosition().Offset, len(got))
 	}
-	c.inspectProducers(where, l, got)
+	c.checkProducerState(where, l, got)
 	// The log must accept new writes.
-	if _, err := l.Append(c.now, records(2, c.now, "after"), math.MaxInt32, producer.Client); err != nil {
+	if _, err := l.Append(c.now, plainBatch(2, c.now, "after"), math.MaxInt32, producer.Client); err != nil {
 		c.t.Fatalf("%s: append: %v", where, err)
 	}
 	if err := l.Flush(); err != nil {
@@ -260,9 +260,9 @@ func (c *crasher) inspect(where string, s *Store) {
 	}
 }
 
-// possible reports whether got is a gapless sequence of batches from one of c.timelines, beginning at
+// matchesTimeline reports whether got is a gapless sequence of batches from one of c.timelines, beginning at
 // offset start.
-func (c *crasher) possible(got []batch.Batch, start int64) bool {
+func (c *crashTester) matchesTimeline(got []batch.Batch, start int64) bool {
 	if len(got) == 0 {
 		return true
 	}
@@ -285,8 +285,8 @@ func (c *crasher) possible(got []batch.Batch, start int64) bool {
 	return false
 }
 
-// inspectProducers compares the log's producer state with a state that it rebuilds from the batches.
-func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
+// checkProducerState compares the log's producer state with a state that it rebuilds from the batches.
+func (c *crashTester) checkProducerState(where string, l *Log, got []batch.Batch) {
 	p := producer.New(math.MaxInt64)
 	var aborted []producer.AbortedTxn
 	for _, b := range got {
@@ -325,12 +325,12 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 300})
-	mustAppend(t, l, records(1, t0, "value"))
+	mustAppend(t, l, plainBatch(1, t0, "value"))
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	for l.SegmentCount() < 4 {
-		mustAppend(t, l, records(1, t0, "value"))
+		mustAppend(t, l, plainBatch(1, t0, "value"))
 	}
 	to := l.state.Load().activeSegment().BaseOffset() - 1
 	flushes := 0
@@ -364,7 +364,7 @@ func TestCrashInRecovery(t *testing.T) {
 	cfg := Config{SegmentBytes: 300, Compact: true}
 	s, l := openLog(t, disk, cfg)
 	for l.SegmentCount() < 4 {
-		mustAppend(t, l, records(1, t0, "value"))
+		mustAppend(t, l, plainBatch(1, t0, "value"))
 	}
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
@@ -407,7 +407,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 600, IndexIntervalBytes: 1})
 	add := func() {
-		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)*time.Second), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)*time.Second), "value"))
 	}
 	for l.SegmentCount() < 2 {
 		add()
@@ -437,8 +437,8 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	if l.recoveryPoint() == 0 {
 		t.Fatal("the recovery point has not passed the segment")
 	}
-	want := readNames(t, disk, l.Dir())
-	got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir())
+	want := readDirFiles(t, disk, l.Dir())
+	got := readDirFiles(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir())
 	for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
 		if got[name] != want[name] {
 			t.Errorf("%s has %d bytes after a power cut, want %d", name, len(got[name]), len(want[name]))
@@ -451,15 +451,15 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 // the recovery. The next start must find a valid log, and must not report a clean shutdown. It is the
 // storage part of case ST03 in docs/reports/0004-cases.md (KAFKA-10471).
 func TestCrashWhileRecovering(t *testing.T) {
-	c := newCrasher(t, *crashSeed)
+	c := newCrashTester(t, *crashSeed)
 	c.fs.SetBeforeCallHook(nil)
 	for i := range *crashOps {
 		c.op = fmt.Sprintf("op %d", i)
-		if c.step(); i%10 != 9 {
+		if c.runRandomOp(); i%10 != 9 {
 			continue
 		}
 		for _, mode := range vfs.CrashModes() {
-			c.recover(mode)
+			c.crashDuringRecovery(mode)
 		}
 	}
 	closeStore(t, c.store)
@@ -468,9 +468,9 @@ func TestCrashWhileRecovering(t *testing.T) {
 	}
 }
 
-// recover opens the log after a power cut in the given mode. Before each disk change of that
+// crashDuringRecovery opens the log after a power cut in the given mode. Before each disk change of that
 // recovery, it simulates another power cut and checks the result.
-func (c *crasher) recover(first vfs.CrashMode) {
+func (c *crashTester) crashDuringRecovery(first vfs.CrashMode) {
 	disk := c.disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), first)
 	fs := vfs.NewFaultFS(disk)
 	fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
@@ -481,18 +481,18 @@ func (c *crasher) recover(first vfs.CrashMode) {
 			c.cuts++
 			where := fmt.Sprintf("%s, %v, %v %s in recovery, %v", c.op, first, e.Op, e.Path, mode)
 			after := disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), mode)
-			s, err := tryOpen(after, c.cfg)
+			s, err := tryOpenStore(after, c.cfg)
 			if err != nil {
 				c.t.Fatalf("%s: %v", where, err)
 			}
 			if _, clean := s.WasCleanShutdown(); clean {
 				c.t.Fatalf("%s: taken for a clean stop", where)
 			}
-			c.inspect(where, s)
+			c.checkRecoveredLog(where, s)
 			closeStore(c.t, s)
 		}
 	})
-	s, err := tryOpen(fs, c.cfg)
+	s, err := tryOpenStore(fs, c.cfg)
 	fs.SetBeforeCallHook(nil)
 	if err != nil {
 		c.t.Fatalf("%s, %v: %v", c.op, first, err)
@@ -511,15 +511,15 @@ func TestStopSyncsSealedIndexes(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
 	}
 	if err := l.Truncate(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
 
-	want := readNames(t, disk, l.Dir())
-	if got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
+	want := readDirFiles(t, disk, l.Dir())
+	if got := readDirFiles(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
 		t.Errorf("a power cut after the stop changed files (-stopped +cut)\n%s", cmp.Diff(want, got))
 	}
 }
@@ -531,7 +531,7 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 	s, l := openLog(t, disk, cfg)
 	for l.SegmentCount() < 3 {
-		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
+		mustAppend(t, l, plainBatch(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
 	}
 	closeStore(t, s)
 	for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
@@ -545,14 +545,14 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	s, l = openLog(t, disk, cfg)
 	closeStore(t, s)
 
-	want := readNames(t, disk, l.Dir())
-	if got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
+	want := readDirFiles(t, disk, l.Dir())
+	if got := readDirFiles(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
 		t.Errorf("a power cut after the stop changed files (-stopped +cut)\n%s", cmp.Diff(want, got))
 	}
 }
 
-// readNames returns the content of each file in a directory, by file name.
-func readNames(t *testing.T, fs vfs.FS, dir string) map[string]string {
+// readDirFiles returns the content of each file in a directory, by file name.
+func readDirFiles(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
 	entries, err := fs.ReadDir(dir)
 	if err != nil {

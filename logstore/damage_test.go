@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// bootDisk is a file system with a constant boot id, as on a machine that never reboots.
-type bootDisk struct{ *vfs.MemFS }
+// fixedBootIDFS is a file system with a constant boot id, as on a machine that never reboots.
+type fixedBootIDFS struct{ *vfs.MemFS }
 
-func (bootDisk) BootID() string { return "boot" }
+func (fixedBootIDFS) BootID() string { return "boot" }
 
 // harms lists the ways in which TestDamagedFiles damages a file. A nil function deletes the file.
 var harms = map[string]func(b []byte) []byte{
@@ -32,16 +32,16 @@ var harms = map[string]func(b []byte) []byte{
 		}
 		return b
 	},
-	"offset flipped": func(b []byte) []byte { return flipHeader(b, 0) },
-	"length flipped": func(b []byte) []byte { return flipHeader(b, 11) },
-	"magic flipped":  func(b []byte) []byte { return flipHeader(b, 16) },
+	"offset flipped": func(b []byte) []byte { return flipHeaderBit(b, 0) },
+	"length flipped": func(b []byte) []byte { return flipHeaderBit(b, 11) },
+	"magic flipped":  func(b []byte) []byte { return flipHeaderBit(b, 16) },
 	"garbage":        func(b []byte) []byte { return bytes.Repeat([]byte{0xab}, max(len(b), 20)) },
 	"deleted":        nil,
 }
 
-// flipHeader flips a bit in a batch near the middle of the segment b. at is the position of the byte
+// flipHeaderBit flips a bit in a batch near the middle of the segment b. at is the position of the byte
 // in the batch header.
-func flipHeader(b []byte, at int) []byte {
+func flipHeaderBit(b []byte, at int) []byte {
 	for rest := b; ; {
 		_, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
@@ -60,16 +60,16 @@ func flipHeader(b []byte, at int) []byte {
 func TestDamagedFiles(t *testing.T) {
 	cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	for _, stop := range []string{"clean stop", "kill -9"} {
-		disk := bootDisk{vfs.NewMemFS()}
+		disk := fixedBootIDFS{vfs.NewMemFS()}
 		disk.SetClock(func() time.Time { return t0 })
 		s, l := openLog(t, disk, cfg)
 		for i := range int32(36) {
-			b := produced(1, 0, i*2, 2, i%9 > 6, t0.Add(time.Duration(i)*time.Second))
+			b := producerBatch(1, 0, i*2, 2, i%9 > 6, t0.Add(time.Duration(i)*time.Second))
 			if _, err := l.Append(t0, b, 1+i/10, 0); err != nil {
 				t.Fatal(err)
 			}
 			if i%9 == 8 {
-				if _, err := l.AppendMarker(t0, marker(1, 0, i%2 == 0, t0), 1+i/10, 0); err != nil {
+				if _, err := l.AppendMarker(t0, markerBatch(1, 0, i%2 == 0, t0), 1+i/10, 0); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -85,7 +85,7 @@ func TestDamagedFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		whole := readAll(t, l)
+		whole := readValidBatches(t, l)
 		var files []string
 		for _, dir := range []string{dataDir, l.Dir()} {
 			entries, err := disk.ReadDir(dir)
@@ -107,10 +107,10 @@ func TestDamagedFiles(t *testing.T) {
 					continue // Recovery after a kill does not scan flushed segments, so readers get the damage.
 				}
 				t.Run(fmt.Sprintf("%s/%s/%s", stop, filepath.Base(file), name), func(t *testing.T) {
-					disk := bootDisk{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+					disk := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 					disk.SetClock(func() time.Time { return t0.Add(time.Hour) })
-					harmed := harmFile(t, disk, file, harm)
-					s, err := tryOpen(disk, cfg)
+					harmed := damageFile(t, disk, file, harm)
+					s, err := tryOpenStore(disk, cfg)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -118,8 +118,8 @@ func TestDamagedFiles(t *testing.T) {
 					if !ok {
 						t.Fatal("the log is not there")
 					}
-					compareDamaged(t, l, whole, file, harmed)
-					a, err := l.Append(t0, records(1, t0, "new"), 9, 0)
+					checkUndamagedBatches(t, l, whole, file, harmed)
+					a, err := l.Append(t0, plainBatch(1, t0, "new"), 9, 0)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -140,9 +140,9 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// harmFile changes a file, or deletes it if harm is nil. It returns the start and the end of the
+// damageFile changes a file, or deletes it if harm is nil. It returns the start and the end of the
 // changed byte range.
-func harmFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) (harmed [2]int) {
+func damageFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) (harmed [2]int) {
 	t.Helper()
 	before, err := vfs.ReadFile(disk, path)
 	if err != nil {
@@ -168,8 +168,8 @@ func harmFile(t *testing.T, disk vfs.FS, path string, harm func([]byte) []byte) 
 	return [2]int{first, last}
 }
 
-// found is a batch as a reader got it, with its position, leader epoch and aborted transactions.
-type found struct {
+// fetchedBatch is a batch as a reader got it, with its position, leader epoch and aborted transactions.
+type fetchedBatch struct {
 	segment, position int64
 	base              int64
 	epoch             int32
@@ -177,8 +177,8 @@ type found struct {
 	bytes             string
 }
 
-// readAll reads the whole log, and skips batches with a wrong checksum.
-func readAll(t *testing.T, l *Log) (all []found) {
+// readValidBatches reads the whole log, and skips batches with a wrong checksum.
+func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
 	for from := l.StartOffset(); ; {
 		span, err := l.Read(from, 500, l.EndPosition(), true)
@@ -201,7 +201,7 @@ func readAll(t *testing.T, l *Log) (all []found) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				all = append(all, found{at.Segment, position, b.BaseOffset(), l.EpochForOffset(b.LastOffset()), fmt.Sprint(aborted), string(b)})
+				all = append(all, fetchedBatch{at.Segment, position, b.BaseOffset(), l.EpochForOffset(b.LastOffset()), fmt.Sprint(aborted), string(b)})
 			}
 			position, next, rest = position+int64(len(b)), max(next, b.NextOffset()), after
 		}
@@ -215,23 +215,23 @@ func readAll(t *testing.T, l *Log) (all []found) {
 	}
 }
 
-// compareDamaged checks that the log still has the batches in whole, except those that overlap the
+// checkUndamagedBatches checks that the log still has the batches in whole, except those that overlap the
 // damaged byte range of file.
-func compareDamaged(t *testing.T, l *Log, whole []found, file string, harmed [2]int) {
+func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file string, harmed [2]int) {
 	t.Helper()
-	want := slices.DeleteFunc(slices.Clone(whole), func(b found) bool {
+	want := slices.DeleteFunc(slices.Clone(whole), func(b fetchedBatch) bool {
 		return filepath.Base(file) == segment.FileName(b.segment, segment.LogSuffix) &&
 			b.position < int64(harmed[1]) && b.position+int64(len(b.bytes)) > int64(harmed[0])
 	})
-	got := readAll(t, l)
+	got := readValidBatches(t, l)
 	if strings.HasSuffix(file, segment.LogSuffix) { // A transaction may have lost its marker.
-		for _, list := range [][]found{want, got} {
+		for _, list := range [][]fetchedBatch{want, got} {
 			for i := range list {
 				list[i].aborted = ""
 			}
 		}
 	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(found{})); diff != "" {
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fetchedBatch{})); diff != "" {
 		if len(diff) > 3000 {
 			diff = diff[:3000]
 		}

@@ -23,18 +23,18 @@ func TestKafkaDumpLog(t *testing.T) {
 	if script == "" {
 		t.Skip("KAFKA_DUMP_LOG does not name kafka-dump-log.sh")
 	}
-	for name, write := range map[string]func(*testing.T, string){"traffic": writeTraffic, "compacted": writeCompacted} {
+	for name, write := range map[string]func(*testing.T, string){"traffic": writeMixedLog, "compacted": writeCompactedLog} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			write(t, dir)
-			judge(t, script, dir, name == "traffic")
+			checkWithDumpLog(t, script, dir, name == "traffic")
 		})
 	}
 }
 
-// judge runs kafka-dump-log on partition t-0 in dir, and fails the test if the tool reports a
+// checkWithDumpLog runs kafka-dump-log on partition t-0 in dir, and fails the test if the tool reports a
 // problem. If dense is true, a gap in the offsets is a problem too.
-func judge(t *testing.T, script, dir string, dense bool) {
+func checkWithDumpLog(t *testing.T, script, dir string, dense bool) {
 	var files []string
 	for _, pattern := range []string{"*.log", "*.index", "*.timeindex", "*.txnindex", "*.snapshot"} {
 		found, err := filepath.Glob(filepath.Join(dir, "t-0", pattern))
@@ -72,8 +72,8 @@ func judge(t *testing.T, script, dir string, dense bool) {
 	}
 }
 
-// writeTraffic fills the log t-0 with all kinds of batches, and restarts the store several times.
-func writeTraffic(t *testing.T, dir string) {
+// writeMixedLog fills the log t-0 with all kinds of batches, and restarts the store several times.
+func writeMixedLog(t *testing.T, dir string) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	cfg := Config{SegmentBytes: 20000, IndexIntervalBytes: 1000, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	var s *Store
@@ -107,14 +107,14 @@ func writeTraffic(t *testing.T, dir string) {
 			}
 			b = bl.Build()
 		case 2, 3:
-			b = produced(pid, 0, seqs[pid], n, false, at)
+			b = producerBatch(pid, 0, seqs[pid], n, false, at)
 			seqs[pid] += int32(n)
 		case 4:
 			pid += 100
-			b = produced(pid, 0, seqs[pid], n, true, at)
+			b = producerBatch(pid, 0, seqs[pid], n, true, at)
 			seqs[pid] += int32(n)
 		case 5:
-			b = marker(pid+100, 0, rng.IntN(2) == 0, at)
+			b = markerBatch(pid+100, 0, rng.IntN(2) == 0, at)
 		}
 		o := producer.Client
 		if b.IsControl() {
@@ -141,8 +141,8 @@ func writeTraffic(t *testing.T, dir string) {
 	}
 }
 
-// writeCompacted fills the log t-0 with all kinds of batches and compacts it.
-func writeCompacted(t *testing.T, dir string) {
+// writeCompactedLog fills the log t-0 with all kinds of batches and compacts it.
+func writeCompactedLog(t *testing.T, dir string) {
 	s, err := Open(Options{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
@@ -153,10 +153,10 @@ func writeCompacted(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rng, m := rand.New(rand.NewPCG(5, 6)), newTable()
+	rng, m := rand.New(rand.NewPCG(5, 6)), newCompactionModel()
 	for range 4 {
 		for range 300 {
-			m.append(t, l, rng.IntN)
+			m.appendRandomBatch(t, l, rng.IntN)
 		}
 		commitAll(l)
 		compactNow(s)

@@ -18,7 +18,7 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	s, l := openLog(t, fs, Config{})
 	appendAt := func(epoch int32) {
 		t.Helper()
-		if _, err := l.Append(t0, records(1, t0, "v"), epoch, 0); err != nil {
+		if _, err := l.Append(t0, plainBatch(1, t0, "v"), epoch, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,7 +32,7 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	if err := l.Truncate(3); err != nil {
 		t.Fatal(err)
 	}
-	b := records(1, t0, "of the new leader")
+	b := plainBatch(1, t0, "of the new leader")
 	b.SetBaseOffset(3)
 	b.SetLeaderEpoch(3)
 	if err := l.AppendAsFollower(t0, b); err != nil {
@@ -60,7 +60,7 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	for epoch := range int32(2) {
-		if _, err := l.Append(t0, records(1, t0, "cut off"), epoch, producer.Client); err != nil {
+		if _, err := l.Append(t0, plainBatch(1, t0, "cut off"), epoch, producer.Client); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,7 +70,7 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 	if err := l.Truncate(0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Append(t0, records(2, t0, "new"), 0, producer.Client); err != nil {
+	if _, err := l.Append(t0, plainBatch(2, t0, "new"), 0, producer.Client); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.CloseWithoutFlush(); err != nil {
@@ -102,7 +102,7 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := l.Append(t0, records(1, t0, "v"), 7, 0); err != nil {
+		if _, err := l.Append(t0, plainBatch(1, t0, "v"), 7, 0); err != nil {
 			t.Fatal(err)
 		}
 	}

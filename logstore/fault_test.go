@@ -20,9 +20,9 @@ func TestFullDisk(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, records(3, t0, "first"))
+	mustAppend(t, l, plainBatch(3, t0, "first"))
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: 40})
-	_, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client)
+	_, err := l.Append(t0, plainBatch(3, t0, "second"), 1, producer.Client)
 	var storage *StorageError
 	if !errors.As(err, &storage) || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append on a full disk: %v", err)
@@ -30,7 +30,7 @@ func TestFullDisk(t *testing.T) {
 	if l.EndPosition().Offset != 3 || l.Err() != nil {
 		t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
 	}
-	if a := mustAppend(t, l, records(1, t0, "third")); a.Base != 3 {
+	if a := mustAppend(t, l, plainBatch(1, t0, "third")); a.Base != 3 {
 		t.Errorf("append after the disk was full at %d", a.Base)
 	}
 	closeStore(t, s)
@@ -55,12 +55,12 @@ func TestFullDiskIsTold(t *testing.T) {
 	}
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
 	for range 3 {
-		if _, err := l.Append(t0, records(1, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
+		if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal(err)
 		}
 	}
-	mustAppend(t, l, records(1, t0, "y"))
-	mustAppend(t, l, records(1, t0, "z"))
+	mustAppend(t, l, plainBatch(1, t0, "y"))
+	mustAppend(t, l, plainBatch(1, t0, "z"))
 	for line, want := range map[string]int{"appends to a log fail": 1, "appends to a log succeed again": 1, "dir=" + l.Dir(): 2, "no space left": 1} {
 		if got := strings.Count(text.String(), line); got != want {
 			t.Errorf("%q stands %d times in the log, want %d:\n%s", line, got, want, text.String())
@@ -74,16 +74,16 @@ func TestTornWrite(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	want := mustAppend(t, l, records(3, t0, "first"))
+	want := mustAppend(t, l, plainBatch(3, t0, "first"))
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.EIO, PartialBytes: 40})
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpTruncate, Path: "*.log", Err: syscall.EIO})
 	for range 2 {
 		var failed *LogFailedError
-		if _, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client); !errors.As(err, &failed) {
+		if _, err := l.Append(t0, plainBatch(3, t0, "second"), 1, producer.Client); !errors.As(err, &failed) {
 			t.Fatalf("append: %v", err)
 		}
 	}
-	if got := drain(t, l, 0, 1000); len(got) == 0 {
+	if got := readToEnd(t, l, 0, 1000); len(got) == 0 {
 		t.Error("a failed log is not read")
 	}
 	if err := s.Close(1); err == nil {
@@ -101,12 +101,12 @@ func TestFailedSync(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	_, l := openLog(t, fs, Config{FlushMessages: 1})
-	mustAppend(t, l, records(1, t0, "x"))
+	mustAppend(t, l, plainBatch(1, t0, "x"))
 	if err := l.Flush(); err != nil || l.FlushedOffset() != 1 {
 		t.Fatal(err, l.FlushedOffset())
 	}
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
-	if a := mustAppend(t, l, records(1, t0, "x")); !a.FlushDue {
+	if a := mustAppend(t, l, plainBatch(1, t0, "x")); !a.FlushDue {
 		t.Error("flush.messages=1 asks for no flush")
 	}
 	for range 2 {
@@ -118,7 +118,7 @@ func TestFailedSync(t *testing.T) {
 	if l.FlushedOffset() != 1 {
 		t.Errorf("flushed up to %d", l.FlushedOffset())
 	}
-	if _, err := l.Append(t0, records(1, t0, "x"), 1, producer.Client); err == nil {
+	if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, producer.Client); err == nil {
 		t.Error("a failed log took an append")
 	}
 }
@@ -137,12 +137,12 @@ func TestFailedRoll(t *testing.T) {
 			disk := vfs.NewMemFS()
 			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 150})
-			mustAppend(t, l, records(3, t0, "x"))
+			mustAppend(t, l, plainBatch(3, t0, "x"))
 			fs.AddRule(rule)
-			if _, err := l.Append(t0, records(3, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
+			if _, err := l.Append(t0, plainBatch(3, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 				t.Fatalf("append: %v", err)
 			}
-			if a := mustAppend(t, l, records(3, t0, "x")); a.Base != 3 || l.SegmentCount() != 2 {
+			if a := mustAppend(t, l, plainBatch(3, t0, "x")); a.Base != 3 || l.SegmentCount() != 2 {
 				t.Errorf("appended at %d, %d segments", a.Base, l.SegmentCount())
 			}
 			closeStore(t, s)
@@ -158,7 +158,7 @@ func TestSharedFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFaultFS(vfs.NewMemFS())
 		_, l := openLog(t, fs, Config{})
-		mustAppend(t, l, records(1, t0, "x"))
+		mustAppend(t, l, plainBatch(1, t0, "x"))
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestSharedFlush(t *testing.T) {
 			mu.Unlock()
 			<-release
 		})
-		mustAppend(t, l, records(1, t0, "x"))
+		mustAppend(t, l, plainBatch(1, t0, "x"))
 		var wg sync.WaitGroup
 		flush := func() {
 			if err := l.Flush(); err != nil {
@@ -179,7 +179,7 @@ func TestSharedFlush(t *testing.T) {
 		}
 		wg.Go(flush)
 		synctest.Wait() // The first flush now blocks in the sync of offset 1.
-		mustAppend(t, l, records(1, t0, "x"))
+		mustAppend(t, l, plainBatch(1, t0, "x"))
 		for range 20 {
 			wg.Go(flush)
 		}
@@ -198,7 +198,7 @@ func TestReadersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFaultFS(vfs.NewMemFS())
 		_, l := openLog(t, fs, Config{})
-		b := records(3, t0, "x")
+		b := plainBatch(3, t0, "x")
 		mustAppend(t, l, b)
 		release := make(chan struct{})
 		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
@@ -207,9 +207,9 @@ func TestReadersDoNotWait(t *testing.T) {
 			}
 		})
 		var wg sync.WaitGroup
-		wg.Go(func() { mustAppend(t, l, records(1, t0, "x")) })
+		wg.Go(func() { mustAppend(t, l, plainBatch(1, t0, "x")) })
 		synctest.Wait()
-		if got := drain(t, l, 0, 1000); !bytes.Equal(got, b) {
+		if got := readToEnd(t, l, 0, 1000); !bytes.Equal(got, b) {
 			t.Error("read while a write hangs differs")
 		}
 		if !l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.EndPosition().Offset != 3 {
@@ -226,7 +226,7 @@ func TestFailedSyncAtStop(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, records(1, t0, "value"))
+	mustAppend(t, l, plainBatch(1, t0, "value"))
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
 	if err := s.Close(1); !errors.Is(err, syscall.EIO) {
 		t.Errorf("stop with a disk that fails: %v", err)

@@ -17,12 +17,12 @@ import (
 // documented fields, and encodes to the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
-		"offsets.hex":            againOffsets,
-		"leader-epoch.hex":       againEpochs,
-		"partition-metadata.hex": againTopicID,
-		"meta-properties.hex":    againMeta,
-		"clean-shutdown.hex":     againShutdown,
-		"manifest.hex":           againManifest,
+		"offsets.hex":            reencodeOffsets,
+		"leader-epoch.hex":       reencodeEpochs,
+		"partition-metadata.hex": reencodeTopicID,
+		"meta-properties.hex":    reencodeMetaProperties,
+		"clean-shutdown.hex":     reencodeCleanShutdown,
+		"manifest.hex":           reencodeManifest,
 	} {
 		golden := formattest.ReadGoldenFile(t, name)
 		in, want := golden.Bytes(), golden.FieldNamesAndValues()
@@ -41,7 +41,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func againOffsets(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeOffsets(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	list, err := checkpoint.DecodeOffsets(in)
 	n.Add("version", 0)
 	n.Add("count", len(list))
@@ -51,7 +51,7 @@ func againOffsets(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return checkpoint.EncodeOffsets(list), err
 }
 
-func againEpochs(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeEpochs(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	list, err := checkpoint.DecodeLeaderEpochs(in)
 	n.Add("version", 0)
 	n.Add("count", len(list))
@@ -61,14 +61,14 @@ func againEpochs(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return checkpoint.EncodeLeaderEpochs(list), err
 }
 
-func againTopicID(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeTopicID(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	id, err := checkpoint.DecodeTopicID(in)
 	n.Add("version:", 0)
 	n.Add("topic_id:", checkpoint.FormatUUID(id))
 	return checkpoint.EncodeTopicID(id), err
 }
 
-func againMeta(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeMetaProperties(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	m, err := checkpoint.DecodeMetaProperties(in)
 	n.Add("cluster.id", m.ClusterID)
 	n.Add("directory.id", checkpoint.FormatUUID(m.Directory))
@@ -77,13 +77,13 @@ func againMeta(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return checkpoint.EncodeMetaProperties(m), err
 }
 
-func againShutdown(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeCleanShutdown(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	epoch, err := checkpoint.DecodeCleanShutdownFile(in)
 	n.Add("brokerEpoch", epoch)
 	return checkpoint.EncodeCleanShutdownFile(epoch), err
 }
 
-func againManifest(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func reencodeManifest(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	all, err := decodeShutdownManifest(in)
 	n.Add("version", manifestVersion)
 	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // decodeShutdownManifest has verified it.

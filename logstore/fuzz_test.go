@@ -16,7 +16,7 @@ func FuzzSnapshot(f *testing.F) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(f, disk, cfg)
 	for i := range int32(12) {
-		mustAppend(f, l, produced(7, 0, i*2, 2, false, t0))
+		mustAppend(f, l, producerBatch(7, 0, i*2, 2, false, t0))
 	}
 	closeStore(f, s)
 	newest := l.filePath("00000000000000000024.snapshot")
@@ -47,7 +47,7 @@ func FuzzSnapshot(f *testing.F) {
 		} else if len(got) != len(entries) {
 			t.Fatalf("snapshot %v, producers %+v", entries, got)
 		}
-		if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 24 {
+		if a := mustAppend(t, l, plainBatch(1, t0, "x")); a.Base != 24 {
 			t.Fatalf("appended at %d", a.Base)
 		}
 		closeStore(t, s)

@@ -19,10 +19,10 @@ import (
 // Compaction on a leader can leave such a wide gap.
 const farOffset = 1 << 33
 
-// stamped returns a batch of three records with the offset and leader epoch already set, as a
+// leaderBatch returns a batch of three records with the offset and leader epoch already set, as a
 // follower receives it.
-func stamped(offset int64, epoch int32, value string) batch.Batch {
-	b := records(3, t0, value)
+func leaderBatch(offset int64, epoch int32, value string) batch.Batch {
+	b := plainBatch(3, t0, value)
 	b.SetBaseOffset(offset)
 	b.SetLeaderEpoch(epoch)
 	return b
@@ -45,15 +45,15 @@ func batchesOf(t testing.TB, l *Log) (all []batch.Batch) {
 // log must keep its batches after every kind of shutdown or crash.
 func TestFailedAppendOverGap(t *testing.T) {
 	next := map[string]func(*testing.T, *Log) batch.Batch{
-		"the same batch": func(t *testing.T, l *Log) batch.Batch { return replicated(t, l, stamped(farOffset, 1, "far")) },
+		"the same batch": func(t *testing.T, l *Log) batch.Batch { return mustReplicate(t, l, leaderBatch(farOffset, 1, "far")) },
 		"another leader's": func(t *testing.T, l *Log) batch.Batch {
-			return replicated(t, l, stamped(l.EndPosition().Offset, 2, "other"))
+			return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset, 2, "other"))
 		},
 		"another leader's, inside the gap": func(t *testing.T, l *Log) batch.Batch {
-			return replicated(t, l, stamped(l.EndPosition().Offset+100, 2, "other"))
+			return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset+100, 2, "other"))
 		},
 		"its own as a leader": func(t *testing.T, l *Log) batch.Batch {
-			b := produced(7, 0, 1, 2, false, t0)
+			b := producerBatch(7, 0, 1, 2, false, t0)
 			if _, err := l.Append(t0, b, 2, producer.Client); err != nil {
 				t.Fatal(err)
 			}
@@ -99,12 +99,12 @@ func TestFailedAppendOverGap(t *testing.T) {
 					fs := vfs.NewFaultFS(disk)
 					cfg := Config{Compact: compacts, IndexIntervalBytes: 1, ProducerIDExpiry: math.MaxInt64}
 					s, l := openLog(t, fs, cfg)
-					want := []batch.Batch{produced(7, 0, 0, 1, false, t0)}
+					want := []batch.Batch{producerBatch(7, 0, 0, 1, false, t0)}
 					mustAppend(t, l, want[0])
-					want = append(want, replicated(t, l, stamped(1, 1, "near")))
+					want = append(want, mustReplicate(t, l, leaderBatch(1, 1, "near")))
 
 					fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
-					if err := l.AppendAsFollower(t0, stamped(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
+					if err := l.AppendAsFollower(t0, leaderBatch(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("append on a full disk: %v", err)
 					}
 					if l.EndPosition().Offset != 4 || l.Err() != nil {
@@ -125,7 +125,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 					if got := l.ProducerStates(); len(got) != 1 || got[0].LastSequence != lastSequence(want) {
 						t.Errorf("producers after the restart: %+v", got)
 					}
-					if _, err := l.Append(t0, produced(7, 0, lastSequence(want)+1, 1, false, t0), 2, producer.Client); err != nil {
+					if _, err := l.Append(t0, producerBatch(7, 0, lastSequence(want)+1, 1, false, t0), 2, producer.Client); err != nil {
 						t.Error(err)
 					}
 					closeStore(t, s)
@@ -138,7 +138,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 	}
 }
 
-func replicated(t *testing.T, l *Log, b batch.Batch) batch.Batch {
+func mustReplicate(t *testing.T, l *Log, b batch.Batch) batch.Batch {
 	t.Helper()
 	if err := l.AppendAsFollower(t0, b); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 		if !bytes.Equal(got[i], b) {
 			t.Fatalf("batch %d at %d is not what was appended at %d", i, got[i].BaseOffset(), b.BaseOffset())
 		}
-		if rest := drain(t, l, b.BaseOffset(), 1000); !bytes.HasPrefix(rest, b) {
+		if rest := readToEnd(t, l, b.BaseOffset(), 1000); !bytes.HasPrefix(rest, b) {
 			t.Fatalf("read at %d gives something else", b.BaseOffset())
 		}
 	}
@@ -179,7 +179,7 @@ func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 func TestGapIsNoHole(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
-	want := []batch.Batch{replicated(t, l, stamped(0, 1, "near")), replicated(t, l, stamped(farOffset, 1, "far"))}
+	want := []batch.Batch{mustReplicate(t, l, leaderBatch(0, 1, "near")), mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))}
 	if l.SegmentCount() != 2 {
 		t.Fatalf("%d segments", l.SegmentCount())
 	}
@@ -213,16 +213,16 @@ func TestHoleBeforeDamage(t *testing.T) {
 			cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 			s, l := openLog(t, disk, cfg)
 			for l.SegmentCount() < 4 {
-				mustAppend(t, l, records(1, t0, "value"))
+				mustAppend(t, l, plainBatch(1, t0, "value"))
 			}
 			if err := s.CloseWithoutFlush(); err != nil {
 				t.Fatal(err)
 			}
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
-			overwrite(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
+			modifyFile(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
 			path := l.filePath(segment.FileName(second.BaseOffset(), damage.kind))
-			overwrite(t, disk, path, func(f vfs.File) error {
+			modifyFile(t, disk, path, func(f vfs.File) error {
 				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
 				return err
 			})
@@ -236,7 +236,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 	}
 }
 
-func overwrite(t *testing.T, fs vfs.FS, path string, change func(vfs.File) error) {
+func modifyFile(t *testing.T, fs vfs.FS, path string, change func(vfs.File) error) {
 	t.Helper()
 	f, err := fs.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -255,20 +255,20 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		fs := vfs.NewFaultFS(disk)
 		cfg := Config{Compact: compacts}
 		_, l := openLog(t, fs, cfg)
-		near := replicated(t, l, stamped(0, 1, "near"))
+		near := mustReplicate(t, l, leaderBatch(0, 1, "near"))
 		var after *vfs.MemFS
 		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
 				after = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			}
 		})
-		replicated(t, l, stamped(farOffset, 1, "far"))
+		mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
 		s, l := openLog(t, after, cfg)
 		// A compacted log may end at the empty segment, because no record is missing in the gap.
 		if end := l.EndPosition().Offset; end != near.NextOffset() && (end != farOffset || !compacts) {
 			t.Errorf("log ends at %d", end)
 		}
-		next := replicated(t, l, stamped(farOffset, 1, "far"))
+		next := mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
 		compareBatches(t, l, []batch.Batch{near, next})
 		closeStore(t, s)
 		if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
@@ -285,11 +285,11 @@ func TestSpreadAppend(t *testing.T) {
 		s, l := openLog(t, disk, Config{Compact: true})
 		var want []batch.Batch
 		if !empty {
-			want = append(want, replicated(t, l, stamped(0, 1, "near")))
+			want = append(want, mustReplicate(t, l, leaderBatch(0, 1, "near")))
 		}
 		end := l.EndPosition().Offset
-		fits := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-2, 1, "b")...)
-		spread := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-1, 1, "b")...)
+		fits := append(bytes.Clone(leaderBatch(end, 1, "a")), leaderBatch(end+maxRelative-2, 1, "b")...)
+		spread := append(bytes.Clone(leaderBatch(end, 1, "a")), leaderBatch(end+maxRelative-1, 1, "b")...)
 		var corrupt *batch.CorruptError
 		if err := l.AppendAsFollower(t0, spread); !errors.As(err, &corrupt) || corrupt.Offset != end+maxRelative-1 {
 			t.Errorf("append over 2^31 offsets: %v", err)
@@ -300,7 +300,7 @@ func TestSpreadAppend(t *testing.T) {
 		if err := l.AppendAsFollower(t0, fits); err != nil {
 			t.Fatal(err)
 		}
-		compareBatches(t, l, append(want, stamped(end, 1, "a"), stamped(end+maxRelative-2, 1, "b")))
+		compareBatches(t, l, append(want, leaderBatch(end, 1, "a"), leaderBatch(end+maxRelative-2, 1, "b")))
 		closeStore(t, s)
 		if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 			t.Error(err)
@@ -314,13 +314,13 @@ func TestSpreadAppend(t *testing.T) {
 func TestCutBelowGapKeepsMark(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
 	defer closeStore(t, s)
-	near := replicated(t, l, stamped(0, 1, "near"))
-	replicated(t, l, stamped(farOffset, 1, "far"))
+	near := mustReplicate(t, l, leaderBatch(0, 1, "near"))
+	mustReplicate(t, l, leaderBatch(farOffset, 1, "far"))
 	l.SetHighWatermark(5)
 	if err := l.Truncate(7); err != nil {
 		t.Fatal(err)
 	}
-	replicated(t, l, stamped(7, 2, "other"))
+	mustReplicate(t, l, leaderBatch(7, 2, "other"))
 	for _, upTo := range []LogPosition{l.HighWatermark(), l.LastStablePosition()} {
 		span, err := l.Read(0, 1000, upTo, true)
 		if err != nil {

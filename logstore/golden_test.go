@@ -119,7 +119,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 			if left != "clean" {
 				expiry = 24*time.Hour + time.Since(goldenWritten)
 			}
-			s := openGolden(t, m, expiry)
+			s := openGoldenStore(t, m, expiry)
 			if m, ok := s.MetaProperties(); !ok || m.NodeID != 1 || m.ClusterID == "" || m.DirectoryID == ([16]byte{}) {
 				t.Errorf("meta.properties: %+v %v", m, ok)
 			}
@@ -140,7 +140,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 					t.Errorf("verify after close: %v", err)
 				}
 			}
-			s = openGolden(t, m, math.MaxInt64)
+			s = openGoldenStore(t, m, math.MaxInt64)
 			for _, l := range s.allLogs() {
 				compareGolden(t, l, want[l.name()], "reopened "+left)
 				compareIndexes(t, m, l, want[l.name()])
@@ -149,7 +149,7 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 	}
 }
 
-func openGolden(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
+func openGoldenStore(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
 	t.Helper()
 	s, err := Open(Options{Dir: dataDir, FS: fsys})
 	if err != nil {
@@ -181,7 +181,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 			t.Errorf("%s, %s: %s differs (-Kafka +ours)\n%s", left, l.name(), what, diff)
 		}
 	}
-	if got := ourBatches(t, l); l.topic == metadataTopic && len(got) < len(want.Batches) {
+	if got := readAsGoldenBatches(t, l); l.topic == metadataTopic && len(got) < len(want.Batches) {
 		// The Kafka run that produced the expected values appended more metadata records.
 		want.Batches = want.Batches[:len(got)]
 		want.End = want.Batches[len(got)-1].Last + 1
@@ -205,7 +205,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 	if l.topic != metadataTopic {
 		check("producers", l.ProducerStates(), goldenProducers(want))
 	}
-	check("batches", ourBatches(t, l), visible(want))
+	check("batches", readAsGoldenBatches(t, l), readableGoldenBatches(want))
 	var segments, wantSegments [][2]int64
 	for _, s := range l.state.Load().segments {
 		segments = append(segments, [2]int64{s.BaseOffset(), s.Size()})
@@ -245,9 +245,9 @@ func goldenProducers(want goldenLog) []producer.SnapshotEntry {
 	return list
 }
 
-// visible returns the batches of want without those below the log start offset, which are on disk but
+// readableGoldenBatches returns the batches of want without those below the log start offset, which are on disk but
 // not readable.
-func visible(want goldenLog) []goldenBatch {
+func readableGoldenBatches(want goldenLog) []goldenBatch {
 	var list []goldenBatch
 	for _, b := range want.Batches {
 		if b.Last >= want.Start {
@@ -257,7 +257,7 @@ func visible(want goldenLog) []goldenBatch {
 	return list
 }
 
-func ourBatches(t *testing.T, l *Log) []goldenBatch {
+func readAsGoldenBatches(t *testing.T, l *Log) []goldenBatch {
 	t.Helper()
 	var list []goldenBatch
 	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {

@@ -23,14 +23,14 @@ var testID = [16]byte{1, 2, 3}
 // openStore opens the store in dataDir of fs and loads its logs, all with cfg.
 func openStore(t testing.TB, fs vfs.FS, cfg Config) *Store {
 	t.Helper()
-	s, err := tryOpen(fs, cfg)
+	s, err := tryOpenStore(fs, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func tryOpen(fs vfs.FS, cfg Config) (*Store, error) {
+func tryOpenStore(fs vfs.FS, cfg Config) (*Store, error) {
 	s, err := Open(Options{Dir: dataDir, FS: fs, Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
 		return nil, err
@@ -54,8 +54,8 @@ func openLog(t testing.TB, fs vfs.FS, cfg Config) (*Store, *Log) {
 	return s, l
 }
 
-// records makes a batch of n records with the given newest timestamp.
-func records(n int, at time.Time, value string) batch.Batch {
+// plainBatch makes a batch of n records with the given newest timestamp.
+func plainBatch(n int, at time.Time, value string) batch.Batch {
 	b := batch.NewBuilder(plainMeta)
 	for i := range n {
 		b.Append(at.UnixMilli()-int64(n-1-i), fmt.Appendf(nil, "k%d", i), []byte(value))
@@ -65,8 +65,8 @@ func records(n int, at time.Time, value string) batch.Batch {
 
 var plainMeta = batch.HeaderFields{ProducerID: batch.NoProducerID, ProducerEpoch: batch.NoProducerEpoch, BaseSequence: batch.NoSequence}
 
-// produced makes a batch of an idempotent or transactional producer.
-func produced(pid int64, epoch int16, seq int32, n int, txn bool, at time.Time) batch.Batch {
+// producerBatch makes a batch of an idempotent or transactional producer.
+func producerBatch(pid int64, epoch int16, seq int32, n int, txn bool, at time.Time) batch.Batch {
 	b := batch.NewBuilder(batch.HeaderFields{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: seq, Transactional: txn})
 	for i := range n {
 		b.Append(at.UnixMilli(), nil, fmt.Appendf(nil, "%d/%d", pid, seq+int32(i)))
@@ -74,8 +74,8 @@ func produced(pid int64, epoch int16, seq int32, n int, txn bool, at time.Time) 
 	return b.Build()
 }
 
-// marker makes the control batch that ends a transaction.
-func marker(pid int64, epoch int16, commit bool, at time.Time) batch.Batch {
+// markerBatch makes the control batch that ends a transaction.
+func markerBatch(pid int64, epoch int16, commit bool, at time.Time) batch.Batch {
 	return batch.NewEndTxnMarker(batch.HeaderFields{ProducerID: pid, ProducerEpoch: epoch}, commit, 0, at.UnixMilli())
 }
 
@@ -92,9 +92,9 @@ func mustAppend(t testing.TB, l *Log, b batch.Batch) AppendResult {
 	return a
 }
 
-// drain reads the log from offset from to its end, in reads of maxBytes, as a consumer does. It
+// readToEnd reads the log from offset from to its end, in reads of maxBytes, as a consumer does. It
 // checks the CRC of each batch, and returns all batches.
-func drain(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
+func readToEnd(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 	t.Helper()
 	for {
 		span, err := l.Read(from, maxBytes, l.EndPosition(), true)

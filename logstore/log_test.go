@@ -18,7 +18,7 @@ func TestAppendReadReopen(t *testing.T) {
 			s, l := openLog(t, fs, cfg)
 			var want []byte
 			for i := range 100 {
-				b := records(1+i%5, t0.Add(time.Duration(i)*time.Second), "value")
+				b := plainBatch(1+i%5, t0.Add(time.Duration(i)*time.Second), "value")
 				a := mustAppend(t, l, b)
 				if a.Base != b.BaseOffset() || a.Last != b.LastOffset() || b.LeaderEpoch() != 1 {
 					t.Fatalf("batch %d went to %+v", i, a)
@@ -30,7 +30,7 @@ func TestAppendReadReopen(t *testing.T) {
 			}
 			for range 2 {
 				for _, maxBytes := range []int{1, 500, 1 << 20} {
-					if got := drain(t, l, 0, maxBytes); !bytes.Equal(got, want) {
+					if got := readToEnd(t, l, 0, maxBytes); !bytes.Equal(got, want) {
 						t.Fatalf("read %d bytes, want %d", len(got), len(want))
 					}
 				}
@@ -50,7 +50,7 @@ func TestAppendReadReopen(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 1000})
-	mustAppend(t, l, records(3, t0, "x"))
+	mustAppend(t, l, plainBatch(3, t0, "x"))
 	var offset *OffsetOutOfRangeError
 	if _, err := l.Read(4, 1, l.EndPosition(), true); !errors.As(err, &offset) || *offset != (OffsetOutOfRangeError{4, 0, 3}) {
 		t.Errorf("read above the end: %v", err)
@@ -59,17 +59,17 @@ func TestRefusals(t *testing.T) {
 		t.Errorf("read at the end: %v, %d bytes", err, span.Len())
 	}
 	var large *BatchTooLargeError
-	if _, err := l.Append(t0, records(1, t0, string(make([]byte, 2000))), 1, producer.Client); !errors.As(err, &large) {
+	if _, err := l.Append(t0, plainBatch(1, t0, string(make([]byte, 2000))), 1, producer.Client); !errors.As(err, &large) {
 		t.Errorf("large batch: %v", err)
 	}
 	var below *UnexpectedAppendOffsetError
-	b := records(2, t0, "x")
+	b := plainBatch(2, t0, "x")
 	b.SetBaseOffset(1)
 	if err := l.AppendAsFollower(t0, b); !errors.As(err, &below) {
 		t.Errorf("replica append below the end: %v", err)
 	}
 	var corrupt *batch.CorruptError
-	b = records(2, t0, "x")
+	b = plainBatch(2, t0, "x")
 	b.SetBaseOffset(3)
 	b[len(b)-1]++
 	if err := l.AppendAsFollower(t0, b); !errors.As(err, &corrupt) {

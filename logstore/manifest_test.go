@@ -21,9 +21,9 @@ func TestManifestTellsTheSame(t *testing.T) {
 	s, l := openLog(t, disk, cfg)
 	l.AssignEpoch(3)
 	for i := range int32(10) {
-		mustAppend(t, l, produced(1, 0, i*2, 2, i > 5, t0))
+		mustAppend(t, l, producerBatch(1, 0, i*2, 2, i > 5, t0))
 	}
-	mustAppend(t, l, marker(1, 0, false, t0))
+	mustAppend(t, l, markerBatch(1, 0, false, t0))
 	l.SetHighWatermark(15)
 	if err := l.AdvanceStartOffset(5); err != nil {
 		t.Fatal(err)
@@ -42,8 +42,8 @@ func TestManifestTellsTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.EndPosition()}, l.mu.epochs, l.ProducerStates(), list, drain(t, l, l.StartOffset(), 1000)}
-		mustAppend(t, l, records(1, t0, "after"))
+		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.EndPosition()}, l.mu.epochs, l.ProducerStates(), list, readToEnd(t, l, l.StartOffset(), 1000)}
+		mustAppend(t, l, plainBatch(1, t0, "after"))
 		closeStore(t, s)
 		if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
 			t.Error(err)
@@ -110,7 +110,7 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 	s, l := openLog(t, fs, Config{})
 	appendAt := func(epoch int32) {
 		t.Helper()
-		if _, err := l.Append(t0, records(1, t0, "v"), epoch, 0); err != nil {
+		if _, err := l.Append(t0, plainBatch(1, t0, "v"), epoch, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -138,7 +138,7 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 func TestManifestGoesWithMark(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
-	mustAppend(t, l, records(1, t0, "value"))
+	mustAppend(t, l, plainBatch(1, t0, "value"))
 	closeStore(t, s)
 	s = openStore(t, disk, Config{})
 	if err := s.CloseWithoutFlush(); err != nil {

@@ -23,7 +23,7 @@ import (
 func TestLogIsTheModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		disk := vfs.NewMemFS()
-		m := &model{disk: disk, fs: vfs.NewFaultFS(disk), now: t0, cfg: Config{
+		m := &logModel{disk: disk, fs: vfs.NewFaultFS(disk), now: t0, cfg: Config{
 			SegmentBytes:       rapid.SampledFrom([]int64{300, 1000, 5000}).Draw(rt, "segment.bytes"),
 			IndexIntervalBytes: rapid.SampledFrom([]int64{1, 200, 4096}).Draw(rt, "index.interval.bytes"),
 			SegmentIndexBytes:  rapid.SampledFrom([]int64{0, 36}).Draw(rt, "segment.index.bytes"),
@@ -33,14 +33,14 @@ func TestLogIsTheModel(t *testing.T) {
 		rt.Repeat(map[string]func(*rapid.T){
 			"":          m.compare,
 			"append":    m.append,
-			"produce":   m.produce,
+			"produce":   m.produceWithRetry,
 			"replicate": m.replicate,
-			"fail":      m.fail,
+			"fail":      m.replicateOnFullDisk,
 			"truncate":  m.truncate,
-			"advance":   m.advance,
-			"retain":    m.retain,
+			"advance":   m.advanceStartOffset,
+			"retain":    m.applyRetention,
 			"reopen":    m.reopen,
-			"restart":   m.restart,
+			"restart":   m.truncateFully,
 		})
 		if err := m.store.Close(1); err != nil {
 			rt.Fatal(err)
@@ -53,8 +53,8 @@ func TestLogIsTheModel(t *testing.T) {
 	})
 }
 
-// model holds a log together with its expected content.
-type model struct {
+// logModel holds a log together with its expected content.
+type logModel struct {
 	disk  *vfs.MemFS
 	fs    *vfs.FaultFS // Wraps disk.
 	cfg   Config
@@ -67,9 +67,9 @@ type model struct {
 	epoch      int32
 }
 
-func (m *model) open(rt *rapid.T) {
+func (m *logModel) open(rt *rapid.T) {
 	var err error
-	if m.store, err = tryOpen(m.fs, m.cfg); err != nil {
+	if m.store, err = tryOpenStore(m.fs, m.cfg); err != nil {
 		rt.Fatal(err)
 	}
 	var ok bool
@@ -80,13 +80,13 @@ func (m *model) open(rt *rapid.T) {
 	}
 }
 
-// added records in the model that b was appended to the log.
-func (m *model) added(b batch.Batch) {
+// trackBatch records in the model that b was appended to the log.
+func (m *logModel) trackBatch(b batch.Batch) {
 	m.batches = append(m.batches, bytes.Clone(b))
 	m.end = b.NextOffset()
 }
 
-func (m *model) append(rt *rapid.T) {
+func (m *logModel) append(rt *rapid.T) {
 	m.now = m.now.Add(time.Duration(rapid.IntRange(-500, 1000).Draw(rt, "later, ms")) * time.Millisecond)
 	bl := batch.NewBuilder(batch.HeaderFields{
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, Level: codec.DefaultLevel,
@@ -101,10 +101,10 @@ func (m *model) append(rt *rapid.T) {
 	if err != nil || a.Base != m.end || a.Last != m.end+int64(b.RecordCount())-1 {
 		rt.Fatalf("append at %d: %+v, %v", m.end, a, err)
 	}
-	m.added(b)
+	m.trackBatch(b)
 }
 
-func (m *model) produce(rt *rapid.T) {
+func (m *logModel) produceWithRetry(rt *rapid.T) {
 	pid := int64(rapid.IntRange(0, 2).Draw(rt, "producer"))
 	next := int32(0)
 	for _, e := range m.log.ProducerStates() {
@@ -112,12 +112,12 @@ func (m *model) produce(rt *rapid.T) {
 			next = e.LastSequence + 1
 		}
 	}
-	b := produced(pid, 0, next, rapid.IntRange(1, 3).Draw(rt, "records"), false, m.now)
+	b := producerBatch(pid, 0, next, rapid.IntRange(1, 3).Draw(rt, "records"), false, m.now)
 	a, err := m.log.Append(m.now, b, m.epoch, producer.Client)
 	if err != nil || a.Duplicate {
 		rt.Fatalf("produce: %+v, %v", a, err)
 	}
-	m.added(b)
+	m.trackBatch(b)
 	again, err := m.log.Append(m.now, bytes.Clone(b), m.epoch, producer.Client)
 	if err != nil || !again.Duplicate || again.Base != a.Base {
 		rt.Fatalf("produce again: %+v, %v", again, err)
@@ -126,19 +126,19 @@ func (m *model) produce(rt *rapid.T) {
 
 // replicate appends a leader's batches as a follower. They may have offset gaps and end with a
 // partial batch.
-func (m *model) replicate(rt *rapid.T) {
-	sent, whole := m.fromLeader(rt)
+func (m *logModel) replicate(rt *rapid.T) {
+	sent, whole := m.drawLeaderBatches(rt)
 	if err := m.log.AppendAsFollower(m.now, sent); err != nil {
 		rt.Fatal(err)
 	}
 	for _, b := range whole {
-		m.added(b)
+		m.trackBatch(b)
 	}
 }
 
-// fail tries a follower append on a full disk. The append must fail, and the model stays unchanged.
-func (m *model) fail(rt *rapid.T) {
-	sent, _ := m.fromLeader(rt)
+// replicateOnFullDisk tries a follower append on a full disk. The append must fail, and the model stays unchanged.
+func (m *logModel) replicateOnFullDisk(rt *rapid.T) {
+	sent, _ := m.drawLeaderBatches(rt)
 	m.fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
 	defer m.fs.ClearRules()
 	if err := m.log.AppendAsFollower(m.now, sent); !errors.Is(err, syscall.ENOSPC) {
@@ -146,24 +146,24 @@ func (m *model) fail(rt *rapid.T) {
 	}
 }
 
-// fromLeader returns the bytes of a random fetch response, and the complete batches in it. The offset
+// drawLeaderBatches returns the bytes of a random fetch response, and the complete batches in it. The offset
 // gap before the first batch may be too wide for one segment.
-func (m *model) fromLeader(rt *rapid.T) (sent []byte, whole []batch.Batch) {
+func (m *logModel) drawLeaderBatches(rt *rapid.T) (sent []byte, whole []batch.Batch) {
 	next := m.end + int64(rapid.SampledFrom([]int{0, 0, 0, 1<<31 - 2, 1 << 31, 1 << 33}).Draw(rt, "wide gap"))
 	for range rapid.IntRange(1, 3).Draw(rt, "batches") {
-		b := records(rapid.IntRange(1, 3).Draw(rt, "records"), m.now, "replica")
+		b := plainBatch(rapid.IntRange(1, 3).Draw(rt, "records"), m.now, "replica")
 		b.SetBaseOffset(next + int64(rapid.SampledFrom([]int{0, 0, 1, 7}).Draw(rt, "gap")))
 		b.SetLeaderEpoch(m.epoch)
 		next = b.NextOffset()
 		sent = append(sent, b...)
 		whole = append(whole, b)
 	}
-	torn := records(1, m.now, "torn")
+	torn := plainBatch(1, m.now, "torn")
 	torn.SetBaseOffset(next)
 	return append(sent, torn[:rapid.IntRange(0, len(torn)-1).Draw(rt, "torn")]...), whole
 }
 
-func (m *model) truncate(rt *rapid.T) {
+func (m *logModel) truncate(rt *rapid.T) {
 	to := rapid.Int64Range(m.start, m.end).Draw(rt, "to")
 	if err := m.log.Truncate(to); err != nil {
 		rt.Fatal(err)
@@ -186,7 +186,7 @@ func (m *model) truncate(rt *rapid.T) {
 	m.epoch = rapid.Int32Range(last, m.epoch).Draw(rt, "epoch")
 }
 
-func (m *model) advance(rt *rapid.T) {
+func (m *logModel) advanceStartOffset(rt *rapid.T) {
 	m.log.SetHighWatermark(rapid.Int64Range(m.log.HighWatermark().Offset, m.end).Draw(rt, "high watermark"))
 	m.start = rapid.Int64Range(m.start, m.log.HighWatermark().Offset).Draw(rt, "start")
 	if err := m.log.AdvanceStartOffset(m.start); err != nil {
@@ -194,7 +194,7 @@ func (m *model) advance(rt *rapid.T) {
 	}
 }
 
-func (m *model) retain(rt *rapid.T) {
+func (m *logModel) applyRetention(rt *rapid.T) {
 	m.cfg.RetentionBytes = int64(rapid.IntRange(1, 3000).Draw(rt, "retention.bytes"))
 	m.log.SetConfig(m.cfg)
 	if _, err := m.log.ApplyRetention(m.now); err != nil {
@@ -214,7 +214,7 @@ func (m *model) retain(rt *rapid.T) {
 }
 
 // reopen closes the store cleanly, or not, and opens it again.
-func (m *model) reopen(rt *rapid.T) {
+func (m *logModel) reopen(rt *rapid.T) {
 	hw := m.log.HighWatermark().Offset
 	if rapid.Bool().Draw(rt, "clean") {
 		if err := m.store.Close(1); err != nil {
@@ -245,7 +245,7 @@ func (m *model) reopen(rt *rapid.T) {
 	}
 }
 
-func (m *model) restart(rt *rapid.T) {
+func (m *logModel) truncateFully(rt *rapid.T) {
 	if rapid.IntRange(0, 9).Draw(rt, "really") != 0 {
 		return
 	}
@@ -258,7 +258,7 @@ func (m *model) restart(rt *rapid.T) {
 
 // compare checks the log's offsets, batches, leader epochs, reads and timestamp lookups against the
 // model.
-func (m *model) compare(rt *rapid.T) {
+func (m *logModel) compare(rt *rapid.T) {
 	l := m.log
 	if l.StartOffset() != m.start || l.EndPosition().Offset != m.end {
 		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.EndPosition().Offset, m.start, m.end)
@@ -286,11 +286,11 @@ func (m *model) compare(rt *rapid.T) {
 		}
 	}
 	m.compareRead(rt, want)
-	m.compareTimes(rt, want)
+	m.compareTimestampLookups(rt, want)
 }
 
 // compareRead checks one read with a random offset, size limit and upper bound.
-func (m *model) compareRead(rt *rapid.T, want []batch.Batch) {
+func (m *logModel) compareRead(rt *rapid.T, want []batch.Batch) {
 	l := m.log
 	from := rapid.Int64Range(m.start, m.end).Draw(rt, "from")
 	limit := rapid.SampledFrom([]int{0, 1, 100, 500, 1 << 20}).Draw(rt, "max bytes")
@@ -328,8 +328,8 @@ func byteSlices(bs []batch.Batch) [][]byte {
 	return list
 }
 
-// compareTimes checks the lookup of a random timestamp and of the maximum timestamp.
-func (m *model) compareTimes(rt *rapid.T, want []batch.Batch) {
+// compareTimestampLookups checks the lookup of a random timestamp and of the maximum timestamp.
+func (m *logModel) compareTimestampLookups(rt *rapid.T, want []batch.Batch) {
 	type rec struct{ offset, ts int64 }
 	var all []rec
 	for _, b := range want {

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// sized returns segments with the given sizes in bytes and ten records each. The last one is active.
-func sized(bytes ...int64) []segmentRetentionInfo {
+// segmentsWithSizes returns segments with the given sizes in bytes and ten records each. The last one is active.
+func segmentsWithSizes(bytes ...int64) []segmentRetentionInfo {
 	list := make([]segmentRetentionInfo, len(bytes))
 	for i, n := range bytes {
 		list[i] = segmentRetentionInfo{end: int64(i+1) * 10, bytes: n, active: i == len(bytes)-1}
@@ -17,10 +17,10 @@ func sized(bytes ...int64) []segmentRetentionInfo {
 	return list
 }
 
-// aged returns segments of 100 bytes. The newest record of each is the given number of hours older
+// segmentsWithAges returns segments of 100 bytes. The newest record of each is the given number of hours older
 // than t0.
-func aged(hours ...int) []segmentRetentionInfo {
-	list := sized(make([]int64, len(hours))...)
+func segmentsWithAges(hours ...int) []segmentRetentionInfo {
+	list := segmentsWithSizes(make([]int64, len(hours))...)
 	for i, h := range hours {
 		list[i].bytes, list[i].newest = 100, t0.Add(-time.Duration(h)*time.Hour)
 	}
@@ -37,21 +37,21 @@ func TestRetentionRules(t *testing.T) {
 		rule     func([]segmentRetentionInfo) int
 		want     int
 	}{
-		"size: what remains would be below the limit":   {sized(1000, 1000, 1000), size(2500), 0},
-		"size: what remains is exactly the limit":       {sized(1000, 1000, 1000), size(2000), 1},
-		"size: several go":                              {sized(1000, 1000, 1000, 10), size(1005), 2},
-		"size: nothing is kept":                         {sized(1000, 1000), size(0), 2},
-		"size: a large one shields the small behind it": {sized(5000, 1, 1), size(1000), 0},
-		"age: exactly at the limit":                     {aged(5, 1), age, 0},
-		"age: old prefix goes":                          {aged(9, 8, 1), age, 2},
-		"age: young one shields an old":                 {aged(9, 1, 9, 0), age, 1},
-		"age: a record from the future pins":            {aged(-1, 9), age, 0},
-		"age: the active one too":                       {aged(9), age, 1},
-		"start: inside the second":                      {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 15) }, 1},
-		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 20) }, 2},
-		"start: the active one stays":                   {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 30) }, 2},
-		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 25) }, 2},
-		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 30) }, 2},
+		"size: what remains would be below the limit":   {segmentsWithSizes(1000, 1000, 1000), size(2500), 0},
+		"size: what remains is exactly the limit":       {segmentsWithSizes(1000, 1000, 1000), size(2000), 1},
+		"size: several go":                              {segmentsWithSizes(1000, 1000, 1000, 10), size(1005), 2},
+		"size: nothing is kept":                         {segmentsWithSizes(1000, 1000), size(0), 2},
+		"size: a large one shields the small behind it": {segmentsWithSizes(5000, 1, 1), size(1000), 0},
+		"age: exactly at the limit":                     {segmentsWithAges(5, 1), age, 0},
+		"age: old prefix goes":                          {segmentsWithAges(9, 8, 1), age, 2},
+		"age: young one shields an old":                 {segmentsWithAges(9, 1, 9, 0), age, 1},
+		"age: a record from the future pins":            {segmentsWithAges(-1, 9), age, 0},
+		"age: the active one too":                       {segmentsWithAges(9), age, 1},
+		"start: inside the second":                      {segmentsWithSizes(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 15) }, 1},
+		"start: at the beginning of the third":          {segmentsWithSizes(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 20) }, 2},
+		"start: the active one stays":                   {segmentsWithSizes(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 30) }, 2},
+		"committed: up to the high watermark":           {segmentsWithSizes(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 25) }, 2},
+		"committed: an empty active one stays":          {segmentsWithSizes(1, 1, 0), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 30) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tc.rule(tc.segments); got != tc.want {
@@ -64,7 +64,7 @@ func TestRetentionRules(t *testing.T) {
 func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1})
 	for range 10 {
-		mustAppend(t, l, records(2, t0, "x"))
+		mustAppend(t, l, plainBatch(2, t0, "x"))
 	}
 	if n, err := l.ApplyRetention(t0); n != 0 || err != nil {
 		t.Errorf("removed %d, %v: nothing was committed", n, err)
@@ -83,7 +83,7 @@ func TestRetainWholeLog(t *testing.T) {
 	cfg := Config{SegmentBytes: 200, Delete: true, RetentionAge: time.Hour}
 	s, l := openLog(t, fs, cfg)
 	for range 10 {
-		mustAppend(t, l, records(2, t0, "x"))
+		mustAppend(t, l, plainBatch(2, t0, "x"))
 	}
 	l.SetHighWatermark(20)
 	n, err := l.ApplyRetention(t0.Add(time.Hour + time.Millisecond))
@@ -98,7 +98,7 @@ func TestRetainWholeLog(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, cfg)
-	if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 20 || l.StartOffset() != 20 {
+	if a := mustAppend(t, l, plainBatch(1, t0, "x")); a.Base != 20 || l.StartOffset() != 20 {
 		t.Errorf("append after retention and restart at %d, start %d", a.Base, l.StartOffset())
 	}
 }
@@ -108,7 +108,7 @@ func TestRetainWholeLog(t *testing.T) {
 func TestDeleteAllRecords(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, produced(5, 0, 0, 10, false, t0))
+	mustAppend(t, l, producerBatch(5, 0, 0, 10, false, t0))
 	l.SetHighWatermark(10)
 	if err := l.AdvanceStartOffset(11); err == nil {
 		t.Error("start moved above the high watermark")
@@ -116,7 +116,7 @@ func TestDeleteAllRecords(t *testing.T) {
 	if err := l.AdvanceStartOffset(10); err != nil {
 		t.Fatal(err)
 	}
-	if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 10 {
+	if a := mustAppend(t, l, plainBatch(1, t0, "x")); a.Base != 10 {
 		t.Errorf("base offset %d", a.Base)
 	}
 	closeStore(t, s)
@@ -142,7 +142,7 @@ func TestFirstRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := t0.Add(100 * time.Hour)
-	mustAppend(t, l, records(2, t0, "x"))
+	mustAppend(t, l, plainBatch(2, t0, "x"))
 	l.SetHighWatermark(2)
 	for _, step := range []struct {
 		after time.Duration
@@ -174,7 +174,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	}
 	s, l := open(fs)
 	for l.SegmentCount() < 6 {
-		b := records(1, t0, "value")
+		b := plainBatch(1, t0, "value")
 		b.SetBaseOffset(l.EndPosition().Offset)
 		if err := l.AppendAsFollower(t0, b); err != nil {
 			t.Fatal(err)

@@ -23,8 +23,8 @@ type rollCase struct {
 }
 
 var rollCases = map[string]rollCase{
-	"full segment": {stamped(3, 1, strings.Repeat("large", 20)), stamped(3, 2, "small"), 3},
-	"gap":          {stamped(farOffset, 1, "far"), stamped(10, 2, "near"), farOffset},
+	"full segment": {leaderBatch(3, 1, strings.Repeat("large", 20)), leaderBatch(3, 2, "small"), 3},
+	"gap":          {leaderBatch(farOffset, 1, "far"), leaderBatch(10, 2, "near"), farOffset},
 }
 
 // TestRollFailsAnywhere fails each disk call of an append that rolls a segment, either alone or with
@@ -52,7 +52,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	disks := vfs.NewFaultFS(disk)
 	cfg := Config{Compact: true, Preallocate: true, SegmentBytes: 450}
 	s, l := openLog(t, disks, cfg)
-	want := []batch.Batch{replicated(t, l, stamped(0, 1, "first"))}
+	want := []batch.Batch{mustReplicate(t, l, leaderBatch(0, 1, "first"))}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	disks.ClearRules()
 	sure := len(want)
 	if l.Err() == nil {
-		want = append(want, replicated(t, l, c.next))
+		want = append(want, mustReplicate(t, l, c.next))
 		compareBatches(t, l, want)
 		if flushed {
 			if err := l.Flush(); err != nil {
@@ -78,7 +78,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	for _, mode := range vfs.CrashModes() {
 		for seed := range uint64(5) {
 			after := disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode)
-			c.restart(t, after, cfg, want, sure)
+			c.reopenAndCheck(t, after, cfg, want, sure)
 		}
 	}
 	if failed := l.Err() != nil; failed != (s.Close(1) != nil) {
@@ -88,13 +88,13 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 	if err := disk.Remove(s.pathInDataDir(manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
-	c.restart(t, disk, cfg, want, len(want))
+	c.reopenAndCheck(t, disk, cfg, want, len(want))
 	return calls
 }
 
-// restart opens the log, and checks that it has a prefix of want with at least sure batches. It then
+// reopenAndCheck opens the log, and checks that it has a prefix of want with at least sure batches. It then
 // checks that an append works.
-func (c rollCase) restart(t *testing.T, disk *vfs.MemFS, cfg Config, want []batch.Batch, sure int) {
+func (c rollCase) reopenAndCheck(t *testing.T, disk *vfs.MemFS, cfg Config, want []batch.Batch, sure int) {
 	t.Helper()
 	s, l := openLog(t, disk, cfg)
 	got := batchesOf(t, l)
@@ -107,7 +107,7 @@ func (c rollCase) restart(t *testing.T, disk *vfs.MemFS, cfg Config, want []batc
 	} else if end != want[len(want)-1].NextOffset() {
 		t.Fatalf("log ends at %d, its last batch at %d", end, want[len(want)-1].NextOffset())
 	}
-	next := records(1, t0, "next")
+	next := plainBatch(1, t0, "next")
 	if _, err := l.Append(t0, next, math.MaxInt32, 0); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestPowerCutAfterRollsLeavesAPrefix(t *testing.T) {
 		mem, cfg := vfs.NewMemFS(), Config{SegmentBytes: 1000, Compact: compact}
 		s, l := openLog(t, mem, cfg)
 		for range 3 {
-			mustAppend(t, l, records(1, time.Now(), strings.Repeat("v", 600)))
+			mustAppend(t, l, plainBatch(1, time.Now(), strings.Repeat("v", 600)))
 		}
 		for seed := range uint64(100) {
 			after := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), vfs.CrashSubset), cfg)

@@ -52,7 +52,7 @@ func TestScripts(t *testing.T) {
 
 // runScript runs the commands of a script, and returns the script with their actual output.
 func runScript(t *testing.T, text string) string {
-	s := &script{t: t, disk: vfs.NewMemFS(), now: t0, cfg: Config{
+	s := &scriptRunner{t: t, disk: vfs.NewMemFS(), now: t0, cfg: Config{
 		SegmentBytes: 400, IndexIntervalBytes: 100, Delete: true, RetentionAge: -1, ProducerIDExpiry: 1 << 62,
 	}}
 	s.open()
@@ -86,7 +86,7 @@ func indent(text, by string) string {
 	return out.String()
 }
 
-type script struct {
+type scriptRunner struct {
 	t     *testing.T
 	disk  *vfs.MemFS
 	fs    *vfs.FaultFS
@@ -98,7 +98,7 @@ type script struct {
 	seqs  map[int64]int32
 }
 
-func (s *script) open() {
+func (s *scriptRunner) open() {
 	s.fs = vfs.NewFaultFS(s.disk)
 	s.store, s.log = openLog(s.t, s.fs, s.cfg)
 	s.seqs = map[int64]int32{}
@@ -108,7 +108,7 @@ func (s *script) open() {
 }
 
 // run executes one command and returns its output.
-func (s *script) run(words []string) string {
+func (s *scriptRunner) run(words []string) string {
 	arg := func(i int) int64 {
 		if i >= len(words) {
 			return 0
@@ -123,14 +123,14 @@ func (s *script) run(words []string) string {
 	answer := ""
 	switch words[0] {
 	case "append": // Arguments: record count, bytes per value.
-		answer, err = s.append(records(int(max(arg(1), 1)), s.now, strings.Repeat("x", int(arg(2)))))
+		answer, err = s.append(plainBatch(int(max(arg(1), 1)), s.now, strings.Repeat("x", int(arg(2)))))
 	case "produce", "txn": // Arguments: producer id, record count.
 		pid := arg(1)
-		b := produced(pid, 0, s.seqs[pid], int(max(arg(2), 1)), words[0] == "txn", s.now)
+		b := producerBatch(pid, 0, s.seqs[pid], int(max(arg(2), 1)), words[0] == "txn", s.now)
 		s.seqs[pid] += b.RecordCount()
 		answer, err = s.append(b)
 	case "commit", "abort": // Argument: producer id.
-		answer, err = s.append(marker(arg(1), 0, words[0] == "commit", s.now))
+		answer, err = s.append(markerBatch(arg(1), 0, words[0] == "commit", s.now))
 	case "read": // Arguments: offset, maximum bytes.
 		answer, err = s.read(arg(1), int(arg(2)))
 	case "hw":
@@ -169,7 +169,7 @@ func (s *script) run(words []string) string {
 		keep := s.fs
 		s.store, s.log = openLog(s.t, keep, s.cfg)
 	case "state":
-		answer = s.state()
+		answer = s.formatLogState()
 	default:
 		s.t.Fatalf("unknown command %v", words)
 	}
@@ -179,7 +179,7 @@ func (s *script) run(words []string) string {
 	return answer
 }
 
-func (s *script) append(b batch.Batch) (string, error) {
+func (s *scriptRunner) append(b batch.Batch) (string, error) {
 	o := producer.Client
 	if b.IsControl() {
 		o = producer.Coordinator
@@ -188,7 +188,7 @@ func (s *script) append(b batch.Batch) (string, error) {
 	return fmt.Sprintf("offsets %d to %d, %d bytes\n", a.Base, a.Last, len(b)), err
 }
 
-func (s *script) read(from int64, maxBytes int) (string, error) {
+func (s *scriptRunner) read(from int64, maxBytes int) (string, error) {
 	span, err := s.log.Read(from, maxBytes, s.log.EndPosition(), true)
 	if err != nil {
 		return "", err
@@ -212,7 +212,7 @@ func (s *script) read(from int64, maxBytes int) (string, error) {
 	return out.String() + "\n", nil
 }
 
-func (s *script) state() string {
+func (s *scriptRunner) formatLogState() string {
 	l, st := s.log, s.log.state.Load()
 	var out strings.Builder
 	fmt.Fprintf(&out, "start %d stable %d high watermark %d end %d flushed %d\n", st.start, st.stable.Offset, st.hw.Offset, st.end.Offset, l.FlushedOffset())

@@ -90,7 +90,7 @@ func TestSettleCompletesCompaction(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{SegmentBytes: 200})
 	for range 6 {
-		mustAppend(t, l, records(2, t0, "x"))
+		mustAppend(t, l, plainBatch(2, t0, "x"))
 	}
 	closeStore(t, s)
 	dir := l.Dir()
@@ -110,7 +110,7 @@ func TestSettleCompletesCompaction(t *testing.T) {
 	if l.StartOffset() != 0 || l.EndPosition().Offset != 12 {
 		t.Errorf("log [%d, %d)", l.StartOffset(), l.EndPosition().Offset)
 	}
-	drain(t, l, 0, 100)
+	readToEnd(t, l, 0, 100)
 	closeStore(t, s)
 	if err := VerifyPartitionDir(disk, dir, true); err != nil {
 		t.Error(err)

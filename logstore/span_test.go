@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// onDisk opens a store with one empty log in a temporary directory of the real file system.
-func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
+// openLogOnDisk opens a store with one empty log in a temporary directory of the real file system.
+func openLogOnDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	t.Helper()
 	o.Dir = t.TempDir()
 	s, err := Open(o)
@@ -37,10 +37,10 @@ func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 // TestSpan checks every way to access the bytes of a BatchSpan: CopyTo, ReadAt, the file descriptor
 // and the memory mapping.
 func TestSpan(t *testing.T) {
-	_, l := onDisk(t, Options{}, Config{})
+	_, l := openLogOnDisk(t, Options{}, Config{})
 	var want []byte
 	for range 50 {
-		b := records(2, t0, "value")
+		b := plainBatch(2, t0, "value")
 		mustAppend(t, l, b)
 		want = append(want, b...)
 	}
@@ -71,7 +71,7 @@ func TestSpan(t *testing.T) {
 			if !ok || len(bufs) != 2 {
 				t.Fatalf("%d buffers, %v", len(bufs), ok)
 			}
-			if sent := throughPipe(t, bufs); !bytes.Equal(sent, append([]byte("head"), want...)) {
+			if sent := sendOverTCP(t, bufs); !bytes.Equal(sent, append([]byte("head"), want...)) {
 				t.Error("what was sent from the mapping differs")
 			}
 		}
@@ -84,9 +84,9 @@ func TestSpan(t *testing.T) {
 	(BatchSpan{}).Release()
 }
 
-// throughPipe sends bufs over a loopback TCP connection with writev, and returns the bytes that
+// sendOverTCP sends bufs over a loopback TCP connection with writev, and returns the bytes that
 // arrive.
-func throughPipe(t *testing.T, bufs net.Buffers) []byte {
+func sendOverTCP(t *testing.T, bufs net.Buffers) []byte {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -119,8 +119,8 @@ func throughPipe(t *testing.T, bufs net.Buffers) []byte {
 // TestSpanOutlivesItsSegment checks that a BatchSpan stays readable after its log is truncated, its
 // segment is deleted, and the file pool has reached its limit.
 func TestSpanOutlivesItsSegment(t *testing.T) {
-	s, l := onDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
-	b := records(2, t0, "first")
+	s, l := openLogOnDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
+	b := plainBatch(2, t0, "first")
 	mustAppend(t, l, b)
 	span, err := l.Read(0, 1000, l.EndPosition(), true)
 	if err != nil {
@@ -128,7 +128,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	}
 	bufs, mapped := span.AppendMmapBuffers(nil)
 	for range 20 {
-		mustAppend(t, l, records(2, t0, "more"))
+		mustAppend(t, l, plainBatch(2, t0, "more"))
 	}
 	for i := range int64(20) { // Opens more files than MaxFiles allows.
 		other, err := l.Read(i*2, 10, l.EndPosition(), true)
@@ -156,7 +156,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 		t.Errorf("copy of a removed segment: %v", err)
 	}
 	if mapped {
-		if sent := throughPipe(t, bufs); !bytes.Equal(sent, b) {
+		if sent := sendOverTCP(t, bufs); !bytes.Equal(sent, b) {
 			t.Error("mapping of a removed segment differs")
 		}
 	}
@@ -166,9 +166,9 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 // TestIdleLogsHoldNothing checks that maintenance closes unused files, and that the log reopens them
 // when it needs them.
 func TestIdleLogsHoldNothing(t *testing.T) {
-	s, l := onDisk(t, Options{IdleAfter: time.Second}, Config{})
-	mustAppend(t, l, records(2, t0, "x"))
-	drain(t, l, 0, 100)
+	s, l := openLogOnDisk(t, Options{IdleAfter: time.Second}, Config{})
+	mustAppend(t, l, plainBatch(2, t0, "x"))
+	readToEnd(t, l, 0, 100)
 	now := s.now()
 	for i := range 3 {
 		if err := s.RunMaintenance(now.Add(time.Duration(i*2) * time.Second)); err != nil {
@@ -178,8 +178,8 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 	if files, maps := s.pool.CountFilesAndMappings(); files+maps != 0 {
 		t.Errorf("%d files and %d mappings are open", files, maps)
 	}
-	mustAppend(t, l, records(2, t0, "x"))
-	if got := drain(t, l, 0, 100); len(got) == 0 {
+	mustAppend(t, l, plainBatch(2, t0, "x"))
+	if got := readToEnd(t, l, 0, 100); len(got) == 0 {
 		t.Error("nothing read")
 	}
 }
@@ -188,7 +188,7 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 // watermark and removes segments, while others read, flush and run maintenance.
 func TestManyAtOnce(t *testing.T) {
 	cfg := Config{SegmentBytes: 3000, IndexIntervalBytes: 100, Delete: true, RetentionBytes: 20000, RetentionAge: -1, FlushMessages: 1}
-	s, l := onDisk(t, Options{MaxFiles: 4, MaxMaps: 2, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)
+	s, l := openLogOnDisk(t, Options{MaxFiles: 4, MaxMaps: 2, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	around := func(f func() error) {
@@ -206,8 +206,8 @@ func TestManyAtOnce(t *testing.T) {
 			}
 		})
 	}
-	around(func() error { return readSome(l) })
-	around(func() error { return readSome(l) })
+	around(func() error { return readMiddleOfLog(l) })
+	around(func() error { return readMiddleOfLog(l) })
 	around(l.Flush)
 	around(func() error { return s.RunMaintenance(s.now()) })
 	around(func() error {
@@ -215,7 +215,7 @@ func TestManyAtOnce(t *testing.T) {
 		return err
 	})
 	for i := range 1500 {
-		a, err := l.Append(t0, records(1+i%3, t0.Add(time.Duration(i)*time.Millisecond), "some value"), int32(i/500), producer.Client)
+		a, err := l.Append(t0, plainBatch(1+i%3, t0.Add(time.Duration(i)*time.Millisecond), "some value"), int32(i/500), producer.Client)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -230,9 +230,9 @@ func TestManyAtOnce(t *testing.T) {
 	wg.Wait()
 }
 
-// readSome reads from the middle of the log. It tolerates the concurrent removal of the offsets that
+// readMiddleOfLog reads from the middle of the log. It tolerates the concurrent removal of the offsets that
 // it reads.
-func readSome(l *Log) error {
+func readMiddleOfLog(l *Log) error {
 	from := (l.StartOffset() + l.HighWatermark().Offset) / 2
 	span, err := l.Read(from, 2000, l.HighWatermark(), true)
 	if err != nil {
@@ -258,7 +258,7 @@ func readSome(l *Log) error {
 func TestSpanEndsWithBatch(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{IndexIntervalBytes: 300})
 	for i := range 100 {
-		mustAppend(t, l, records(1+i%3, t0, "value"))
+		mustAppend(t, l, plainBatch(1+i%3, t0, "value"))
 	}
 	for _, from := range []int64{0, 60, l.EndPosition().Offset - 12} {
 		for limit := range 1000 {

@@ -14,9 +14,9 @@ func TestStableAfterReopen(t *testing.T) {
 		t.Run(fmt.Sprintf("clean=%v", clean), func(t *testing.T) {
 			fs := vfs.NewMemFS()
 			s, l := openLog(t, fs, Config{})
-			mustAppend(t, l, produced(7, 0, 0, 1, true, t0))
-			mustAppend(t, l, marker(7, 0, true, t0))
-			mustAppend(t, l, produced(7, 1, 0, 1, true, t0))
+			mustAppend(t, l, producerBatch(7, 0, 0, 1, true, t0))
+			mustAppend(t, l, markerBatch(7, 0, true, t0))
+			mustAppend(t, l, producerBatch(7, 1, 0, 1, true, t0))
 			l.SetHighWatermark(3)
 			want := l.LastStablePosition()
 			if want.Offset != 2 || want.Position == 0 {

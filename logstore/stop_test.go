@@ -28,15 +28,15 @@ import (
 func TestStopIsDurable(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			w := newStopWorld(t, seed)
+			w := newShutdownFixture(t, seed)
 			for range 3 {
-				w.work(30)
+				w.runRandomOps(30)
 				if w.rng.IntN(2) == 0 { // Simulate a kill, so that the next start recovers and rebuilds files.
 					w.must(w.store.CloseWithoutFlush())
 					w.open()
-					w.work(w.rng.IntN(12))
+					w.runRandomOps(w.rng.IntN(12))
 				}
-				want := w.content()
+				want := w.captureLogs()
 				closeStore(t, w.store)
 				tree := readTree(t, w.disk, dataDir)
 				for _, mode := range vfs.CrashModes() {
@@ -44,7 +44,7 @@ func TestStopIsDurable(t *testing.T) {
 					if got := readTree(t, after, dataDir); !cmp.Equal(got, tree) {
 						t.Fatalf("a power cut after the stop, %v (-stopped +cut)\n%s", mode, cmp.Diff(tree, got))
 					}
-					w.compareStart(after, want, nil, true)
+					w.reopenAndCompare(after, want, nil, true)
 				}
 				w.open()
 			}
@@ -60,7 +60,7 @@ func TestRestartIsDurable(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
 	unled := func() batch.Batch {
-		return replicated(t, l, stamped(l.EndPosition().Offset, batch.NoLeaderEpoch, "value"))
+		return mustReplicate(t, l, leaderBatch(l.EndPosition().Offset, batch.NoLeaderEpoch, "value"))
 	}
 	unled()
 	if err := l.Flush(); err != nil {
@@ -87,7 +87,7 @@ func TestFlushAfterKill(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	unled := stamped(0, batch.NoLeaderEpoch, "value") // Avoids a write of the leader epoch file.
+	unled := leaderBatch(0, batch.NoLeaderEpoch, "value") // Avoids a write of the leader epoch file.
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
 	if err := l.AppendAsFollower(t0, unled); err == nil {
 		t.Fatal("appended on a full disk")
@@ -96,7 +96,7 @@ func TestFlushAfterKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, l = openLog(t, fs, Config{})
-	want := replicated(t, l, unled)
+	want := mustReplicate(t, l, unled)
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -109,23 +109,23 @@ func TestFlushAfterKill(t *testing.T) {
 // it must find the flushed data.
 func TestFailedStop(t *testing.T) {
 	for seed := range uint64(4) {
-		calls := stopWithFault(t, seed, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO})
+		calls := checkShutdownWithFault(t, seed, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO})
 		for n := range calls {
 			for _, times := range []int{1, -1} {
 				t.Run(fmt.Sprintf("seed %d, call %d, %d times", seed, n, times), func(t *testing.T) {
-					stopWithFault(t, seed, vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO, Discard: true})
+					checkShutdownWithFault(t, seed, vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO, Discard: true})
 				})
 			}
 		}
 	}
 }
 
-// stopWithFault closes a store with the given fault, and checks the next start after a power cut. It
+// checkShutdownWithFault closes a store with the given fault, and checks the next start after a power cut. It
 // returns the number of disk calls that Close made.
-func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
-	w := newStopWorld(t, seed)
-	w.work(60)
-	want, flushed := w.content(), w.flushed
+func checkShutdownWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
+	w := newShutdownFixture(t, seed)
+	w.runRandomOps(60)
+	want, flushed := w.captureLogs(), w.flushed
 	var made atomic.Int64 // Atomic, because logs are closed concurrently.
 	w.fs.SetBeforeCallHook(func(vfs.FileSystemCall) { made.Add(1) })
 	w.fs.AddRule(rule)
@@ -140,14 +140,14 @@ func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 			t.Fatal(err)
 		}
 		after = w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
-		w.compareStart(after, want, flushed, clean)
+		w.reopenAndCompare(after, want, flushed, clean)
 	}
 	return int(made.Load())
 }
 
-// stopWorld is the fixture of the shutdown tests: a store with four partitions and a metadata log.
+// shutdownFixture is the fixture of the shutdown tests: a store with four partitions and a metadata log.
 // The partitions are compacted if the seed is even.
-type stopWorld struct {
+type shutdownFixture struct {
 	t       *testing.T
 	rng     *rand.Rand
 	disk    *vfs.MemFS
@@ -158,9 +158,9 @@ type stopWorld struct {
 	flushed map[string]int64 // Flushed offset of each log, by directory.
 }
 
-func newStopWorld(t *testing.T, seed uint64) *stopWorld {
+func newShutdownFixture(t *testing.T, seed uint64) *shutdownFixture {
 	disk := vfs.NewMemFS()
-	w := &stopWorld{
+	w := &shutdownFixture{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: disk, fs: vfs.NewFaultFS(disk), now: t0, flushed: make(map[string]int64),
 		cfg: Config{
 			SegmentBytes: 700, IndexIntervalBytes: 150, Delete: true, Compact: seed%2 == 0, MinCleanableRatio: -1,
@@ -171,33 +171,33 @@ func newStopWorld(t *testing.T, seed uint64) *stopWorld {
 	return w
 }
 
-func (w *stopWorld) open() {
+func (w *shutdownFixture) open() {
 	w.store = openStore(w.t, w.fs, w.cfg)
 	if _, err := w.store.OpenMetadataLog(Config{SegmentBytes: 700, ProducerIDExpiry: math.MaxInt64}); err != nil {
 		w.t.Fatal(err)
 	}
 	for p := range int32(4) {
 		if _, ok := w.store.Log("t", p); !ok {
-			w.create(p)
+			w.createLog(p)
 		}
 	}
 }
 
-func (w *stopWorld) create(p int32) {
+func (w *shutdownFixture) createLog(p int32) {
 	if _, err := w.store.CreateLog("t", p, testID, w.cfg); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *stopWorld) must(err error) {
+func (w *shutdownFixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// work runs up to n random operations on the logs. It rarely uses the last partition.
-func (w *stopWorld) work(n int) {
+// runRandomOps runs up to n random operations on the logs. It rarely uses the last partition.
+func (w *shutdownFixture) runRandomOps(n int) {
 	for range n {
 		logs := w.store.allLogs()
 		slices.SortFunc(logs, func(a, b *Log) int { return strings.Compare(a.Dir(), b.Dir()) })
@@ -238,37 +238,37 @@ func (w *stopWorld) work(n int) {
 		case p < 98 && l.topic != metadataTopic:
 			delete(w.flushed, l.Dir())
 			w.must(w.store.DeleteLog(l))
-			w.create(l.partition)
+			w.createLog(l.partition)
 		}
 	}
 }
 
 // append adds a random batch to l.
-func (w *stopWorld) append(l *Log) {
+func (w *shutdownFixture) append(l *Log) {
 	pid, next, open := int64(w.rng.IntN(3)), int32(0), false
 	for _, e := range l.ProducerStates() {
 		if e.ProducerID == pid {
 			next, open = e.LastSequence+1, e.TxnFirst >= 0
 		}
 	}
-	b := keyed(t0, 0, "value", fmt.Sprint("k", w.rng.IntN(5)), "k")
+	b := keyedBatch(t0, 0, "value", fmt.Sprint("k", w.rng.IntN(5)), "k")
 	switch w.rng.IntN(4) {
 	case 0:
-		b = produced(pid, 0, next, 1+w.rng.IntN(3), open, w.now)
+		b = producerBatch(pid, 0, next, 1+w.rng.IntN(3), open, w.now)
 	case 1:
-		b = produced(pid, 0, next, 1, true, w.now)
+		b = producerBatch(pid, 0, next, 1, true, w.now)
 	case 2:
 		if open {
-			b = marker(pid, 0, w.rng.IntN(2) == 0, w.now)
+			b = markerBatch(pid, 0, w.rng.IntN(2) == 0, w.now)
 		}
 	}
 	if l.config.Load().Compact && !b.IsControl() && b.ProducerID() >= 0 {
-		b = keyedOf(batch.HeaderFields{ProducerID: pid, BaseSequence: next, Transactional: open}, w.now, "value", fmt.Sprint("k", w.rng.IntN(5)))
+		b = keyedBatchWithHeader(batch.HeaderFields{ProducerID: pid, BaseSequence: next, Transactional: open}, w.now, "value", fmt.Sprint("k", w.rng.IntN(5)))
 	}
-	mustAppendAs(w.t, l, b, max(l.LastEpoch(), 0))
+	mustAppendWithEpoch(w.t, l, b, max(l.LastEpoch(), 0))
 }
 
-func mustAppendAs(t *testing.T, l *Log, b batch.Batch, epoch int32) {
+func mustAppendWithEpoch(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	t.Helper()
 	b.SetBaseOffset(l.EndPosition().Offset)
 	b.SetLeaderEpoch(epoch)
@@ -277,8 +277,8 @@ func mustAppendAs(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	}
 }
 
-// stopped is the state of a log that must survive a clean shutdown.
-type stopped struct {
+// capturedLog is the state of a log that must survive a clean shutdown.
+type capturedLog struct {
 	Start, End, HW int64
 	Batches        string
 	Epochs         string
@@ -286,9 +286,9 @@ type stopped struct {
 	Aborted        string
 }
 
-// content returns the state of every log that has files, by directory.
-func (w *stopWorld) content() map[string]stopped {
-	all := make(map[string]stopped)
+// captureLogs returns the state of every log that has files, by directory.
+func (w *shutdownFixture) captureLogs() map[string]capturedLog {
+	all := make(map[string]capturedLog)
 	for _, l := range w.store.allLogs() {
 		if !l.onDisk.Load() {
 			continue
@@ -301,15 +301,15 @@ func (w *stopWorld) content() map[string]stopped {
 		}
 		// A truncation inside a batch leaves an offset gap at the end, which a restart forgets.
 		end := max(l.writer.tail, l.StartOffset())
-		all[l.Dir()] = stopped{
-			l.StartOffset(), end, min(l.HighWatermark().Offset, end), showBatches(batchesOf(w.t, l)),
+		all[l.Dir()] = capturedLog{
+			l.StartOffset(), end, min(l.HighWatermark().Offset, end), formatBatches(batchesOf(w.t, l)),
 			fmt.Sprint(epochsBelow(l, end)), producers, fmt.Sprint(aborted),
 		}
 	}
 	return all
 }
 
-func showBatches(bs []batch.Batch) string {
+func formatBatches(bs []batch.Batch) string {
 	var text strings.Builder
 	for _, b := range bs {
 		fmt.Fprintf(&text, "%d-%d %d bytes, sum %x\n", b.BaseOffset(), b.LastOffset(), len(b), sha256.Sum256(b))
@@ -328,10 +328,10 @@ func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 	return list
 }
 
-// compareStart opens the store on disk and compares its logs with want. After a clean shutdown,
+// reopenAndCompare opens the store on disk and compares its logs with want. After a clean shutdown,
 // everything must be equal, except the high watermark and start offset of the metadata log, which
 // have no checkpoint. Otherwise, each log must reach its flushed offset.
-func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flushed map[string]int64, clean bool) {
+func (w *shutdownFixture) reopenAndCompare(disk *vfs.MemFS, want map[string]capturedLog, flushed map[string]int64, clean bool) {
 	w.t.Helper()
 	reads := 0
 	fs := vfs.NewFaultFS(disk)
@@ -347,7 +347,7 @@ func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flush
 	if _, got := after.store.WasCleanShutdown(); got != clean {
 		w.t.Fatalf("clean stop: %v, want %v", got, clean)
 	}
-	got := after.content()
+	got := after.captureLogs()
 	for dir, is := range got {
 		was := want[dir]
 		if filepath.Base(dir) == metadataTopic+"-0" {

@@ -139,7 +139,7 @@ func TestLoadIgnoresStrangeDirectories(t *testing.T) {
 func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, records(5, t0, "x"))
+	mustAppend(t, l, plainBatch(5, t0, "x"))
 	l.SetHighWatermark(4)
 	if err := l.AdvanceStartOffset(2); err != nil {
 		t.Fatal(err)
@@ -175,7 +175,7 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 func TestDeleteAndCreateAgain(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{FileDeleteDelay: time.Minute})
-	want := records(3, t0, "old")
+	want := plainBatch(3, t0, "old")
 	mustAppend(t, l, want)
 	span, err := l.Read(0, 1000, l.EndPosition(), true)
 	if err != nil {
@@ -185,14 +185,14 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	var closed *ClosedError
-	if _, err := l.Append(t0, records(1, t0, "x"), 1, 0); !errors.As(err, &closed) {
+	if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, 0); !errors.As(err, &closed) {
 		t.Errorf("append to a deleted log: %v", err)
 	}
 	again, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := mustAppend(t, again, records(1, t0, "new")); a.Base != 0 {
+	if a := mustAppend(t, again, plainBatch(1, t0, "new")); a.Base != 0 {
 		t.Errorf("new log begins at %d", a.Base)
 	}
 	got := make([]byte, span.Len())
@@ -240,7 +240,7 @@ func TestStrays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, l, records(1, t0, "x"))
+		mustAppend(t, l, plainBatch(1, t0, "x"))
 	}
 	closeStore(t, s)
 	s, err := Open(Options{Dir: dataDir, FS: fs})
@@ -297,7 +297,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, records(3, t0, "old"))
+	mustAppend(t, l, plainBatch(3, t0, "old"))
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpRename, Path: "t-0", Err: os.ErrPermission})
 	if err := s.DeleteLog(l); err == nil {
 		t.Fatal("delete succeeded")
@@ -307,10 +307,10 @@ func TestDirectoryInTheWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
-	if _, err := l.Append(t0, records(1, t0, "new"), 1, 0); err == nil {
+	if _, err := l.Append(t0, plainBatch(1, t0, "new"), 1, 0); err == nil {
 		t.Fatal("append without partition.metadata succeeded")
 	}
-	mustAppend(t, l, records(1, t0, "new"))
+	mustAppend(t, l, plainBatch(1, t0, "new"))
 	if n := countDirs(t, disk, straySuffix); n != 1 {
 		t.Errorf("%d directories were put aside", n)
 	}
@@ -326,7 +326,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 func TestIdleRestartWritesNoOffsets(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s, l := openLog(t, fs, Config{})
-	mustAppend(t, l, records(3, t0, "value"))
+	mustAppend(t, l, plainBatch(3, t0, "value"))
 	l.SetHighWatermark(2)
 	closeStore(t, s)
 

@@ -165,7 +165,7 @@ func TestSizeErrorGuessesTheProtocol(t *testing.T) {
 		"\xff\xff\xff\xff": "fewer than a request has",
 	} {
 		r := NewFrameReader(strings.NewReader(first+"rest"), new(BufferPool), nil)
-		if _, err := next(r, FrameSizeLimits{}.WithDefaults()); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", first, err, want)
 		}
 	}

@@ -38,7 +38,7 @@ func TestRawFramesBetweenRequests(t *testing.T) {
 		var got []byte
 		var err error
 		if i%2 == 0 {
-			got, err = next(r, FrameSizeLimits{}.WithDefaults())
+			got, err = readWholeFrame(r, FrameSizeLimits{}.WithDefaults())
 		} else {
 			got, err = r.ReadHeaderlessFrame(1 << 20)
 		}

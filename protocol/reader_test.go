@@ -20,8 +20,8 @@ func frameOf(size int, fill byte) []byte {
 	return append(f, bytes.Repeat([]byte{fill}, size-2)...)
 }
 
-// next reads a whole frame, as a server does. The result is valid until the next use of r.
-func next(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
+// readWholeFrame reads a whole frame, as a server does. The result is valid until the next use of r.
+func readWholeFrame(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
 	if _, err := r.NextFrame(l, true); err != nil {
 		return nil, err
 	}
@@ -47,11 +47,11 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 		for i, n := range sizes {
 			stream = append(stream, frameOf(n, byte(i+1))...)
 		}
-		src := &chunks{rest: stream, next: func() int { return rapid.SampledFrom([]int{1, 3, 511, 512, 513, 5000, 1 << 20}).Draw(t, "chunk") }}
+		src := &chunkedReader{rest: stream, next: func() int { return rapid.SampledFrom([]int{1, 3, 511, 512, 513, 5000, 1 << 20}).Draw(t, "chunk") }}
 		reserved := 0
 		r := NewFrameReader(src, &pool, func(n int) error { reserved += n; return nil })
 		for i, n := range sizes {
-			frame, err := next(r, limits)
+			frame, err := readWholeFrame(r, limits)
 			if err != nil {
 				t.Fatalf("frame %d: %v", i, err)
 			}
@@ -60,7 +60,7 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 			}
 			r.ReleaseBuffer()
 		}
-		if _, err := next(r, limits); !errors.Is(err, io.EOF) {
+		if _, err := readWholeFrame(r, limits); !errors.Is(err, io.EOF) {
 			t.Fatalf("after the last frame: %v", err)
 		}
 		if r.buf != nil {
@@ -83,7 +83,7 @@ func TestReaderByPieces(t *testing.T) {
 			stream = append(stream, frameOf(n, byte(i+1))...)
 		}
 		chunk := rapid.SampledFrom([]int{7_000, 50_000, 1 << 20}).Draw(t, "chunk")
-		r := NewFrameReader(&chunks{rest: stream, next: func() int { return chunk }}, &pool, nil)
+		r := NewFrameReader(&chunkedReader{rest: stream, next: func() int { return chunk }}, &pool, nil)
 		largest := 0
 		for i, size := range sizes {
 			if _, err := r.NextFrame(FrameSizeLimits{}.WithDefaults(), true); err != nil {
@@ -117,13 +117,13 @@ func TestReaderByPieces(t *testing.T) {
 	})
 }
 
-// chunks is a reader that returns its bytes in pieces of varying size.
-type chunks struct {
+// chunkedReader is a reader that returns its bytes in pieces of varying size.
+type chunkedReader struct {
 	rest []byte
 	next func() int
 }
 
-func (c *chunks) Read(p []byte) (int, error) {
+func (c *chunkedReader) Read(p []byte) (int, error) {
 	if len(c.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -147,7 +147,7 @@ func TestReaderErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := NewFrameReader(tc.src, new(BufferPool), nil)
-			if _, err := next(r, limits); !errors.Is(err, tc.want) {
+			if _, err := readWholeFrame(r, limits); !errors.Is(err, tc.want) {
 				t.Errorf("error %v, want %v", err, tc.want)
 			}
 		})
@@ -161,7 +161,7 @@ func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
 		t.Run(fmt.Sprint(arrived), func(t *testing.T) {
 			stream := frameOf(100<<20, 1)[:arrived]
 			r := NewFrameReader(bytes.NewReader(stream), new(BufferPool), nil)
-			_, err := next(r, FrameSizeLimits{}.WithDefaults())
+			_, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults())
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
@@ -183,7 +183,7 @@ func TestReaderRefusesBeforeReading(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			// The stream ends after these bytes, so a reader that needs more returns
 			// ErrUnexpectedEOF.
-			_, err := next(NewFrameReader(bytes.NewReader(in), new(BufferPool), nil), limits)
+			_, err := readWholeFrame(NewFrameReader(bytes.NewReader(in), new(BufferPool), nil), limits)
 			if _, ok := errors.AsType[*FrameSizeError](err); !ok {
 				t.Errorf("error %v, want a SizeError", err)
 			}
@@ -210,7 +210,7 @@ func TestReaderReserves(t *testing.T) {
 				left -= n
 				return nil
 			})
-			if _, err := next(r, FrameSizeLimits{}.WithDefaults()); !errors.Is(err, tc.want) {
+			if _, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults()); !errors.Is(err, tc.want) {
 				t.Fatalf("error %v, want %v", err, tc.want)
 			}
 			if r.Close(); left != tc.budget {
@@ -220,14 +220,14 @@ func TestReaderReserves(t *testing.T) {
 	}
 }
 
-// countedReads repeats one frame and counts the Read calls. A call never returns parts of two frames,
+// repeatingFrameReader repeats one frame and counts the Read calls. A call never returns parts of two frames,
 // as with a client that waits for each response.
-type countedReads struct {
+type repeatingFrameReader struct {
 	frame, rest []byte
 	reads       int
 }
 
-func (c *countedReads) Read(p []byte) (int, error) {
+func (c *repeatingFrameReader) Read(p []byte) (int, error) {
 	if len(c.rest) == 0 {
 		c.rest = c.frame
 	}
@@ -247,10 +247,10 @@ func TestReaderLearnsFrameSize(t *testing.T) {
 		"larger ones are not":        {SmallBuffer, 20, 512},
 	} {
 		t.Run(name, func(t *testing.T) {
-			src := &countedReads{frame: frameOf(tc.size, 1)}
+			src := &repeatingFrameReader{frame: frameOf(tc.size, 1)}
 			r := NewFrameReader(src, new(BufferPool), nil)
 			for range 10 {
-				frame, err := next(r, FrameSizeLimits{}.WithDefaults())
+				frame, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults())
 				if err != nil || !bytes.Equal(frame, src.frame[sizeBytes:]) {
 					t.Fatalf("%d bytes, %v", len(frame), err)
 				}
@@ -266,7 +266,7 @@ func TestReaderUnread(t *testing.T) {
 	stream := frameOf(20, 1)
 	r := NewFrameReader(bytes.NewReader(stream[1:]), new(BufferPool), nil)
 	r.PushBackByte(stream[0])
-	frame, err := next(r, FrameSizeLimits{}.WithDefaults())
+	frame, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults())
 	if err != nil || !bytes.Equal(frame, stream[sizeBytes:]) {
 		t.Errorf("%x, %v", frame, err)
 	}
@@ -293,11 +293,11 @@ func FuzzReader(f *testing.F) {
 	f.Add(append(frameOf(20, 1), frameOf(5000, 2)...), uint8(7))
 	f.Add([]byte{0x7f, 0xff, 0xff, 0xff, 0, 0}, uint8(1))
 	f.Fuzz(func(t *testing.T, in []byte, chunk uint8) {
-		src := &chunks{rest: in, next: func() int { return int(chunk) + 1 }}
+		src := &chunkedReader{rest: in, next: func() int { return int(chunk) + 1 }}
 		r := NewFrameReader(src, new(BufferPool), nil)
 		at := 0
 		for {
-			frame, err := next(r, FrameSizeLimits{}.WithDefaults())
+			frame, err := readWholeFrame(r, FrameSizeLimits{}.WithDefaults())
 			if r.buf != nil && len(r.buf.B) > max(freeBytes, 4*len(in)) {
 				t.Fatalf("holds %d bytes of %d", len(r.buf.B), len(in))
 			}

@@ -32,7 +32,7 @@ func forEachClusterSize(t *testing.T, test func(*testing.T, *brokertest.Cluster)
 
 func wantValues(t *testing.T, mb *brokertest.Cluster, topic, want string) {
 	t.Helper()
-	if got := values(mb, topic); got != want {
+	if got := topicValues(mb, topic); got != want {
 		t.Errorf("topic %s has %q, want %q", topic, got, want)
 	}
 }
@@ -123,7 +123,7 @@ func TestAdvanceDoesNotRollSegmentsForOldTimestamps(t *testing.T) {
 
 func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
-		cl := member(t, mb, "kitchen", "orders")
+		cl := groupClient(t, mb, "kitchen", "orders")
 		mb.WaitForStableGroup("kitchen", 1)
 		mb.Produce("orders", brokertest.Record{})
 		consume(t, cl, 1)
@@ -136,7 +136,7 @@ func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
 		mb.Within(0).WaitForStableGroup("kitchen", 0)
 		mb.Within(0).WaitForGroupOffset("kitchen", "orders", 0, 1)
 
-		r := watch(t, func(t testing.TB) {
+		r := runWithFakeTB(t, func(t testing.TB) {
 			fork := brokertest.Fork(t, saved)
 			fork.WaitForStableGroup("kitchen", 1)
 			fork.Advance(8 * 24 * time.Hour)
@@ -170,7 +170,7 @@ func TestWaitsUnderstandTransactions(t *testing.T) {
 			t.Error("the expired transaction was committed")
 		}
 
-		reader := member(t, mb, "kitchen", "orders", kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		reader := groupClient(t, mb, "kitchen", "orders", kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		time.AfterFunc(time.Second, func() {
 			if err := reader.CommitRecords(t.Context(), reader.PollFetches(t.Context()).Records()...); err != nil {
 				t.Error(err)
@@ -184,7 +184,7 @@ func TestWaitsUnderstandTransactions(t *testing.T) {
 }
 
 func TestWaitSaysWhatItSaw(t *testing.T) {
-	r := watch(t, func(t testing.TB) {
+	r := runWithFakeTB(t, func(t testing.TB) {
 		brokertest.Start(t, brokertest.Records("orders", brokertest.Record{})).Within(0).WaitForRecords("orders", 2)
 	})
 	if want := "topic orders has 1 of 2 records"; !strings.Contains(r.output(), want) {
@@ -196,7 +196,7 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 // for the leader, but must report only its own timeout.
 func TestWaitNamesOnlyItsOwnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := watch(t, func(t testing.TB) {
+		r := runWithFakeTB(t, func(t testing.TB) {
 			mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 1))
 			mb.Crash(mb.Leader("orders", 0))
 			mb.Within(time.Second).WaitForRecords("orders", 1)

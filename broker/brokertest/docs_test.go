@@ -26,7 +26,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			tests.WriteString(squeeze(string(code)))
+			tests.WriteString(stripIndentation(string(code)))
 		}
 	}
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
@@ -34,7 +34,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 		t.Fatalf("%d pieces of Go in the page", len(blocks))
 	}
 	for _, b := range blocks {
-		if !strings.Contains(tests.String(), squeeze(b[1])) {
+		if !strings.Contains(tests.String(), stripIndentation(b[1])) {
 			t.Errorf("no test has this piece of the page:\n%s", b[1])
 		}
 	}
@@ -68,8 +68,8 @@ func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 	}
 }
 
-// squeeze removes the indentation and the empty lines from code.
-func squeeze(code string) string {
+// stripIndentation removes the indentation and the empty lines from code.
+func stripIndentation(code string) string {
 	var b strings.Builder
 	for line := range strings.Lines(code) {
 		if line = strings.TrimSpace(line); line != "" {

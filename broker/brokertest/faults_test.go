@@ -41,7 +41,7 @@ func TestEnds(t *testing.T) {
 			produce(t, cl, "orders", "b")
 			tc.end(mb)
 			mb.Restart()
-			if got := values(mb, "orders"); got != tc.want || mb.Addr() != addr {
+			if got := topicValues(mb, "orders"); got != tc.want || mb.Addr() != addr {
 				t.Errorf("topic orders holds %q at %s, want %q at %s", got, mb.Addr(), tc.want, addr)
 			}
 			// The same client still works after the restart.
@@ -91,7 +91,7 @@ func TestGroupSurvives(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 				mb.Produce("orders", brokertest.Record{Value: []byte("a")}, brokertest.Record{Value: []byte("b")})
-				c := member(t, mb, "g", "orders")
+				c := groupClient(t, mb, "g", "orders")
 				consume(t, c, 2)
 				if err := c.CommitUncommittedOffsets(t.Context()); err != nil {
 					t.Fatal(err)
@@ -124,25 +124,25 @@ func TestCut(t *testing.T) {
 			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, io.EOF) {
 				t.Errorf("the connection ended with %v", err)
 			}
-			if reached(t, mb) {
+			if isReachable(t, mb) {
 				t.Error("a connection was served while the network was cut")
 			}
 			// The broker itself keeps working, and a restart does not undo Cut.
 			mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 			mb.Restart()
-			if reached(t, mb) {
+			if isReachable(t, mb) {
 				t.Error("a connection was served after a restart, while the network was cut")
 			}
 			mb.Heal()
-			if got := values(mb, "orders"); !reached(t, mb) || got != "a" {
+			if got := topicValues(mb, "orders"); !isReachable(t, mb) || got != "a" {
 				t.Errorf("after Heal: %q", got)
 			}
 		})
 	}
 }
 
-// reached reports whether the broker answers a request on a new connection.
-func reached(t *testing.T, mb *brokertest.Cluster) bool {
+// isReachable reports whether the broker answers a request on a new connection.
+func isReachable(t *testing.T, mb *brokertest.Cluster) bool {
 	t.Helper()
 	conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
 	if err != nil {
@@ -165,15 +165,15 @@ func TestDownHoldsThePort(t *testing.T) {
 		l.Close()
 		t.Errorf("%s was free", mb.Addr())
 	}
-	if reached(t, mb) {
+	if isReachable(t, mb) {
 		t.Error("a broker that is down served a client")
 	}
 	mb.Heal() // Heal must not start a stopped broker.
-	if reached(t, mb) {
+	if isReachable(t, mb) {
 		t.Error("a broker that is down served a client after Heal")
 	}
 	mb.Restart()
-	if !reached(t, mb) {
+	if !isReachable(t, mb) {
 		t.Error("nobody is served after Restart")
 	}
 }
@@ -186,7 +186,7 @@ func TestBubbleOnDisk(t *testing.T) {
 		mb.Kill()
 		mb.Restart()
 		time.Sleep(time.Hour)
-		if got := values(mb, "orders"); got != "a" {
+		if got := topicValues(mb, "orders"); got != "a" {
 			t.Errorf("topic orders holds %q", got)
 		}
 	})
@@ -205,7 +205,7 @@ func TestEndsAtOnce(t *testing.T) {
 	}
 	mb.Heal()
 	mb.Restart()
-	if !reached(t, mb) {
+	if !isReachable(t, mb) {
 		t.Error("nobody is served in the end")
 	}
 }
@@ -224,17 +224,17 @@ func TestReset(t *testing.T) {
 			hook := mb.On().Drop()
 			mb.Cut()
 			mb.Reset()
-			if got := values(mb, "orders"); got != "seed" || mb.Addr() != addr {
+			if got := topicValues(mb, "orders"); got != "seed" || mb.Addr() != addr {
 				t.Errorf("topic orders holds %q at %s", got, mb.Addr())
 			}
 			dropped := hook.Count()
-			if !reached(t, mb) || hook.Count() != dropped {
+			if !isReachable(t, mb) || hook.Count() != dropped {
 				t.Error("a hook or the cut lasted over Reset")
 			}
 			// Reset also works after Kill.
 			mb.Kill()
 			mb.Reset()
-			if !reached(t, mb) {
+			if !isReachable(t, mb) {
 				t.Error("nobody is served after Kill and Reset")
 			}
 		})

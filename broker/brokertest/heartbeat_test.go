@@ -25,7 +25,7 @@ func TestHalfAnHourOfHeartbeats(t *testing.T) {
 		}
 		got.records = map[string]int{}
 		for range 3 {
-			c := member(t, mb, "g", "orders")
+			c := groupClient(t, mb, "g", "orders")
 			go func() {
 				for {
 					fs := c.PollFetches(t.Context())

@@ -31,8 +31,8 @@ func client(t *testing.T, mb *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// member returns a client that consumes a topic as a member of a group.
-func member(t *testing.T, mb *brokertest.Cluster, group, topic string, opts ...kgo.Opt) *kgo.Client {
+// groupClient returns a client that consumes a topic as a member of a group.
+func groupClient(t *testing.T, mb *brokertest.Cluster, group, topic string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	// Auto-commit is disabled because it blocks on a mutex during a rebalance. The fake clock of
 	// synctest does not advance while a goroutine waits for a mutex.
@@ -64,9 +64,9 @@ func consume(t *testing.T, cl *kgo.Client, n int) []string {
 	return got
 }
 
-// values returns the values of a topic's records, ordered by partition and offset and separated by
+// topicValues returns the values of a topic's records, ordered by partition and offset and separated by
 // spaces.
-func values(mb *brokertest.Cluster, topic string) string {
+func topicValues(mb *brokertest.Cluster, topic string) string {
 	var out []string
 	for _, r := range mb.Records(topic) {
 		out = append(out, string(r.Value))
@@ -74,8 +74,8 @@ func values(mb *brokertest.Cluster, topic string) string {
 	return strings.Join(out, " ")
 }
 
-// recorder is a testing.TB that records log messages and failures instead of reporting them.
-type recorder struct {
+// recordingTB is a testing.TB that records log messages and failures instead of reporting them.
+type recordingTB struct {
 	testing.TB // Provides the methods that this type does not override.
 
 	mu       sync.Mutex
@@ -84,11 +84,11 @@ type recorder struct {
 	cleanups []func()
 }
 
-// watch runs f with a fake testing.TB and then runs the cleanups of f. The result tells whether f
+// runWithFakeTB runs f with a fake testing.TB and then runs the cleanups of f. The result tells whether f
 // failed and what it logged.
-func watch(t *testing.T, f func(testing.TB)) *recorder {
+func runWithFakeTB(t *testing.T, f func(testing.TB)) *recordingTB {
 	t.Helper()
-	r := &recorder{TB: t}
+	r := &recordingTB{TB: t}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -101,24 +101,24 @@ func watch(t *testing.T, f func(testing.TB)) *recorder {
 	return r
 }
 
-func (r *recorder) say(failed bool, text string) {
+func (r *recordingTB) addMessage(failed bool, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = r.failed || failed
 	r.said = append(r.said, text)
 }
 
-func (r *recorder) output() string {
+func (r *recordingTB) output() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return strings.Join(r.said, "\n")
 }
 
-func (r *recorder) Helper()                      {}
-func (r *recorder) Cleanup(f func())             { r.cleanups = append(r.cleanups, f) }
-func (r *recorder) Failed() bool                 { r.mu.Lock(); defer r.mu.Unlock(); return r.failed }
-func (r *recorder) Log(args ...any)              { r.say(false, fmt.Sprint(args...)) }
-func (r *recorder) Error(args ...any)            { r.say(true, fmt.Sprint(args...)) }
-func (r *recorder) Errorf(f string, args ...any) { r.say(true, fmt.Sprintf(f, args...)) }
-func (r *recorder) Fatal(args ...any)            { r.Error(args...); runtime.Goexit() }
-func (r *recorder) Fatalf(f string, args ...any) { r.Errorf(f, args...); runtime.Goexit() }
+func (r *recordingTB) Helper()                      {}
+func (r *recordingTB) Cleanup(f func())             { r.cleanups = append(r.cleanups, f) }
+func (r *recordingTB) Failed() bool                 { r.mu.Lock(); defer r.mu.Unlock(); return r.failed }
+func (r *recordingTB) Log(args ...any)              { r.addMessage(false, fmt.Sprint(args...)) }
+func (r *recordingTB) Error(args ...any)            { r.addMessage(true, fmt.Sprint(args...)) }
+func (r *recordingTB) Errorf(f string, args ...any) { r.addMessage(true, fmt.Sprintf(f, args...)) }
+func (r *recordingTB) Fatal(args ...any)            { r.Error(args...); runtime.Goexit() }
+func (r *recordingTB) Fatalf(f string, args ...any) { r.Errorf(f, args...); runtime.Goexit() }

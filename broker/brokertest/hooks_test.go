@@ -19,9 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// ask sends a request with a new client and without retries. It returns the response and how long the
+// timedRequest sends a request with a new client and without retries. It returns the response and how long the
 // request took.
-func ask(t *testing.T, mb *brokertest.Cluster, req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, time.Duration, error) {
+func timedRequest(t *testing.T, mb *brokertest.Cluster, req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, time.Duration, error) {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(mb.Addrs()...), kgo.Dialer(mb.Dial), kgo.RequestRetries(0),
@@ -35,7 +35,7 @@ func ask(t *testing.T, mb *brokertest.Cluster, req kmsg.Request, opts ...kgo.Opt
 	return resp, time.Since(began), err
 }
 
-func topicsNamed(names ...string) *kmsg.MetadataRequest {
+func newMetadataRequest(names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range names {
 		t := kmsg.NewMetadataRequestTopic()
@@ -184,10 +184,10 @@ func TestHooks(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 				hook := tc.hook(mb)
-				req := topicsNamed("orders")
+				req := newMetadataRequest("orders")
 				req.AllowAutoTopicCreation = false
 				var r result
-				r.resp, r.took, r.err = ask(t, mb, req, kgo.ClientID("us"), kgo.RequestTimeoutOverhead(10*time.Second))
+				r.resp, r.took, r.err = timedRequest(t, mb, req, kgo.ClientID("us"), kgo.RequestTimeoutOverhead(10*time.Second))
 				if !tc.check(r) || hook.Count() != tc.count {
 					t.Errorf("%v, %v after %v; the hook took %d requests, want %d", r.resp, r.err, r.took, hook.Count(), tc.count)
 				}
@@ -218,7 +218,7 @@ func TestHooksInOrder(t *testing.T) {
 		see("c")
 		var codes []int16
 		for range 3 {
-			resp, _, err := ask(t, mb, topicsNamed("orders"))
+			resp, _, err := timedRequest(t, mb, newMetadataRequest("orders"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -229,7 +229,7 @@ func TestHooksInOrder(t *testing.T) {
 		}
 		wrap.Remove()
 		seen = nil
-		if _, _, err := ask(t, mb, topicsNamed("orders")); err != nil || strings.Join(seen, "") != "abc" {
+		if _, _, err := timedRequest(t, mb, newMetadataRequest("orders")); err != nil || strings.Join(seen, "") != "abc" {
 			t.Errorf("after one was removed: %s, %v", strings.Join(seen, ""), err)
 		}
 	})
@@ -249,7 +249,7 @@ func TestHandlersInside(t *testing.T) {
 				return resp, err
 			})
 		}
-		resp, _, err := ask(t, mb, topicsNamed("orders"))
+		resp, _, err := timedRequest(t, mb, newMetadataRequest("orders"))
 		if err != nil || resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode != 2 {
 			t.Errorf("%v, %v", resp, err)
 		}
@@ -264,7 +264,7 @@ func TestLostAnswerOfAProducer(t *testing.T) {
 		lost := mb.On(kmsg.Produce).Times(2).LoseAnswer()
 		all := mb.On(kmsg.Produce).Observe(func(*brokertest.Request) {})
 		produce(t, client(t, mb), "orders", "a")
-		if got := values(mb, "orders"); got != "a" || lost.Count() != 2 || all.Count() != 3 {
+		if got := topicValues(mb, "orders"); got != "a" || lost.Count() != 2 || all.Count() != 3 {
 			t.Errorf("topic orders holds %q after %d lost answers of %d", got, lost.Count(), all.Count())
 		}
 	})
@@ -296,7 +296,7 @@ func TestProduceWithoutAnswer(t *testing.T) {
 			produce(t, cl, "orders", value)
 			time.Sleep(time.Second)
 		}
-		if got := values(mb, "orders"); got != "b c" || len(peers) != 2 {
+		if got := topicValues(mb, "orders"); got != "b c" || len(peers) != 2 {
 			t.Errorf("topic orders holds %q; connections: %v", got, peers)
 		}
 	})
@@ -363,16 +363,16 @@ func TestWaitingHooks(t *testing.T) {
 			return nil, ctx.Err()
 		})
 		began := time.Now()
-		for _, req := range []kmsg.Request{topicsNamed("orders"), kmsg.NewPtrListGroupsRequest()} {
-			if _, took, err := ask(t, mb, req, kgo.RequestTimeoutOverhead(time.Second)); err == nil || took > time.Minute {
+		for _, req := range []kmsg.Request{newMetadataRequest("orders"), kmsg.NewPtrListGroupsRequest()} {
+			if _, took, err := timedRequest(t, mb, req, kgo.RequestTimeoutOverhead(time.Second)); err == nil || took > time.Minute {
 				t.Errorf("%s took %v, %v", kmsg.NameForKey(req.Key()), took, err)
 			}
 		}
 		if err := <-ended; err == nil {
 			t.Error("the handler's context has not ended")
 		}
-		go ask(t, mb, topicsNamed("orders"))
-		go ask(t, mb, kmsg.NewPtrListGroupsRequest())
+		go timedRequest(t, mb, newMetadataRequest("orders"))
+		go timedRequest(t, mb, kmsg.NewPtrListGroupsRequest())
 		time.Sleep(time.Second / 2)
 		mb.Stop()
 		if took := time.Since(began); took > time.Minute {
@@ -398,7 +398,7 @@ func TestMaxVersions(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.MaxVersions(lookup))
 	var asked atomic.Int32
 	mb.On(kmsg.Metadata).Observe(func(r *brokertest.Request) { asked.Store(int32(r.Body.GetVersion())) })
-	resp, _, err := ask(t, mb, kmsg.NewPtrApiVersionsRequest())
+	resp, _, err := timedRequest(t, mb, kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -409,11 +409,11 @@ func TestMaxVersions(t *testing.T) {
 	if len(got) != 2 || got[18] != 1 || got[3] != 4 {
 		t.Errorf("the broker says that it serves %v", got)
 	}
-	if _, _, err := ask(t, mb, topicsNamed()); err != nil || asked.Load() != 4 {
+	if _, _, err := timedRequest(t, mb, newMetadataRequest()); err != nil || asked.Load() != 4 {
 		t.Errorf("Metadata was asked for in version %d: %v", asked.Load(), err)
 	}
 	// A client that skips ApiVersions cannot use a newer API or version either.
-	for _, req := range []kmsg.Request{kmsg.NewPtrListGroupsRequest(), topicsNamed()} {
+	for _, req := range []kmsg.Request{kmsg.NewPtrListGroupsRequest(), newMetadataRequest()} {
 		req.SetVersion(5)
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
 		if err != nil {
@@ -465,10 +465,10 @@ func TestDefectsOfHooks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var err error
-			r := watch(t, func(tb testing.TB) {
+			r := runWithFakeTB(t, func(tb testing.TB) {
 				mb := brokertest.Start(tb)
 				tc.hook(mb)
-				_, _, err = ask(t, mb, topicsNamed())
+				_, _, err = timedRequest(t, mb, newMetadataRequest())
 			})
 			if err == nil || !r.Failed() || !strings.Contains(r.output(), tc.want) {
 				t.Errorf("the client got %v, and the test said: %s", err, r.output())

@@ -129,7 +129,7 @@ func TestKfakeMetadata(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		produce(t, cl, "orders", "tea")
 		// The first hook changes three responses. The fourth response is unchanged.
-		if got := values(mb, "orders"); got != "tea tea" || early.Count() != 3 || later.Count() != 4 {
+		if got := topicValues(mb, "orders"); got != "tea tea" || early.Count() != 3 || later.Count() != 4 {
 			t.Errorf("topic orders holds %q after %d early answers of %d", got, early.Count(), later.Count())
 		}
 	})
@@ -244,14 +244,14 @@ func TestKfakeSilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 		var lost, gained atomic.Int32
-		first := member(t, mb, "g", "orders", kgo.ClientID("first"), kgo.SessionTimeout(10*time.Second),
+		first := groupClient(t, mb, "g", "orders", kgo.ClientID("first"), kgo.SessionTimeout(10*time.Second),
 			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { lost.Add(1) }))
 		mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 		consume(t, first, 1)
 		// Drop only the group requests of the first member. Its other requests still reach the
 		// broker.
 		mb.On(kmsg.Heartbeat, kmsg.JoinGroup, kmsg.LeaveGroup).Client("first").Drop()
-		second := member(t, mb, "g", "orders", kgo.ClientID("second"),
+		second := groupClient(t, mb, "g", "orders", kgo.ClientID("second"),
 			kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, p map[string][]int32) { gained.Add(int32(len(p["orders"]))) }))
 		began := time.Now()
 		if got := consume(t, second, 1); got[0] != "a" || gained.Load() != 1 {
@@ -271,7 +271,7 @@ func TestKfakeCoordinatorMoves(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Records("orders", brokertest.Record{Value: []byte("a")}))
 		moved := mb.On(kmsg.JoinGroup, kmsg.SyncGroup, kmsg.OffsetFetch).Times(3).Fail(kerr.NotCoordinator.Code)
 		looked := mb.On(kmsg.FindCoordinator).Observe(func(*brokertest.Request) {})
-		if got := consume(t, member(t, mb, "g", "orders"), 1); got[0] != "a" || moved.Count() != 3 || looked.Count() < 2 {
+		if got := consume(t, groupClient(t, mb, "g", "orders"), 1); got[0] != "a" || moved.Count() != 3 || looked.Count() < 2 {
 			t.Errorf("read %q; %d refusals, %d looks for the coordinator", got, moved.Count(), looked.Count())
 		}
 	})
@@ -284,7 +284,7 @@ func TestKfakeServeMore(t *testing.T) {
 		mb := brokertest.Start(t)
 		const key = kmsg.DescribeClientQuotas
 		req := kmsg.NewPtrDescribeClientQuotasRequest()
-		if _, _, err := ask(t, mb, req); err == nil {
+		if _, _, err := timedRequest(t, mb, req); err == nil {
 			t.Skip("the broker serves this API: take another")
 		}
 		mb.On(kmsg.ApiVersions).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
@@ -301,7 +301,7 @@ func TestKfakeServeMore(t *testing.T) {
 			resp.ErrorCode = 42
 			return resp, nil
 		})
-		resp, _, err := ask(t, mb, req)
+		resp, _, err := timedRequest(t, mb, req)
 		if err != nil || resp.(*kmsg.DescribeClientQuotasResponse).ErrorCode != 42 {
 			t.Errorf("%v, %v", resp, err)
 		}
@@ -341,7 +341,7 @@ func TestKfakeTransactions(t *testing.T) {
 		if got := consume(t, reader, 3); strings.Join(got, "") != "acd" {
 			t.Errorf("read %q", got)
 		}
-		if got := values(mb, "orders"); got != "a b c d" {
+		if got := topicValues(mb, "orders"); got != "a b c d" {
 			t.Errorf("topic orders holds %q", got)
 		}
 	})
@@ -397,7 +397,7 @@ func TestKfakeBatchRecords(t *testing.T) {
 func TestKfakePartitionInfo(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Records("orders",
 		brokertest.Record{Value: []byte("a")}, brokertest.Record{Value: []byte("b")}))
-	resp, err := mb.Do(t.Context(), topicsNamed("orders"))
+	resp, err := mb.Do(t.Context(), newMetadataRequest("orders"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// inSync returns the sorted in-sync replicas of the only partition, as its leader knows them.
-func inSync(t *testing.T, mb *brokertest.Cluster) []int32 {
+// inSyncReplicas returns the sorted in-sync replicas of the only partition, as its leader knows them.
+func inSyncReplicas(t *testing.T, mb *brokertest.Cluster) []int32 {
 	t.Helper()
 	resp, err := mb.DoAt(t.Context(), mb.Leader("orders", 0), kmsg.NewPtrMetadataRequest())
 	if err != nil {
@@ -33,7 +33,7 @@ func TestRecordSurvivesItsLeader(t *testing.T) {
 		}
 		mb.Restart(old)
 		mb.Settle()
-		if isr := inSync(t, mb); len(isr) != 3 || mb.Leader("orders", 0) == old {
+		if isr := inSyncReplicas(t, mb); len(isr) != 3 || mb.Leader("orders", 0) == old {
 			t.Errorf("node %d crashed; then node %d leads %v", old, mb.Leader("orders", 0), isr)
 		}
 	})
@@ -46,7 +46,7 @@ func TestNodesOnSocketsAndDisks(t *testing.T) {
 	mb.Restart(mb.Leader("orders", 0))
 	mb.Settle()
 	produce(t, client(t, mb), "orders", "b")
-	if got := values(mb, "orders"); got != "a b" {
+	if got := topicValues(mb, "orders"); got != "a b" {
 		t.Errorf("the topic has %q", got)
 	}
 }
@@ -63,7 +63,7 @@ func TestCutBetweenNodes(t *testing.T) {
 		mb.Cut(leader, third)
 		mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 		time.Sleep(time.Second)
-		if isr := inSync(t, mb); len(isr) != 2 || slices.Contains(isr, int32(third)) {
+		if isr := inSyncReplicas(t, mb); len(isr) != 2 || slices.Contains(isr, int32(third)) {
 			t.Errorf("node %d does not reach the leader, and %v are in sync", third, isr)
 		}
 		mb.Heal()
@@ -71,11 +71,11 @@ func TestCutBetweenNodes(t *testing.T) {
 
 		mb.Cut(controller)
 		mb.Settle()
-		if isr := inSync(t, mb); mb.Controller() == controller || slices.Contains(isr, int32(controller)) {
+		if isr := inSyncReplicas(t, mb); mb.Controller() == controller || slices.Contains(isr, int32(controller)) {
 			t.Errorf("node %d is cut off; the controller is %d, and %v are in sync", controller, mb.Controller(), isr)
 		}
 		mb.Reset()
-		if isr, got := inSync(t, mb), values(mb, "orders"); len(isr) != 3 || got != "" {
+		if isr, got := inSyncReplicas(t, mb), topicValues(mb, "orders"); len(isr) != 3 || got != "" {
 			t.Errorf("after Reset %v are in sync and have %q", isr, got)
 		}
 	})
@@ -94,7 +94,7 @@ func TestAllNodesReturnOneByOne(t *testing.T) {
 				for id := 1; id <= 3; id++ {
 					mb.Restart(id)
 				}
-				if got := values(mb, "orders"); got != "a" {
+				if got := topicValues(mb, "orders"); got != "a" {
 					t.Errorf("the topic has %q", got)
 				}
 			})
@@ -124,7 +124,7 @@ func TestUnknownNodeFailsTheTest(t *testing.T) {
 		"no node 0":    func(t testing.TB) { brokertest.Start(t).Restart(0) },
 		"no node 3":    func(t testing.TB) { brokertest.Start(t).Cut(1, 3) },
 	} {
-		if r := watch(t, f); !r.Failed() || !strings.Contains(r.output(), want) {
+		if r := runWithFakeTB(t, f); !r.Failed() || !strings.Contains(r.output(), want) {
 			t.Errorf("got %q, want %q", r.output(), want)
 		}
 	}

@@ -47,7 +47,7 @@ func TestSecurityAppliesOnlyToClients(t *testing.T) {
 				logins := mb.On(kmsg.SASLAuthenticate).Observe(func(*brokertest.Request) {})
 				mb.Produce("orders", brokertest.Record{Value: []byte("tea")})
 				produce(t, logIn("admin", "a"), "orders", "milk")
-				if got := values(mb, "orders"); got != "tea milk" || logins.Count() == 0 {
+				if got := topicValues(mb, "orders"); got != "tea milk" || logins.Count() == 0 {
 					t.Errorf("the topic has %q and the hook saw %d logins, want tea milk and some logins", got, logins.Count())
 				}
 
@@ -73,7 +73,7 @@ func TestInvalidSecurityOptions(t *testing.T) {
 		"needs at least one user": brokertest.Users(nil),
 		"no comma":                brokertest.Users(map[string]string{"alice": "a,bob:b"}),
 	} {
-		if r := watch(t, func(tb testing.TB) { brokertest.Start(tb, option) }); !strings.Contains(r.output(), want) {
+		if r := runWithFakeTB(t, func(tb testing.TB) { brokertest.Start(tb, option) }); !strings.Contains(r.output(), want) {
 			t.Errorf("Start said %q, want %q in it", r.output(), want)
 		}
 	}

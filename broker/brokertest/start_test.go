@@ -43,7 +43,7 @@ func TestStart(t *testing.T) {
 	if diff := cmp.Diff(want, mb.Records("orders")); diff != "" {
 		t.Error(diff)
 	}
-	if got := values(mb, "notes"); got != "x" {
+	if got := topicValues(mb, "notes"); got != "x" {
 		t.Errorf("topic notes holds %q", got)
 	}
 
@@ -127,7 +127,7 @@ func TestNothingIsShared(t *testing.T) {
 	two := brokertest.Start(t, brokertest.Topic("orders", 1))
 	one.Produce("orders", brokertest.Record{Value: []byte("one")})
 	two.Produce("orders", brokertest.Record{Value: []byte("two")})
-	if a, b := values(one, "orders"), values(two, "orders"); a != "one" || b != "two" || one.Addr() == two.Addr() {
+	if a, b := topicValues(one, "orders"), topicValues(two, "orders"); a != "one" || b != "two" || one.Addr() == two.Addr() {
 		t.Errorf("%s holds %q, %s holds %q", one.Addr(), a, two.Addr(), b)
 	}
 }
@@ -153,7 +153,7 @@ func TestMemoryNetwork(t *testing.T) {
 		t.Errorf("address %s", mb.Addr())
 	}
 	produce(t, client(t, mb, kgo.SeedBrokers("localhost:4711")), "orders", "a")
-	if got := values(mb, "orders"); got != "a" {
+	if got := topicValues(mb, "orders"); got != "a" {
 		t.Errorf("topic orders holds %q", got)
 	}
 }
@@ -164,7 +164,7 @@ func TestPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := l.Addr().(*net.TCPAddr).Port
-	failed := watch(t, func(t testing.TB) { brokertest.Start(t, brokertest.Port(port)) })
+	failed := runWithFakeTB(t, func(t testing.TB) { brokertest.Start(t, brokertest.Port(port)) })
 	if !failed.Failed() || !strings.Contains(failed.output(), strconv.Itoa(port)) {
 		t.Errorf("a port in use: %s", failed.output())
 	}
@@ -212,12 +212,12 @@ func TestDir(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Dir(dir))
 			mb.Produce("orders", brokertest.Record{Value: []byte("a")})
-			if got := values(mb, "orders"); got != want {
+			if got := topicValues(mb, "orders"); got != want {
 				t.Errorf("topic orders holds %q, want %q", got, want)
 			}
 		})
 	}
-	reset := watch(t, func(t testing.TB) { brokertest.Start(t, brokertest.Dir(dir)).Reset() })
+	reset := runWithFakeTB(t, func(t testing.TB) { brokertest.Start(t, brokertest.Dir(dir)).Reset() })
 	if !reset.Failed() || !strings.Contains(reset.output(), dir) {
 		t.Errorf("Reset of a directory of the caller's: %s", reset.output())
 	}
@@ -226,13 +226,13 @@ func TestDir(t *testing.T) {
 // TestLog checks that the broker's log is printed only if the test fails, and that a long log is
 // reduced to its last lines. With the Logger option, the log goes only to that logger.
 func TestLog(t *testing.T) {
-	passed := watch(t, func(t testing.TB) {
+	passed := runWithFakeTB(t, func(t testing.TB) {
 		brokertest.Start(t, brokertest.Topic("orders", 1)).Restart()
 	})
 	if passed.Failed() || passed.output() != "" {
 		t.Errorf("a test that passed said: %s", passed.output())
 	}
-	failing := watch(t, func(t testing.TB) {
+	failing := runWithFakeTB(t, func(t testing.TB) {
 		mb := brokertest.Start(t)
 		for range 90 {
 			mb.Restart()
@@ -243,7 +243,7 @@ func TestLog(t *testing.T) {
 		t.Errorf("a test that failed said: %.2000s", out)
 	}
 	var b strings.Builder
-	own := watch(t, func(t testing.TB) {
+	own := runWithFakeTB(t, func(t testing.TB) {
 		brokertest.Start(t, brokertest.Logger(slog.New(slog.NewTextHandler(&b, nil))))
 		t.Error("unhappy")
 	})
@@ -277,7 +277,7 @@ func TestRefusals(t *testing.T) {
 		"a power cut on disk":  {func(t testing.TB) { brokertest.Start(t, brokertest.Disk()).Crash() }, "use Kill"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := watch(t, tc.run)
+			r := runWithFakeTB(t, tc.run)
 			if !r.Failed() || !strings.Contains(r.said[0], tc.want) {
 				t.Errorf("it said %q, want something about %q", r.said, tc.want)
 			}

@@ -79,9 +79,9 @@ func (s testServer) send(request string, headers ...string) string {
 	return fmt.Sprintf("%d %s", resp.StatusCode, body)
 }
 
-// play sends one request for each line of a script. If a line ends with "=> STATUS TEXT", the
+// runScript sends one request for each line of a script. If a line ends with "=> STATUS TEXT", the
 // response must have that status and contain that text. Otherwise the status must be 200.
-func (s testServer) play(script string) {
+func (s testServer) runScript(script string) {
 	s.t.Helper()
 	for line := range strings.Lines(strings.TrimSpace(script)) {
 		request, want, _ := strings.Cut(strings.TrimSpace(line), " => ")
@@ -119,7 +119,7 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			startServer(t, Config{}).play(string(script))
+			startServer(t, Config{}).runScript(string(script))
 		})
 	}
 }
@@ -130,14 +130,14 @@ func TestFaultsReachClients(t *testing.T) {
 	} {
 		t.Run(action, func(t *testing.T) {
 			s := startServer(t, Config{})
-			s.play(`POST topics {"name":"orders"}
+			s.runScript(`POST topics {"name":"orders"}
 				POST faults {"action":"observe","apis":["Produce"]}
 				POST faults {"action":"drop","clientId":"other"}
 				POST faults {"apis":["Produce"],"topic":"orders","clientId":"shop","times":1,"action":` + action + `}`)
 			if r := <-s.produceInBackground("tea"); r.Err != nil {
 				t.Fatal(r.Err)
 			}
-			s.play(`GET topics/orders => 200 "endOffset":1
+			s.runScript(`GET topics/orders => 200 "endOffset":1
 				GET faults/3 => 200 "count":1
 				GET faults/1 => 200 "count":` + strconv.Itoa(wantRequests))
 		})
@@ -146,11 +146,11 @@ func TestFaultsReachClients(t *testing.T) {
 
 func TestHeldRequestFollowsDecisions(t *testing.T) {
 	s := startServer(t, Config{})
-	s.play(`POST topics {"name":"orders"}
+	s.runScript(`POST topics {"name":"orders"}
 		POST emulate {"maxVersions":{"Produce":9}}
 		POST faults {"action":"hold","apis":["Produce"]}`)
 	result := s.produceInBackground("tea")
-	s.play(`POST wait/fault {"id":1} => 200 "value":"tea"
+	s.runScript(`POST wait/fault {"id":1} => 200 "value":"tea"
 		POST faults/1/requests/1 {"action":"drop"}
 		POST faults/1/requests/1 {"action":"pass"} => 404
 		POST wait/fault {"id":1,"count":2}
@@ -163,7 +163,7 @@ func TestHeldRequestFollowsDecisions(t *testing.T) {
 		t.Errorf("the client got offset %d and the error %v", r.Record.Offset, r.Err)
 	}
 	s.produceInBackground("milk")
-	s.play(`POST wait/fault {"id":1,"count":3}
+	s.runScript(`POST wait/fault {"id":1,"count":3}
 		DELETE faults
 		POST wait/records {"topic":"orders","count":2}`)
 }
@@ -197,16 +197,16 @@ func TestReachableListenersNeedConfirmation(t *testing.T) {
 func TestDataDirectorySurvives(t *testing.T) {
 	withDir := broker.Config{Dir: t.TempDir()}
 	t.Run("a reset is refused if the directory is in use", func(t *testing.T) {
-		startServer(t, Config{Broker: withDir, KeepData: true}).play(`POST topics {"name":"precious"}
+		startServer(t, Config{Broker: withDir, KeepData: true}).runScript(`POST topics {"name":"precious"}
 			POST reset => 409 would empty
 			POST crash => 409
 			POST snapshots {"name":"a"} => 409`)
 	})
 	t.Run("by default the directory is not used", func(t *testing.T) {
-		startServer(t, Config{Broker: withDir}).play("GET topics => 200 []\nPOST reset")
+		startServer(t, Config{Broker: withDir}).runScript("GET topics => 200 []\nPOST reset")
 	})
 	withDir.ClusterID, withDir.KeepClusterID = "5L6g3nShT-eMCtK--X86sw", true // The container image does the same.
-	startServer(t, Config{Broker: withDir, KeepData: true}).play("GET topics => 200 precious")
+	startServer(t, Config{Broker: withDir, KeepData: true}).runScript("GET topics => 200 precious")
 }
 
 // TestClusterDialsItsAdvertisedAddress checks that the cluster's Dial function reaches a node by its
@@ -214,7 +214,7 @@ func TestDataDirectorySurvives(t *testing.T) {
 // other nodes.
 func TestClusterDialsItsAdvertisedAddress(t *testing.T) {
 	s := startServer(t, Config{})
-	s.play(`POST reset {"advertise":["127.0.0.1:1"]}`)
+	s.runScript(`POST reset {"advertise":["127.0.0.1:1"]}`)
 	conn, err := s.main.Dial(t.Context(), "tcp", "127.0.0.1:1")
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestResetKeepsIdentityOfSecuredBroker(t *testing.T) {
 	if before, after := s.send("GET status"), s.send("POST reset"); before != after || !strings.Contains(after, "BEGIN CERTIFICATE") {
 		t.Errorf("before the reset: %safter it: %s", before, after)
 	}
-	s.play(`POST topics {"name":"orders","records":[{}]} => 200 "endOffset":1`)
+	s.runScript(`POST topics {"name":"orders","records":[{}]} => 200 "endOffset":1`)
 }
 
 func TestManualListsEveryOperation(t *testing.T) {
@@ -251,13 +251,13 @@ func BenchmarkReset(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
 		for i := range 10 {
-			s.play(fmt.Sprintf(`POST topics {"name":"topic-%d","partitions":3,"records":[{"value":"tea"}]}`, i))
+			s.runScript(fmt.Sprintf(`POST topics {"name":"topic-%d","partitions":3,"records":[{"value":"tea"}]}`, i))
 		}
-		s.play(`POST requests {"api":"FindCoordinator","body":{"CoordinatorKeys":["g"]}}
+		s.runScript(`POST requests {"api":"FindCoordinator","body":{"CoordinatorKeys":["g"]}}
 			POST requests {"api":"ConsumerGroupHeartbeat","body":{"Group":"g","MemberID":"m","RebalanceTimeoutMillis":1000,"SubscribedTopicNames":["topic-0"],"Topics":[]}}
 			POST requests {"api":"FindCoordinator","body":{"CoordinatorType":1,"CoordinatorKeys":["t"]}}
 			POST requests {"api":"InitProducerID","body":{"TransactionalID":"t","TransactionTimeoutMillis":1000}}`)
 		b.StartTimer()
-		s.play("POST reset")
+		s.runScript("POST reset")
 	}
 }

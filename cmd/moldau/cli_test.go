@@ -23,8 +23,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// execute runs a command line and returns what it printed and its exit code.
-func execute(t *testing.T, stdin string, args ...string) (stdout, stderr string, code int) {
+// executeCommand runs a command line and returns what it printed and its exit code.
+func executeCommand(t *testing.T, stdin string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	root := rootCommand()
 	var out, errs bytes.Buffer
@@ -39,9 +39,9 @@ func execute(t *testing.T, stdin string, args ...string) (stdout, stderr string,
 	return out.String(), errs.String(), cli.ExitCode(err)
 }
 
-// session runs command lines against the broker at addr, and compares their output and exit codes
+// checkGoldenSession runs command lines against the broker at addr, and compares their output and exit codes
 // with a golden file.
-func session(t *testing.T, golden, addr string, lines []string) {
+func checkGoldenSession(t *testing.T, golden, addr string, lines []string) {
 	t.Helper()
 	var got strings.Builder
 	for _, line := range lines {
@@ -57,7 +57,7 @@ func session(t *testing.T, golden, addr string, lines []string) {
 		if addr != "" {
 			full = append(full, "--bootstrap", addr)
 		}
-		out, errs, code := execute(t, stdin, full...)
+		out, errs, code := executeCommand(t, stdin, full...)
 		got.WriteString("$ moldau " + cmd + "\n" + out + errs)
 		if code != 0 {
 			got.WriteString("exit " + string(rune('0'+code)) + "\n")
@@ -88,7 +88,7 @@ func session(t *testing.T, golden, addr string, lines []string) {
 
 func TestSessions(t *testing.T) {
 	mb := brokertest.Start(t)
-	session(t, "topics.golden", mb.Addr(), []string{
+	checkGoldenSession(t, "topics.golden", mb.Addr(), []string{
 		"topics create orders -p 2 -c retention.ms=5000",
 		"topics create orders",
 		"topics create orders --if-not-exists",
@@ -106,7 +106,7 @@ func TestSessions(t *testing.T) {
 		"topics delete orders",
 		"topics list",
 	})
-	session(t, "records.golden", mb.Addr(), []string{
+	checkGoldenSession(t, "records.golden", mb.Addr(), []string{
 		"topics create lines -p 1",
 		`printf one\ntwo\nthree\n | produce lines`,
 		`printf k:v\n | produce lines -k : -H h=1 -z zstd --acks 1`,
@@ -127,7 +127,7 @@ func TestSessions(t *testing.T) {
 		"groups delete readers",
 		"groups describe readers",
 	})
-	session(t, "cluster.golden", mb.Addr(), []string{
+	checkGoldenSession(t, "cluster.golden", mb.Addr(), []string{
 		"cluster", "doctor", "configs describe --broker 1", "configs alter --broker 1 --set log.retention.ms=1000",
 		"configs describe --broker 1", "configs alter --broker 1 --unset log.retention.ms", "configs describe",
 	})
@@ -138,7 +138,7 @@ func TestSessions(t *testing.T) {
 // DescribeGroups API.
 func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	mb := brokertest.Start(t)
-	if _, errs, code := execute(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
+	if _, errs, code := executeCommand(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
 		t.Fatal(errs)
 	}
 	cl, err := cluster.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
@@ -158,11 +158,11 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	out, errs, code := execute(t, "", "groups", "describe", "readers", "--members", "-b", mb.Addr())
+	out, errs, code := executeCommand(t, "", "groups", "describe", "readers", "--members", "-b", mb.Addr())
 	if code != 0 || !strings.Contains(out, "member-1") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
-	out, errs, code = execute(t, "", "groups", "describe", "readers", "-b", mb.Addr())
+	out, errs, code = executeCommand(t, "", "groups", "describe", "readers", "-b", mb.Addr())
 	if want := regexp.MustCompile(`readers +\w+ +lines +0 +- +2 +- +member-1`); code != 0 || !want.MatchString(out) {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
@@ -197,7 +197,7 @@ func TestDescribeShareAndStreamsGroups(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{"queue": `queue +Empty +lines +0 +1 +- +2 `, "app --members": `app +member-1 `} {
-		out, errs, code := execute(t, "", strings.Fields("groups describe "+args+" -b "+mb.Addr())...)
+		out, errs, code := executeCommand(t, "", strings.Fields("groups describe "+args+" -b "+mb.Addr())...)
 		if code != 0 || !regexp.MustCompile(want).MatchString(out) {
 			t.Errorf("%s: exit %d: %s%s", args, code, out, errs)
 		}
@@ -205,7 +205,7 @@ func TestDescribeShareAndStreamsGroups(t *testing.T) {
 }
 
 func TestWithoutBroker(t *testing.T) {
-	session(t, "offline.golden", "", []string{
+	checkGoldenSession(t, "offline.golden", "", []string{
 		"--help", "topics --help", "consume --help", "produce --help", "groups --help", "serve --help", "doctor --help",
 		"config retention.ms num.io.threads no.such.setting",
 		"config retention.ms --format json",
@@ -218,10 +218,10 @@ func TestWithoutBroker(t *testing.T) {
 func TestLinesGoThroughUnchanged(t *testing.T) {
 	mb := brokertest.Start(t)
 	lines := strings.Repeat("a line of text\n\nanother, after an empty one\n", 5000)
-	if _, errs, code := execute(t, lines, "produce", "text", "-q", "-p", "0", "-b", mb.Addr()); code != 0 {
+	if _, errs, code := executeCommand(t, lines, "produce", "text", "-q", "-p", "0", "-b", mb.Addr()); code != 0 {
 		t.Fatal(errs)
 	}
-	out, errs, code := execute(t, "", "consume", "text", "-b", mb.Addr())
+	out, errs, code := executeCommand(t, "", "consume", "text", "-b", mb.Addr())
 	if code != 0 || out != lines {
 		t.Errorf("%d bytes came out of %d: %s", len(out), len(lines), errs)
 	}

@@ -23,11 +23,11 @@ func TestEnvironmentCommand(t *testing.T) {
 	t.Setenv("KAFKA_NUM_PARTITIONS", "7")
 	t.Setenv("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://h:9092")
 	want := "advertised.listeners=PLAINTEXT://h:9092\nlisteners=PLAINTEXT://0.0.0.0:9092\nlog.dirs=/d\nnum.partitions=7\n"
-	if out, errs, code := execute(t, "", "environment", "--config", file); out != want || code != 0 {
+	if out, errs, code := executeCommand(t, "", "environment", "--config", file); out != want || code != 0 {
 		t.Errorf("printed %q, %q and exit code %d, want %q", out, errs, code, want)
 	}
 	written := filepath.Join(t.TempDir(), "written")
-	if out, errs, code := execute(t, "", "environment", "--config", file, "--write-config", written); out != "" || code != 0 {
+	if out, errs, code := executeCommand(t, "", "environment", "--config", file, "--write-config", written); out != "" || code != 0 {
 		t.Errorf("printed %q, %q and exit code %d, want nothing", out, errs, code)
 	}
 	if text, err := os.ReadFile(written); err != nil || string(text) != want {
@@ -43,12 +43,12 @@ func TestEnvironmentCommand(t *testing.T) {
 	for _, name := range []string{"MOLDAU_USERS", "KAFKA_SSL_KEY_PHRASE", "KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG"} {
 		t.Setenv(name, "alice:hunter2")
 	}
-	if out, errs, _ := execute(t, "", "environment", "--config", file); strings.Count(out, "=[hidden]\n") != 3 || strings.Contains(out+errs, "hunter2") {
+	if out, errs, _ := executeCommand(t, "", "environment", "--config", file); strings.Count(out, "=[hidden]\n") != 3 || strings.Contains(out+errs, "hunter2") {
 		t.Errorf("printed %q and %q, want three hidden values and no password", out, errs)
 	}
 	t.Setenv("KAFKA_CLIENT_USERS", "alice")
 	for _, command := range []string{"environment", "serve --from-environment"} {
-		_, errs, code := execute(t, "", append(strings.Fields(command), "--config", file)...)
+		_, errs, code := executeCommand(t, "", append(strings.Fields(command), "--config", file)...)
 		if code == 0 || !strings.Contains(errs, "KAFKA_CLIENT_USERS has no effect") {
 			t.Errorf("%s: exit code %d, %q", command, code, errs)
 		}

@@ -35,7 +35,7 @@ func TestLocalAddress(t *testing.T) {
 // settings file is missing, and after the broker has stopped.
 func TestHealth(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "server.properties")
-	if _, errs, code := execute(t, "", "health", "--config", file); code == 0 {
+	if _, errs, code := executeCommand(t, "", "health", "--config", file); code == 0 {
 		t.Errorf("healthy without settings: %s", errs)
 	}
 	var addr string
@@ -44,11 +44,11 @@ func TestHealth(t *testing.T) {
 		if err := os.WriteFile(file, []byte("listeners=PLAINTEXT://"+addr+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, errs, code := execute(t, "", "health", "--config", file); code != 0 {
+		if _, errs, code := executeCommand(t, "", "health", "--config", file); code != 0 {
 			t.Errorf("exit code %d: %s", code, errs)
 		}
 	})
-	_, errs, code := execute(t, "", "health", "--config", file)
+	_, errs, code := executeCommand(t, "", "health", "--config", file)
 	if code != 1 || !strings.Contains(errs, addr+" does not answer") {
 		t.Errorf("exit code %d, %q after the end", code, errs)
 	}

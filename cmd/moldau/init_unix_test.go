@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func asInit(t *testing.T, script string) *exec.Cmd {
+func newInitProcess(t *testing.T, script string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "init", "sh", "-c", script)
 	cmd.Env = append(os.Environ(), "MOLDAU_TEST_AS_COMMAND=1")
@@ -30,7 +30,7 @@ func asInit(t *testing.T, script string) *exec.Cmd {
 // the child, the code is 128 plus the signal number, as in a shell.
 func TestInitExitCode(t *testing.T) {
 	for script, want := range map[string]int{"exit 0": 0, "exit 7": 7, "kill -9 $$": 137, "(exit 3) & exit 4": 4} {
-		cmd := asInit(t, script)
+		cmd := newInitProcess(t, script)
 		out, _ := cmd.CombinedOutput() // The exit code is checked instead of the error.
 		if got := cmd.ProcessState.ExitCode(); got != want {
 			t.Errorf("%s: exit code %d, want %d: %s", script, got, want, out)
@@ -41,7 +41,7 @@ func TestInitExitCode(t *testing.T) {
 // TestInitPassesSignals checks that "moldau init" forwards SIGTERM to its child and waits until the
 // child exits.
 func TestInitPassesSignals(t *testing.T) {
-	cmd := asInit(t, "trap 'echo stopped; exit 5' TERM; echo ready; while :; do sleep 0.01; done")
+	cmd := newInitProcess(t, "trap 'echo stopped; exit 5' TERM; echo ready; while :; do sleep 0.01; done")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

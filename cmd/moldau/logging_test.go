@@ -75,7 +75,7 @@ func TestLogFormats(t *testing.T) {
 			t.Errorf("%s wrote %s", format, &out)
 		}
 	}
-	if _, message, code := execute(t, "", "serve", "--log-format=xml"); code != 2 {
+	if _, message, code := executeCommand(t, "", "serve", "--log-format=xml"); code != 2 {
 		t.Errorf("an unknown format gives exit code %d: %s", code, message)
 	}
 }

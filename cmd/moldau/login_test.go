@@ -51,7 +51,7 @@ func TestCommandsLogInAndManageUsers(t *testing.T) {
 		for i := range args {
 			args[i] = paths.Replace(args[i])
 		}
-		out, errs, code := execute(t, step.stdin, args...)
+		out, errs, code := executeCommand(t, step.stdin, args...)
 		if out += errs; code != step.code || !strings.Contains(out, step.want) || strings.Contains(out, "hunter") {
 			t.Errorf("%s: exit code %d, want %d with %q and no password:\n%s", step.line, code, step.code, step.want, out)
 		}
@@ -69,7 +69,7 @@ func TestHealthNeedsNoCredentials(t *testing.T) {
 		"the settings do not mention TLS":   "PLAINTEXT://" + both.Addr(),
 		"the broker requires a certificate": "SSL://" + mutual.Addr(),
 	} {
-		if _, errs, code := execute(t, "", "health", "--config", writeTempFile(t, "listeners="+listeners)); code != 0 {
+		if _, errs, code := executeCommand(t, "", "health", "--config", writeTempFile(t, "listeners="+listeners)); code != 0 {
 			t.Errorf("%s: exit code %d: %s", name, code, errs)
 		}
 	}
@@ -100,7 +100,7 @@ func TestCommandsLogInWithOAuth(t *testing.T) {
 	} {
 		file := writeTempFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url="+provider.URL+
 			"\nsasl.jaas.config="+jaas.OAuthBearerModule+" required clientId=app "+tc.options+";")
-		out, errs, code := execute(t, "tea\n", "produce", "orders", "-b", mb.Addr(), "--client-config", file)
+		out, errs, code := executeCommand(t, "tea\n", "produce", "orders", "-b", mb.Addr(), "--client-config", file)
 		if out += errs; code != tc.code || !strings.Contains(out, tc.want) {
 			t.Errorf("%s: exit code %d, want %d with %q:\n%s", name, code, tc.code, tc.want, out)
 		}

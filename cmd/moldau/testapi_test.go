@@ -18,7 +18,7 @@ func TestTestCommand(t *testing.T) {
 	go func() { done <- server.Serve(t.Context()) }()
 	t.Cleanup(func() { <-done })
 	t.Setenv("MOLDAU_ADMIN", server.Addr().String())
-	session(t, "testapi.txt", "", []string{
+	checkGoldenSession(t, "testapi.txt", "", []string{
 		"test topics create orders --configs retention.ms=-1 --configs segment.ms=60000",
 		`test produce orders '{"value":"tea","timestampMs":1}' '{"key":"7","timestampMs":2}'`,
 		"test records orders --from-offset 1",
@@ -39,7 +39,7 @@ func TestTestAPIFlagsAndVariablesAreChecked(t *testing.T) {
 		{"true", "--test-nodes=-1", "nodes, not -1"},
 	} {
 		t.Setenv("MOLDAU_TEST_API", tc.variable)
-		if _, stderr, _ := execute(t, "", "serve", "--set", "moldau.admin.listener=127.0.0.1:0", tc.flag); !strings.Contains(stderr, tc.want) {
+		if _, stderr, _ := executeCommand(t, "", "serve", "--set", "moldau.admin.listener=127.0.0.1:0", tc.flag); !strings.Contains(stderr, tc.want) {
 			t.Errorf("%+v: got %q", tc, stderr)
 		}
 	}

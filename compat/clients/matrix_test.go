@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-func column(kind string, results ...[]script.Result) ClientResults {
+func newClientResults(kind string, results ...[]script.Result) ClientResults {
 	return ClientResults{Name: "c", Version: "1", Kind: kind, Results: results}
 }
 
@@ -32,7 +32,7 @@ func TestRed(t *testing.T) {
 		"the first fails, other left it": {[][]script.Result{failed, left}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := ClientTestReport{Brokers: make([]TestedBroker, len(tc.results)), Clients: []ClientResults{column(general, tc.results...)}}
+			r := ClientTestReport{Brokers: make([]TestedBroker, len(tc.results)), Clients: []ClientResults{newClientResults(general, tc.results...)}}
 			if got := r.CountUnexpectedFailures(); got != tc.want {
 				t.Errorf("%d are red, want %d", got, tc.want)
 			}
@@ -46,7 +46,7 @@ func TestMarkdown(t *testing.T) {
 	r := ClientTestReport{
 		Brokers: []TestedBroker{{"A", "1", 2}, {"B", "2", 3}},
 		Clients: []ClientResults{
-			column(general,
+			newClientResults(general,
 				[]script.Result{{Script: "s", OK: true, Without: []string{"zstd"}}, {Script: "t", Error: "why\nso"}},
 				[]script.Result{{Script: "s", OK: true}, {Script: "t", OK: true}}),
 			{Name: "d", Version: "2", Kind: general, NotHad: "no reason"},

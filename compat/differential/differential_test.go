@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// everything returns all APIs that the fuzzer's actions use, each with all versions that kmsg knows.
-func everything() apiVersionRanges {
+// allAPIVersions returns all APIs that the fuzzer's actions use, each with all versions that kmsg knows.
+func allAPIVersions() apiVersionRanges {
 	all := apiVersionRanges{}
 	for _, a := range allFuzzActions() {
 		all[a.api] = [2]int16{0, kmsg.RequestForKey(a.api.Int16()).MaxVersion()}
@@ -24,7 +24,7 @@ func everything() apiVersionRanges {
 func TestWorldsOfASeed(t *testing.T) {
 	script := func(seed uint64, world int) string {
 		v, lines := newBrokerState("p-", 1000), []string{}
-		for _, s := range (Fuzzer{Seed: seed, Steps: 40}).GenerateTestCase(world, everything()) {
+		for _, s := range (Fuzzer{Seed: seed, Steps: 40}).GenerateTestCase(world, allAPIVersions()) {
 			lines = append(lines, s.formatAPIAndVersion()+v.normaliseMessage(s.buildRequest(v)).String())
 		}
 		return strings.Join(lines, "\n")
@@ -45,7 +45,7 @@ func TestWorldsAskEverything(t *testing.T) {
 	asked := map[kmsg.Key]map[int16]bool{}
 	for world := range 60 {
 		v := newBrokerState("p-", 1000)
-		for _, s := range (Fuzzer{Seed: 1, Steps: 40}).GenerateTestCase(world, everything()) {
+		for _, s := range (Fuzzer{Seed: 1, Steps: 40}).GenerateTestCase(world, allAPIVersions()) {
 			req := s.buildRequest(v)
 			if req.Key() != s.API.Int16() || req.GetVersion() != s.Version {
 				t.Fatalf("step %d is %s v%d and asks API %d v%d", s.Number, s.API.Name(), s.Version, req.Key(), req.GetVersion())
@@ -61,7 +61,7 @@ func TestWorldsAskEverything(t *testing.T) {
 			}
 		}
 	}
-	for key, v := range everything() {
+	for key, v := range allAPIVersions() {
 		if len(asked[key]) == 0 || v[1] > 0 && len(asked[key]) == 1 {
 			t.Errorf("%s was asked in versions %v of 0 to %d", key.Name(), asked[key], v[1])
 		}
@@ -129,18 +129,18 @@ func TestNormalise(t *testing.T) {
 			[]string{".Coordinators[].Key", ".Coordinators[].Key"},
 		},
 		"topics of an assignment": {
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(0, "a-t0", "a-t1")},
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(0, "b-t1", "b-t0")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(0, "a-t0", "a-t1")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(0, "b-t1", "b-t0")},
 			nil,
 		},
 		"other topics of an assignment": {
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(0, "a-t0", "a-t1")},
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(0, "b-t0", "b-t2")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(0, "a-t0", "a-t1")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(0, "b-t0", "b-t2")},
 			[]string{".MemberAssignment.Topics[].Topic"},
 		},
 		"versions of an assignment": {
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(0, "a-t0")},
-			&kmsg.SyncGroupResponse{MemberAssignment: assigned(1, "b-t0")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(0, "a-t0")},
+			&kmsg.SyncGroupResponse{MemberAssignment: encodeAssignment(1, "b-t0")},
 			[]string{".MemberAssignment.AssignmentVersion"},
 		},
 		"an assignment of another kind": {
@@ -166,7 +166,7 @@ func TestNormalise(t *testing.T) {
 	}
 }
 
-func assigned(version int16, topics ...string) []byte {
+func encodeAssignment(version int16, topics ...string) []byte {
 	a := kmsg.ConsumerMemberAssignment{Version: version}
 	for _, topic := range topics {
 		a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: []int32{0, 1}})

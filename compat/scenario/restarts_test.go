@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// counted returns a restart barrier with a fake restart function. That function increments *times,
+// newCountingBarrier returns a restart barrier with a fake restart function. That function increments *times,
 // sleeps for a minute and returns err.
-func counted(times *int, err error) *brokerRestartBarrier {
+func newCountingBarrier(times *int, err error) *brokerRestartBarrier {
 	return newBrokerRestartBarrier(func(context.Context) error {
 		*times++
 		time.Sleep(time.Minute) // This is simulated time in a synctest bubble.
@@ -19,10 +19,10 @@ func counted(times *int, err error) *brokerRestartBarrier {
 	})
 }
 
-// plays runs fake scenarios concurrently, each with the timeout limit. A scenario is a list of
+// runFakeScenarios runs fake scenarios concurrently, each with the timeout limit. A scenario is a list of
 // durations: it sleeps for each duration and then waits for a restart. For a negative duration, it
 // sleeps for the absolute value and then ends. The result holds the last error of each scenario.
-func plays(t *testing.T, r *brokerRestartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
+func runFakeScenarios(t *testing.T, r *brokerRestartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
 	t.Helper()
 	errs := make([]error, len(scenarios))
 	for range scenarios {
@@ -73,7 +73,7 @@ func TestScenariosMeet(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				times := 0
-				for _, err := range plays(t, counted(&times, nil), 2*time.Hour, c.scenarios...) {
+				for _, err := range runFakeScenarios(t, newCountingBarrier(&times, nil), 2*time.Hour, c.scenarios...) {
 					if err != nil {
 						t.Error(err)
 					}
@@ -91,7 +91,7 @@ func TestScenariosMeet(t *testing.T) {
 func TestWhoCannotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		times := 0
-		r := counted(&times, nil)
+		r := newCountingBarrier(&times, nil)
 		for range 2 {
 			if err := r.beginScenario(t.Context()); err != nil {
 				t.Fatal(err)
@@ -119,7 +119,7 @@ func TestWhoCannotWait(t *testing.T) {
 func TestRestartThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		times, broken := 0, errors.New("no such container")
-		for _, err := range plays(t, counted(&times, broken), time.Hour, []time.Duration{time.Second}, []time.Duration{time.Second}) {
+		for _, err := range runFakeScenarios(t, newCountingBarrier(&times, broken), time.Hour, []time.Duration{time.Second}, []time.Duration{time.Second}) {
 			if !errors.Is(err, broken) {
 				t.Errorf("told %v", err)
 			}
@@ -140,7 +140,7 @@ func TestWhoMayRestart(t *testing.T) {
 		t.Errorf("%+v, ran %v", end, ran)
 	}
 	times := 0
-	f := (&T{target: &TargetBroker{restarts: counted(&times, nil)}}).runAndRecover((*T).RestartBroker)
+	f := (&T{target: &TargetBroker{restarts: newCountingBarrier(&times, nil)}}).runAndRecover((*T).RestartBroker)
 	if f == nil || f.notApplicable || !strings.Contains(f.text, "Scenario.Restarts") || times != 0 {
 		t.Errorf("%+v after %d restarts", f, times)
 	}

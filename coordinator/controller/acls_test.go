@@ -15,7 +15,7 @@ import (
 
 type aclCreation = kmsg.CreateACLsRequestCreation
 
-func readTopicACL(topic string) aclCreation {
+func allowTopicReadACL(topic string) aclCreation {
 	return aclCreation{
 		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:a", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
@@ -30,7 +30,7 @@ func aclFilterByName(name *string) kmsg.DeleteACLsRequestFilter {
 }
 
 func (c *cluster) createACLs(creations ...aclCreation) (codes []int16) {
-	for _, r := range ask[*kmsg.CreateACLsResponse](c, &kmsg.CreateACLsRequest{Version: 3, Creations: creations}).Results {
+	for _, r := range mustSend[*kmsg.CreateACLsResponse](c, &kmsg.CreateACLsRequest{Version: 3, Creations: creations}).Results {
 		codes = append(codes, r.ErrorCode)
 	}
 	return codes
@@ -58,9 +58,9 @@ func TestInvalidACLFailsAlone(t *testing.T) {
 		"a principal without a type":   func(a *aclCreation) { a.Principal = "a" },
 		"a host that is too long":      func(a *aclCreation) { a.Host = strings.Repeat("h", 1<<15) },
 	} {
-		c, invalid := newCluster(t, 0), readTopicACL("bad")
+		c, invalid := newCluster(t, 0), allowTopicReadACL("bad")
 		change(&invalid)
-		codes := c.createACLs(invalid, readTopicACL("good"))
+		codes := c.createACLs(invalid, allowTopicReadACL("good"))
 		if got := aclResources(c.image()); !slices.Equal(codes, []int16{kerr.InvalidRequest.Code, 0}) || got != "good" {
 			t.Errorf("%s: codes %v, ACLs for %q", name, codes, got)
 		}
@@ -69,16 +69,16 @@ func TestInvalidACLFailsAlone(t *testing.T) {
 
 func TestCreateAndDeleteACLs(t *testing.T) {
 	c := newCluster(t, 0)
-	codes := c.createACLs(readTopicACL("a"), readTopicACL("a"), readTopicACL("ab"))
+	codes := c.createACLs(allowTopicReadACL("a"), allowTopicReadACL("a"), allowTopicReadACL("ab"))
 	c.Failover()
-	if codes = append(codes, c.createACLs(readTopicACL("a"))...); !slices.Equal(codes, make([]int16, 4)) {
+	if codes = append(codes, c.createACLs(allowTopicReadACL("a"))...); !slices.Equal(codes, make([]int16, 4)) {
 		t.Errorf("creating the same ACL again: codes %v", codes)
 	}
 	before, end, invalid := c.image(), c.Log.LogEndOffset(), aclFilterByName(nil)
 	invalid.Operation = kmsg.ACLOperationUnknown
 	filters := []kmsg.DeleteACLsRequestFilter{aclFilterByName(new("a")), invalid, aclFilterByName(new("a")), aclFilterByName(new("*"))}
 	var got [][2]int
-	for _, r := range ask[*kmsg.DeleteACLsResponse](c, &kmsg.DeleteACLsRequest{Version: 3, Filters: filters}).Results {
+	for _, r := range mustSend[*kmsg.DeleteACLsResponse](c, &kmsg.DeleteACLsRequest{Version: 3, Filters: filters}).Results {
 		got = append(got, [2]int{int(r.ErrorCode), len(r.MatchingACLs)})
 	}
 	if diff := cmp.Diff([][2]int{{0, 1}, {int(kerr.InvalidRequest.Code), 0}, {0, 1}, {0, 0}}, got); diff != "" {
@@ -95,7 +95,7 @@ func TestCreateAndDeleteACLs(t *testing.T) {
 func TestTooManyACLsInOneRequest(t *testing.T) {
 	c, many := newCluster(t, 0), make([]aclCreation, maxRecords+1)
 	for i := range many {
-		many[i] = readTopicACL(strconv.Itoa(i))
+		many[i] = allowTopicReadACL(strconv.Itoa(i))
 	}
 	if codes := slices.Compact(c.createACLs(many...)); !slices.Equal(codes, []int16{kerr.PolicyViolation.Code}) || aclResources(c.image()) != "" {
 		t.Errorf("codes %v, want POLICY_VIOLATION and no ACL", codes)

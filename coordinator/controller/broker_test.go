@@ -37,9 +37,9 @@ func TestRegistrationErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
-			req := registration(2, 9)
+			req := registrationRequest(2, 9)
 			tc.adjust(req)
-			resp := ask[*kmsg.BrokerRegistrationResponse](c, req)
+			resp := mustSend[*kmsg.BrokerRegistrationResponse](c, req)
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}
@@ -54,7 +54,7 @@ func TestRegistrationErrors(t *testing.T) {
 // with the same incarnation ID.
 func TestRegistrationTwice(t *testing.T) {
 	c := newCluster(t, 1)
-	resp := ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1))
+	resp := mustSend[*kmsg.BrokerRegistrationResponse](c, registrationRequest(1, 1))
 	if resp.ErrorCode != 0 || resp.BrokerEpoch != c.epochs[1] {
 		t.Errorf("%+v, the epoch was %d", resp, c.epochs[1])
 	}
@@ -68,7 +68,7 @@ func TestRegistrationTwice(t *testing.T) {
 func TestBrokerEpochIsOffset(t *testing.T) {
 	c := newCluster(t, 0)
 	end := c.Log.LogEndOffset()
-	if resp := ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1)); resp.BrokerEpoch != end {
+	if resp := mustSend[*kmsg.BrokerRegistrationResponse](c, registrationRequest(1, 1)); resp.BrokerEpoch != end {
 		t.Errorf("epoch %d, the record is at %d", resp.BrokerEpoch, end)
 	}
 	if b, _ := c.image().Broker(1); !b.Fenced {
@@ -92,7 +92,7 @@ func TestLocalBrokerRegistersAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 2)
 			c.Failover()
-			resp := askAs[*kmsg.BrokerRegistrationResponse](c, ClientRequest{Body: registration(tc.id, 2), Local: tc.local})
+			resp := mustSendClientRequest[*kmsg.BrokerRegistrationResponse](c, ClientRequest{Body: registrationRequest(tc.id, 2), Local: tc.local})
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}
@@ -104,23 +104,23 @@ func TestLocalBrokerRegistersAtOnce(t *testing.T) {
 // from the metadata log.
 func TestUnfencing(t *testing.T) {
 	c := newCluster(t, 0)
-	c.epochs[1] = ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1)).BrokerEpoch
-	behind := c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.CurrentMetadataOffset = c.epochs[1] - 1 })
+	c.epochs[1] = mustSend[*kmsg.BrokerRegistrationResponse](c, registrationRequest(1, 1)).BrokerEpoch
+	behind := c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.CurrentMetadataOffset = c.epochs[1] - 1 })
 	if behind.IsCaughtUp || !behind.IsFenced {
 		t.Errorf("one record behind: %+v", behind)
 	}
-	wants := c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	wants := c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
 	if !wants.IsCaughtUp || !wants.IsFenced {
 		t.Errorf("it wants to stay fenced: %+v", wants)
 	}
-	if there := c.beat(1); !there.IsCaughtUp || there.IsFenced || there.ShouldShutdown {
+	if there := c.heartbeat(1); !there.IsCaughtUp || there.IsFenced || there.ShouldShutdown {
 		t.Errorf("caught up: %+v", there)
 	}
 	if b, _ := c.image().Broker(1); b.Fenced {
 		t.Error("the image shows it fenced")
 	}
-	stale := c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.BrokerEpoch-- })
-	unknown := c.beat(7)
+	stale := c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.BrokerEpoch-- })
+	unknown := c.heartbeat(7)
 	if stale.ErrorCode != 77 || unknown.ErrorCode != 77 {
 		t.Errorf("stale epoch: %d, unknown broker: %d, want 77", stale.ErrorCode, unknown.ErrorCode)
 	}
@@ -130,10 +130,10 @@ func TestUnfencing(t *testing.T) {
 // that its partitions get new leaders.
 func TestSessionExpires(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(newTopic("t", 4, 2))
+	c.createTopics(newTopic("t", 4, 2))
 	for range 3 {
 		c.AdvanceClock(3 * time.Second)
-		c.beat(1)
+		c.heartbeat(1)
 	}
 	if b, _ := c.image().Broker(2); !b.Fenced {
 		t.Fatal("broker 2 is not fenced after 9 seconds")
@@ -147,7 +147,7 @@ func TestSessionExpires(t *testing.T) {
 			t.Errorf("partition %+v", p)
 		}
 	}
-	c.beat(2) // Broker 2 is unfenced again, but joins the ISR only after it has caught up.
+	c.heartbeat(2) // Broker 2 is unfenced again, but joins the ISR only after it has caught up.
 	if p := c.partition("t", 0); p.Leader != 1 || len(p.ISR) != 1 {
 		t.Errorf("partition %+v", p)
 	}
@@ -185,9 +185,9 @@ func TestFailoverGivesFullSessions(t *testing.T) {
 // broker. The broker may shut down only after the other brokers have read those changes.
 func TestControlledShutdown(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(newTopic("t", 4, 2))
+	c.createTopics(newTopic("t", 4, 2))
 	stop := func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true }
-	if resp := c.beat(2, stop); resp.ShouldShutdown || resp.IsFenced {
+	if resp := c.heartbeat(2, stop); resp.ShouldShutdown || resp.IsFenced {
 		t.Errorf("leaderships were only just moved: %+v", resp)
 	}
 	if b, _ := c.image().Broker(2); !b.ShuttingDown {
@@ -199,14 +199,14 @@ func TestControlledShutdown(t *testing.T) {
 			t.Errorf("partition %+v", p)
 		}
 	}
-	if resp := c.beat(2, stop); resp.ShouldShutdown {
+	if resp := c.heartbeat(2, stop); resp.ShouldShutdown {
 		t.Error("broker 1 has not seen it yet")
 	}
-	c.beat(1)
-	if resp := c.beat(2, stop); !resp.ShouldShutdown || !resp.IsFenced {
+	c.heartbeat(1)
+	if resp := c.heartbeat(2, stop); !resp.ShouldShutdown || !resp.IsFenced {
 		t.Errorf("broker 1 has seen it: %+v", resp)
 	}
-	if resp := c.beat(2, stop); !resp.ShouldShutdown {
+	if resp := c.heartbeat(2, stop); !resp.ShouldShutdown {
 		t.Error("asked again it is told something else")
 	}
 }
@@ -224,22 +224,22 @@ func TestLastBrokerStopsAndComesBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
-			c.create(newTopic("t", 1, 1))
+			c.createTopics(newTopic("t", 1, 1))
 			stop := func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true }
-			c.beat(1, stop)
+			c.heartbeat(1, stop)
 			p := c.partition("t", 0)
 			if p.Leader != -1 || len(p.ISR) != 0 || !cmp.Equal(p.ELR, []int32{1}) || !cmp.Equal(p.LastKnownELR, []int32{1}) {
 				t.Fatalf("while it stops: %+v", p)
 			}
-			if resp := c.beat(1, stop); !resp.ShouldShutdown {
+			if resp := c.heartbeat(1, stop); !resp.ShouldShutdown {
 				t.Fatalf("%+v", resp)
 			}
-			req := registration(1, 2)
+			req := registrationRequest(1, 2)
 			if tc.clean {
 				req.PreviousBrokerEpoch = c.epochs[1]
 			}
-			c.epochs[1] = ask[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
-			c.beat(1)
+			c.epochs[1] = mustSend[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
+			c.heartbeat(1)
 			p = c.partition("t", 0)
 			if p.Leader != 1 || !cmp.Equal(p.ISR, []int32{1}) || len(p.ELR) != 0 || p.LeaderEpoch != 2 || p.Recovering != tc.recovering {
 				t.Errorf("back: %+v", p)
@@ -250,14 +250,14 @@ func TestLastBrokerStopsAndComesBack(t *testing.T) {
 
 func TestUnregister(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(newTopic("t", 2, 2))
-	unregister := func(id int32) refusal {
+	c.createTopics(newTopic("t", 2, 2))
+	unregister := func(id int32) codeAndMessage {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = id
-		resp := ask[*kmsg.UnregisterBrokerResponse](c, req)
-		return refusal{resp.ErrorCode, text(resp.ErrorMessage)}
+		resp := mustSend[*kmsg.UnregisterBrokerResponse](c, req)
+		return codeAndMessage{resp.ErrorCode, stringOrNull(resp.ErrorMessage)}
 	}
-	if got := unregister(88); got != (refusal{102, "Broker ID 88 is not currently registered"}) {
+	if got := unregister(88); got != (codeAndMessage{102, "Broker ID 88 is not currently registered"}) {
 		t.Error(got)
 	}
 	if got := unregister(2); got.Code != 0 {
@@ -275,11 +275,11 @@ func TestUnregister(t *testing.T) {
 // as offline.
 func TestDirectoryFails(t *testing.T) {
 	c := newCluster(t, 1)
-	req := registration(2, 1)
+	req := registrationRequest(2, 1)
 	req.LogDirs = [][16]byte{{0xd1, 2}, {0xd2, 2}}
-	c.epochs[2] = ask[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
-	c.beat(2)
-	c.create(assigned("t", map[int32][]int32{0: {2, 1}}, 0))
+	c.epochs[2] = mustSend[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
+	c.heartbeat(2)
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {2, 1}}, 0))
 	if p := c.partition("t", 0); p.Directories[0] != dirUnassigned || p.Directories[1] != [16]byte{0xd1, 1} {
 		t.Fatalf("directories %x", p.Directories)
 	}
@@ -293,14 +293,14 @@ func TestDirectoryFails(t *testing.T) {
 	rt.Partitions = []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 9}}
 	d.Topics = append(d.Topics, rt)
 	assign.Directories = append(assign.Directories, d)
-	out := ask[*kmsg.AssignReplicasToDirsResponse](c, assign).Directories[0].Topics[0].Partitions
+	out := mustSend[*kmsg.AssignReplicasToDirsResponse](c, assign).Directories[0].Topics[0].Partitions
 	if out[0].ErrorCode != 0 || out[1].ErrorCode != 3 {
 		t.Errorf("%+v", out)
 	}
 	if p := c.partition("t", 0); p.Directories[0] != d.ID || p.Leader != 2 {
 		t.Fatalf("%+v", p)
 	}
-	c.beat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.OfflineLogDirs = [][16]byte{d.ID} })
+	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.OfflineLogDirs = [][16]byte{d.ID} })
 	if p := c.partition("t", 0); p.Leader != 1 || slices.Contains(p.ISR, 2) {
 		t.Errorf("%+v", p)
 	}
@@ -314,7 +314,7 @@ func TestProducerIDs(t *testing.T) {
 	for want := int64(0); want < 3000; want += 1000 {
 		req := kmsg.NewPtrAllocateProducerIDsRequest()
 		req.BrokerID, req.BrokerEpoch = 1, c.epochs[1]
-		resp := ask[*kmsg.AllocateProducerIDsResponse](c, req)
+		resp := mustSend[*kmsg.AllocateProducerIDsResponse](c, req)
 		if resp.ErrorCode != 0 || resp.ProducerIDStart != want || resp.ProducerIDLen != 1000 {
 			t.Errorf("%+v, want from %d", resp, want)
 		}
@@ -324,7 +324,7 @@ func TestProducerIDs(t *testing.T) {
 	}
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID, req.BrokerEpoch = 1, c.epochs[1]+1
-	if resp := ask[*kmsg.AllocateProducerIDsResponse](c, req); resp.ErrorCode != 77 {
+	if resp := mustSend[*kmsg.AllocateProducerIDsResponse](c, req); resp.ErrorCode != 77 {
 		t.Errorf("a stale epoch: %+v", resp)
 	}
 }

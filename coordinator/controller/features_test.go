@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func (c *cluster) feature(name string, level int16, kind int8, adjust ...func(*kmsg.UpdateFeaturesRequest)) refusal {
+func (c *cluster) updateFeature(name string, level int16, kind int8, adjust ...func(*kmsg.UpdateFeaturesRequest)) codeAndMessage {
 	c.t.Helper()
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.Version = 2
@@ -18,8 +18,8 @@ func (c *cluster) feature(name string, level int16, kind int8, adjust ...func(*k
 	for _, f := range adjust {
 		f(req)
 	}
-	resp := ask[*kmsg.UpdateFeaturesResponse](c, req)
-	return refusal{resp.ErrorCode, text(resp.ErrorMessage)}
+	resp := mustSend[*kmsg.UpdateFeaturesResponse](c, req)
+	return codeAndMessage{resp.ErrorCode, stringOrNull(resp.ErrorMessage)}
 }
 
 // TestBootstrapLevels checks that the initial feature levels of a new cluster follow from its
@@ -59,10 +59,10 @@ func TestELRBegins(t *testing.T) {
 	if c.image().IsELREnabled() || c.image().ResourceConfig(KindBroker, "") != nil {
 		t.Fatal("it began with ELR")
 	}
-	if got := c.edit(KindBroker, "1", edit{"min.insync.replicas", 0, "3"}, edit{"log.cleaner.threads", 0, "2"}); got.Code != 0 {
+	if got := c.alterConfigs(KindBroker, "1", configEdit{"min.insync.replicas", 0, "3"}, configEdit{"log.cleaner.threads", 0, "2"}); got.Code != 0 {
 		t.Fatal(got)
 	}
-	if got := c.feature(metadata.FeatureELR, 1, upgrade); got.Code != 0 {
+	if got := c.updateFeature(metadata.FeatureELR, 1, upgrade); got.Code != 0 {
 		t.Fatal(got)
 	}
 	if !c.image().IsELREnabled() || c.image().FeatureLevels()[metadata.FeatureELR] != 1 {
@@ -80,24 +80,24 @@ func TestELRBegins(t *testing.T) {
 // eligible leader replicas (ELR) are disabled. Only that replica may become the leader again.
 func TestWithoutELR(t *testing.T) {
 	c := newCluster(t, 2)
-	if got := c.feature(metadata.FeatureELR, 0, safeDowngrade); got.Code != 0 {
+	if got := c.updateFeature(metadata.FeatureELR, 0, safeDowngrade); got.Code != 0 {
 		t.Fatal(got)
 	}
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	fence := func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }
-	c.beat(1, fence)
+	c.heartbeat(1, fence)
 	if p := c.partition("t", 0); p.Leader != 2 || !cmp.Equal(p.ISR, []int32{2}) {
 		t.Fatalf("%+v", p)
 	}
-	c.beat(2, fence)
+	c.heartbeat(2, fence)
 	if p := c.partition("t", 0); p.Leader != -1 || !cmp.Equal(p.ISR, []int32{2}) || p.ELR != nil || p.LastKnownELR != nil {
 		t.Fatalf("%+v", p)
 	}
-	c.beat(1)
+	c.heartbeat(1)
 	if p := c.partition("t", 0); p.Leader != -1 {
 		t.Fatalf("a broker that may lack records leads: %+v", p)
 	}
-	c.beat(2)
+	c.heartbeat(2)
 	if p := c.partition("t", 0); p.Leader != 2 || p.Recovering {
 		t.Errorf("%+v", p)
 	}
@@ -107,28 +107,28 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 	const failed = "The update failed for all features since the following feature had an error: "
 	t.Run("a broker's", func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.feature(metadata.FeatureGroup, 0, safeDowngrade)
-		req := registration(2, 1)
+		c.updateFeature(metadata.FeatureGroup, 0, safeDowngrade)
+		req := registrationRequest(2, 1)
 		req.Features = slices.DeleteFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == metadata.FeatureGroup })
-		if resp := ask[*kmsg.BrokerRegistrationResponse](c, req); resp.ErrorCode != 0 {
+		if resp := mustSend[*kmsg.BrokerRegistrationResponse](c, req); resp.ErrorCode != 0 {
 			t.Fatal(resp)
 		}
-		want := refusal{95, failed + "Invalid update version 1 for feature group.version. Broker 2 does not support this feature."}
-		if got := c.feature(metadata.FeatureGroup, 1, upgrade); got != want {
+		want := codeAndMessage{95, failed + "Invalid update version 1 for feature group.version. Broker 2 does not support this feature."}
+		if got := c.updateFeature(metadata.FeatureGroup, 1, upgrade); got != want {
 			t.Errorf("got  %v\nwant %v", got, want)
 		}
 	})
 	t.Run("a controller's that has not registered", func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Voters = func() []int32 { return []int32{1, 2} } })
-		want := refusal{95, failed + "Invalid update version 1 for feature transaction.version. controller 2 has not registered, and may not support this feature"}
-		if got := c.feature(metadata.FeatureTransaction, 1, safeDowngrade); got != want {
+		want := codeAndMessage{95, failed + "Invalid update version 1 for feature transaction.version. controller 2 has not registered, and may not support this feature"}
+		if got := c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade); got != want {
 			t.Errorf("got  %v\nwant %v", got, want)
 		}
 		req := kmsg.NewPtrControllerRegistrationRequest()
 		req.ControllerID, req.IncarnationID = 2, [16]byte{7}
 		req.Listeners = []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "c2.example", Port: 9093}}
 		req.Features = []kmsg.ControllerRegistrationRequestFeature{{Name: metadata.FeatureTransaction, MaxSupportedVersion: 2}}
-		if resp := ask[*kmsg.ControllerRegistrationResponse](c, req); resp.ErrorCode != 0 {
+		if resp := mustSend[*kmsg.ControllerRegistrationResponse](c, req); resp.ErrorCode != 0 {
 			t.Fatal(resp)
 		}
 		for ctl := range c.image().Controllers() {
@@ -136,7 +136,7 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 				t.Errorf("%+v", ctl)
 			}
 		}
-		if got := c.feature(metadata.FeatureTransaction, 1, safeDowngrade); got.Code != 0 {
+		if got := c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade); got.Code != 0 {
 			t.Error(got)
 		}
 	})
@@ -148,17 +148,17 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 	c := newCluster(t, 1)
 	end := c.Log.LogEndOffset()
-	c.feature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) {
+	c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) {
 		r.FeatureUpdates = append(r.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: "nosuch", MaxVersionLevel: 1, UpgradeType: upgrade})
 	})
-	c.feature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) { r.ValidateOnly = true })
+	c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) { r.ValidateOnly = true })
 	if c.Log.LogEndOffset() != end {
 		t.Error("records were written")
 	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.Version = 0
 	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: metadata.FeatureTransaction, MaxVersionLevel: 1, AllowDowngrade: true}}
-	if resp := ask[*kmsg.UpdateFeaturesResponse](c, req); resp.ErrorCode != 0 || len(resp.Results) != 1 || resp.Results[0].Feature != metadata.FeatureTransaction {
+	if resp := mustSend[*kmsg.UpdateFeaturesResponse](c, req); resp.ErrorCode != 0 || len(resp.Results) != 1 || resp.Results[0].Feature != metadata.FeatureTransaction {
 		t.Errorf("%+v", resp)
 	}
 }
@@ -167,14 +167,14 @@ func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 // metadata.version is below 23.
 func TestELRNeedsItsLevel(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Bootstrap = BootstrapRecords(22) })
-	got := c.feature(metadata.FeatureELR, 1, upgrade)
-	want := refusal{95, "The update failed for all features since the following feature had an error: " +
+	got := c.updateFeature(metadata.FeatureELR, 1, upgrade)
+	want := codeAndMessage{95, "The update failed for all features since the following feature had an error: " +
 		"Invalid update version 1 for feature eligible.leader.replicas.version. " +
 		"eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23"}
 	if got != want {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
-	if got := c.feature(metadata.FeatureMetadataVersion, 29, upgrade); got.Code != 0 || c.image().MetadataVersion() != metadata.Level42IV1 {
+	if got := c.updateFeature(metadata.FeatureMetadataVersion, 29, upgrade); got.Code != 0 || c.image().MetadataVersion() != metadata.Level42IV1 {
 		t.Errorf("%v, level %s", got, c.image().MetadataVersion())
 	}
 }

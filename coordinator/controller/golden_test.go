@@ -18,9 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// kafkaLog returns the offsets and records of a metadata log that Apache Kafka 4.2.2 wrote. The
+// readKafkaGoldenLog returns the offsets and records of a metadata log that Apache Kafka 4.2.2 wrote. The
 // golden test of package protocol/metadata describes this log.
-func kafkaLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
+func readKafkaGoldenLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 	t.Helper()
 	f, err := os.Open("../../protocol/metadata/testdata/kafka-4.2.2-log.txt")
 	if err != nil {
@@ -48,7 +48,7 @@ func kafkaLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 
 // TestKafkaLog replays a metadata log that Kafka wrote, and checks the resulting image.
 func TestKafkaLog(t *testing.T) {
-	offsets, records := kafkaLog(t)
+	offsets, records := readKafkaGoldenLog(t)
 	r := NewImageBuilder(testCluster, nil)
 	for i, rec := range records {
 		if err := r.Replay(coordinator.RecordMetadata{Offset: offsets[i]}, rec); err != nil {
@@ -92,7 +92,7 @@ func TestKafkaLog(t *testing.T) {
 // TestKafkaLogIsTakenOver checks that a controller can load a metadata log that Kafka wrote, and
 // appends no records when it starts.
 func TestKafkaLogIsTakenOver(t *testing.T) {
-	offsets, records := kafkaLog(t)
+	offsets, records := readKafkaGoldenLog(t)
 	s := New(Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}})
 	for i, rec := range records {
 		if err := s.Replay(coordinator.RecordMetadata{Offset: offsets[i]}, rec); err != nil {
@@ -104,62 +104,62 @@ func TestKafkaLogIsTakenOver(t *testing.T) {
 	}
 }
 
-// told formats metadata records so that the logs of two clusters can be compared. It replaces or
+// recordNormalizer formats metadata records so that the logs of two clusters can be compared. It replaces or
 // omits the values that differ between clusters, such as IDs, broker epochs and addresses.
-type told struct {
+type recordNormalizer struct {
 	topics map[[16]byte]string // Placeholders for topic IDs, in order of appearance.
 	epochs map[int64]int       // Placeholders for broker epochs, in order of appearance.
 }
 
-func (n *told) topic(id [16]byte) string {
+func (n *recordNormalizer) topicPlaceholder(id [16]byte) string {
 	if n.topics[id] == "" {
 		n.topics[id] = fmt.Sprintf("topic%d", len(n.topics))
 	}
 	return n.topics[id]
 }
 
-func (n *told) epoch(epoch int64) int {
+func (n *recordNormalizer) epochPlaceholder(epoch int64) int {
 	if _, ok := n.epochs[epoch]; !ok {
 		n.epochs[epoch] = len(n.epochs)
 	}
 	return n.epochs[epoch]
 }
 
-// line formats a record as one line. It returns "" for the record types that the comparison ignores.
-func (n *told) line(r metadata.Record) string {
+// formatRecord formats a record as one line. It returns "" for the record types that the comparison ignores.
+func (n *recordNormalizer) formatRecord(r metadata.Record) string {
 	switch r := r.(type) {
 	case *metadata.TopicRecord:
-		return fmt.Sprintf("topic %s is %s", r.Name, n.topic(r.TopicID))
+		return fmt.Sprintf("topic %s is %s", r.Name, n.topicPlaceholder(r.TopicID))
 	case *metadata.RemoveTopicRecord:
-		return "remove " + n.topic(r.TopicID)
+		return "remove " + n.topicPlaceholder(r.TopicID)
 	case *metadata.PartitionRecord:
-		id := n.topic(r.TopicID)
+		id := n.topicPlaceholder(r.TopicID)
 		r.TopicID, r.Directories = [16]byte{}, make([][16]byte, len(r.Directories))
 		return fmt.Sprintf("partition of %s %+v", id, *r)
 	case *metadata.PartitionChangeRecord:
-		id := n.topic(r.TopicID)
+		id := n.topicPlaceholder(r.TopicID)
 		r.TopicID = [16]byte{}
 		return fmt.Sprintf("change of %s %+v", id, *r)
 	case *metadata.BrokerRegistrationChangeRecord:
-		epoch := n.epoch(r.BrokerEpoch)
+		epoch := n.epochPlaceholder(r.BrokerEpoch)
 		r.BrokerEpoch = 0
 		return fmt.Sprintf("broker of epoch %d %+v", epoch, *r)
 	case *metadata.RegisterBrokerRecord:
 		return fmt.Sprintf("broker %d has epoch %d, fenced %v, shutting down %v, %d directory, %d features",
-			r.BrokerID, n.epoch(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), len(r.Features))
+			r.BrokerID, n.epochPlaceholder(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), len(r.Features))
 	case *metadata.ProducerIDsRecord:
-		return fmt.Sprintf("producer ids up to %d, epoch %d", r.NextProducerID, n.epoch(r.BrokerEpoch))
+		return fmt.Sprintf("producer ids up to %d, epoch %d", r.NextProducerID, n.epochPlaceholder(r.BrokerEpoch))
 	case *metadata.ConfigRecord, *metadata.ClearELRRecord, *metadata.FeatureLevelRecord:
-		return showRecord(r)
+		return formatRecord(r)
 	}
 	return ""
 }
 
-// story formats a metadata log as one line for each record, so that two logs can be compared. It
+// formatNormalizedLog formats a metadata log as one line for each record, so that two logs can be compared. It
 // sorts consecutive config records, because Kafka writes them in the order of a hash map.
-func story(t *testing.T, records []coordinator.Record) []string {
+func formatNormalizedLog(t *testing.T, records []coordinator.Record) []string {
 	t.Helper()
-	n := told{map[[16]byte]string{}, map[int64]int{}}
+	n := recordNormalizer{map[[16]byte]string{}, map[int64]int{}}
 	var lines []string
 	configs := 0 // How many of the last lines are settings.
 	for _, rec := range records {
@@ -167,7 +167,7 @@ func story(t *testing.T, records []coordinator.Record) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		line := n.line(r)
+		line := n.formatRecord(r)
 		if line == "" {
 			continue
 		}
@@ -186,36 +186,36 @@ func story(t *testing.T, records []coordinator.Record) []string {
 // repeats the requests that produced Kafka's golden log, and compares the two logs record by record.
 func TestSameRecordsAsKafka(t *testing.T) {
 	c := newCluster(t, 1)
-	c.create(newTopic("golden.one", 3, 1, "cleanup.policy=compact", "min.insync.replicas=1", "retention.ms=1000000"))
-	c.create(newTopic("to-be-deleted", 1, 1))
-	c.delete("to-be-deleted")
-	c.grow("golden.one", 5)
-	c.edit(KindTopic, "golden.one", edit{"min.insync.replicas", 0, "2"}, edit{"cleanup.policy", 2, "delete"}, edit{"retention.ms", 1, "<null>"})
-	c.edit(KindBroker, "", edit{"min.insync.replicas", 0, "1"}, edit{"log.cleaner.threads", 0, "1"})
-	c.edit(KindBroker, "1", edit{"log.cleaner.threads", 0, "1"})
+	c.createTopics(newTopic("golden.one", 3, 1, "cleanup.policy=compact", "min.insync.replicas=1", "retention.ms=1000000"))
+	c.createTopics(newTopic("to-be-deleted", 1, 1))
+	c.deleteTopic("to-be-deleted")
+	c.createPartitions("golden.one", 5)
+	c.alterConfigs(KindTopic, "golden.one", configEdit{"min.insync.replicas", 0, "2"}, configEdit{"cleanup.policy", 2, "delete"}, configEdit{"retention.ms", 1, "<null>"})
+	c.alterConfigs(KindBroker, "", configEdit{"min.insync.replicas", 0, "1"}, configEdit{"log.cleaner.threads", 0, "1"})
+	c.alterConfigs(KindBroker, "1", configEdit{"log.cleaner.threads", 0, "1"})
 	for level, kind := range []int8{2, 1} {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
 		req.Version = 2
 		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "streams.version", MaxVersionLevel: int16(level), UpgradeType: kind}}
-		ask[*kmsg.UpdateFeaturesResponse](c, req)
+		mustSend[*kmsg.UpdateFeaturesResponse](c, req)
 	}
 	ids := kmsg.NewPtrAllocateProducerIDsRequest()
 	ids.BrokerID, ids.BrokerEpoch = 1, c.epochs[1]
-	ask[*kmsg.AllocateProducerIDsResponse](c, ids)
-	c.create(newTopic("second-topic", 2, 1))
+	mustSend[*kmsg.AllocateProducerIDsResponse](c, ids)
+	c.createTopics(newTopic("second-topic", 2, 1))
 	stop := func() {
 		for range 2 {
-			c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true })
+			c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true })
 		}
 	}
 	stop()
-	req := registration(1, 2)
+	req := registrationRequest(1, 2)
 	req.PreviousBrokerEpoch = c.epochs[1]
-	c.epochs[1] = ask[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
-	c.beat(1)
+	c.epochs[1] = mustSend[*kmsg.BrokerRegistrationResponse](c, req).BrokerEpoch
+	c.heartbeat(1)
 	stop()
 
-	_, kafka := kafkaLog(t)
+	_, kafka := readKafkaGoldenLog(t)
 	var ours []coordinator.Record
 	err := c.Log.Replay(t.Context(), func(b batch.Batch) error {
 		it := b.Records(1 << 20)
@@ -228,7 +228,7 @@ func TestSameRecordsAsKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(story(t, kafka), story(t, ours)); diff != "" {
+	if diff := cmp.Diff(formatNormalizedLog(t, kafka), formatNormalizedLog(t, ours)); diff != "" {
 		t.Errorf("(-kafka +ours)\n%s", diff)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func names(topics []*Topic) []string {
+func topicNames(topics []*Topic) []string {
 	var out []string
 	for _, t := range topics {
 		out = append(out, t.Name)
@@ -24,12 +24,12 @@ func names(topics []*Topic) []string {
 	return out
 }
 
-func (c *cluster) delete(name string) {
+func (c *cluster) deleteTopic(name string) {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 5
 	req.TopicNames = []string{name}
-	if got := ask[*kmsg.DeleteTopicsResponse](c, req).Topics[0].ErrorCode; got != 0 {
+	if got := mustSend[*kmsg.DeleteTopicsResponse](c, req).Topics[0].ErrorCode; got != 0 {
 		c.t.Fatalf("deleting %s: error %d", name, got)
 	}
 }
@@ -40,21 +40,21 @@ func TestDelta(t *testing.T) {
 	if d := c.images[0].DeltaFromPreviousImage(); !d.Full || d.Since != -1 {
 		t.Errorf("the first image: %+v", d)
 	}
-	c.create(newTopic("a", 1, 2, "retention.ms=5"), newTopic("b", 1, 2))
-	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Created), []string{"a", "b"}) || d.Changed != nil || d.Deleted != nil ||
+	c.createTopics(newTopic("a", 1, 2, "retention.ms=5"), newTopic("b", 1, 2))
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(topicNames(d.Created), []string{"a", "b"}) || d.Changed != nil || d.Deleted != nil ||
 		!cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) || d.Brokers != nil || d.Features || d.Full {
 		t.Errorf("created: %+v", d)
 	}
-	c.grow("b", 2)
-	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Changed), []string{"b"}) || d.Created != nil || len(d.Changed[0].Partitions) != 2 {
+	c.createPartitions("b", 2)
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(topicNames(d.Changed), []string{"b"}) || d.Created != nil || len(d.Changed[0].Partitions) != 2 {
 		t.Errorf("grown: %+v", d)
 	}
-	c.delete("a")
-	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Deleted), []string{"a"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
+	c.deleteTopic("a")
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(topicNames(d.Deleted), []string{"a"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
 		t.Errorf("deleted: %+v", d)
 	}
-	c.beat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(d.Brokers, []int32{2}) || !cmp.Equal(names(d.Changed), []string{"b"}) {
+	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(d.Brokers, []int32{2}) || !cmp.Equal(topicNames(d.Changed), []string{"b"}) {
 		t.Errorf("fenced: %+v", d)
 	}
 	for i := 1; i < len(c.images); i++ {
@@ -68,15 +68,15 @@ func TestDelta(t *testing.T) {
 // image never changes after it is published.
 func TestOnlyCommittedIsPublished(t *testing.T) {
 	c := newCluster(t, 1)
-	c.create(newTopic("a", 1, 1))
-	before, shown := len(c.images), dump(&c.image().state)
+	c.createTopics(newTopic("a", 1, 1))
+	before, shown := len(c.images), dumpState(&c.image().state)
 	c.Log.PauseCommits()
-	if _, answered := c.SubmitAndGetReply(ClientRequest{Body: createRequest(newTopic("b", 1, 1))}); answered {
+	if _, answered := c.SubmitAndGetReply(ClientRequest{Body: createTopicsRequest(newTopic("b", 1, 1))}); answered {
 		t.Error("answered before it was committed")
 	}
 	first := c.Log.LogEndOffset()
-	c.SubmitAndGetReply(ClientRequest{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
-	c.SubmitAndGetReply(ClientRequest{Body: createRequest(newTopic("c", 1, 1))})
+	c.SubmitAndGetReply(ClientRequest{Body: alterConfigsRequest(KindTopic, "a", configEdit{"retention.ms", 0, "5"})})
+	c.SubmitAndGetReply(ClientRequest{Body: createTopicsRequest(newTopic("c", 1, 1))})
 	if len(c.images) != before {
 		t.Fatalf("%d images were published of what is not committed", len(c.images)-before)
 	}
@@ -90,10 +90,10 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	if len(c.images) != before+2 || im.Offset != c.Log.LogEndOffset() || im.TopicCount() != 3 || im.ResourceConfig(KindTopic, "a")["retention.ms"] != "5" {
 		t.Errorf("%d images, the last at %d", len(c.images)-before, im.Offset)
 	}
-	if d := im.DeltaFromPreviousImage(); d.Since != first || !cmp.Equal(names(d.Created), []string{"c"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
+	if d := im.DeltaFromPreviousImage(); d.Since != first || !cmp.Equal(topicNames(d.Created), []string{"c"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
 		t.Errorf("the delta of two steps: %+v", d)
 	}
-	if diff := cmp.Diff(shown, dump(&c.images[before-1].state)); diff != "" {
+	if diff := cmp.Diff(shown, dumpState(&c.images[before-1].state)); diff != "" {
 		t.Errorf("an image changed after it was published\n%s", diff)
 	}
 }
@@ -126,12 +126,12 @@ func TestTransactionIsHidden(t *testing.T) {
 	}
 	replay(&metadata.AbortTransactionRecord{}, topic(4))
 	im, ok := r.Image(offset, 1, 1)
-	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
+	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(topicNames(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
 		t.Errorf("after the abort: %d topics, %+v", im.TopicCount(), d)
 	}
 	replay(&metadata.BeginTransactionRecord{}, topic(5), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}, &metadata.EndTransactionRecord{})
 	im, ok = r.Image(offset, 1, 1)
-	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t5"}) || !cmp.Equal(names(d.Deleted), []string{"t1"}) {
+	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(topicNames(d.Created), []string{"t5"}) || !cmp.Equal(topicNames(d.Deleted), []string{"t1"}) {
 		t.Errorf("after the end: %d topics, %+v", im.TopicCount(), d)
 	}
 }
@@ -197,16 +197,16 @@ func TestReplayRefuses(t *testing.T) {
 	}
 }
 
-// big returns a cluster with three brokers and the given number of partitions, in topics of 100
+// newLargeCluster returns a cluster with three brokers and the given number of partitions, in topics of 100
 // partitions each.
-func big(b *testing.B, partitions int) *cluster {
+func newLargeCluster(b *testing.B, partitions int) *cluster {
 	c := newCluster(b, 3)
 	for i := 0; i < partitions; i += 1000 {
 		var topics []kmsg.CreateTopicsRequestTopic
 		for j := range 10 {
 			topics = append(topics, newTopic(fmt.Sprintf("topic-%06d", i/100+j), 100, 3))
 		}
-		c.create(topics...)
+		c.createTopics(topics...)
 	}
 	c.images = nil
 	return c
@@ -217,10 +217,10 @@ func big(b *testing.B, partitions int) *cluster {
 func BenchmarkCreateTopic(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprintf("partitions=%d", n), func(b *testing.B) {
-			c := big(b, n)
+			c := newLargeCluster(b, n)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				c.create(newTopic(fmt.Sprintf("new-%09d", i), 1, 1))
+				c.createTopics(newTopic(fmt.Sprintf("new-%09d", i), 1, 1))
 			}
 		})
 	}
@@ -228,7 +228,7 @@ func BenchmarkCreateTopic(b *testing.B) {
 
 // BenchmarkImage measures building an image of a cluster with 100,000 partitions.
 func BenchmarkImage(b *testing.B) {
-	s := big(b, 100_000).shard()
+	s := newLargeCluster(b, 100_000).shard()
 	b.ReportAllocs()
 	for b.Loop() {
 		s.Image(s.end, 1)
@@ -238,7 +238,7 @@ func BenchmarkImage(b *testing.B) {
 // BenchmarkFollow measures searching 100,000 partitions for one that a given broker leads. The
 // controller does this for each heartbeat of a broker in controlled shutdown.
 func BenchmarkFollow(b *testing.B) {
-	s := big(b, 100_000).shard()
+	s := newLargeCluster(b, 100_000).shard()
 	for b.Loop() {
 		if s.leadsAnyPartition(99) {
 			b.Fatal("broker 99 leads")
@@ -248,7 +248,7 @@ func BenchmarkFollow(b *testing.B) {
 
 // BenchmarkReplay loads a log of 100,000 partitions.
 func BenchmarkReplay(b *testing.B) {
-	s := big(b, 100_000).shard()
+	s := newLargeCluster(b, 100_000).shard()
 	var recs []coordinator.Record
 	for r := range SnapshotRecords(s.Image(s.end, 1)) {
 		recs = append(recs, r)
@@ -297,9 +297,9 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 		})
 	}
 	for i := range 300 {
-		c.create(newTopic(fmt.Sprintf("t%d", i), 2, 2, "retention.ms=5"))
+		c.createTopics(newTopic(fmt.Sprintf("t%d", i), 2, 2, "retention.ms=5"))
 		if i >= 50 {
-			c.delete(fmt.Sprintf("t%d", i-50))
+			c.deleteTopic(fmt.Sprintf("t%d", i-50))
 		}
 	}
 	close(done)
@@ -311,10 +311,10 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 // ImageBuilder must not share mutable state.
 func TestNewFromReplica(t *testing.T) {
 	c := newCluster(t, 3)
-	c.create(newTopic("a", 3, 3, "retention.ms=5"), newTopic("b", 1, 1))
-	c.grow("b", 2)
-	c.beat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	c.delete("a")
+	c.createTopics(newTopic("a", 3, 3, "retention.ms=5"), newTopic("b", 1, 1))
+	c.createPartitions("b", 2)
+	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	c.deleteTopic("a")
 	var recs [][]byte
 	err := c.Log.Replay(t.Context(), func(b batch.Batch) error {
 		it := b.Records(1 << 20)

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// propose sends an AlterPartition request from the given broker, which proposes isr for partition 0
+// proposeISR sends an AlterPartition request from the given broker, which proposes isr for partition 0
 // of the topic "t".
-func (c *cluster) propose(broker int32, isr []int32, adjust ...func(*kmsg.AlterPartitionRequestTopicPartition)) kmsg.AlterPartitionResponseTopicPartition {
+func (c *cluster) proposeISR(broker int32, isr []int32, adjust ...func(*kmsg.AlterPartitionRequestTopicPartition)) kmsg.AlterPartitionResponseTopicPartition {
 	c.t.Helper()
 	topic, _ := c.image().Topic("t")
 	p := topic.Partitions[0]
@@ -28,7 +28,7 @@ func (c *cluster) propose(broker int32, isr []int32, adjust ...func(*kmsg.AlterP
 	rt.TopicID = topic.ID
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	return ask[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0]
+	return mustSend[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0]
 }
 
 // TestAlterPartitionChecks checks the order in which AlterPartition validates a request. Where
@@ -61,14 +61,14 @@ func TestAlterPartitionChecks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 4)
-			c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))
-			c.beat(3, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-			c.edit(KindTopic, "t", edit{"retention.ms", 0, "5"})
+			c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2, 3}}, 0))
+			c.heartbeat(3, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+			c.alterConfigs(KindTopic, "t", configEdit{"retention.ms", 0, "5"})
 			before := c.partition("t", 0)
 			if tc.adjust == nil {
 				tc.adjust = func(*part) {}
 			}
-			got := c.propose(tc.broker, tc.isr, tc.adjust)
+			got := c.proposeISR(tc.broker, tc.isr, tc.adjust)
 			if got.ErrorCode != tc.want {
 				t.Fatalf("error %d, want %d", got.ErrorCode, tc.want)
 			}
@@ -88,11 +88,11 @@ func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, 1, c.epochs[1]
 	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.AlterPartitionRequestTopicPartition, 1)}}
-	if got := ask[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != 100 {
+	if got := mustSend[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != 100 {
 		t.Errorf("error %d, want 100", got)
 	}
 	req.BrokerEpoch++
-	if got := ask[*kmsg.AlterPartitionResponse](c, req); got.ErrorCode != 77 {
+	if got := mustSend[*kmsg.AlterPartitionResponse](c, req); got.ErrorCode != 77 {
 		t.Errorf("stale broker: error %d, want 77", got.ErrorCode)
 	}
 }
@@ -102,8 +102,8 @@ func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 // acknowledged records, so it can become the leader without data loss.
 func TestELRKeepsCleanLeaders(t *testing.T) {
 	c := newCluster(t, 3)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))
-	c.edit(KindTopic, "t", edit{"min.insync.replicas", 0, "2"})
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2, 3}}, 0))
+	c.alterConfigs(KindTopic, "t", configEdit{"min.insync.replicas", 0, "2"})
 	fence := func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }
 	check := func(when string, leader int32, isr, elr, last []int32) {
 		t.Helper()
@@ -112,17 +112,17 @@ func TestELRKeepsCleanLeaders(t *testing.T) {
 			t.Fatalf("%s: %+v", when, p)
 		}
 	}
-	c.beat(3, fence)
+	c.heartbeat(3, fence)
 	check("3 left, the bound is kept", 1, []int32{1, 2}, nil, nil)
-	c.beat(2, fence)
+	c.heartbeat(2, fence)
 	check("2 left", 1, []int32{1}, []int32{2}, nil)
-	c.beat(1, fence)
+	c.heartbeat(1, fence)
 	check("1 left", -1, nil, []int32{1, 2}, []int32{1})
-	c.beat(3)
+	c.heartbeat(3)
 	check("3 is back, and may not lead", -1, nil, []int32{1, 2}, []int32{1})
-	c.beat(2)
+	c.heartbeat(2)
 	check("2 is back, and leads", 2, []int32{2}, []int32{1}, nil)
-	c.propose(2, []int32{2, 3})
+	c.proposeISR(2, []int32{2, 3})
 	check("3 has caught up", 2, []int32{2, 3}, nil, nil)
 }
 
@@ -131,43 +131,43 @@ func TestELRKeepsCleanLeaders(t *testing.T) {
 // be marked as recovering.
 func TestUncleanElection(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
-	c.propose(1, []int32{1})
-	c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.proposeISR(1, []int32{1})
+	c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
 	if p := c.partition("t", 0); p.Leader != -1 {
 		t.Fatalf("%+v", p)
 	}
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version, elect.ElectionType = 2, 0
-	if got := ask[*kmsg.ElectLeadersResponse](c, elect).Topics[0].Partitions[0].ErrorCode; got != 80 {
+	if got := mustSend[*kmsg.ElectLeadersResponse](c, elect).Topics[0].Partitions[0].ErrorCode; got != 80 {
 		t.Errorf("preferred election: error %d, want 80", got)
 	}
-	c.edit(KindTopic, "t", edit{"unclean.leader.election.enable", 0, "true"})
+	c.alterConfigs(KindTopic, "t", configEdit{"unclean.leader.election.enable", 0, "true"})
 	for range 200 { // The periodic unclean election runs within 5 minutes.
 		c.AdvanceClock(2 * time.Second)
-		c.beat(2)
+		c.heartbeat(2)
 	}
 	p := c.partition("t", 0)
 	if p.Leader != 2 || !cmp.Equal(p.ISR, []int32{2}) || len(p.ELR) != 0 || !p.Recovering {
 		t.Fatalf("%+v", p)
 	}
-	if got := c.propose(2, []int32{2}); got.ErrorCode != 0 || got.LeaderRecoveryState != 0 || c.partition("t", 0).Recovering {
+	if got := c.proposeISR(2, []int32{2}); got.ErrorCode != 0 || got.LeaderRecoveryState != 0 || c.partition("t", 0).Recovering {
 		t.Errorf("it has recovered: %+v", got)
 	}
 }
 
 func TestElectLeaders(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}, 1: {2, 1}}, 0, 1))
-	c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	c.beat(1)
-	if got := c.propose(2, []int32{2, 1}); got.ErrorCode != 0 {
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}, 1: {2, 1}}, 0, 1))
+	c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	c.heartbeat(1)
+	if got := c.proposeISR(2, []int32{2, 1}); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	elect := func(kind int8, topics ...kmsg.ElectLeadersRequestTopic) *kmsg.ElectLeadersResponse {
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.Version, req.ElectionType, req.Topics = 2, kind, topics
-		return ask[*kmsg.ElectLeadersResponse](c, req)
+		return mustSend[*kmsg.ElectLeadersResponse](c, req)
 	}
 	of := func(topic string, ids ...int32) kmsg.ElectLeadersRequestTopic {
 		return kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: ids}
@@ -175,17 +175,17 @@ func TestElectLeaders(t *testing.T) {
 	for _, tc := range []struct {
 		kind  int8
 		topic kmsg.ElectLeadersRequestTopic
-		want  refusal
+		want  codeAndMessage
 	}{
-		{0, of("t", 1), refusal{84, "Leader election not needed for topic partition."}},
-		{1, of("t", 0), refusal{84, "Leader election not needed for topic partition."}},
-		{0, of("t", 99), refusal{3, "No such partition as t-99"}},
-		{0, of("nosuch", 0), refusal{3, "No such topic as nosuch"}},
-		{5, of("t", 0), refusal{42, "Unknown election type 5"}},
-		{0, of("t", 0), refusal{0, "<null>"}},
+		{0, of("t", 1), codeAndMessage{84, "Leader election not needed for topic partition."}},
+		{1, of("t", 0), codeAndMessage{84, "Leader election not needed for topic partition."}},
+		{0, of("t", 99), codeAndMessage{3, "No such partition as t-99"}},
+		{0, of("nosuch", 0), codeAndMessage{3, "No such topic as nosuch"}},
+		{5, of("t", 0), codeAndMessage{42, "Unknown election type 5"}},
+		{0, of("t", 0), codeAndMessage{0, "<null>"}},
 	} {
 		got := elect(tc.kind, tc.topic).Topics[0].Partitions[0]
-		if got := (refusal{got.ErrorCode, text(got.ErrorMessage)}); got != tc.want {
+		if got := (codeAndMessage{got.ErrorCode, stringOrNull(got.ErrorMessage)}); got != tc.want {
 			t.Errorf("type %d, %s %v: %v, want %v", tc.kind, tc.topic.Topic, tc.topic.Partitions, got, tc.want)
 		}
 	}
@@ -204,17 +204,17 @@ func TestElectLeaders(t *testing.T) {
 // replica.
 func TestBalance(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
-	c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	c.beat(1)
-	c.propose(2, []int32{2, 1})
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	c.heartbeat(1)
+	c.proposeISR(2, []int32{2, 1})
 	if got := c.partition("t", 0).Leader; got != 2 {
 		t.Fatalf("leader %d", got)
 	}
 	for range 160 {
 		c.AdvanceClock(2 * time.Second)
-		c.beat(1)
-		c.beat(2)
+		c.heartbeat(1)
+		c.heartbeat(2)
 	}
 	if got := c.partition("t", 0).Leader; got != 1 {
 		t.Errorf("leader %d after 5 minutes, want 1", got)

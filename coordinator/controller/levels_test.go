@@ -16,7 +16,7 @@ func newClusterAtLevel(t *testing.T, level metadata.VersionLevel) *cluster {
 }
 
 func TestAddressRangesNeedTheirLevel(t *testing.T) {
-	valid, invalid, empty := readTopicACL("a"), readTopicACL("b"), readTopicACL("c")
+	valid, invalid, empty := allowTopicReadACL("a"), allowTopicReadACL("b"), allowTopicReadACL("c")
 	valid.Host, invalid.Host, empty.Host = "10.0.0.0/8", "10.0.0.0/33", ""
 	for level, want := range map[metadata.VersionLevel][]int16{
 		metadata.Level44IV1 - 1: {kerr.UnsupportedVersion.Code, kerr.UnsupportedVersion.Code, kerr.InvalidRequest.Code},
@@ -34,10 +34,10 @@ func TestUnregisterController(t *testing.T) {
 		metadata.Level44IV2: {kerr.InvalidRequest.Code, 0, kerr.ControllerIDNotRegistered.Code},
 	} {
 		c := newClusterAtLevel(t, level)
-		ask[*kmsg.ControllerRegistrationResponse](c, &kmsg.ControllerRegistrationRequest{ControllerID: 7})
+		mustSend[*kmsg.ControllerRegistrationResponse](c, &kmsg.ControllerRegistrationRequest{ControllerID: 7})
 		var got []int16
 		for _, id := range []int32{c.image().ControllerID(), 7, 7} {
-			got = append(got, ask[*kmsg.UnregisterControllerResponse](c, &kmsg.UnregisterControllerRequest{ControllerID: id}).ErrorCode)
+			got = append(got, mustSend[*kmsg.UnregisterControllerResponse](c, &kmsg.UnregisterControllerRequest{ControllerID: id}).ErrorCode)
 			c.Failover()
 		}
 		if !slices.Equal(got, want) {

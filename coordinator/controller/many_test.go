@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// leading counts the partitions that a broker leads.
-func (c *cluster) leading(id int32) int {
+// countLedPartitions counts the partitions that a broker leads.
+func (c *cluster) countLedPartitions(id int32) int {
 	n := 0
 	for t := range c.image().Topics() {
 		for _, p := range t.Partitions {
@@ -31,7 +31,7 @@ func TestManyPartitions(t *testing.T) {
 	const partitions = 12_000
 	c := newCluster(t, 1)
 	for i := range 3 {
-		c.create(newTopic(fmt.Sprintf("t%d", i), partitions/3, 1))
+		c.createTopics(newTopic(fmt.Sprintf("t%d", i), partitions/3, 1))
 	}
 	settle := func() {
 		for range 4 {
@@ -40,13 +40,13 @@ func TestManyPartitions(t *testing.T) {
 	}
 	check := func(when string, want int) {
 		t.Helper()
-		if got := c.leading(1); got != want {
+		if got := c.countLedPartitions(1); got != want {
 			t.Fatalf("%s: it leads %d, want %d", when, got, want)
 		}
 	}
 	restart := func(run byte, previous int64) {
 		t.Helper()
-		req := registration(1, run)
+		req := registrationRequest(1, run)
 		req.PreviousBrokerEpoch = previous
 		ticket := c.SubmitInput(ClientRequest{Body: req, Local: true})
 		settle()
@@ -59,7 +59,7 @@ func TestManyPartitions(t *testing.T) {
 			t.Fatalf("%+v", resp)
 		}
 		c.epochs[1] = resp.BrokerEpoch
-		if resp := c.beat(1); resp.IsFenced {
+		if resp := c.heartbeat(1); resp.IsFenced {
 			t.Fatalf("%+v", resp)
 		}
 		settle()
@@ -68,7 +68,7 @@ func TestManyPartitions(t *testing.T) {
 
 	stop := func(r *kmsg.BrokerHeartbeatRequest) { r.WantShutdown = true }
 	beats := 1
-	for ; !c.beat(1, stop).ShouldShutdown; beats++ {
+	for ; !c.heartbeat(1, stop).ShouldShutdown; beats++ {
 		if beats == 5 {
 			t.Fatal("it is not let go")
 		}
@@ -85,11 +85,11 @@ func TestManyPartitions(t *testing.T) {
 	if b, _ := c.image().Broker(1); !b.Fenced {
 		t.Error("it is not fenced")
 	}
-	c.beat(1)
+	c.heartbeat(1)
 	settle()
 	check("heard of again", partitions)
-	c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	if resp := c.beat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }); !resp.IsFenced {
+	c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	if resp := c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true }); !resp.IsFenced {
 		t.Errorf("%+v", resp)
 	}
 	check("fenced as it wanted", 0)
@@ -110,10 +110,10 @@ func TestManyPartitions(t *testing.T) {
 func TestRegistrationOvertaken(t *testing.T) {
 	c := newCluster(t, 1)
 	for i := range 3 {
-		c.create(newTopic(fmt.Sprintf("t%d", i), 4000, 1))
+		c.createTopics(newTopic(fmt.Sprintf("t%d", i), 4000, 1))
 	}
-	first := c.SubmitInput(ClientRequest{Body: registration(1, 2), Local: true})
-	second := c.SubmitInput(ClientRequest{Body: registration(1, 3), Local: true})
+	first := c.SubmitInput(ClientRequest{Body: registrationRequest(1, 2), Local: true})
+	second := c.SubmitInput(ClientRequest{Body: registrationRequest(1, 3), Local: true})
 	for range 4 {
 		c.AdvanceClock(time.Millisecond)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (c *cluster) grow(topic string, count int32, assignment ...[]int32) refusal {
+func (c *cluster) createPartitions(topic string, count int32, assignment ...[]int32) codeAndMessage {
 	c.t.Helper()
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.Version = 3
@@ -19,8 +19,8 @@ func (c *cluster) grow(topic string, count int32, assignment ...[]int32) refusal
 		rt.Assignment = append(rt.Assignment, a)
 	}
 	req.Topics = append(req.Topics, rt)
-	r := ask[*kmsg.CreatePartitionsResponse](c, req).Topics[0]
-	return refusal{r.ErrorCode, text(r.ErrorMessage)}
+	r := mustSend[*kmsg.CreatePartitionsResponse](c, req).Topics[0]
+	return codeAndMessage{r.ErrorCode, stringOrNull(r.ErrorMessage)}
 }
 
 // TestCreatePartitionsErrors checks that the error codes and messages equal those of Apache Kafka
@@ -29,23 +29,23 @@ func TestCreatePartitionsErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
 		count      int32
 		assignment [][]int32
-		want       refusal
+		want       codeAndMessage
 	}{
-		"as many (A01)":           {5, nil, refusal{37, "Topic already has 5 partition(s)."}},
-		"fewer (A01)":             {4, nil, refusal{37, "The topic t currently has 5 partition(s); 4 would not be an increase."}},
-		"below zero":              {-1, nil, refusal{37, "The topic t currently has 5 partition(s); -1 would not be an increase."}},
-		"one assignment too many": {6, [][]int32{{1}, {1}}, refusal{39, "Attempted to add 1 additional partition(s), but only 2 assignment(s) were specified."}},
-		"broker twice":            {6, [][]int32{{1, 1}}, refusal{39, "The manual partition assignment includes the broker 1 more than once."}},
-		"unknown broker":          {6, [][]int32{{9}}, refusal{39, "The manual partition assignment includes broker 9, but no such broker is registered."}},
-		"no broker":               {6, [][]int32{{}}, refusal{39, "The manual partition assignment includes an empty replica list."}},
-		"20,000 (A19)":            {20_000, nil, refusal{-1, "<null>"}},
-		"2,000,000,000 (A19)":     {2_000_000_000, nil, refusal{-1, "<null>"}},
+		"as many (A01)":           {5, nil, codeAndMessage{37, "Topic already has 5 partition(s)."}},
+		"fewer (A01)":             {4, nil, codeAndMessage{37, "The topic t currently has 5 partition(s); 4 would not be an increase."}},
+		"below zero":              {-1, nil, codeAndMessage{37, "The topic t currently has 5 partition(s); -1 would not be an increase."}},
+		"one assignment too many": {6, [][]int32{{1}, {1}}, codeAndMessage{39, "Attempted to add 1 additional partition(s), but only 2 assignment(s) were specified."}},
+		"broker twice":            {6, [][]int32{{1, 1}}, codeAndMessage{39, "The manual partition assignment includes the broker 1 more than once."}},
+		"unknown broker":          {6, [][]int32{{9}}, codeAndMessage{39, "The manual partition assignment includes broker 9, but no such broker is registered."}},
+		"no broker":               {6, [][]int32{{}}, codeAndMessage{39, "The manual partition assignment includes an empty replica list."}},
+		"20,000 (A19)":            {20_000, nil, codeAndMessage{-1, "<null>"}},
+		"2,000,000,000 (A19)":     {2_000_000_000, nil, codeAndMessage{-1, "<null>"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
-			c.create(newTopic("t", 5, 1))
+			c.createTopics(newTopic("t", 5, 1))
 			end := c.Log.LogEndOffset()
-			if got := c.grow("t", tc.count, tc.assignment...); got != tc.want {
+			if got := c.createPartitions("t", tc.count, tc.assignment...); got != tc.want {
 				t.Errorf("got %v, want %v", got, tc.want)
 			}
 			if c.Log.LogEndOffset() != end {
@@ -60,14 +60,14 @@ func TestCreatePartitionsErrors(t *testing.T) {
 // docs/reports/0004-cases.md).
 func TestCreatePartitions(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create(newTopic("t", 2, 2))
-	if got := c.grow("nosuch", 3); got != (refusal{3, "<null>"}) {
+	c.createTopics(newTopic("t", 2, 2))
+	if got := c.createPartitions("nosuch", 3); got != (codeAndMessage{3, "<null>"}) {
 		t.Errorf("unknown topic: %v", got)
 	}
-	if got := c.grow("t", 5); got.Code != 0 {
+	if got := c.createPartitions("t", 5); got.Code != 0 {
 		t.Fatal(got)
 	}
-	if got := c.grow("t", 6, []int32{2, 1}); got.Code != 0 {
+	if got := c.createPartitions("t", 6, []int32{2, 1}); got.Code != 0 {
 		t.Fatal(got)
 	}
 	topic, _ := c.image().Topic("t")
@@ -88,7 +88,7 @@ func TestCreatePartitions(t *testing.T) {
 
 func TestCreatePartitionsDuplicates(t *testing.T) {
 	c := newCluster(t, 1)
-	c.create(newTopic("t", 1, 1))
+	c.createTopics(newTopic("t", 1, 1))
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.Version = 3
 	for _, n := range []int32{6, 7} {
@@ -96,8 +96,8 @@ func TestCreatePartitionsDuplicates(t *testing.T) {
 		rt.Topic, rt.Count = "t", n
 		req.Topics = append(req.Topics, rt)
 	}
-	resp := ask[*kmsg.CreatePartitionsResponse](c, req)
-	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != 42 || text(resp.Topics[0].ErrorMessage) != "Duplicate topic name." {
+	resp := mustSend[*kmsg.CreatePartitionsResponse](c, req)
+	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != 42 || stringOrNull(resp.Topics[0].ErrorMessage) != "Duplicate topic name." {
 		t.Errorf("%+v", resp.Topics)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// op is one random operation on a test cluster. The meaning of a, b and c depends on kind. Most
+// randomOp is one random operation on a test cluster. The meaning of a, b and c depends on kind. Most
 // operations use them modulo the number of choices, for example to select a topic.
-type op struct {
+type randomOp struct {
 	kind    string
 	a, b, c int
 	flag    bool
@@ -29,15 +29,15 @@ var opKinds = []string{
 	"tick", "expire", "failover", "hold", "commit", "unregister",
 }
 
-func drawOps(t *rapid.T) []op {
-	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) op {
+func generateOps(t *rapid.T) []randomOp {
+	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) randomOp {
 		n := rapid.IntRange(0, 1<<16)
-		return op{rapid.SampledFrom(opKinds).Draw(t, "kind"), n.Draw(t, "a"), n.Draw(t, "b"), n.Draw(t, "c"), rapid.Bool().Draw(t, "flag")}
+		return randomOp{rapid.SampledFrom(opKinds).Draw(t, "kind"), n.Draw(t, "a"), n.Draw(t, "b"), n.Draw(t, "c"), rapid.Bool().Draw(t, "flag")}
 	}), 5, 60).Draw(t, "ops")
 }
 
-// world applies random operations to a test cluster and checks the invariants.
-type world struct {
+// propertyTester applies random operations to a test cluster and checks the invariants.
+type propertyTester struct {
 	*cluster
 	fail   func(format string, args ...any)
 	runs   map[int32]byte // The incarnation of each broker.
@@ -46,16 +46,16 @@ type world struct {
 	seen   int              // How many images were checked.
 }
 
-func newWorld(t testing.TB, fail func(string, ...any)) *world {
-	return &world{
+func newPropertyTester(t testing.TB, fail func(string, ...any)) *propertyTester {
+	return &propertyTester{
 		cluster: newCluster(t, 2), fail: fail,
 		runs: map[int32]byte{1: 1, 2: 1}, shown: map[*Image]string{}, epochs: map[string]int32{},
 	}
 }
 
-// topic returns the existing topic with the index n, modulo the number of topics. It returns false if
+// pickTopic returns the existing topic with the index n, modulo the number of topics. It returns false if
 // there are no topics.
-func (w *world) topic(n int) (*Topic, bool) {
+func (w *propertyTester) pickTopic(n int) (*Topic, bool) {
 	all := w.shard().topics.Values()
 	if len(all) == 0 {
 		return nil, false
@@ -63,7 +63,7 @@ func (w *world) topic(n int) (*Topic, bool) {
 	return all[n%len(all)], true
 }
 
-func (w *world) broker(n int) (*Broker, bool) {
+func (w *propertyTester) pickBroker(n int) (*Broker, bool) {
 	all := w.shard().brokers.Values()
 	if len(all) == 0 {
 		return nil, false
@@ -71,7 +71,7 @@ func (w *world) broker(n int) (*Broker, bool) {
 	return all[n%len(all)], true
 }
 
-func (w *world) play(o op) {
+func (w *propertyTester) applyOp(o randomOp) {
 	switch o.kind {
 	case "tick":
 		w.AdvanceClock(time.Duration(o.a%2000) * time.Millisecond)
@@ -86,25 +86,25 @@ func (w *world) play(o op) {
 		w.Log.ResumeCommits()
 		w.CommitAll()
 	default:
-		if req := w.request(o); req != nil {
+		if req := w.buildRequest(o); req != nil {
 			w.SubmitAndGetReply(ClientRequest{Body: req})
 		}
 	}
 }
 
-// request builds the request for an operation. It returns nil if the operation is skipped, for
+// buildRequest builds the request for an operation. It returns nil if the operation is skipped, for
 // example because no topic or broker exists.
-func (w *world) request(o op) kmsg.Request {
+func (w *propertyTester) buildRequest(o randomOp) kmsg.Request {
 	switch o.kind {
 	case "create":
 		t := newTopic(fmt.Sprintf("t.%d", o.a%6), int32(o.b%5), int16(o.c%4))
 		if o.flag {
 			t = newTopic(t.Topic, t.NumPartitions, t.ReplicationFactor, "min.insync.replicas=2", "unclean.leader.election.enable=true")
 		}
-		return createRequest(t)
+		return createTopicsRequest(t)
 	case "ids":
 		req := kmsg.NewPtrAllocateProducerIDsRequest()
-		req.BrokerID, req.BrokerEpoch = 1, w.epoch(1)
+		req.BrokerID, req.BrokerEpoch = 1, w.brokerEpoch(1)
 		return req
 	case "feature":
 		req := kmsg.NewPtrUpdateFeaturesRequest()
@@ -120,26 +120,26 @@ func (w *world) request(o op) kmsg.Request {
 	return w.topicRequest(o)
 }
 
-func (w *world) epoch(id int32) int64 {
+func (w *propertyTester) brokerEpoch(id int32) int64 {
 	if b, ok := w.shard().brokers.Get(id); ok {
 		return b.Epoch
 	}
 	return -1
 }
 
-func (w *world) brokerRequest(o op) kmsg.Request {
+func (w *propertyTester) brokerRequest(o randomOp) kmsg.Request {
 	if o.kind == "register" {
 		id := int32(1 + o.a%4)
 		if o.flag {
 			w.runs[id]++
 		}
-		req := registration(id, w.runs[id])
+		req := registrationRequest(id, w.runs[id])
 		if o.b%2 == 0 {
-			req.PreviousBrokerEpoch = w.epoch(id)
+			req.PreviousBrokerEpoch = w.brokerEpoch(id)
 		}
 		return req
 	}
-	b, ok := w.broker(o.a)
+	b, ok := w.pickBroker(o.a)
 	if !ok {
 		return nil
 	}
@@ -158,8 +158,8 @@ func (w *world) brokerRequest(o op) kmsg.Request {
 	return req
 }
 
-func (w *world) topicRequest(o op) kmsg.Request {
-	t, ok := w.topic(o.a)
+func (w *propertyTester) topicRequest(o randomOp) kmsg.Request {
+	t, ok := w.pickTopic(o.a)
 	if !ok {
 		return nil
 	}
@@ -175,17 +175,17 @@ func (w *world) topicRequest(o op) kmsg.Request {
 		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: t.Name, Count: int32(len(t.Partitions) + 1 + o.c%2)}}
 		return req
 	case "set":
-		edits := []edit{{"min.insync.replicas", 0, fmt.Sprint(1 + o.b%2)}, {"retention.ms", 0, fmt.Sprint(o.b)}, {"retention.ms", 1, "<null>"}}
+		edits := []configEdit{{"min.insync.replicas", 0, fmt.Sprint(1 + o.b%2)}, {"retention.ms", 0, fmt.Sprint(o.b)}, {"retention.ms", 1, "<null>"}}
 		if o.flag {
-			return editRequest(KindBroker, "", edits[0])
+			return alterConfigsRequest(KindBroker, "", edits[0])
 		}
-		return editRequest(KindTopic, t.Name, edits[o.c%3])
+		return alterConfigsRequest(KindTopic, t.Name, edits[o.c%3])
 	case "elect":
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.Version, req.ElectionType = 2, int8(o.c%2)
 		return req
 	case "propose":
-		return w.proposal(t, p, o)
+		return w.alterPartitionRequest(t, p, o)
 	}
 	var replicas []int32
 	if o.kind == "reassign" {
@@ -198,24 +198,24 @@ func (w *world) topicRequest(o op) kmsg.Request {
 	return req
 }
 
-// proposal builds an AlterPartition request from the leader of p. The proposed ISR has the leader and
+// alterPartitionRequest builds an AlterPartition request from the leader of p. The proposed ISR has the leader and
 // a subset of the other replicas, which o selects.
-func (w *world) proposal(t *Topic, p *Partition, o op) kmsg.Request {
+func (w *propertyTester) alterPartitionRequest(t *Topic, p *Partition, o randomOp) kmsg.Request {
 	rp := kmsg.NewAlterPartitionRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = p.ID, p.LeaderEpoch, p.PartitionEpoch
 	for i, id := range p.Replicas {
 		if id == p.Leader || o.c>>i&1 == 0 {
-			rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: w.epoch(id)})
+			rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: w.brokerEpoch(id)})
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.Leader, w.epoch(p.Leader)
+	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.Leader, w.brokerEpoch(p.Leader)
 	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: t.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}}
 	return req
 }
 
-// check verifies the invariants of the controller's state and of the newly published images.
-func (w *world) check() {
+// checkInvariants verifies the invariants of the controller's state and of the newly published images.
+func (w *propertyTester) checkInvariants() {
 	s := w.shard()
 	for t := range btreeValues(s.topics) {
 		if byID, _ := s.topicByID(t.ID); byID != t {
@@ -227,14 +227,14 @@ func (w *world) check() {
 	}
 	for ; w.seen < len(w.images); w.seen++ {
 		im := w.images[w.seen]
-		w.shown[im] = dump(&im.state)
+		w.shown[im] = dumpState(&im.state)
 		if w.seen > 0 {
 			w.checkDelta(w.images[w.seen-1], im)
 		}
 	}
 }
 
-func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
+func (w *propertyTester) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 	where := fmt.Sprintf("%s-%d: %+v", t.Name, id, p)
 	switch {
 	case p.ID != id || len(p.Directories) != len(p.Replicas):
@@ -258,7 +258,7 @@ func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 }
 
 // checkDelta checks the delta of im against a full comparison of old and im.
-func (w *world) checkDelta(old, im *Image) {
+func (w *propertyTester) checkDelta(old, im *Image) {
 	d := im.DeltaFromPreviousImage()
 	if d.Full {
 		return // The first image after a failover has no incremental delta.
@@ -279,7 +279,7 @@ func (w *world) checkDelta(old, im *Image) {
 			deleted = append(deleted, t.Name)
 		}
 	}
-	if diff := cmp.Diff([][]string{created, changed, deleted}, [][]string{names(d.Created), names(d.Changed), names(d.Deleted)}); diff != "" {
+	if diff := cmp.Diff([][]string{created, changed, deleted}, [][]string{topicNames(d.Created), topicNames(d.Changed), topicNames(d.Deleted)}); diff != "" {
 		w.fail("delta of topics (-is +told)\n%s", diff)
 	}
 	for r := range im.ConfigResources() {
@@ -294,18 +294,18 @@ func (w *world) checkDelta(old, im *Image) {
 	}
 }
 
-// end commits all records and runs the final checks. Replaying the log, loading a snapshot and the
+// checkFinalState commits all records and runs the final checks. Replaying the log, loading a snapshot and the
 // last image must all give the current state, and no published image may have changed. It returns
 // that state as text.
-func (w *world) end() string {
+func (w *propertyTester) checkFinalState() string {
 	w.Log.ResumeCommits()
 	w.CommitAll()
-	w.check()
-	live := dump(&w.shard().clusterState)
-	if got := dump(&w.ReplayIntoNewShard().(*Shard).clusterState); got != live {
+	w.checkInvariants()
+	live := dumpState(&w.shard().clusterState)
+	if got := dumpState(&w.ReplayIntoNewShard().(*Shard).clusterState); got != live {
 		w.fail("replaying the log gives another state (-live +replayed)\n%s", cmp.Diff(live, got))
 	}
-	if got := dump(&w.image().state); got != live {
+	if got := dumpState(&w.image().state); got != live {
 		w.fail("the last image is not the state\n%s", cmp.Diff(live, got))
 	}
 	r := NewImageBuilder(testCluster, nil)
@@ -314,11 +314,11 @@ func (w *world) end() string {
 			w.fail("loading the snapshot: %v", err)
 		}
 	}
-	if got := dump(&r.journal.clusterState); got != live {
+	if got := dumpState(&r.journal.clusterState); got != live {
 		w.fail("loading the snapshot gives another state (-live +loaded)\n%s", cmp.Diff(live, got))
 	}
 	for im, was := range w.shown {
-		if now := dump(&im.state); now != was {
+		if now := dumpState(&im.state); now != was {
 			w.fail("the image at %d changed after it was published\n%s", im.Offset, cmp.Diff(was, now))
 		}
 	}
@@ -329,15 +329,15 @@ func (w *world) end() string {
 // same state. Replaying the log and loading a snapshot must also give that state.
 func TestHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		ops := drawOps(rt)
+		ops := generateOps(rt)
 		var ends []string
 		for range 2 {
-			w := newWorld(t, rt.Fatalf)
+			w := newPropertyTester(t, rt.Fatalf)
 			for _, o := range ops {
-				w.play(o)
-				w.check()
+				w.applyOp(o)
+				w.checkInvariants()
 			}
-			ends = append(ends, fmt.Sprintf("%d records\n%s", w.Log.LogEndOffset(), w.end()))
+			ends = append(ends, fmt.Sprintf("%d records\n%s", w.Log.LogEndOffset(), w.checkFinalState()))
 		}
 		if ends[0] != ends[1] {
 			rt.Fatalf("the second run ended otherwise\n%s", cmp.Diff(ends[0], ends[1]))

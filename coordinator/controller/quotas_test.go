@@ -69,7 +69,7 @@ func TestAlterClientQuotas(t *testing.T) {
 		c := newCluster(t, 0)
 		alter := func(e kmsg.AlterClientQuotasRequestEntry, validateOnly bool) (code int16, records int64) {
 			end, req := c.Log.LogEndOffset(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{e}, ValidateOnly: validateOnly}
-			return ask[*kmsg.AlterClientQuotasResponse](c, req).Entries[0].ErrorCode, c.Log.LogEndOffset() - end
+			return mustSend[*kmsg.AlterClientQuotasResponse](c, req).Entries[0].ErrorCode, c.Log.LogEndOffset() - end
 		}
 		alter(quotaChange("user=a,client-id", produce, 5), false)
 		if code, records := alter(tc.change, true); code != tc.code || records != 0 {
@@ -87,15 +87,15 @@ func TestMutationQuota(t *testing.T) {
 		body kmsg.Request
 		want int // The topic that fails for another reason is not charged.
 	}{
-		"CreateTopics":     {createRequest(newTopic("t", 9, 1), newTopic("u", 2, 1)), 2},
+		"CreateTopics":     {createTopicsRequest(newTopic("t", 9, 1), newTopic("u", 2, 1)), 2},
 		"DeleteTopics":     {&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: []string{"none", "t"}}, 3},
 		"CreatePartitions": {&kmsg.CreatePartitionsRequest{Version: 3, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "none", Count: 9}, {Topic: "t", Count: 7}}}, 4},
 	} {
 		c := newCluster(t, 1)
-		c.create(newTopic("t", 3, 1))
+		c.createTopics(newTopic("t", 3, 1))
 		for _, allowed := range []bool{false, true} {
 			end, charged := c.Log.LogEndOffset(), 0
-			resp := askAs[kmsg.Response](c, ClientRequest{Body: tc.body, AllowMutations: func(n int) bool {
+			resp := mustSendClientRequest[kmsg.Response](c, ClientRequest{Body: tc.body, AllowMutations: func(n int) bool {
 				charged += n
 				return allowed
 			}})

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (c *cluster) reassign(topic string, partition int32, replicas []int32, adjust ...func(*kmsg.AlterPartitionAssignmentsRequest)) refusal {
+func (c *cluster) reassign(topic string, partition int32, replicas []int32, adjust ...func(*kmsg.AlterPartitionAssignmentsRequest)) codeAndMessage {
 	c.t.Helper()
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Version = 1
@@ -18,35 +18,35 @@ func (c *cluster) reassign(topic string, partition int32, replicas []int32, adju
 	for _, f := range adjust {
 		f(req)
 	}
-	r := ask[*kmsg.AlterPartitionAssignmentsResponse](c, req).Topics[0].Partitions[0]
-	return refusal{r.ErrorCode, text(r.ErrorMessage)}
+	r := mustSend[*kmsg.AlterPartitionAssignmentsResponse](c, req).Topics[0].Partitions[0]
+	return codeAndMessage{r.ErrorCode, stringOrNull(r.ErrorMessage)}
 }
 
 // TestReassignErrors checks that the error codes and messages equal those of Apache Kafka 4.2.2.
 func TestReassignErrors(t *testing.T) {
 	c := newCluster(t, 1)
-	c.create(newTopic("t", 1, 1))
+	c.createTopics(newTopic("t", 1, 1))
 	fixed := func(r *kmsg.AlterPartitionAssignmentsRequest) { r.AllowReplicationFactorChange = false }
 	for _, tc := range []struct {
 		topic     string
 		partition int32
 		replicas  []int32
-		want      refusal
+		want      codeAndMessage
 	}{
-		{"t", 0, nil, refusal{85, "<null>"}},
-		{"t", 0, []int32{}, refusal{39, "The manual partition assignment includes an empty replica list."}},
-		{"t", 0, []int32{1, 2}, refusal{39, "The manual partition assignment includes broker 2, but no such broker is registered."}},
-		{"t", 0, []int32{1, 1}, refusal{39, "The manual partition assignment includes the broker 1 more than once."}},
-		{"t", 99, []int32{1}, refusal{3, "Unable to find partition t:99."}},
-		{"nosuch", 0, []int32{1}, refusal{3, "Unable to find a topic named nosuch."}},
-		{"t", 0, []int32{1}, refusal{0, "<null>"}},
+		{"t", 0, nil, codeAndMessage{85, "<null>"}},
+		{"t", 0, []int32{}, codeAndMessage{39, "The manual partition assignment includes an empty replica list."}},
+		{"t", 0, []int32{1, 2}, codeAndMessage{39, "The manual partition assignment includes broker 2, but no such broker is registered."}},
+		{"t", 0, []int32{1, 1}, codeAndMessage{39, "The manual partition assignment includes the broker 1 more than once."}},
+		{"t", 99, []int32{1}, codeAndMessage{3, "Unable to find partition t:99."}},
+		{"nosuch", 0, []int32{1}, codeAndMessage{3, "Unable to find a topic named nosuch."}},
+		{"t", 0, []int32{1}, codeAndMessage{0, "<null>"}},
 	} {
 		if got := c.reassign(tc.topic, tc.partition, tc.replicas); got != tc.want {
 			t.Errorf("%s-%d to %v: %v, want %v", tc.topic, tc.partition, tc.replicas, got, tc.want)
 		}
 	}
-	c.start(2)
-	if got := c.reassign("t", 0, []int32{1, 2}, fixed); got != (refusal{38, "The replication factor is changed from 1 to 2"}) {
+	c.startBroker(2)
+	if got := c.reassign("t", 0, []int32{1, 2}, fixed); got != (codeAndMessage{38, "The replication factor is changed from 1 to 2"}) {
 		t.Error(got)
 	}
 }
@@ -55,7 +55,7 @@ func TestReassignErrors(t *testing.T) {
 // joins the ISR, and the old leader must get NEW_LEADER_ELECTED.
 func TestReassign(t *testing.T) {
 	c := newCluster(t, 3)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	if got := c.reassign("t", 0, []int32{3, 2}); got.Code != 0 {
 		t.Fatal(got)
 	}
@@ -64,18 +64,18 @@ func TestReassign(t *testing.T) {
 		t.Fatalf("begun: %+v", p)
 	}
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
-	got := ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics
+	got := mustSend[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics
 	if len(got) != 1 || got[0].Topic != "t" || !cmp.Equal(got[0].Partitions[0].AddingReplicas, []int32{3}) || !cmp.Equal(got[0].Partitions[0].RemovingReplicas, []int32{1}) {
 		t.Errorf("listed: %+v", got)
 	}
-	if got := c.propose(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
+	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
 		t.Errorf("the leader that goes: error %d, want 108", got.ErrorCode)
 	}
 	p = c.partition("t", 0)
 	if !cmp.Equal(p.Replicas, []int32{3, 2}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() || p.Leader != 3 || p.LeaderEpoch != 1 || len(p.Directories) != 2 {
 		t.Errorf("done: %+v", p)
 	}
-	if got := ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics; len(got) != 0 {
+	if got := mustSend[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics; len(got) != 0 {
 		t.Errorf("listed: %+v", got)
 	}
 }
@@ -84,7 +84,7 @@ func TestReassign(t *testing.T) {
 // The leader epoch must increase, which stops the fetches of that replica.
 func TestReassignCanceled(t *testing.T) {
 	c := newCluster(t, 3)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	c.reassign("t", 0, []int32{3, 2})
 	if got := c.reassign("t", 0, nil); got.Code != 0 {
 		t.Fatal(got)
@@ -99,7 +99,7 @@ func TestReassignCanceled(t *testing.T) {
 // target.
 func TestReassignBack(t *testing.T) {
 	c := newCluster(t, 3)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	c.reassign("t", 0, []int32{1, 2, 3})
 	if p := c.partition("t", 0); !cmp.Equal(p.Adding, []int32{3}) {
 		t.Fatalf("%+v", p)
@@ -114,9 +114,9 @@ func TestReassignBack(t *testing.T) {
 // replica is already in the ISR.
 func TestReassignCanceledLate(t *testing.T) {
 	c := newCluster(t, 4)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	c.reassign("t", 0, []int32{3, 4})
-	c.propose(1, []int32{1, 2, 3}) // Broker 4 has not caught up, so the reassignment continues.
+	c.proposeISR(1, []int32{1, 2, 3}) // Broker 4 has not caught up, so the reassignment continues.
 	c.reassign("t", 0, nil)
 	if p := c.partition("t", 0); !cmp.Equal(p.ISR, []int32{1, 2}) || !cmp.Equal(p.Replicas, []int32{1, 2}) || p.Leader != 1 || p.isReassigning() {
 		t.Errorf("%+v", p)
@@ -127,13 +127,13 @@ func TestReassignCanceledLate(t *testing.T) {
 // are in sync. Completing it earlier would make the ISR smaller than it was.
 func TestReassignShrinks(t *testing.T) {
 	c := newCluster(t, 4)
-	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))
-	c.propose(1, []int32{1, 2})
+	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2, 3}}, 0))
+	c.proposeISR(1, []int32{1, 2})
 	c.reassign("t", 0, []int32{2, 3})
 	if p := c.partition("t", 0); !p.isReassigning() || len(p.Replicas) != 3 {
 		t.Fatalf("3 is not in sync, and it is done: %+v", p)
 	}
-	if got := c.propose(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
+	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
 		t.Errorf("error %d, want 108", got.ErrorCode)
 	}
 	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{2, 3}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() {

@@ -78,7 +78,7 @@ func TestStaticSettings(t *testing.T) {
 // tools still send it, but is not stored.
 func TestDroppedSettings(t *testing.T) {
 	c := newCluster(t, 1)
-	c.create(newTopic("t", 1, 1, "message.format.version=2.8", "retention.ms=5"))
+	c.createTopics(newTopic("t", 1, 1, "message.format.version=2.8", "retention.ms=5"))
 	if got := c.image().ResourceConfig(KindTopic, "t"); len(got) != 1 || got["retention.ms"] != "5" {
 		t.Errorf("settings %v", got)
 	}

@@ -33,31 +33,31 @@ func TestScripts(t *testing.T) {
 	}
 	for _, path := range files {
 		t.Run(filepath.Base(path), func(t *testing.T) {
-			play := &scripted{}
+			play := &scriptAdapter{}
 			coordtest.RunScriptFile(t, coordtest.ScriptRunner{
 				NewShard:   play.newShard,
-				Parse:      play.parse,
-				ShowRecord: play.showRecord,
-				ShowReply:  showReply,
+				Parse:      play.parseCommand,
+				ShowRecord: play.formatRecord,
+				ShowReply:  formatReply,
 				ShowTimer:  func(key any) string { return strings.TrimPrefix(fmt.Sprintf("%T%+v", key, key), "controller.") },
-				ShowState:  play.showState,
+				ShowState:  play.formatState,
 			}, path)
 		})
 	}
 }
 
-// scripted translates script commands into requests, and formats the results. It looks up brokers and
+// scriptAdapter translates script commands into requests, and formats the results. It looks up brokers and
 // topics in the most recently created shard.
-type scripted struct {
+type scriptAdapter struct {
 	shard *Shard
 }
 
-func (p *scripted) newShard() coordinator.Shard {
+func (p *scriptAdapter) newShard() coordinator.Shard {
 	p.shard = New(Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}})
 	return p.shard
 }
 
-func ids(s string) []int32 {
+func parseBrokerIDs(s string) []int32 {
 	var out []int32
 	for part := range strings.SplitSeq(s, ",") {
 		n, _ := strconv.Atoi(part)
@@ -66,7 +66,7 @@ func ids(s string) []int32 {
 	return out
 }
 
-func (p *scripted) parse(command string) (any, error) {
+func (p *scriptAdapter) parseCommand(command string) (any, error) {
 	w := strings.Fields(command)
 	arg := func(i int) string {
 		if i < len(w) {
@@ -78,29 +78,29 @@ func (p *scripted) parse(command string) (any, error) {
 	switch w[0] {
 	case "register":
 		run, _ := strconv.Atoi(arg(2))
-		req := registration(int32(id), byte(run))
+		req := registrationRequest(int32(id), byte(run))
 		if b, ok := p.shard.brokers.Get(int32(id)); ok && arg(3) == "clean" {
 			req.PreviousBrokerEpoch = b.Epoch
 		}
 		return ClientRequest{Body: req}, nil
 	case "beat":
-		return ClientRequest{Body: p.beat(int32(id), w[2:])}, nil
+		return ClientRequest{Body: p.heartbeatRequest(int32(id), w[2:])}, nil
 	case "create":
-		return ClientRequest{Body: createRequest(scriptTopic(w))}, nil
+		return ClientRequest{Body: createTopicsRequest(parseScriptTopic(w))}, nil
 	case "delete":
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Version, req.TopicNames = 5, []string{arg(1)}
 		return ClientRequest{Body: req}, nil
 	case "set":
 		key, value, _ := strings.Cut(arg(2), "=")
-		return ClientRequest{Body: editRequest(KindTopic, arg(1), edit{key, 0, value})}, nil
+		return ClientRequest{Body: alterConfigsRequest(KindTopic, arg(1), configEdit{key, 0, value})}, nil
 	case "isr", "move":
 		return p.partitionRequest(w)
 	}
 	return nil, fmt.Errorf("no command %q", command)
 }
 
-func (p *scripted) beat(id int32, words []string) kmsg.Request {
+func (p *scriptAdapter) heartbeatRequest(id int32, words []string) kmsg.Request {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version, req.BrokerID, req.CurrentMetadataOffset = 1, id, p.shard.end-1
 	if b, ok := p.shard.brokers.Get(id); ok {
@@ -115,7 +115,7 @@ func (p *scripted) beat(id int32, words []string) kmsg.Request {
 	return req
 }
 
-func scriptTopic(w []string) kmsg.CreateTopicsRequestTopic {
+func parseScriptTopic(w []string) kmsg.CreateTopicsRequestTopic {
 	factor, _ := strconv.Atoi(w[3])
 	count, err := strconv.Atoi(w[2])
 	if err == nil {
@@ -124,13 +124,13 @@ func scriptTopic(w []string) kmsg.CreateTopicsRequestTopic {
 	t := newTopic(w[1], -1, -1, w[4:]...)
 	for i, replicas := range strings.Split(w[2], ";") {
 		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		a.Partition, a.Replicas = int32(i), ids(strings.ReplaceAll(replicas, ":", ","))
+		a.Partition, a.Replicas = int32(i), parseBrokerIDs(strings.ReplaceAll(replicas, ":", ","))
 		t.ReplicaAssignment = append(t.ReplicaAssignment, a)
 	}
 	return t
 }
 
-func (p *scripted) partitionRequest(w []string) (any, error) {
+func (p *scriptAdapter) partitionRequest(w []string) (any, error) {
 	name, number, _ := strings.Cut(w[1], "-")
 	n, _ := strconv.Atoi(number)
 	t, ok := p.shard.topics.Get(name)
@@ -141,7 +141,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 	if w[0] == "move" {
 		var to []int32
 		if len(w) > 2 {
-			to = ids(w[2])
+			to = parseBrokerIDs(w[2])
 		}
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
@@ -151,7 +151,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 	}
 	rp := kmsg.NewAlterPartitionRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = part.ID, part.LeaderEpoch, part.PartitionEpoch
-	for _, id := range ids(w[2]) {
+	for _, id := range parseBrokerIDs(w[2]) {
 		rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1})
 	}
 	req := kmsg.NewPtrAlterPartitionRequest()
@@ -163,8 +163,8 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 	return ClientRequest{Body: req}, nil
 }
 
-// showRecord formats the relevant fields of a record for the output of a script.
-func (p *scripted) showRecord(rec coordinator.Record) string {
+// formatRecord formats the relevant fields of a record for the output of a script.
+func (p *scriptAdapter) formatRecord(rec coordinator.Record) string {
 	r, err := metadata.DecodeRecord(rec.Value)
 	if err != nil {
 		return err.Error()
@@ -177,7 +177,7 @@ func (p *scripted) showRecord(rec coordinator.Record) string {
 	case *metadata.PartitionRecord:
 		return fmt.Sprintf("partition %d replicas=%v isr=%v leader=%d", r.PartitionID, r.Replicas, r.ISR, r.Leader)
 	case *metadata.PartitionChangeRecord:
-		return p.showChange(r)
+		return p.formatPartitionChange(r)
 	case *metadata.RegisterBrokerRecord:
 		return fmt.Sprintf("broker %d registered epoch=%d fenced=%v", r.BrokerID, r.BrokerEpoch, r.Fenced)
 	case *metadata.BrokerRegistrationChangeRecord:
@@ -189,7 +189,7 @@ func (p *scripted) showRecord(rec coordinator.Record) string {
 		}
 		return fmt.Sprintf("broker %d in controlled shutdown", r.BrokerID)
 	case *metadata.ConfigRecord:
-		return fmt.Sprintf("config %q %s=%s", r.ResourceName, r.Name, text(r.Value))
+		return fmt.Sprintf("config %q %s=%s", r.ResourceName, r.Name, stringOrNull(r.Value))
 	case *metadata.FeatureLevelRecord:
 		return fmt.Sprintf("feature %s=%d", r.Name, r.FeatureLevel)
 	case *metadata.ClearELRRecord:
@@ -198,7 +198,7 @@ func (p *scripted) showRecord(rec coordinator.Record) string {
 	return strings.ToLower(r.RecordType().String())
 }
 
-func (p *scripted) showChange(r *metadata.PartitionChangeRecord) string {
+func (p *scriptAdapter) formatPartitionChange(r *metadata.PartitionChangeRecord) string {
 	name := "?"
 	if t, ok := p.shard.topicByID(r.TopicID); ok {
 		name = t.Name
@@ -227,29 +227,29 @@ func (p *scripted) showChange(r *metadata.PartitionChangeRecord) string {
 	return out
 }
 
-func showReply(r coordinator.Reply) string {
+func formatReply(r coordinator.Reply) string {
 	switch b := r.Body.(type) {
 	case *kmsg.BrokerRegistrationResponse:
 		return fmt.Sprintf("error=%d epoch=%d", b.ErrorCode, b.BrokerEpoch)
 	case *kmsg.BrokerHeartbeatResponse:
 		return fmt.Sprintf("error=%d caughtUp=%v fenced=%v stop=%v", b.ErrorCode, b.IsCaughtUp, b.IsFenced, b.ShouldShutdown)
 	case *kmsg.CreateTopicsResponse:
-		return fmt.Sprintf("error=%d %s", b.Topics[0].ErrorCode, text(b.Topics[0].ErrorMessage))
+		return fmt.Sprintf("error=%d %s", b.Topics[0].ErrorCode, stringOrNull(b.Topics[0].ErrorMessage))
 	case *kmsg.DeleteTopicsResponse:
 		return fmt.Sprintf("error=%d", b.Topics[0].ErrorCode)
 	case *kmsg.IncrementalAlterConfigsResponse:
-		return fmt.Sprintf("error=%d %s", b.Resources[0].ErrorCode, text(b.Resources[0].ErrorMessage))
+		return fmt.Sprintf("error=%d %s", b.Resources[0].ErrorCode, stringOrNull(b.Resources[0].ErrorMessage))
 	case *kmsg.AlterPartitionAssignmentsResponse:
-		return fmt.Sprintf("error=%d %s", b.Topics[0].Partitions[0].ErrorCode, text(b.Topics[0].Partitions[0].ErrorMessage))
+		return fmt.Sprintf("error=%d %s", b.Topics[0].Partitions[0].ErrorCode, stringOrNull(b.Topics[0].Partitions[0].ErrorMessage))
 	case *kmsg.AlterPartitionResponse:
 		return fmt.Sprintf("error=%d isr=%v", b.Topics[0].Partitions[0].ErrorCode, b.Topics[0].Partitions[0].ISR)
 	}
 	return fmt.Sprintf("%v", r.Err)
 }
 
-// showState formats the brokers, partitions and configs of a shard. It omits the feature levels,
+// formatState formats the brokers, partitions and configs of a shard. It omits the feature levels,
 // because scripts do not change them.
-func (p *scripted) showState(sh coordinator.Shard) string {
+func (p *scriptAdapter) formatState(sh coordinator.Shard) string {
 	s := &sh.(*Shard).clusterState
 	var out strings.Builder
 	for b := range btreeValues(s.brokers) {

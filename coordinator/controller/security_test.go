@@ -61,7 +61,7 @@ func TestSecurityRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff(dump(&im.state), dump(&again.journal.clusterState)); diff != "" {
+	if diff := cmp.Diff(dumpState(&im.state), dumpState(&again.journal.clusterState)); diff != "" {
 		t.Errorf("a snapshot loses something\n%s", diff)
 	}
 	next := replayAll(r, []metadata.Record{&metadata.RemoveAccessControlEntryRecord{ID: [16]byte{1}}})
@@ -73,7 +73,7 @@ func TestSecurityRecords(t *testing.T) {
 // FuzzReplay replays arbitrary bytes as records. A damaged record must cause an error, not a panic.
 // If all records are accepted, a snapshot of the state must load back to the same state.
 func FuzzReplay(f *testing.F) {
-	_, golden := kafkaLog(f)
+	_, golden := readKafkaGoldenLog(f)
 	for _, rec := range golden[:40] {
 		f.Add(golden[1].Value, golden[2].Value, rec.Value)
 	}
@@ -94,7 +94,7 @@ func FuzzReplay(f *testing.F) {
 				t.Fatalf("loading the snapshot: %v", err)
 			}
 		}
-		if diff := cmp.Diff(dump(&im.state), dump(&again.journal.clusterState)); diff != "" {
+		if diff := cmp.Diff(dumpState(&im.state), dumpState(&again.journal.clusterState)); diff != "" {
 			t.Fatalf("loading the snapshot gives another state\n%s", diff)
 		}
 	})

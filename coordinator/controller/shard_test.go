@@ -37,7 +37,7 @@ func newCluster(t testing.TB, n int, adjust ...func(*Config)) *cluster {
 	}
 	c.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
 	for id := int32(1); id <= int32(n); id++ {
-		c.start(id)
+		c.startBroker(id)
 	}
 	return c
 }
@@ -52,14 +52,14 @@ func (c *cluster) image() *Image {
 	return c.images[len(c.images)-1]
 }
 
-// ask sends a request to the controller and returns the response. It fails the test if the response
+// mustSend sends a request to the controller and returns the response. It fails the test if the response
 // does not come immediately.
-func ask[R kmsg.Response](c *cluster, req kmsg.Request) R {
+func mustSend[R kmsg.Response](c *cluster, req kmsg.Request) R {
 	c.t.Helper()
-	return askAs[R](c, ClientRequest{Body: req})
+	return mustSendClientRequest[R](c, ClientRequest{Body: req})
 }
 
-func askAs[R kmsg.Response](c *cluster, req ClientRequest) R {
+func mustSendClientRequest[R kmsg.Response](c *cluster, req ClientRequest) R {
 	c.t.Helper()
 	reply, ok := c.SubmitAndGetReply(req)
 	if !ok || reply.Err != nil {
@@ -68,9 +68,9 @@ func askAs[R kmsg.Response](c *cluster, req ClientRequest) R {
 	return reply.Body.(R)
 }
 
-// registration returns a registration request for the broker id. run becomes the first byte of the
+// registrationRequest returns a registration request for the broker id. run becomes the first byte of the
 // incarnation ID.
-func registration(id int32, run byte) *kmsg.BrokerRegistrationRequest {
+func registrationRequest(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID, req.ClusterID = id, testCluster
@@ -88,9 +88,9 @@ func registration(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// beat sends a heartbeat from the broker id, which reports that it has read the whole metadata log.
+// heartbeat sends a heartbeat from the broker id, which reports that it has read the whole metadata log.
 // The adjust functions may change the request.
-func (c *cluster) beat(id int32, adjust ...func(*kmsg.BrokerHeartbeatRequest)) *kmsg.BrokerHeartbeatResponse {
+func (c *cluster) heartbeat(id int32, adjust ...func(*kmsg.BrokerHeartbeatRequest)) *kmsg.BrokerHeartbeatResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 1
@@ -98,18 +98,18 @@ func (c *cluster) beat(id int32, adjust ...func(*kmsg.BrokerHeartbeatRequest)) *
 	for _, f := range adjust {
 		f(req)
 	}
-	return ask[*kmsg.BrokerHeartbeatResponse](c, req)
+	return mustSend[*kmsg.BrokerHeartbeatResponse](c, req)
 }
 
-// start registers and unfences a broker.
-func (c *cluster) start(id int32) {
+// startBroker registers and unfences a broker.
+func (c *cluster) startBroker(id int32) {
 	c.t.Helper()
-	resp := ask[*kmsg.BrokerRegistrationResponse](c, registration(id, 1))
+	resp := mustSend[*kmsg.BrokerRegistrationResponse](c, registrationRequest(id, 1))
 	if resp.ErrorCode != 0 {
 		c.t.Fatalf("registering broker %d: error %d", id, resp.ErrorCode)
 	}
 	c.epochs[id] = resp.BrokerEpoch
-	if resp := c.beat(id); resp.ErrorCode != 0 || resp.IsFenced {
+	if resp := c.heartbeat(id); resp.ErrorCode != 0 || resp.IsFenced {
 		c.t.Fatalf("unfencing broker %d: %+v", id, resp)
 	}
 }
@@ -130,9 +130,9 @@ func newTopic(name string, partitions int32, factor int16, configs ...string) km
 	return t
 }
 
-// assigned returns a topic with a manual replica assignment for a CreateTopics request. parts maps
+// newAssignedTopic returns a topic with a manual replica assignment for a CreateTopics request. parts maps
 // partition IDs to replicas, and order lists the partition IDs that the request contains.
-func assigned(name string, parts map[int32][]int32, order ...int32) kmsg.CreateTopicsRequestTopic {
+func newAssignedTopic(name string, parts map[int32][]int32, order ...int32) kmsg.CreateTopicsRequestTopic {
 	t := newTopic(name, -1, -1)
 	for _, id := range order {
 		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
@@ -142,19 +142,19 @@ func assigned(name string, parts map[int32][]int32, order ...int32) kmsg.CreateT
 	return t
 }
 
-func createRequest(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRequest {
+func createTopicsRequest(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	req.Topics = topics
 	return req
 }
 
-// create creates topics, and fails the test on an error.
-func (c *cluster) create(topics ...kmsg.CreateTopicsRequestTopic) {
+// createTopics creates topics, and fails the test on an error.
+func (c *cluster) createTopics(topics ...kmsg.CreateTopicsRequestTopic) {
 	c.t.Helper()
-	for _, t := range ask[*kmsg.CreateTopicsResponse](c, createRequest(topics...)).Topics {
+	for _, t := range mustSend[*kmsg.CreateTopicsResponse](c, createTopicsRequest(topics...)).Topics {
 		if t.ErrorCode != 0 {
-			c.t.Fatalf("creating %s: %d %s", t.Topic, t.ErrorCode, text(t.ErrorMessage))
+			c.t.Fatalf("creating %s: %d %s", t.Topic, t.ErrorCode, stringOrNull(t.ErrorMessage))
 		}
 	}
 }
@@ -168,23 +168,23 @@ func (c *cluster) partition(topic string, id int32) *Partition {
 	return p
 }
 
-func text(s *string) string {
+func stringOrNull(s *string) string {
 	if s == nil {
 		return "<null>"
 	}
 	return *s
 }
 
-// show formats the records of a snapshot of s, one record on each line.
-func show(s *clusterState) string {
+// formatSnapshot formats the records of a snapshot of s, one record on each line.
+func formatSnapshot(s *clusterState) string {
 	var out strings.Builder
 	for r := range s.snapshotRecords() {
-		fmt.Fprintln(&out, showRecord(r))
+		fmt.Fprintln(&out, formatRecord(r))
 	}
 	return out.String()
 }
 
-func showRecord(r metadata.Record) string {
+func formatRecord(r metadata.Record) string {
 	body, err := json.Marshal(r)
 	if err != nil { // JSON cannot encode a quota that is NaN.
 		body = fmt.Appendf(nil, "%x", metadata.EncodeRecord(r, r.RecordType().MaxVersion()))
@@ -192,9 +192,9 @@ func showRecord(r metadata.Record) string {
 	return r.RecordType().String() + " " + string(body)
 }
 
-// dump formats all fields of s as text. It reads the fields directly instead of using snapshot
+// dumpState formats all fields of s as text. It reads the fields directly instead of using snapshot
 // records, so that a comparison reveals anything that a snapshot omits.
-func dump(s *clusterState) string {
+func dumpState(s *clusterState) string {
 	var out strings.Builder
 	line := func(v any) {
 		text, err := json.Marshal(v)
@@ -255,7 +255,7 @@ func TestBootstrap(t *testing.T) {
 		`FEATURE_LEVEL_RECORD {"Name":"transaction.version","FeatureLevel":2}`,
 		`CONFIG_RECORD {"ResourceType":4,"ResourceName":"","Name":"min.insync.replicas","Value":"1"}`,
 	}, "\n") + "\n"
-	if got := show(&c.image().state); got != want {
+	if got := formatSnapshot(&c.image().state); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	if got := c.Log.LogEndOffset(); got != 9 { // The 7 records, plus the begin and end of their transaction.

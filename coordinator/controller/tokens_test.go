@@ -20,7 +20,7 @@ func withTokens(cfg *Config) {
 
 // createToken lets User:requester create a token for User:owner.
 func (c *cluster) createToken(lifetimeMs int64, renewerType string) *kmsg.CreateDelegationTokenResponse {
-	return askAs[*kmsg.CreateDelegationTokenResponse](c, ClientRequest{Principal: "User:requester", Body: &kmsg.CreateDelegationTokenRequest{
+	return mustSendClientRequest[*kmsg.CreateDelegationTokenResponse](c, ClientRequest{Principal: "User:requester", Body: &kmsg.CreateDelegationTokenRequest{
 		Version: 3, OwnerPrincipalType: new("User"), OwnerPrincipalName: new("owner"), MaxLifetimeMillis: lifetimeMs,
 		Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: renewerType, PrincipalName: "renewer"}},
 	}})
@@ -85,10 +85,10 @@ func TestRenewAndExpireToken(t *testing.T) {
 		var code int16
 		if tc.action == "renew" {
 			req.Body = &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: tc.periodMs}
-			code = askAs[*kmsg.RenewDelegationTokenResponse](c, req).ErrorCode
+			code = mustSendClientRequest[*kmsg.RenewDelegationTokenResponse](c, req).ErrorCode
 		} else {
 			req.Body = &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: tc.periodMs}
-			code = askAs[*kmsg.ExpireDelegationTokenResponse](c, req).ErrorCode
+			code = mustSendClientRequest[*kmsg.ExpireDelegationTokenResponse](c, req).ErrorCode
 		}
 		if stored, ok := c.image().DelegationToken(token.TokenID); ok {
 			expiryMs = stored.ExpirationTimestamp - token.IssueTimestamp

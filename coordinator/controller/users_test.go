@@ -63,7 +63,7 @@ func TestAlterSCRAMCredentials(t *testing.T) {
 		c := newCluster(t, 0, withFirstUser)
 		req := &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: tc.deletions, Upsertions: tc.upsertions}
 		var codes []int16
-		for _, r := range ask[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
+		for _, r := range mustSend[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
 			codes = append(codes, r.ErrorCode)
 		}
 		c.Failover() // The new controller must not restore the first user.
@@ -75,7 +75,7 @@ func TestAlterSCRAMCredentials(t *testing.T) {
 
 func TestSCRAMNeedsItsMetadataVersion(t *testing.T) {
 	c := newCluster(t, 0, withFirstUser, func(cfg *Config) { cfg.Bootstrap = BootstrapRecords(metadata.Level35IV1) })
-	resp := ask[*kmsg.AlterUserSCRAMCredentialsResponse](c, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: upsertUser("new", 1, 4096)})
+	resp := mustSend[*kmsg.AlterUserSCRAMCredentialsResponse](c, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: upsertUser("new", 1, 4096)})
 	if got := listCredentials(c.image()); got != "" || resp.Results[0].ErrorCode != kerr.UnsupportedVersion.Code {
 		t.Errorf("code %d and users %q, want UNSUPPORTED_VERSION and none", resp.Results[0].ErrorCode, got)
 	}

@@ -13,7 +13,7 @@ import (
 
 // BenchmarkHeartbeat measures a Heartbeat request in a stable classic group of 100 members.
 func BenchmarkHeartbeat(b *testing.B) {
-	s, m := stableGroup(b, 100)
+	s, m := newClassicGroupShard(b, 100)
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.Generation = 4, "g", s.groups["g"].members[50].id, 1
 	b.ReportAllocs()
@@ -25,7 +25,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 // BenchmarkCommit measures one OffsetCommit request for ten partitions, including the replay of its
 // records.
 func BenchmarkCommit(b *testing.B) {
-	s, m := stableGroup(b, 100)
+	s, m := newClassicGroupShard(b, 100)
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group, req.MemberID, req.Generation = 9, "g", s.groups["g"].members[50].id, 1
 	rt := kmsg.NewOffsetCommitRequestTopic()
@@ -38,7 +38,7 @@ func BenchmarkCommit(b *testing.B) {
 	req.Topics = append(req.Topics, rt)
 	b.ReportAllocs()
 	for b.Loop() {
-		replay(b, s, s.Step(m, 1, ClientRequest{Body: req}))
+		replayEffects(b, s, s.Step(m, 1, ClientRequest{Body: req}))
 	}
 }
 
@@ -46,11 +46,11 @@ func BenchmarkCommit(b *testing.B) {
 func BenchmarkRebalance(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
-		stableGroup(b, 1000)
+		newClassicGroupShard(b, 1000)
 	}
 }
 
-func replay(tb testing.TB, s *Shard, eff coordinator.Effects) {
+func replayEffects(tb testing.TB, s *Shard, eff coordinator.Effects) {
 	for n, r := range eff.Records {
 		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(n), ProducerID: -1}, r); err != nil {
 			tb.Fatal(err)
@@ -58,8 +58,8 @@ func replay(tb testing.TB, s *Shard, eff coordinator.Effects) {
 	}
 }
 
-// stableGroup returns a shard with the stable classic group "g", which has size members.
-func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext) {
+// newClassicGroupShard returns a shard with the stable classic group "g", which has size members.
+func newClassicGroupShard(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext) {
 	s := New(DefaultConfig())
 	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
 	s.OnLoaded(m)
@@ -67,8 +67,8 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext)
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 3, "g", 10000, 60000
 		req.ProtocolType = "consumer"
-		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
-		replay(tb, s, s.Step(m, coordinator.RequestID(n+1), ClientRequest{ClientID: fmt.Sprint("c", n), Body: req}))
+		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription("t")}}
+		replayEffects(tb, s, s.Step(m, coordinator.RequestID(n+1), ClientRequest{ClientID: fmt.Sprint("c", n), Body: req}))
 	}
 	for s.groups["g"].state == preparing {
 		m.Now = m.Now.Add(3 * time.Second)
@@ -77,22 +77,22 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext)
 	for _, mem := range s.groups["g"].members {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.Generation, req.MemberID = 3, "g", 1, mem.id
-		replay(tb, s, s.Step(m, 1, ClientRequest{Body: req}))
+		replayEffects(tb, s, s.Step(m, 1, ClientRequest{Body: req}))
 	}
 	return s, m
 }
 
-// stableConsumers returns a shard in which n members have joined the consumer group "g" (KIP-848).
+// newConsumerGroupShard returns a shard in which n members have joined the consumer group "g" (KIP-848).
 // They subscribe to one topic with n partitions.
-func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext, image) {
+func newConsumerGroupShard(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext, fakeCluster) {
 	s := New(DefaultConfig())
 	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
-	im := image{version: 1, topics: map[string]Topic{"t": {ID: topicID("t"), Name: "t", Partitions: int32(n)}}}
+	im := fakeCluster{version: 1, topics: map[string]Topic{"t": {ID: topicID("t"), Name: "t", Partitions: int32(n)}}}
 	for i := range n {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID = 1, "g", fmt.Sprintf("m%05d", i)
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = 60000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		replay(tb, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
+		replayEffects(tb, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
 	}
 	return s, m, im
 }
@@ -100,19 +100,19 @@ func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext
 // BenchmarkConsumerHeartbeat measures a ConsumerGroupHeartbeat request that reports no change, in a
 // group of 1000 members.
 func BenchmarkConsumerHeartbeat(b *testing.B) {
-	s, m, im := stableConsumers(b, 1000)
+	s, m, im := newConsumerGroupShard(b, 1000)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", "m00999", -1
 	req.MemberEpoch = s.groups["g"].consumers.members[req.MemberID].epoch
 	b.ReportAllocs()
 	for b.Loop() {
-		replay(b, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
+		replayEffects(b, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
 	}
 }
 
 // BenchmarkConsumerJoin measures how one more member joins a consumer group of 1000 members.
 func BenchmarkConsumerJoin(b *testing.B) {
-	s, m, im := stableConsumers(b, 1000)
+	s, m, im := newConsumerGroupShard(b, 1000)
 	b.ReportAllocs()
 	for b.Loop() {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

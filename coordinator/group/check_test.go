@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// check returns an error if an invariant of the shard is broken.
-func (s *Shard) check() error {
+// checkInvariants returns an error if an invariant of the shard is broken.
+func (s *Shard) checkInvariants() error {
 	for id, g := range s.groups {
 		if g.id != id {
 			return fmt.Errorf("group %q is kept as %q", g.id, id)
 		}
-		for _, err := range []error{g.checkMembers(), g.checkState(), g.checkStored(), s.checkOpen(g), g.checkConsumers()} {
+		for _, err := range []error{g.checkMembers(), g.checkState(), g.checkStoredMetadata(), s.checkPendingTxnOffsets(g), g.checkConsumerGroup()} {
 			if err != nil {
 				return fmt.Errorf("group %q, %v, generation %d: %w", id, g.state, g.generation, err)
 			}
@@ -116,9 +116,9 @@ func (g *group) checkState() error {
 	return nil
 }
 
-// checkStored returns an error if a stable group differs from its stored metadata record. The two
+// checkStoredMetadata returns an error if a stable group differs from its stored metadata record. The two
 // must agree, so that a failover does not change the group.
-func (g *group) checkStored() error {
+func (g *group) checkStoredMetadata() error {
 	if g.state != stable {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (g *group) checkStored() error {
 	return nil
 }
 
-func (s *Shard) checkOpen(g *group) error {
+func (s *Shard) checkPendingTxnOffsets(g *group) error {
 	for topic, parts := range g.open {
 		for p, producers := range parts {
 			for producer := range producers {

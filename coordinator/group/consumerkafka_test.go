@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// again encodes a record of the type typ from the current state of the consumer group. The parameter
+// encodeConsumerRecord encodes a record of the type typ from the current state of the consumer group. The parameter
 // "about" is the member id or the regular expression in the record's key.
-func (g *group) again(typ int16, about string) coordinator.Record {
+func (g *group) encodeConsumerRecord(typ int16, about string) coordinator.Record {
 	c := g.consumers
 	switch typ {
 	case keyEpoch:
@@ -34,9 +34,9 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	return resolvedRegexRecord(g.id, about, c.regexes[about])
 }
 
-// keyAbout returns the string that follows the group id in a record key: a member id or a regular
+// memberOrRegexInKey returns the string that follows the group id in a record key: a member id or a regular
 // expression. It returns "" if the key ends after the group id.
-func keyAbout(k []byte) string {
+func memberOrRegexInKey(k []byte) string {
 	key := flex.NewReader(k[2:])
 	_ = key.String()
 	if len(key.Src) == 0 {
@@ -84,7 +84,7 @@ func checkConsumerRecords(t *testing.T, path string) {
 			continue
 		}
 		seen[typ]++
-		if got := s.groups[words[0]].again(typ, keyAbout(r.Key)); !bytes.Equal(got.Key, r.Key) || !bytes.Equal(got.Value, r.Value) {
+		if got := s.groups[words[0]].encodeConsumerRecord(typ, memberOrRegexInKey(r.Key)); !bytes.Equal(got.Key, r.Key) || !bytes.Equal(got.Value, r.Value) {
 			t.Errorf("offset %d: wrote\n%x %x\nKafka wrote\n%x %x", offset, got.Key, got.Value, r.Key, r.Value)
 		}
 	}
@@ -93,12 +93,12 @@ func checkConsumerRecords(t *testing.T, path string) {
 			t.Errorf("no record of type %d was compared", typ)
 		}
 	}
-	if err := s.check(); err != nil {
+	if err := s.checkInvariants(); err != nil {
 		t.Error(err)
 	}
 	for id, g := range s.groups {
 		if g.consumers.stateName() != "Empty" || len(g.consumers.target)+len(g.consumers.regexes) > 0 {
-			t.Errorf("all members left group %q, and it is %s", id, showConsumers(g))
+			t.Errorf("all members left group %q, and it is %s", id, showConsumerGroupState(g))
 		}
 	}
 }
@@ -106,7 +106,7 @@ func checkConsumerRecords(t *testing.T, path string) {
 // TestTopicsHash checks that combinedTopicMetadataHash gives the hashes that Apache Kafka wrote for
 // groups that subscribe to the same topics.
 func TestTopicsHash(t *testing.T) {
-	im := image{topics: make(map[string]Topic)}
+	im := fakeCluster{topics: make(map[string]Topic)}
 	for _, topic := range []struct {
 		count int32
 		id    string

@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// image implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as
+// fakeCluster implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as
 // the topic id.
-type image struct {
+type fakeCluster struct {
 	version int64
 	topics  map[string]Topic
 	configs map[string]string // The group config, which is the same for all groups.
@@ -30,14 +30,14 @@ func topicID(name string) (id assign.TopicID) {
 
 func topicName(id assign.TopicID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
-func (im image) Version() int64 { return im.version }
+func (im fakeCluster) Version() int64 { return im.version }
 
-func (im image) Topic(name string) (Topic, bool) {
+func (im fakeCluster) Topic(name string) (Topic, bool) {
 	t, ok := im.topics[name]
 	return t, ok
 }
 
-func (im image) TopicByID(id assign.TopicID) (Topic, bool) {
+func (im fakeCluster) TopicByID(id assign.TopicID) (Topic, bool) {
 	for _, t := range im.topics {
 		if t.ID == id {
 			return t, true
@@ -46,15 +46,15 @@ func (im image) TopicByID(id assign.TopicID) (Topic, bool) {
 	return Topic{}, false
 }
 
-func (im image) GroupConfig(string) map[string]string { return im.configs }
+func (im fakeCluster) GroupConfig(string) map[string]string { return im.configs }
 
-func (im image) TopicNames() iter.Seq[string] { return maps.Keys(im.topics) }
+func (im fakeCluster) TopicNames() iter.Seq[string] { return maps.Keys(im.topics) }
 
-// image parses the arguments of the script command "topics". For example, "7 a=3 b=2@r1" means
+// parseCluster parses the arguments of the script command "topics". For example, "7 a=3 b=2@r1" means
 // metadata version 7, topic a with 3 partitions, and topic b with 2 partitions whose replicas are in
 // rack r1.
-func (p *parser) image(args []string) image {
-	im := image{version: int64(p.parseInt(args[0])), topics: make(map[string]Topic), configs: make(map[string]string)}
+func (p *commandParser) parseCluster(args []string) fakeCluster {
+	im := fakeCluster{version: int64(p.parseInt(args[0])), topics: make(map[string]Topic), configs: make(map[string]string)}
 	for _, name := range []string{settingSession, settingInterval, settingAssignmentInterval} {
 		if v, ok := p.set[name]; ok {
 			im.configs[name] = v
@@ -72,25 +72,25 @@ func (p *parser) image(args []string) image {
 	return im
 }
 
-// visible returns a function that reports whether the client may see a topic. The setting
+// topicVisibility returns a function that reports whether the client may see a topic. The setting
 // "hides:=a,b" hides the topics a and b. The result is nil if the command hides no topic.
-func (p *parser) visible() func(string) bool {
-	hidden := p.list("hides")
+func (p *commandParser) topicVisibility() func(string) bool {
+	hidden := p.listSetting("hides")
 	if hidden == nil {
 		return nil
 	}
 	return func(topic string) bool { return !slices.Contains(hidden, topic) }
 }
 
-// consumerBeat builds a ConsumerGroupHeartbeat request from a command such as "hb g member:=m
+// consumerHeartbeatRequest builds a ConsumerGroupHeartbeat request from a command such as "hb g member:=m
 // epoch:=1 topics:=a+b owned:=a/0+1,b/0". If the setting "owned" is missing, a joining member sends
 // an empty list of partitions and any other member sends null.
-func (p *parser) consumerBeat(group string) kmsg.Request {
+func (p *commandParser) consumerHeartbeatRequest(group string) kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Version, req.Group, req.MemberID = int16(p.num("v", 1)), group, p.member()
-	req.MemberEpoch, req.RebalanceTimeoutMillis = int32(p.num("epoch", 0)), -1
-	req.InstanceID, req.RackID, req.ServerAssignor = p.optional("instance"), p.optional("rack"), p.optional("assignor")
-	req.SubscribedTopicRegex = p.optional("regex")
+	req.Version, req.Group, req.MemberID = int16(p.intSetting("v", 1)), group, p.memberID()
+	req.MemberEpoch, req.RebalanceTimeoutMillis = int32(p.intSetting("epoch", 0)), -1
+	req.InstanceID, req.RackID, req.ServerAssignor = p.optionalSetting("instance"), p.optionalSetting("rack"), p.optionalSetting("assignor")
+	req.SubscribedTopicRegex = p.optionalSetting("regex")
 	if topics, ok := p.set["topics"]; ok {
 		req.SubscribedTopicNames = []string{}
 		if topics != "" {
@@ -102,15 +102,15 @@ func (p *parser) consumerBeat(group string) kmsg.Request {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	}
 	if _, ok := p.set["rebalance"]; ok {
-		req.RebalanceTimeoutMillis = int32(p.duration("rebalance", 0).Milliseconds())
+		req.RebalanceTimeoutMillis = int32(p.durationSetting("rebalance", 0).Milliseconds())
 	}
 	if owned, ok := p.set["owned"]; ok {
-		req.Topics = p.ownedTopics(owned)
+		req.Topics = p.parseOwnedPartitions(owned)
 	}
 	return req
 }
 
-func (p *parser) ownedTopics(owned string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
+func (p *commandParser) parseOwnedPartitions(owned string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	list := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if owned == "null" {
 		return nil
@@ -126,11 +126,11 @@ func (p *parser) ownedTopics(owned string) []kmsg.ConsumerGroupHeartbeatRequestT
 	return list
 }
 
-func showBeat(b *kmsg.ConsumerGroupHeartbeatResponse) string {
+func showConsumerHeartbeat(b *kmsg.ConsumerGroupHeartbeatResponse) string {
 	if b.ErrorCode != 0 {
-		return errorName(b.ErrorCode) + ": " + or(b.ErrorMessage)
+		return errorName(b.ErrorCode) + ": " + showNullable(b.ErrorMessage)
 	}
-	s := fmt.Sprintf("member=%s epoch=%d", or(b.MemberID), b.MemberEpoch)
+	s := fmt.Sprintf("member=%s epoch=%d", showNullable(b.MemberID), b.MemberEpoch)
 	if b.HeartbeatIntervalMillis != 5000 {
 		s += fmt.Sprintf(" interval=%d", b.HeartbeatIntervalMillis)
 	}
@@ -144,7 +144,7 @@ func showBeat(b *kmsg.ConsumerGroupHeartbeatResponse) string {
 	return s
 }
 
-func showConsumerGroups(b *kmsg.ConsumerGroupDescribeResponse) string {
+func showConsumerGroupDescribe(b *kmsg.ConsumerGroupDescribeResponse) string {
 	var s strings.Builder
 	show := func(a kmsg.Assignment) string {
 		p := make(assign.PartitionSet)
@@ -155,13 +155,13 @@ func showConsumerGroups(b *kmsg.ConsumerGroupDescribeResponse) string {
 	}
 	for _, g := range b.Groups {
 		if g.ErrorCode != 0 {
-			fmt.Fprintf(&s, "| %s %s: %s", g.Group, errorName(g.ErrorCode), or(g.ErrorMessage))
+			fmt.Fprintf(&s, "| %s %s: %s", g.Group, errorName(g.ErrorCode), showNullable(g.ErrorMessage))
 			continue
 		}
 		fmt.Fprintf(&s, "| %s %s epoch=%d assigned=%d %s", g.Group, g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
 		for _, m := range g.Members {
-			fmt.Fprintf(&s, " %s@%s:%d:%s%s:%s~%s has %s wants %s type=%d", m.MemberID, or(m.InstanceID), m.MemberEpoch, m.ClientID, m.ClientHost,
-				strings.Join(m.SubscribedTopics, "+"), or(m.SubscribedTopicRegex), show(m.Assignment), show(m.TargetAssignment), m.MemberType)
+			fmt.Fprintf(&s, " %s@%s:%d:%s%s:%s~%s has %s wants %s type=%d", m.MemberID, showNullable(m.InstanceID), m.MemberEpoch, m.ClientID, m.ClientHost,
+				strings.Join(m.SubscribedTopics, "+"), showNullable(m.SubscribedTopicRegex), show(m.Assignment), show(m.TargetAssignment), m.MemberType)
 		}
 	}
 	return s.String()
@@ -208,15 +208,15 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 	return name + " " + map[int16]func() string{
 		keyEpoch:       func() string { return fmt.Sprintf("%d hash=%x", c.epoch, uint64(c.hash)) },
 		keyOldMetadata: func() string { return "old" },
-		keyMember:      func() string { return c.members[about].showSaid() },
+		keyMember:      func() string { return c.members[about].showMetadata() },
 		keyTargetEpoch: func() string { return fmt.Sprint(c.assignmentEpoch) },
 		keyTarget:      func() string { return showPartitions(c.target[about]) },
-		keyCurrent:     func() string { return c.members[about].showHas() },
+		keyCurrent:     func() string { return c.members[about].showAssignment() },
 		keyRegex:       func() string { return c.regexes[about].String() },
 	}[typ]()
 }
 
-func (m *consumerMember) showSaid() string {
+func (m *consumerMember) showMetadata() string {
 	s := fmt.Sprintf("%s~%s", strings.Join(m.topics, "+"), m.regex)
 	for name, v := range map[string]*string{"instance": m.instance} {
 		if v != nil {
@@ -241,7 +241,7 @@ func (m *consumerMember) showSaid() string {
 	return s
 }
 
-func (m *consumerMember) showHas() string {
+func (m *consumerMember) showAssignment() string {
 	s := fmt.Sprintf("epoch=%d was=%d %s has %s", m.epoch, m.previousEpoch, stateNames[m.state], showPartitions(m.assigned))
 	if len(m.revoking) > 0 {
 		s += " gives " + showPartitions(m.revoking)
@@ -253,18 +253,18 @@ func (r resolvedRegex) String() string {
 	return fmt.Sprintf("%s version=%d at=%s", strings.Join(r.topics, "+"), r.version, sinceStart(r.atMs))
 }
 
-func showSend(message any) string {
+func showRegexRequest(message any) string {
 	r := message.(ResolveRegexRequest)
 	return fmt.Sprintf("resolve %s %s version=%d", r.Group, strings.Join(r.Regexes, " "), r.Cluster.Version())
 }
 
-// showConsumers formats the persistent state of a consumer group.
-func showConsumers(g *group) string {
+// showConsumerGroupState formats the persistent state of a consumer group.
+func showConsumerGroupState(g *group) string {
 	var out strings.Builder
 	c := g.consumers
 	fmt.Fprintf(&out, "epoch/%s %d hash=%x\ntarget/%s %d\n", g.id, c.epoch, uint64(c.hash), g.id, c.assignmentEpoch)
 	for _, id := range sortedKeys(c.members) {
-		fmt.Fprintf(&out, "member/%s/%s %s, %s\n", g.id, id, c.members[id].showSaid(), c.members[id].showHas())
+		fmt.Fprintf(&out, "member/%s/%s %s, %s\n", g.id, id, c.members[id].showMetadata(), c.members[id].showAssignment())
 	}
 	for _, id := range sortedKeys(c.target) {
 		fmt.Fprintf(&out, "target/%s/%s %s\n", g.id, id, showPartitions(c.target[id]))
@@ -275,9 +275,9 @@ func showConsumers(g *group) string {
 	return out.String()
 }
 
-// checkConsumers returns an error if g is a consumer group (KIP-848) and one of its invariants is
+// checkConsumerGroup returns an error if g is a consumer group (KIP-848) and one of its invariants is
 // broken.
-func (g *group) checkConsumers() error {
+func (g *group) checkConsumerGroup() error {
 	c := g.consumers
 	if c == nil {
 		return nil
@@ -353,4 +353,4 @@ func (g *group) checkConsumers() error {
 	return nil
 }
 
-var _ ClusterMetadata = image{}
+var _ ClusterMetadata = fakeCluster{}

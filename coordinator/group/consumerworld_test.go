@@ -18,9 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// client models a consumer that behaves as KIP-848 requires. It keeps its assigned partitions until
+// simConsumer models a consumer that behaves as KIP-848 requires. It keeps its assigned partitions until
 // it receives a new assignment or learns that it is no longer a member.
-type client struct {
+type simConsumer struct {
 	id       string
 	instance *string
 	topics   []string
@@ -32,31 +32,31 @@ type client struct {
 	classic  bool // The client uses the classic protocol.
 }
 
-// consumerWorld simulates one consumer group whose clients act at random.
-type consumerWorld struct {
+// consumerSimulation simulates one consumer group whose clients act at random.
+type consumerSimulation struct {
 	t       *rapid.T
 	machine *coordtest.ShardSimulator
 	log     strings.Builder
-	clients []*client
+	clients []*simConsumer
 	made    int
-	cluster image
+	cluster fakeCluster
 	asked   []ResolveRegexRequest
 	done    []func(*coordtest.ShardSimulator)
 }
 
-func newConsumerWorld(t *rapid.T, assignmentInterval time.Duration) *consumerWorld {
+func newConsumerSimulation(t *rapid.T, assignmentInterval time.Duration) *consumerSimulation {
 	cfg := DefaultConfig()
 	cfg.Consumer.MaxSize = 5
 	cfg.Consumer.AssignmentInterval = assignmentInterval
-	w := &consumerWorld{t: t, cluster: image{version: 1, topics: map[string]Topic{}}}
-	w.topic("a", 4)
-	w.topic("b", 2)
+	w := &consumerSimulation{t: t, cluster: fakeCluster{version: 1, topics: map[string]Topic{}}}
+	w.setPartitionCount("a", 4)
+	w.setPartitionCount("b", 2)
 	w.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
-	w.machine.OnEvent = w.event
+	w.machine.OnEvent = w.onEvent
 	return w
 }
 
-func (w *consumerWorld) event(e coordtest.SimulationEvent) {
+func (w *consumerSimulation) onEvent(e coordtest.SimulationEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(&w.log, "due", e.Due)
@@ -65,29 +65,29 @@ func (w *consumerWorld) event(e coordtest.SimulationEvent) {
 	case e.Reply != nil:
 		fmt.Fprintln(&w.log, "reply", e.Reply.To, showReply(*e.Reply))
 	case e.Send != nil:
-		fmt.Fprintln(&w.log, showSend(e.Send))
+		fmt.Fprintln(&w.log, showRegexRequest(e.Send))
 		w.asked = append(w.asked, e.Send.(ResolveRegexRequest))
 	}
 }
 
-func (w *consumerWorld) topic(name string, count int32) {
+func (w *consumerSimulation) setPartitionCount(name string, count int32) {
 	topics := maps.Clone(w.cluster.topics)
 	if topics[name] = (Topic{ID: topicID(name), Name: name, Partitions: count}); count == 0 {
 		delete(topics, name)
 	}
-	w.cluster = image{version: w.cluster.version + 1, topics: topics}
+	w.cluster = fakeCluster{version: w.cluster.version + 1, topics: topics}
 }
 
-func (w *consumerWorld) do(f func(*coordtest.ShardSimulator)) {
+func (w *consumerSimulation) runAndRecord(f func(*coordtest.ShardSimulator)) {
 	w.done = append(w.done, f)
 	f(w.machine)
 }
 
-// ask sends a request to the shard and returns the response body, or nil if the shard has not
+// sendRequest sends a request to the shard and returns the response body, or nil if the shard has not
 // replied.
-func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
+func (w *consumerSimulation) sendRequest(body kmsg.Request) (resp any) {
 	cluster := w.cluster
-	w.do(func(m *coordtest.ShardSimulator) {
+	w.runAndRecord(func(m *coordtest.ShardSimulator) {
 		r, ok := m.SubmitAndGetReply(ClientRequest{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
 		if resp = nil; ok {
 			resp = r.Body
@@ -98,19 +98,19 @@ func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
 
 // join creates a client and sends its first heartbeat. If the client has an instance id, it may
 // replace a static member that has left temporarily.
-func (w *consumerWorld) join(t *rapid.T) {
+func (w *consumerSimulation) join(t *rapid.T) {
 	w.made++
-	c := &client{id: fmt.Sprintf("m%d", w.made), fresh: true}
+	c := &simConsumer{id: fmt.Sprintf("m%d", w.made), fresh: true}
 	if s := pick(t, "instance", "", "", "", "i", "j"); s != "" {
 		c.instance = &s
 	}
-	w.subscribe(t, c)
+	w.pickSubscription(t, c)
 	c.assignor = pick(t, "assignor", nil, nil, new(assign.RangeName), new(assign.UniformName))
 	w.clients = append(w.clients, c)
-	w.beat(t, c)
+	w.lossyHeartbeat(t, c)
 }
 
-func (w *consumerWorld) subscribe(t *rapid.T, c *client) {
+func (w *consumerSimulation) pickSubscription(t *rapid.T, c *simConsumer) {
 	c.topics = pick(t, "topics", []string{"a"}, []string{"a", "b"}, []string{"b"}, []string{}, []string{"new", "a"})
 	c.regex = pick(t, "regex", new(""), new(""), new("a|b"), new("n.*"))
 	c.fresh = true
@@ -118,41 +118,41 @@ func (w *consumerWorld) subscribe(t *rapid.T, c *client) {
 
 // joinClassic creates a client that joins with the classic protocol. It does nothing unless the group
 // is a consumer group (KIP-848) with members.
-func (w *consumerWorld) joinClassic(t *rapid.T) {
+func (w *consumerSimulation) joinClassic(t *rapid.T) {
 	if !w.hasConsumers() {
 		return
 	}
 	w.made++
-	c := &client{id: fmt.Sprintf("d%d", w.made), classic: true, fresh: true}
+	c := &simConsumer{id: fmt.Sprintf("d%d", w.made), classic: true, fresh: true}
 	c.topics = pick(t, "topics", []string{"a"}, []string{"b", "a"})
 	w.clients = append(w.clients, c)
-	w.beat(t, c)
+	w.lossyHeartbeat(t, c)
 }
 
-func (w *consumerWorld) hasConsumers() bool {
+func (w *consumerSimulation) hasConsumers() bool {
 	g := w.machine.Shard().(*Shard).groups["g"]
 	return g != nil && g.consumers != nil && len(g.consumers.members) > 0
 }
 
-// beat sends a heartbeat of the client. The response is sometimes lost.
-func (w *consumerWorld) beat(t *rapid.T, c *client) {
+// lossyHeartbeat sends a heartbeat of the client. The response is sometimes lost.
+func (w *consumerSimulation) lossyHeartbeat(t *rapid.T, c *simConsumer) {
 	lost := rapid.IntRange(0, 5).Draw(t, "lost") == 0
 	w.heartbeat(c, lost)
 }
 
-// classicBeat performs the next step of a client of the classic protocol. The client sends JoinGroup
+// heartbeatOrRejoinClassic performs the next step of a client of the classic protocol. The client sends JoinGroup
 // and SyncGroup if it has to join, and Heartbeat otherwise. If the group is no longer a consumer
 // group with members, the client is dropped, because TestWorld covers classic groups.
-func (w *consumerWorld) classicBeat(c *client, lost bool) {
+func (w *consumerSimulation) heartbeatOrRejoinClassic(c *simConsumer, lost bool) {
 	if !w.hasConsumers() {
-		w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
+		w.clients = slices.DeleteFunc(w.clients, func(x *simConsumer) bool { return x == c })
 		return
 	}
 	if !c.fresh {
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 4, "g", c.id, c.epoch
-		if resp, ok := w.ask(req).(*kmsg.HeartbeatResponse); ok && !lost {
-			w.heard(c, resp.ErrorCode)
+		if resp, ok := w.sendRequest(req).(*kmsg.HeartbeatResponse); ok && !lost {
+			w.handleClassicErrorCode(c, resp.ErrorCode)
 		}
 		return
 	}
@@ -165,16 +165,16 @@ func (w *consumerWorld) classicBeat(c *client, lost bool) {
 		said.OwnedPartitions = append(said.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topicName(topic), Partitions: c.owned[topic]})
 	}
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: said.AppendTo(nil)}}
-	joined, ok := w.ask(join).(*kmsg.JoinGroupResponse)
-	if lost || !ok || !w.heard(c, joined.ErrorCode) {
+	joined, ok := w.sendRequest(join).(*kmsg.JoinGroupResponse)
+	if lost || !ok || !w.handleClassicErrorCode(c, joined.ErrorCode) {
 		return
 	}
 	c.epoch = joined.Generation
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.Generation = 5, "g", c.id, c.epoch
 	sync.ProtocolType, sync.Protocol = joined.ProtocolType, joined.Protocol
-	synced, ok := w.ask(sync).(*kmsg.SyncGroupResponse)
-	if !ok || !w.heard(c, synced.ErrorCode) {
+	synced, ok := w.sendRequest(sync).(*kmsg.SyncGroupResponse)
+	if !ok || !w.handleClassicErrorCode(c, synced.ErrorCode) {
 		return
 	}
 	var a kmsg.ConsumerMemberAssignment
@@ -185,10 +185,10 @@ func (w *consumerWorld) classicBeat(c *client, lost bool) {
 	}
 }
 
-// heard applies the error code of a response to a classic client, and reports whether the request
+// handleClassicErrorCode applies the error code of a response to a classic client, and reports whether the request
 // succeeded. After an error the client has to join again. It also loses its partitions, unless the
 // error is REBALANCE_IN_PROGRESS.
-func (w *consumerWorld) heard(c *client, code int16) bool {
+func (w *consumerSimulation) handleClassicErrorCode(c *simConsumer, code int16) bool {
 	if code == 0 {
 		return true
 	}
@@ -199,9 +199,9 @@ func (w *consumerWorld) heard(c *client, code int16) bool {
 	return false
 }
 
-func (w *consumerWorld) heartbeat(c *client, lost bool) {
+func (w *consumerSimulation) heartbeat(c *simConsumer, lost bool) {
 	if c.classic {
-		w.classicBeat(c, lost)
+		w.heartbeatOrRejoinClassic(c, lost)
 		return
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -218,7 +218,7 @@ func (w *consumerWorld) heartbeat(c *client, lost bool) {
 			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: slices.Clone(c.owned[topic])})
 		}
 	}
-	answer := w.ask(req)
+	answer := w.sendRequest(req)
 	resp, ok := answer.(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {
 	case lost || !ok:
@@ -238,23 +238,23 @@ func (w *consumerWorld) heartbeat(c *client, lost bool) {
 	}
 }
 
-func (w *consumerWorld) some(t *rapid.T) *client {
+func (w *consumerSimulation) pickClient(t *rapid.T) *simConsumer {
 	if len(w.clients) == 0 {
 		return nil
 	}
 	return w.clients[rapid.IntRange(0, len(w.clients)-1).Draw(t, "client")]
 }
 
-func (w *consumerWorld) leave(t *rapid.T) {
-	c := w.some(t)
+func (w *consumerSimulation) leave(t *rapid.T) {
+	c := w.pickClient(t)
 	if c == nil || c.epoch <= 0 {
 		return
 	}
 	if c.classic {
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Version, req.Group, req.Members = 5, "g", []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}
-		w.ask(req)
-		w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
+		w.sendRequest(req)
+		w.clients = slices.DeleteFunc(w.clients, func(x *simConsumer) bool { return x == c })
 		return
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -263,13 +263,13 @@ func (w *consumerWorld) leave(t *rapid.T) {
 	if c.instance != nil && rapid.Bool().Draw(t, "for a while") {
 		req.MemberEpoch = epochLeavesFor
 	}
-	w.ask(req)
-	w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
+	w.sendRequest(req)
+	w.clients = slices.DeleteFunc(w.clients, func(x *simConsumer) bool { return x == c })
 }
 
-// stray sends a heartbeat with random, often invalid fields. Its member id belongs to none of the
+// sendNonMemberHeartbeat sends a heartbeat with random, often invalid fields. Its member id belongs to none of the
 // simulated clients.
-func (w *consumerWorld) stray(t *rapid.T) {
+func (w *consumerSimulation) sendNonMemberHeartbeat(t *rapid.T) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.RebalanceTimeoutMillis = 1, "g", pick(t, "rebalance", int32(-1), 5000)
 	req.MemberID = pick(t, "member", "m1", "m2", "m3", "zz", "")
@@ -283,83 +283,83 @@ func (w *consumerWorld) stray(t *rapid.T) {
 			{TopicID: topicID("new"), Partitions: []int32{0}},
 		}
 	}
-	if slices.ContainsFunc(w.clients, func(c *client) bool { return c.id == req.MemberID }) {
+	if slices.ContainsFunc(w.clients, func(c *simConsumer) bool { return c.id == req.MemberID }) {
 		return // The simulated client with this id would miss the response.
 	}
-	w.ask(req)
+	w.sendRequest(req)
 }
 
-func (w *consumerWorld) change(t *rapid.T) {
+func (w *consumerSimulation) changeRandomTopic(t *rapid.T) {
 	switch name := pick(t, "topic", "a", "b", "new"); name {
 	case "new": // This topic is created and deleted in turn.
 		if _, ok := w.cluster.topics[name]; ok {
-			w.topic(name, 0)
+			w.setPartitionCount(name, 0)
 		} else {
-			w.topic(name, 1)
+			w.setPartitionCount(name, 1)
 		}
 	default:
 		if n := w.cluster.topics[name].Partitions; n < 8 {
-			w.topic(name, n+1)
+			w.setPartitionCount(name, n+1)
 		}
 	}
 }
 
-func (w *consumerWorld) resolve(*rapid.T) {
+func (w *consumerSimulation) resolveNextRegex(*rapid.T) {
 	if len(w.asked) == 0 {
 		return
 	}
 	r := w.asked[0]
 	w.asked = w.asked[1:]
 	answer := r.MatchTopics()
-	w.do(func(m *coordtest.ShardSimulator) { m.SubmitInput(answer) })
+	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.SubmitInput(answer) })
 }
 
-func (w *consumerWorld) actions() map[string]func(*rapid.T) {
+func (w *consumerSimulation) actions() map[string]func(*rapid.T) {
 	beat := func(t *rapid.T) {
-		if c := w.some(t); c != nil {
-			w.beat(t, c)
+		if c := w.pickClient(t); c != nil {
+			w.lossyHeartbeat(t, c)
 		}
 	}
 	return map[string]func(*rapid.T){
-		"join": w.join, "join classic": w.joinClassic, "beat": beat, "beat again": beat, "and again": beat, "leave": w.leave, "stray": w.stray,
-		"resolve": w.resolve, "change": seldom(w.change),
+		"join": w.join, "join classic": w.joinClassic, "beat": beat, "beat again": beat, "and again": beat, "leave": w.leave, "stray": w.sendNonMemberHeartbeat,
+		"resolve": w.resolveNextRegex, "change": seldom(w.changeRandomTopic),
 		"subscribe": seldom(func(t *rapid.T) {
-			if c := w.some(t); c != nil && !c.classic {
-				w.subscribe(t, c)
-				w.beat(t, c)
+			if c := w.pickClient(t); c != nil && !c.classic {
+				w.pickSubscription(t, c)
+				w.lossyHeartbeat(t, c)
 			}
 		}),
 		"vanish": seldom(func(t *rapid.T) {
-			c := w.some(t)
-			w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
+			c := w.pickClient(t)
+			w.clients = slices.DeleteFunc(w.clients, func(x *simConsumer) bool { return x == c })
 		}),
 		"tick": func(t *rapid.T) {
 			d := pick(t, "time", time.Second, 5*time.Second, 21*time.Second)
-			w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
+			w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
 		},
-		"failover": seldom(func(*rapid.T) { w.do((*coordtest.ShardSimulator).Failover) }),
+		"failover": seldom(func(*rapid.T) { w.runAndRecord((*coordtest.ShardSimulator).Failover) }),
 		"refuse": func(t *rapid.T) {
-			hard := w.machine.Shard().(*Shard).hard()
+			hard := w.machine.Shard().(*Shard).showPersistentState()
 			end := w.machine.Log.LogEndOffset()
-			w.do(refuseNext)
+			w.runAndRecord(rejectNextAppend)
 			beat(t)
-			w.do(refuseNone)
-			if w.machine.Log.LogEndOffset() == end && w.machine.Shard().(*Shard).hard() != hard {
+			w.runAndRecord(acceptAppends)
+			if w.machine.Log.LogEndOffset() == end && w.machine.Shard().(*Shard).showPersistentState() != hard {
 				t.Fatal("nothing was written, and the hard state changed")
 			}
 		},
-		"": w.check,
+		"": w.checkInvariants,
 	}
 }
 
-// check verifies the main invariant: if a member holds a partition, the coordinator records
+// checkInvariants verifies the main invariant: if a member holds a partition, the coordinator records
 // that member as its only owner.
-func (w *consumerWorld) check(t *rapid.T) {
+func (w *consumerSimulation) checkInvariants(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
-	if err := shard.check(); err != nil {
+	if err := shard.checkInvariants(); err != nil {
 		t.Fatalf("%v\n%s", err, w.log.String())
 	}
-	if live, replayed := shard.hard(), w.machine.ReplayIntoNewShard().(*Shard).hard(); live != replayed {
+	if live, replayed := shard.showPersistentState(), w.machine.ReplayIntoNewShard().(*Shard).showPersistentState(); live != replayed {
 		t.Fatalf("live\n%s\nreplayed\n%s", live, replayed)
 	}
 	g := shard.groups["g"]
@@ -377,36 +377,36 @@ func (w *consumerWorld) check(t *rapid.T) {
 		for topic, list := range c.owned {
 			for _, n := range list {
 				if !m.assigned.Has(topic, n) && !m.revoking.Has(topic, n) {
-					t.Fatalf("%s reads %s/%d, which is not its own: %s\n%s", c.id, topicName(topic), n, showConsumers(g), w.log.String())
+					t.Fatalf("%s reads %s/%d, which is not its own: %s\n%s", c.id, topicName(topic), n, showConsumerGroupState(g), w.log.String())
 				}
 			}
 		}
 	}
 }
 
-// converge runs 30 rounds of heartbeats without faults. Then it checks that the group is stable and
+// checkConvergence runs 30 rounds of heartbeats without faults. Then it checks that the group is stable and
 // that each client owns its target assignment.
-func (w *consumerWorld) converge(t *rapid.T) {
+func (w *consumerSimulation) checkConvergence(t *rapid.T) {
 	for range 30 {
 		for _, c := range slices.Clone(w.clients) {
 			w.heartbeat(c, false)
-			w.check(t)
+			w.checkInvariants(t)
 		}
 		for len(w.asked) > 0 {
-			w.resolve(t)
+			w.resolveNextRegex(t)
 		}
-		w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(5 * time.Second) })
+		w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(5 * time.Second) })
 	}
 	g := w.machine.Shard().(*Shard).groups["g"]
 	if g == nil || g.consumers == nil || len(w.clients) == 0 {
 		return
 	}
 	if state := g.consumers.stateName(); state != "Stable" && len(g.consumers.members) > 0 {
-		t.Fatalf("everybody was heard of, and the group is %s: %s\n%s", state, showConsumers(g), w.log.String())
+		t.Fatalf("everybody was heard of, and the group is %s: %s\n%s", state, showConsumerGroupState(g), w.log.String())
 	}
 	for _, c := range w.clients {
 		if m := g.consumers.members[c.id]; m != nil && !(c.owned.Equal(m.assigned) && m.assigned.Equal(g.consumers.target[c.id])) {
-			t.Fatalf("%s has %v\n%s", c.id, c.owned, showConsumers(g))
+			t.Fatalf("%s has %v\n%s", c.id, c.owned, showConsumerGroupState(g))
 		}
 	}
 }
@@ -421,10 +421,10 @@ func (w *consumerWorld) converge(t *rapid.T) {
 func TestConsumerWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		interval := rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "assignment interval")
-		w := newConsumerWorld(t, interval)
+		w := newConsumerSimulation(t, interval)
 		t.Repeat(w.actions())
-		w.converge(t)
-		again := newConsumerWorld(t, interval)
+		w.checkConvergence(t)
+		again := newConsumerSimulation(t, interval)
 		for _, f := range w.done {
 			f(again.machine)
 		}

@@ -24,15 +24,15 @@ import (
 
 // TestScriptsAgainstControl runs the test scripts against a real Apache Kafka broker, and checks that
 // its replies equal those in the scripts. MOLDAU_CONTROL must hold the address of a broker with the
-// limits that newScript sets (group.max.size=4, offset.metadata.max.bytes=10). The test needs the
+// limits that newScriptRunner sets (group.max.size=4, offset.metadata.max.bytes=10). The test needs the
 // build tag "control", and is slow because the scripts wait in real time.
 func TestScriptsAgainstControl(t *testing.T) {
 	addr := os.Getenv("MOLDAU_CONTROL")
 	if addr == "" {
 		t.Skip("SKIP control: MOLDAU_CONTROL names no broker")
 	}
-	c := &control{addr: addr}
-	c.prepare(t)
+	c := &referenceBroker{addr: addr}
+	c.prepareCluster(t)
 	paths, _ := filepath.Glob("testdata/*.script")
 	for _, path := range paths {
 		if strings.HasPrefix(filepath.Base(path), "consumer-") {
@@ -40,19 +40,19 @@ func TestScriptsAgainstControl(t *testing.T) {
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".script"), func(t *testing.T) {
 			t.Parallel()
-			c.play(t, path)
+			c.runScript(t, path)
 		})
 	}
 }
 
-type control struct{ addr string }
+type referenceBroker struct{ addr string }
 
-// pass waits for d in real time. The scripts wait for the clock of the broker, and testing/synctest
+// sleepRealTime waits for d in real time. The scripts wait for the clock of the broker, and testing/synctest
 // cannot control the clock of another process.
-func pass(d time.Duration) { <-time.After(d) }
+func sleepRealTime(d time.Duration) { <-time.After(d) }
 
-// ask sends one request on a new connection and returns the response.
-func (c *control) ask(client string, req kmsg.Request) (kmsg.Response, error) {
+// roundTrip sends one request on a new connection and returns the response.
+func (c *referenceBroker) roundTrip(client string, req kmsg.Request) (kmsg.Response, error) {
 	conn, err := net.Dial("tcp", c.addr)
 	if err != nil {
 		return nil, err
@@ -78,71 +78,71 @@ func (c *control) ask(client string, req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(body)
 }
 
-// prepare creates the topics that the scripts use, and waits until the group coordinator is
+// prepareCluster creates the topics that the scripts use, and waits until the group coordinator is
 // available.
-func (c *control) prepare(t *testing.T) {
+func (c *referenceBroker) prepareCluster(t *testing.T) {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version = 5
 	for _, topic := range []string{"t", "u"} {
 		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 10, ReplicationFactor: 1})
 	}
-	if _, err := c.ask("prepare", create); err != nil {
+	if _, err := c.roundTrip("prepare", create); err != nil {
 		t.Fatal(err)
 	}
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKey = "g"
 	for range 100 {
-		resp, err := c.ask("prepare", find)
+		resp, err := c.roundTrip("prepare", find)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if resp.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 {
-			pass(time.Second)
+			sleepRealTime(time.Second)
 			return
 		}
-		pass(200 * time.Millisecond)
+		sleepRealTime(200 * time.Millisecond)
 	}
 	t.Fatal("no coordinator")
 }
 
-// replies collects the broker's responses. The key of both maps is the number of the request in the
+// replyCollector collects the broker's responses. The key of both maps is the number of the request in the
 // script.
-type replies struct {
+type replyCollector struct {
 	sync.Mutex
 	fresh map[int]any    // Responses that are not formatted yet.
 	shown map[int]string // Responses as scripts print them.
 }
 
-// show formats the newly received responses as scripts print them, with short member ids. It handles
+// formatNewReplies formats the newly received responses as scripts print them, with short member ids. It handles
 // them in the order of their requests.
-func (r *replies) show(ids *names) {
+func (r *replyCollector) formatNewReplies(ids *memberIDAliases) {
 	r.Lock()
 	defer r.Unlock()
 	tickets := slices.Sorted(maps.Keys(r.fresh))
 	for _, ticket := range tickets {
 		if j, ok := r.fresh[ticket].(*kmsg.JoinGroupResponse); ok {
-			ids.short(j.MemberID)
+			ids.shorten(j.MemberID)
 		}
 	}
 	for _, ticket := range tickets {
-		r.shown[ticket] = ids.short(showReply(coordinator.Reply{Body: r.fresh[ticket]}))
+		r.shown[ticket] = ids.shorten(showReply(coordinator.Reply{Body: r.fresh[ticket]}))
 	}
 	clear(r.fresh)
 }
 
-// play runs one script against the broker and compares the reply to each request with the script. It
+// runScript runs one script against the broker and compares the reply to each request with the script. It
 // stops at "# control stops here", at a wait of more than 90 seconds, or at a command that only the
 // simulator supports. It ignores when a reply arrives, and skips the replies that the script marks
 // with "# control differs in N".
-func (c *control) play(t *testing.T, path string) {
+func (c *referenceBroker) runScript(t *testing.T, path string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ids := &names{numbers: make(map[string]string)}
-	p := &parser{ids: ids}
+	ids := &memberIDAliases{numbers: make(map[string]string)}
+	p := &commandParser{ids: ids}
 	prefix := fmt.Sprintf("%s-%d-", strings.TrimSuffix(filepath.Base(path), ".script"), time.Now().UnixNano()%1e6)
-	got := &replies{fresh: make(map[int]any), shown: make(map[int]string)}
+	got := &replyCollector{fresh: make(map[int]any), shown: make(map[int]string)}
 	want, asked := make(map[int]string), make(map[int]string)
 	differs := make(map[int]bool)
 	ticket := 0
@@ -173,54 +173,54 @@ func (c *control) play(t *testing.T, path string) {
 		case "state", "soft":
 			continue
 		case "tick":
-			pass(d)
+			sleepRealTime(d)
 		default:
 			ticket++
 			asked[ticket] = line
-			c.send(t, p, line, prefix, ticket, got)
+			c.sendCommandAsync(t, p, line, prefix, ticket, got)
 		}
-		pass(150 * time.Millisecond)
-		got.show(ids)
+		sleepRealTime(150 * time.Millisecond)
+		got.formatNewReplies(ids)
 	}
-	pass(time.Second)
-	got.show(ids)
+	sleepRealTime(time.Second)
+	got.formatNewReplies(ids)
 	for n := 1; n <= ticket; n++ {
-		if w, g := sorted(want[n]), sorted(got.shown[n]); w != g && !differs[n] {
+		if w, g := normalizeReply(want[n]), normalizeReply(got.shown[n]); w != g && !differs[n] {
 			t.Errorf("%d %q:\n  ours   %s\n  theirs %s", n, asked[n], want[n], got.shown[n])
 		}
 	}
 }
 
-func (c *control) send(t *testing.T, p *parser, line, prefix string, ticket int, got *replies) {
+func (c *referenceBroker) sendCommandAsync(t *testing.T, p *commandParser, line, prefix string, ticket int, got *replyCollector) {
 	in, err := p.parse(line)
 	if err != nil {
 		t.Fatal(err)
 	}
 	rq := in.(ClientRequest)
-	rename(rq.Body, prefix)
+	addGroupPrefix(rq.Body, prefix)
 	go func() {
-		resp, err := c.ask(rq.ClientID, rq.Body)
+		resp, err := c.roundTrip(rq.ClientID, rq.Body)
 		if err != nil {
 			return // A missing response is compared as an empty reply.
 		}
-		unname(resp, prefix)
+		stripGroupPrefix(resp, prefix)
 		got.Lock()
 		defer got.Unlock()
 		got.fresh[ticket] = resp
 	}()
 }
 
-// sorted normalizes a formatted reply for comparison. It replaces the client's real address with the
+// normalizeReply normalizes a formatted reply for comparison. It replaces the client's real address with the
 // address in the scripts, and sorts the words.
-func sorted(s string) string {
+func normalizeReply(s string) string {
 	words := strings.Fields(strings.ReplaceAll(s, "/127.0.0.1", "/10.0.0.1"))
 	slices.Sort(words)
 	return strings.Join(words, " ")
 }
 
-// rename adds prefix to the group ids in a request, so that scripts that run in parallel use
+// addGroupPrefix adds prefix to the group ids in a request, so that scripts that run in parallel use
 // different groups.
-func rename(req kmsg.Request, prefix string) {
+func addGroupPrefix(req kmsg.Request, prefix string) {
 	name := func(s *string) {
 		if *s != "" {
 			*s = prefix + *s
@@ -257,9 +257,9 @@ func rename(req kmsg.Request, prefix string) {
 	}
 }
 
-// unname removes prefix from the group ids in a response. It also removes the groups of other scripts
+// stripGroupPrefix removes prefix from the group ids in a response. It also removes the groups of other scripts
 // from a ListGroups response.
-func unname(resp kmsg.Response, prefix string) {
+func stripGroupPrefix(resp kmsg.Response, prefix string) {
 	switch r := resp.(type) {
 	case *kmsg.ListGroupsResponse:
 		r.Groups = slices.DeleteFunc(r.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !strings.HasPrefix(g.Group, prefix) })

@@ -19,14 +19,14 @@ import (
 // the documented field values from each record, and must encode the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(g *group, n *formattest.FieldNameValueList) coordinator.Record{
-		"offset-commit.hex":  againOffset,
-		"group-metadata.hex": againGroup,
-		"consumer-3.hex":     againEpoch,
-		"consumer-5.hex":     againMember,
-		"consumer-6.hex":     againTargetEpoch,
-		"consumer-7.hex":     againTarget,
-		"consumer-8.hex":     againCurrent,
-		"consumer-16.hex":    againRegex,
+		"offset-commit.hex":  reencodeOffset,
+		"group-metadata.hex": reencodeGroupMetadata,
+		"consumer-3.hex":     reencodeGroupEpoch,
+		"consumer-5.hex":     reencodeMember,
+		"consumer-6.hex":     reencodeTargetEpoch,
+		"consumer-7.hex":     reencodeTargetAssignment,
+		"consumer-8.hex":     reencodeCurrentAssignment,
+		"consumer-16.hex":    reencodeRegex,
 	} {
 		in, want := coordtest.ReadGoldenRecord(t, name)
 		s := New(DefaultConfig())
@@ -62,7 +62,7 @@ func orNull(s *string) string {
 	return *s
 }
 
-func againOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	k := offsetKey{group: g.id, topic: "orders", partition: 0}
 	c := g.offsets[k.topic][k.partition]
 	n.Add("key.topic", k.topic)
@@ -78,7 +78,7 @@ func againOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record 
 	return offsetRecord(k, c)
 }
 
-func againGroup(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeGroupMetadata(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	v := g.stored
 	n.Add("value.version", v.Version)
 	n.Add("value.protocolType", v.ProtocolType)
@@ -100,7 +100,7 @@ func againGroup(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	return g.metadataRecord()
 }
 
-func againEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeGroupEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("value.version", 0)
 	n.Add("value.epoch", g.consumers.epoch)
 	n.Add("value.tags", 1)
@@ -109,7 +109,7 @@ func againEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	return groupEpochRecord(g.id, g.consumers.epoch, g.consumers.hash)
 }
 
-func againMember(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeMember(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
 	n.Add("value.version", 0)
@@ -127,14 +127,14 @@ func againMember(g *group, n *formattest.FieldNameValueList) coordinator.Record 
 	return memberMetadataRecord(g.id, m)
 }
 
-func againTargetEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeTargetEpoch(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("value.version", 0)
 	n.Add("value.assignmentEpoch", g.consumers.assignmentEpoch)
 	n.Add("value.tags", 0)
 	return targetAssignmentEpochRecord(g.id, g.consumers)
 }
 
-func againTarget(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeTargetAssignment(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	n.Add("key.member", "m1")
 	n.Add("value.version", 0)
 	n.Add("value.topicPartitions", formatPartitions(g.consumers.target["m1"]))
@@ -142,7 +142,7 @@ func againTarget(g *group, n *formattest.FieldNameValueList) coordinator.Record 
 	return targetAssignmentRecord(g.id, "m1", g.consumers.target["m1"])
 }
 
-func againCurrent(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeCurrentAssignment(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
 	n.Add("value.version", 0)
@@ -155,7 +155,7 @@ func againCurrent(g *group, n *formattest.FieldNameValueList) coordinator.Record
 	return currentAssignmentRecord(g.id, m)
 }
 
-func againRegex(g *group, n *formattest.FieldNameValueList) coordinator.Record {
+func reencodeRegex(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	r := g.consumers.regexes["^o"]
 	n.Add("key.regex", "^o")
 	n.Add("value.version", 0)

@@ -28,16 +28,16 @@ func TestLoadsKafkasLog(t *testing.T) {
 		}
 	})
 	if coordtest.ShouldUpdateGoldenFiles() {
-		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.hard()), 0o644))
+		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.showPersistentState()), 0o644))
 	}
 	want, err := os.ReadFile("testdata/kafka-4.2.state")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(string(want), s.hard()); diff != "" {
+	if diff := cmp.Diff(string(want), s.showPersistentState()); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
-	if err := s.check(); err != nil {
+	if err := s.checkInvariants(); err != nil {
 		t.Error(err)
 	}
 }
@@ -78,10 +78,10 @@ func TestWritesAsKafka(t *testing.T) {
 			case keyEpoch, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
 				modern++
 				for _, g := range s.groups {
-					again = g.again(int16(typ), keyAbout(r.Key))
+					again = g.encodeConsumerRecord(int16(typ), memberOrRegexInKey(r.Key))
 				}
 				if typ == keyTarget || typ == keyCurrent {
-					same = func() bool { return len(again.Value) == len(r.Value) && readsAs(t, again, s) }
+					same = func() bool { return len(again.Value) == len(r.Value) && replaysToSameState(t, again, s) }
 				}
 			default:
 				t.Errorf("record of type %d", typ)
@@ -96,13 +96,13 @@ func TestWritesAsKafka(t *testing.T) {
 	}
 }
 
-// readsAs reports whether replaying r into a new shard gives the same persistent state as s. Tests
+// replaysToSameState reports whether replaying r into a new shard gives the same persistent state as s. Tests
 // use it where they cannot compare bytes, because Kafka writes topics in the order of its hash maps.
-func readsAs(t *testing.T, r coordinator.Record, s *Shard) bool {
+func replaysToSameState(t *testing.T, r coordinator.Record, s *Shard) bool {
 	t.Helper()
 	other := New(DefaultConfig())
 	if err := other.Replay(coordinator.RecordMetadata{ProducerID: -1}, r); err != nil {
 		t.Fatal(err)
 	}
-	return other.hard() == s.hard()
+	return other.showPersistentState() == s.showPersistentState()
 }

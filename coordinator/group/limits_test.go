@@ -16,16 +16,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// bench is a ShardSimulator that accepts the commands of the test scripts.
-type bench struct {
+// testShard is a ShardSimulator that accepts the commands of the test scripts.
+type testShard struct {
 	t *testing.T
 	*coordtest.ShardSimulator
-	parser  parser
+	parser  commandParser
 	records int // The number of records written so far.
 }
 
-func newBench(t *testing.T, cfg *Config) *bench {
-	b := &bench{t: t, parser: parser{ids: &names{numbers: make(map[string]string)}}}
+func newTestShard(t *testing.T, cfg *Config) *testShard {
+	b := &testShard{t: t, parser: commandParser{ids: &memberIDAliases{numbers: make(map[string]string)}}}
 	b.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(*cfg) }, 1)
 	b.OnEvent = func(e coordtest.SimulationEvent) {
 		if e.Record != nil {
@@ -37,7 +37,7 @@ func newBench(t *testing.T, cfg *Config) *bench {
 
 // run submits one script command and returns the reply as scripts print it. It returns "" if the
 // shard has not replied yet.
-func (b *bench) run(command string) string {
+func (b *testShard) run(command string) string {
 	b.t.Helper()
 	in, err := b.parser.parse(command)
 	if err != nil {
@@ -47,51 +47,51 @@ func (b *bench) run(command string) string {
 	if !ok {
 		return ""
 	}
-	return b.parser.ids.short(showReply(r))
+	return b.parser.ids.shorten(showReply(r))
 }
 
-func (b *bench) want(command, want string) {
+func (b *testShard) expectReply(command, want string) {
 	b.t.Helper()
 	if got := b.run(command); got != want {
 		b.t.Errorf("%q: %s\nwant %s", command, got, want)
 	}
 }
 
-func (b *bench) shard() *Shard { return b.Shard().(*Shard) }
+func (b *testShard) shard() *Shard { return b.Shard().(*Shard) }
 
 // TestLiveGroupKeepsWhatItReads checks which offsets expire in a classic group that has members. A
 // stable group of consumers loses the offsets of topics that no member subscribes to. A group with
 // another protocol type or with an unreadable subscription loses none.
 func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 	cfg := DefaultConfig()
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	for _, g := range []string{"knows protocols:=range:t", "damaged protocols:=range:!", "connect type:=connect protocols:=range:t"} {
 		name, _, _ := strings.Cut(g, " ")
 		b.run("join " + g + " v:=3 session:=30m client:=" + name)
 		b.AdvanceClock(3 * time.Second)
-		b.parser.ids.short(b.shard().soft()) // Gives the member its short name.
+		b.parser.ids.shorten(b.shard().showInMemoryState()) // Gives the member its short name.
 	}
-	b.want("sync knows v:=3 member:=knows-1", `type=null protocol=null assigned=""`)
-	b.want("sync damaged v:=3 member:=damaged-2", `type=null protocol=null assigned=""`)
-	b.want("sync connect v:=3 member:=connect-3", `type=null protocol=null assigned=""`)
+	b.expectReply("sync knows v:=3 member:=knows-1", `type=null protocol=null assigned=""`)
+	b.expectReply("sync damaged v:=3 member:=damaged-2", `type=null protocol=null assigned=""`)
+	b.expectReply("sync connect v:=3 member:=connect-3", `type=null protocol=null assigned=""`)
 	for n, g := range []string{"knows", "damaged", "connect"} {
-		b.want(fmt.Sprintf("save %s t/0=1 u/0=1 member:=%s-%d gen:=1", g, g, n+1), "saved t/0: u/0:")
+		b.expectReply(fmt.Sprintf("save %s t/0=1 u/0=1 member:=%s-%d gen:=1", g, g, n+1), "saved t/0: u/0:")
 	}
 	beats := func(d time.Duration) {
 		for range d / (20 * time.Minute) {
 			b.AdvanceClock(20 * time.Minute)
 			for n, g := range []string{"knows", "damaged", "connect"} {
-				b.want(fmt.Sprintf("beat %s member:=%s-%d", g, g, n+1), "ok ")
+				b.expectReply(fmt.Sprintf("beat %s member:=%s-%d", g, g, n+1), "ok ")
 			}
 		}
 	}
 	all := `offsets t/0=1 epoch=-1 "" u/0=1 epoch=-1 ""`
 	beats(cfg.OffsetsRetention - time.Hour)
-	b.want("fetch knows", all)
+	b.expectReply("fetch knows", all)
 	beats(2 * time.Hour)
-	b.want("fetch knows", `offsets t/0=1 epoch=-1 ""`)
-	b.want("fetch damaged", all)
-	b.want("fetch connect", all)
+	b.expectReply("fetch knows", `offsets t/0=1 epoch=-1 ""`)
+	b.expectReply("fetch damaged", all)
+	b.expectReply("fetch connect", all)
 }
 
 // TestOverCapacity checks that a group rebalances after a failover if it has more members than a
@@ -99,20 +99,20 @@ func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 func TestOverCapacity(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxSize = 3
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	for _, c := range []string{"a", "b", "d"} {
 		b.run("join g v:=3 client:=" + c)
 	}
 	b.AdvanceClock(6 * time.Second)
-	b.parser.ids.short(b.shard().soft())
+	b.parser.ids.shorten(b.shard().showInMemoryState())
 	b.run("sync g v:=3 member:=a-1")
 	cfg.MaxSize = 2
 	b.Failover()
-	b.want("beat g member:=a-1", "ok REBALANCE_IN_PROGRESS")
+	b.expectReply("beat g member:=a-1", "ok REBALANCE_IN_PROGRESS")
 	b.run("join g member:=b-2")
 	b.run("join g member:=d-3")
-	b.want("join g member:=a-1", "GROUP_MAX_SIZE_REACHED member=")
-	if got, want := b.parser.ids.short(b.shard().soft()), "g CompletingRebalance gen=2 leader=b-2 b-2 d-3 pending=0 unsynced=2\n"; got != want {
+	b.expectReply("join g member:=a-1", "GROUP_MAX_SIZE_REACHED member=")
+	if got, want := b.parser.ids.shorten(b.shard().showInMemoryState()), "g CompletingRebalance gen=2 leader=b-2 b-2 d-3 pending=0 unsynced=2\n"; got != want {
 		t.Errorf("%swant\n%s", got, want)
 	}
 }
@@ -121,15 +121,15 @@ func TestOverCapacity(t *testing.T) {
 // limited size, and still deletes every offset. It covers expired offsets and deleted topics, both in
 // many small groups and in one large group.
 func TestCleaningIsCutUp(t *testing.T) {
-	expire := func(b *bench) { b.AdvanceClock(2 * DefaultConfig().OffsetsRetention) }
-	forget := func(b *bench) { b.want("topics-deleted t", ""); b.AdvanceClock(0) }
-	many := func(b *bench) (offsets int64) {
+	expire := func(b *testShard) { b.AdvanceClock(2 * DefaultConfig().OffsetsRetention) }
+	forget := func(b *testShard) { b.expectReply("topics-deleted t", ""); b.AdvanceClock(0) }
+	many := func(b *testShard) (offsets int64) {
 		for n := range int64(5000) {
 			b.run(fmt.Sprintf("save %s-%d t/0=1", strings.Repeat("g", 50), n))
 		}
 		return b.Log.LogEndOffset()
 	}
-	one := func(b *bench) (offsets int64) {
+	one := func(b *testShard) (offsets int64) {
 		command := []byte("save " + strings.Repeat("g", 50))
 		for n := range 5000 {
 			command = fmt.Appendf(command, " t/%d=1", n)
@@ -138,8 +138,8 @@ func TestCleaningIsCutUp(t *testing.T) {
 		return b.Log.LogEndOffset()
 	}
 	for name, tc := range map[string]struct {
-		fill  func(*bench) int64
-		start func(*bench)
+		fill  func(*testShard) int64
+		start func(*testShard)
 	}{
 		"expired offsets of many groups": {many, expire},
 		"a deleted topic of many groups": {many, forget},
@@ -149,7 +149,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.RetentionCheckInterval = 24 * time.Hour
-			b := newBench(t, &cfg)
+			b := newTestShard(t, &cfg)
 			offsets := tc.fill(b)
 			largest, size := 0, 0
 			b.OnEvent = func(e coordtest.SimulationEvent) {
@@ -168,7 +168,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 			if limit := cleanupBytes + 1000; largest == 0 || largest > limit {
 				t.Errorf("a batch has keys of %d bytes, want at most %d", largest, limit)
 			}
-			if hard := b.shard().hard(); hard != "" {
+			if hard := b.shard().showPersistentState(); hard != "" {
 				t.Errorf("%d bytes are left", len(hard))
 			}
 		})
@@ -179,7 +179,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 // first. The caller must get the error, and the next cleanup must delete the remaining offsets.
 func TestRefusedInTheMiddle(t *testing.T) {
 	cfg := DefaultConfig()
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	for n := range 3000 {
 		b.run(fmt.Sprintf("save %s-%d t/0=1", strings.Repeat("g", 50), n))
 	}
@@ -194,7 +194,7 @@ func TestRefusedInTheMiddle(t *testing.T) {
 	if r, ok := b.Replies[second]; !ok || r.Err != nil {
 		t.Errorf("the second got %+v, %v", r, ok)
 	}
-	if hard := b.shard().hard(); hard != "" {
+	if hard := b.shard().showPersistentState(); hard != "" {
 		t.Errorf("left:\n%s", hard)
 	}
 }
@@ -207,7 +207,7 @@ func TestRefusedCleaning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.RetentionCheckInterval = 24 * time.Hour
-			b := newBench(t, &cfg)
+			b := newTestShard(t, &cfg)
 			command := []byte("save " + strings.Repeat("g", 50))
 			for n := range partitions {
 				command = fmt.Appendf(command, " t/%d=1", n)
@@ -230,7 +230,7 @@ func TestRefusedCleaning(t *testing.T) {
 			}
 			b.Log.FailNextAppend(nil)
 			b.AdvanceClock(cfg.RetentionCheckInterval)
-			b.want("list", "groups")
+			b.expectReply("list", "groups")
 		})
 	}
 }
@@ -296,18 +296,18 @@ func TestDeletedTopicsByID(t *testing.T) {
 // large for the log.
 func TestTooLarge(t *testing.T) {
 	cfg := DefaultConfig()
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	b.run("join g v:=3")
 	b.AdvanceClock(3 * time.Second)
-	b.parser.ids.short(b.shard().soft())
+	b.parser.ids.shorten(b.shard().showInMemoryState())
 	large := &coordinator.AppendRejectedError{Err: fmt.Errorf("append: %w", &batch.TooLargeError{})}
 	b.Log.FailNextAppend(large)
-	b.want("sync g v:=3 member:=c-1", "UNKNOWN_SERVER_ERROR")
+	b.expectReply("sync g v:=3 member:=c-1", "UNKNOWN_SERVER_ERROR")
 	b.Log.FailNextAppend(large)
-	b.want("save o t/0=1", "saved t/0:INVALID_COMMIT_OFFSET_SIZE")
-	b.want("save o t/0=1", "saved t/0:")
+	b.expectReply("save o t/0=1", "saved t/0:INVALID_COMMIT_OFFSET_SIZE")
+	b.expectReply("save o t/0=1", "saved t/0:")
 	b.Log.FailNextAppend(large)
-	b.want("forget o t/0", "forgot UNKNOWN_SERVER_ERROR")
+	b.expectReply("forget o t/0", "forgot UNKNOWN_SERVER_ERROR")
 	if kerr.UnknownServerError.Code != -1 {
 		t.Error("UNKNOWN_SERVER_ERROR is not -1")
 	}
@@ -336,7 +336,7 @@ func TestUnreadable(t *testing.T) {
 				t.Errorf("Replay: %v, want an error: %v", err, tc.fails)
 			}
 			if len(s.groups) > 0 {
-				t.Errorf("made groups of it: %s", s.hard())
+				t.Errorf("made groups of it: %s", s.showPersistentState())
 			}
 		})
 	}
@@ -345,12 +345,12 @@ func TestUnreadable(t *testing.T) {
 func TestClassicMembersGetAllPartitionsIfDowngradeIsDisabled(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Consumer.Downgrade = false
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	b.run("topics 1 a=2")
 	b.run("hb g member:=new topics:=a")
 	b.run("join g member:=old protocols:=range:a") // The assignment interval has not passed yet.
 	b.run("hb g member:=new epoch:=-1")
-	b.want("beat g member:=old gen:=2", "ok REBALANCE_IN_PROGRESS")
+	b.expectReply("beat g member:=old gen:=2", "ok REBALANCE_IN_PROGRESS")
 	b.run("join g member:=old protocols:=range:a")
 	if got := b.run("show g"); !strings.Contains(got, "has a/0+1") {
 		t.Errorf("the remaining member does not have both partitions: %s", got)

@@ -13,23 +13,23 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// mixedWorld extends the simulation of classic groups. Its clients use both the classic and the
+// mixedSimulation extends the simulation of classic groups. Its clients use both the classic and the
 // consumer protocol in the same groups, and its topics are created and deleted.
-type mixedWorld struct {
-	*world
-	image  image
+type mixedSimulation struct {
+	*simulation
+	image  fakeCluster
 	made   int // The number of topics created so far.
-	groups map[string]seenGroup
+	groups map[string]groupSummary
 }
 
-// seenGroup is a summary of a group, which is kept for comparison at the next invariant check.
-type seenGroup struct {
+// groupSummary is a summary of a group, which is kept for comparison at the next invariant check.
+type groupSummary struct {
 	epoch, assignmentEpoch int32
 	members, consumers     bool
 }
 
-func newMixedWorld(t *rapid.T) *mixedWorld {
-	w := &mixedWorld{world: newWorld(t), groups: make(map[string]seenGroup)}
+func newMixedSimulation(t *rapid.T) *mixedSimulation {
+	w := &mixedSimulation{simulation: newSimulation(t), groups: make(map[string]groupSummary)}
 	w.image.topics = make(map[string]Topic)
 	w.makeTopic("t", 3)
 	w.makeTopic("u", 1)
@@ -37,39 +37,39 @@ func newMixedWorld(t *rapid.T) *mixedWorld {
 }
 
 // makeTopic creates a topic. Its id differs from the id of any earlier topic with that name.
-func (w *mixedWorld) makeTopic(name string, count int32) {
+func (w *mixedSimulation) makeTopic(name string, count int32) {
 	w.made++
 	w.setTopic(Topic{ID: topicID(fmt.Sprintf("%s%d", name, w.made)), Name: name, Partitions: count})
 }
 
-func (w *mixedWorld) setTopic(topic Topic) {
+func (w *mixedSimulation) setTopic(topic Topic) {
 	topics := maps.Clone(w.image.topics)
 	if topics[topic.Name] = topic; topic.Partitions == 0 {
 		delete(topics, topic.Name)
 	}
-	w.see(image{topics: topics, configs: w.image.configs})
+	w.setClusterMetadata(fakeCluster{topics: topics, configs: w.image.configs})
 }
 
-func (w *mixedWorld) see(im image) {
+func (w *mixedSimulation) setClusterMetadata(im fakeCluster) {
 	im.version = w.image.version + 1
 	w.image, w.cluster = im, im
 }
 
-// change grows, deletes or creates a topic, or changes a group's settings. The shard may
+// changeTopicOrConfig grows, deletes or creates a topic, or changes a group's settings. The shard may
 // learn of a deletion late.
-func (w *mixedWorld) change(t *rapid.T) {
+func (w *mixedSimulation) changeTopicOrConfig(t *rapid.T) {
 	name := pick(t, "topic", "t", "u", "v")
 	topic, ok := w.image.topics[name]
 	switch {
 	case rapid.IntRange(0, 5).Draw(t, "settings") == 0:
-		w.see(image{topics: w.image.topics, configs: map[string]string{settingSession: pick(t, "session", "20000", "60000")}})
+		w.setClusterMetadata(fakeCluster{topics: w.image.topics, configs: map[string]string{settingSession: pick(t, "session", "20000", "60000")}})
 	case !ok:
 		w.makeTopic(name, rapid.Int32Range(1, 3).Draw(t, "partitions"))
 	case rapid.Bool().Draw(t, "delete"):
 		w.setTopic(Topic{Name: name})
 		if rapid.Bool().Draw(t, "told") {
 			in := TopicsDeletedEvent{Names: []string{name}, IDs: [][16]byte{topic.ID}}
-			w.forgetting(func() { w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
+			w.withDeletionAllowed(func() { w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
 		}
 	case topic.Partitions < 6:
 		topic.Partitions++
@@ -77,14 +77,14 @@ func (w *mixedWorld) change(t *rapid.T) {
 	}
 }
 
-// consumerBeat sends a ConsumerGroupHeartbeat request with a random member id and random fields.
-func (w *mixedWorld) consumerBeat(t *rapid.T) {
+// consumerHeartbeat sends a ConsumerGroupHeartbeat request with a random member id and random fields.
+func (w *mixedSimulation) consumerHeartbeat(t *rapid.T) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Version, req.Group = rapid.Int16Range(0, 1).Draw(t, "version"), w.group(t)
-	req.MemberID, req.InstanceID = w.member(t), instance(t)
+	req.Version, req.Group = rapid.Int16Range(0, 1).Draw(t, "version"), w.pickGroupID(t)
+	req.MemberID, req.InstanceID = w.pickMemberID(t), pickInstanceID(t)
 	req.MemberEpoch = pick(t, "epoch", int32(epochJoins), epochJoins, epochJoins, epochLeaves, epochLeavesFor, 1)
 	if req.MemberEpoch == 1 {
-		req.MemberEpoch = w.memberEpoch(t, req.Group, req.MemberID)
+		req.MemberEpoch = w.pickMemberEpoch(t, req.Group, req.MemberID)
 	}
 	if req.MemberEpoch == epochJoins && req.MemberID == "" && req.Version == 1 {
 		req.MemberID = pick(t, "own id", "x", "y", "z")
@@ -97,27 +97,27 @@ func (w *mixedWorld) consumerBeat(t *rapid.T) {
 	if req.MemberEpoch == epochJoins {
 		req.RebalanceTimeoutMillis, req.Topics = 20000, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	} else if rapid.Bool().Draw(t, "owned") {
-		req.Topics = w.holds(req.Group, req.MemberID)
+		req.Topics = w.assignedPartitions(req.Group, req.MemberID)
 	}
-	w.askVisible(t, req)
+	w.sendWithRandomTopicAccess(t, req)
 }
 
-// askVisible sends a request to the shard. In some calls, chosen at random, the client is not
+// sendWithRandomTopicAccess sends a request to the shard. In some calls, chosen at random, the client is not
 // authorized to see the topic "u".
-func (w *mixedWorld) askVisible(t *rapid.T, body kmsg.Request) {
+func (w *mixedSimulation) sendWithRandomTopicAccess(t *rapid.T, body kmsg.Request) {
 	var visible func(string) bool
 	if rapid.IntRange(0, 3).Draw(t, "hidden") == 0 {
 		visible = func(topic string) bool { return topic != "u" }
 	}
 	cluster := w.cluster
-	w.do(func(m *coordtest.ShardSimulator) {
-		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: another(body)})
+	w.runAndRecord(func(m *coordtest.ShardSimulator) {
+		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: copyRequest(body)})
 	})
 }
 
-// holds returns the partitions that the coordinator has assigned to a member, in the form of a
+// assignedPartitions returns the partitions that the coordinator has assigned to a member, in the form of a
 // heartbeat request.
-func (w *mixedWorld) holds(group, member string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
+func (w *mixedSimulation) assignedPartitions(group, member string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	list := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if g := w.machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
 		if m := g.consumers.members[member]; m != nil {
@@ -129,12 +129,12 @@ func (w *mixedWorld) holds(group, member string) []kmsg.ConsumerGroupHeartbeatRe
 	return list
 }
 
-// follow makes the members of a random group send the requests that correct clients would send next.
-func (w *mixedWorld) follow(t *rapid.T) {
-	id := w.group(t)
+// advanceMembers makes the members of a random group send the requests that correct clients would send next.
+func (w *mixedSimulation) advanceMembers(t *rapid.T) {
+	id := w.pickGroupID(t)
 	g := w.machine.Shard().(*Shard).groups[id]
 	if g == nil || g.consumers == nil {
-		w.settle(t)
+		w.advanceClassicMembers(t)
 		return
 	}
 	for _, member := range sortedKeys(g.consumers.members) {
@@ -144,19 +144,19 @@ func (w *mixedWorld) follow(t *rapid.T) {
 		switch m := g.consumers.members[member]; {
 		case m == nil, m.epoch == epochLeavesFor:
 		case m.classic != nil:
-			w.followClassic(id, m)
+			w.rejoinClassicMember(id, m)
 		default:
 			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 			req.Version, req.Group, req.MemberID, req.InstanceID, req.MemberEpoch = 1, id, member, m.instance, m.epoch
-			req.RebalanceTimeoutMillis, req.Topics = -1, w.holds(id, member)
-			w.ask(req)
+			req.RebalanceTimeoutMillis, req.Topics = -1, w.assignedPartitions(id, member)
+			w.sendRequest(req)
 		}
 	}
 }
 
-// followClassic sends JoinGroup and then SyncGroup for a member of a consumer group that uses the
+// rejoinClassicMember sends JoinGroup and then SyncGroup for a member of a consumer group that uses the
 // classic protocol.
-func (w *mixedWorld) followClassic(id string, m *consumerMember) {
+func (w *mixedSimulation) rejoinClassicMember(id string, m *consumerMember) {
 	said := kmsg.NewConsumerMemberMetadata()
 	said.Version, said.Topics = 1, m.topics
 	for _, topic := range m.assigned.Topics() {
@@ -168,75 +168,77 @@ func (w *mixedWorld) followClassic(id string, m *consumerMember) {
 	join.Version, join.Group, join.MemberID, join.InstanceID = 9, id, m.id, m.instance
 	join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = consumerProtocol, m.classic.sessionMs, m.rebalanceMs
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: m.classic.protocols[0].Name, Metadata: said.AppendTo(nil)}}
-	joined, ok := w.answered(join).(*kmsg.JoinGroupResponse)
+	joined, ok := w.roundTrip(join).(*kmsg.JoinGroupResponse)
 	if !ok || joined.ErrorCode != 0 {
 		return
 	}
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.InstanceID, sync.Generation = 5, id, m.id, m.instance, joined.Generation
 	sync.ProtocolType, sync.Protocol = joined.ProtocolType, joined.Protocol
-	w.ask(sync)
+	w.sendRequest(sync)
 }
 
-// resolve answers a random pending ResolveRegexRequest. If none is pending, it submits a result that
+// resolveRandomRegex answers a random pending ResolveRegexRequest. If none is pending, it submits a result that
 // no group asked for.
-func (w *mixedWorld) resolve(t *rapid.T) {
-	in := ResolveRegexResult{Group: w.group(t), Version: w.image.version, Topics: map[string][]string{"t|u": {"t"}}}
+func (w *mixedSimulation) resolveRandomRegex(t *rapid.T) {
+	in := ResolveRegexResult{Group: w.pickGroupID(t), Version: w.image.version, Topics: map[string][]string{"t|u": {"t"}}}
 	if n := len(w.asked); n > 0 {
 		i := rapid.IntRange(0, n-1).Draw(t, "which")
 		in = w.asked[i].MatchTopics()
 		w.asked = slices.Delete(w.asked, i, i+1)
 	}
-	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
+	w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 }
 
-func (w *mixedWorld) actions() map[string]func(*rapid.T) {
-	actions := w.world.actions()
+func (w *mixedSimulation) actions() map[string]func(*rapid.T) {
+	actions := w.simulation.actions()
 	for name, f := range map[string]func(*rapid.T){
-		"consumer": w.consumerBeat, "consumer again": w.consumerBeat, "follow": w.follow, "follow again": w.follow,
-		"resolve": w.resolve, "change": seldom(w.change),
-		"settle again": w.follow,
-		"refuse":       func(t *rapid.T) { w.refuse(t, w.consumerBeat, w.consumerBeat, w.resolve) },
-		"":             w.check,
+		"consumer": w.consumerHeartbeat, "consumer again": w.consumerHeartbeat, "follow": w.advanceMembers, "follow again": w.advanceMembers,
+		"resolve": w.resolveRandomRegex, "change": seldom(w.changeTopicOrConfig),
+		"settle again": w.advanceMembers,
+		"refuse": func(t *rapid.T) {
+			w.runWithRejectedAppend(t, w.consumerHeartbeat, w.consumerHeartbeat, w.resolveRandomRegex)
+		},
+		"": w.checkInvariants,
 	} {
 		actions[name] = f
 	}
 	return actions
 }
 
-func (w *mixedWorld) check(t *rapid.T) {
-	w.world.check(t)
-	groups := make(map[string]seenGroup)
+func (w *mixedSimulation) checkInvariants(t *rapid.T) {
+	w.simulation.checkInvariants(t)
+	groups := make(map[string]groupSummary)
 	for id, g := range w.machine.Shard().(*Shard).groups {
-		was, is := w.groups[id], g.seen()
+		was, is := w.groups[id], g.summarize()
 		groups[id] = is
 		if was.members && is.members && is.epoch < was.epoch {
 			t.Fatalf("the epoch of group %q fell from %d to %d\n%s", id, was.epoch, is.epoch, w.log.String())
 		}
 		if was.consumers && is.consumers && is.assignmentEpoch == is.epoch && is.assignmentEpoch != was.assignmentEpoch {
-			if err := w.checkTarget(g.consumers); err != nil {
-				t.Fatalf("group %q: %v: %s\n%s", id, err, showConsumers(g), w.log.String())
+			if err := w.checkTargetAssignment(g.consumers); err != nil {
+				t.Fatalf("group %q: %v: %s\n%s", id, err, showConsumerGroupState(g), w.log.String())
 			}
 		}
 	}
 	w.groups = groups
 }
 
-// seen returns a summary of the group's persistent state.
-func (g *group) seen() seenGroup {
+// summarize returns a summary of the group's persistent state.
+func (g *group) summarize() groupSummary {
 	switch {
 	case g.consumers != nil:
 		c := g.consumers
-		return seenGroup{c.epoch, c.assignmentEpoch, len(c.members) > 0, true}
+		return groupSummary{c.epoch, c.assignmentEpoch, len(c.members) > 0, true}
 	case g.stored != nil:
-		return seenGroup{epoch: g.stored.Generation, members: len(g.stored.Members) > 0 && len(g.members) > 0}
+		return groupSummary{epoch: g.stored.Generation, members: len(g.stored.Members) > 0 && len(g.members) > 0}
 	}
-	return seenGroup{}
+	return groupSummary{}
 }
 
-// checkTarget verifies that a new target assignment gives each subscribed partition to a
+// checkTargetAssignment verifies that a new target assignment gives each subscribed partition to a
 // subscriber, and assigns no other partition.
-func (w *mixedWorld) checkTarget(c *consumerGroup) error {
+func (w *mixedSimulation) checkTargetAssignment(c *consumerGroup) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.PartitionSet)
 	for _, id := range sortedKeys(c.target) {
@@ -270,8 +272,8 @@ func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 // never decreases, and that a new target assignment gives each subscribed partition to a subscriber.
 func TestMixedWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newMixedWorld(t)
+		w := newMixedSimulation(t)
 		t.Repeat(w.actions())
-		w.end(t, newWorld(t))
+		w.finishAndRerun(t, newSimulation(t))
 	})
 }

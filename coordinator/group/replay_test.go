@@ -23,7 +23,7 @@ func TestRecordVersions(t *testing.T) {
 				Members: []kmsg.GroupMetadataValueMember{{
 					MemberID: "m", InstanceID: new("i"), ClientID: "c", ClientHost: "/h",
 					RebalanceTimeoutMillis: 500, SessionTimeoutMillis: 300,
-					Subscription: subscription("t"), Assignment: []byte("a"),
+					Subscription: encodeSubscription("t"), Assignment: []byte("a"),
 				}},
 			}
 			s := New(DefaultConfig())
@@ -47,7 +47,7 @@ func TestRecordVersions(t *testing.T) {
 				g.leader != "m" || g.generation != 7 || string(m.assignment) != "a" {
 				t.Errorf("group %+v, member %+v", g.classicGroup, m)
 			}
-			if err := s.check(); err != nil {
+			if err := s.checkInvariants(); err != nil {
 				t.Error(err)
 			}
 		})
@@ -140,10 +140,10 @@ func TestTransactions(t *testing.T) {
 			if err := coordtest.ReplayLogIntoShard(s, &l.Log); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.check(); err != nil {
+			if err := s.checkInvariants(); err != nil {
 				t.Error(err)
 			}
-			in, err := (&parser{ids: &names{}}).parse("fetch g t/0 stable:=yes")
+			in, err := (&commandParser{ids: &memberIDAliases{}}).parse("fetch g t/0 stable:=yes")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -151,8 +151,8 @@ func TestTransactions(t *testing.T) {
 			if got := showReply(eff.Replies[0]); got != tc.stable {
 				t.Errorf("%s\nwant %s", got, tc.stable)
 			}
-			if len(s.groups) > 0 && s.hard() == "" {
-				t.Errorf("a group is left of which the log says nothing: %s", s.soft())
+			if len(s.groups) > 0 && s.showPersistentState() == "" {
+				t.Errorf("a group is left of which the log says nothing: %s", s.showInMemoryState())
 			}
 		})
 	}
@@ -163,23 +163,23 @@ func TestTransactions(t *testing.T) {
 // group deletes the pending offset.
 func TestPendingHoldsTheGroup(t *testing.T) {
 	cfg := DefaultConfig()
-	b := newBench(t, &cfg)
-	b.want("save g t/0=5 t/1=6", "saved t/0: t/1:")
+	b := newTestShard(t, &cfg)
+	b.expectReply("save g t/0=5 t/1=6", "saved t/0: t/1:")
 	r := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{offset: 1, expireMs: -1})
 	if _, err := b.Log.AppendWithProducerID(b.Now(), 1, 0, []coordinator.Record{r}); err != nil {
 		t.Fatal(err)
 	}
 	b.Failover()
 	b.AdvanceClock(cfg.OffsetsRetention + time.Hour)
-	b.want("list", "groups g::Empty:classic")
-	b.want("fetch g t/0 stable:=yes", `offsets t/0=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
-	b.want("fetch g", `offsets t/0=5 epoch=-1 ""`)
-	b.want("delete g", "deleted g:")
-	b.want("list", "groups")
+	b.expectReply("list", "groups g::Empty:classic")
+	b.expectReply("fetch g t/0 stable:=yes", `offsets t/0=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
+	b.expectReply("fetch g", `offsets t/0=5 epoch=-1 ""`)
+	b.expectReply("delete g", "deleted g:")
+	b.expectReply("list", "groups")
 	b.Log.AppendTxnMarkerForProducer(b.Now(), 1, 0, true)
 	b.Failover()
-	b.want("list", "groups")
-	if hard := b.shard().hard(); hard != "" {
+	b.expectReply("list", "groups")
+	if hard := b.shard().showPersistentState(); hard != "" {
 		t.Errorf("the commit of the transaction brought back\n%s", hard)
 	}
 }
@@ -187,24 +187,24 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 // TestConsumersOutliveTheirOffsets checks that a consumer group with members survives a failover
 // after its last offset was deleted, or was discarded by an aborted transaction.
 func TestConsumersOutliveTheirOffsets(t *testing.T) {
-	for name, offset := range map[string]func(*bench){
-		"a transaction that was aborted": func(b *bench) {
+	for name, offset := range map[string]func(*testShard){
+		"a transaction that was aborted": func(b *testShard) {
 			txnCommit(t, b.ShardSimulator, nil)
 			b.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 1})
 		},
-		"an offset that was deleted": func(b *bench) {
-			b.want("save g member:=m gen:=2 u/0=1", "saved u/0:")
-			b.want("forget g u/0", "forgot  u/0:")
+		"an offset that was deleted": func(b *testShard) {
+			b.expectReply("save g member:=m gen:=2 u/0=1", "saved u/0:")
+			b.expectReply("forget g u/0", "forgot  u/0:")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()
-			b := newBench(t, &cfg)
+			b := newTestShard(t, &cfg)
 			b.run("topics 1 t=1")
 			b.run("hb g member:=m topics:=t")
 			offset(b)
 			b.Failover()
-			b.want("hb g member:=m epoch:=2", "member=m epoch=2")
+			b.expectReply("hb g member:=m epoch:=2", "member=m epoch=2")
 		})
 	}
 }

@@ -24,40 +24,40 @@ func TestScripts(t *testing.T) {
 	}
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".script"), func(t *testing.T) {
-			coordtest.RunScriptFile(t, newScript(), path)
+			coordtest.RunScriptFile(t, newScriptRunner(), path)
 		})
 	}
 }
 
-func newScript() coordtest.ScriptRunner {
-	ids := &names{numbers: make(map[string]string)}
+func newScriptRunner() coordtest.ScriptRunner {
+	ids := &memberIDAliases{numbers: make(map[string]string)}
 	cfg := DefaultConfig()
 	cfg.MaxSize, cfg.Consumer.MaxSize = 4, 4
 	cfg.OffsetMetadataMaxBytes = 10
 	cfg.Consumer.AssignmentInterval = 0
 	return coordtest.ScriptRunner{
 		NewShard:   func() coordinator.Shard { return New(cfg) },
-		Parse:      (&parser{ids: ids}).parse,
-		ShowRecord: func(r coordinator.Record) string { return ids.short(showRecord(r)) },
-		ShowReply:  func(r coordinator.Reply) string { return ids.short(showReply(r)) },
-		ShowSend:   func(message any) string { return ids.short(showSend(message)) },
-		ShowTimer:  func(key any) string { return ids.short(key.(timerKey).String()) },
-		ShowState:  func(s coordinator.Shard) string { return ids.short(s.(*Shard).hard()) },
-		ShowSoft:   func(s coordinator.Shard) string { return ids.short(s.(*Shard).soft()) },
+		Parse:      (&commandParser{ids: ids}).parse,
+		ShowRecord: func(r coordinator.Record) string { return ids.shorten(showRecord(r)) },
+		ShowReply:  func(r coordinator.Reply) string { return ids.shorten(showReply(r)) },
+		ShowSend:   func(message any) string { return ids.shorten(showRegexRequest(message)) },
+		ShowTimer:  func(key any) string { return ids.shorten(key.(timerKey).String()) },
+		ShowState:  func(s coordinator.Shard) string { return ids.shorten(s.(*Shard).showPersistentState()) },
+		ShowSoft:   func(s coordinator.Shard) string { return ids.shorten(s.(*Shard).showInMemoryState()) },
 	}
 }
 
-// names replaces the UUID in a member id with a small number, counted in the order of first
+// memberIDAliases replaces the UUID in a member id with a small number, counted in the order of first
 // appearance. For example, the first member id becomes c-1 if its client id is c. The numbers are the
 // same in every run, because the random seed is fixed.
-type names struct {
+type memberIDAliases struct {
 	numbers map[string]string // The short number of each UUID.
 }
 
 // uuid matches a random UUID, either in hexadecimal form or in the base64 form that Kafka uses.
 var uuid = regexp.MustCompile(`\b[0-9A-Za-z_]{8}[QRST][0-9A-Za-z_]{13}\b|[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
 
-func (n *names) short(s string) string {
+func (n *memberIDAliases) shorten(s string) string {
 	return uuid.ReplaceAllStringFunc(s, func(u string) string {
 		if _, ok := n.numbers[u]; !ok {
 			n.numbers[u] = strconv.Itoa(len(n.numbers) + 1)
@@ -68,9 +68,9 @@ func (n *names) short(s string) string {
 
 var shortID = regexp.MustCompile(`^(.*-|)([0-9]+)$`)
 
-// long returns the full member id for a short id such as c-1. It returns s unchanged if s is not a
+// expand returns the full member id for a short id such as c-1. It returns s unchanged if s is not a
 // known short id.
-func (n *names) long(s string) string {
+func (n *memberIDAliases) expand(s string) string {
 	if m := shortID.FindStringSubmatch(s); m != nil {
 		for u, number := range n.numbers {
 			if number == m[2] {
@@ -81,16 +81,16 @@ func (n *names) long(s string) string {
 	return s
 }
 
-// parser converts script commands into inputs for the shard. Most commands consist of a verb, a group
+// commandParser converts script commands into inputs for the shard. Most commands consist of a verb, a group
 // id and settings, for example "join g v:=4 protocols:=range:a,rr".
-type parser struct {
-	ids     *names
+type commandParser struct {
+	ids     *memberIDAliases
 	cluster ClusterMetadata
 	set     map[string]string
 	err     error
 }
 
-func (p *parser) parse(line string) (any, error) {
+func (p *commandParser) parse(line string) (any, error) {
 	words := strings.Fields(line)
 	p.set, p.err = make(map[string]string), nil
 	var args []string
@@ -105,12 +105,12 @@ func (p *parser) parse(line string) (any, error) {
 	case "topics-deleted":
 		return TopicsDeletedEvent{Names: args}, nil
 	case "topics": // Sets the cluster metadata for all later commands.
-		p.cluster = p.image(args)
+		p.cluster = p.parseCluster(args)
 		return TopicsDeletedEvent{}, p.err
 	case "resolve": // The answer to a ResolveRegexRequest.
-		return ResolveRegexRequest{Group: args[0], Regexes: args[1:], Cluster: p.cluster, Visible: p.visible()}.MatchTopics(), nil
+		return ResolveRegexRequest{Group: args[0], Regexes: args[1:], Cluster: p.cluster, Visible: p.topicVisibility()}.MatchTopics(), nil
 	}
-	body := p.request(words[0], args)
+	body := p.buildRequest(words[0], args)
 	if body == nil {
 		return nil, fmt.Errorf("unknown command %q", words[0])
 	}
@@ -118,35 +118,35 @@ func (p *parser) parse(line string) (any, error) {
 	if c, ok := p.set["client"]; ok {
 		client = c
 	}
-	return ClientRequest{ClientID: client, ClientHost: "/10.0.0.1", Cluster: p.cluster, Visible: p.visible(), Body: body}, p.err
+	return ClientRequest{ClientID: client, ClientHost: "/10.0.0.1", Cluster: p.cluster, Visible: p.topicVisibility(), Body: body}, p.err
 }
 
-func (p *parser) request(word string, args []string) kmsg.Request {
+func (p *commandParser) buildRequest(word string, args []string) kmsg.Request {
 	group := ""
 	if len(args) > 0 && args[0] != "-" {
 		group = args[0]
 	}
 	switch word {
 	case "join":
-		return p.join(group)
+		return p.joinRequest(group)
 	case "sync":
-		return p.sync(group)
+		return p.syncRequest(group)
 	case "beat":
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Version, req.Group = int16(p.num("v", 4)), group
-		req.MemberID, req.InstanceID, req.Generation = p.member(), p.optional("instance"), int32(p.num("gen", 1))
+		req.Version, req.Group = int16(p.intSetting("v", 4)), group
+		req.MemberID, req.InstanceID, req.Generation = p.memberID(), p.optionalSetting("instance"), int32(p.intSetting("gen", 1))
 		return req
 	case "leave":
-		return p.leave(group)
+		return p.leaveRequest(group)
 	case "save":
-		return p.commit(group, args[1:])
+		return p.offsetCommitRequest(group, args[1:])
 	case "fetch":
-		return p.fetch(group, args[1:])
+		return p.offsetFetchRequest(group, args[1:])
 	case "forget":
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = group
 		for _, a := range args[1:] {
-			topic, partition, _ := p.partition(a)
+			topic, partition, _ := p.parsePartition(a)
 			req.Topics = append(req.Topics, kmsg.OffsetDeleteRequestTopic{
 				Topic: topic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: partition}},
 			})
@@ -154,15 +154,15 @@ func (p *parser) request(word string, args []string) kmsg.Request {
 		return req
 	case "describe":
 		req := kmsg.NewPtrDescribeGroupsRequest()
-		req.Version, req.Groups = int16(p.num("v", 6)), args
+		req.Version, req.Groups = int16(p.intSetting("v", 6)), args
 		return req
 	case "list":
 		req := kmsg.NewPtrListGroupsRequest()
 		req.Version = 5
-		req.StatesFilter, req.TypesFilter = p.list("states"), p.list("types")
+		req.StatesFilter, req.TypesFilter = p.listSetting("states"), p.listSetting("types")
 		return req
 	case "hb":
-		return p.consumerBeat(group)
+		return p.consumerHeartbeatRequest(group)
 	case "show":
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Version, req.Groups = 1, args
@@ -175,31 +175,31 @@ func (p *parser) request(word string, args []string) kmsg.Request {
 	return nil
 }
 
-func (p *parser) join(group string) kmsg.Request {
+func (p *commandParser) joinRequest(group string) kmsg.Request {
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.Version, req.Group = int16(p.num("v", 9)), group
-	req.MemberID, req.InstanceID = p.member(), p.optional("instance")
-	req.SessionTimeoutMillis = int32(p.duration("session", 10*time.Second).Milliseconds())
-	req.RebalanceTimeoutMillis = int32(p.duration("rebalance", 60*time.Second).Milliseconds())
+	req.Version, req.Group = int16(p.intSetting("v", 9)), group
+	req.MemberID, req.InstanceID = p.memberID(), p.optionalSetting("instance")
+	req.SessionTimeoutMillis = int32(p.durationSetting("session", 10*time.Second).Milliseconds())
+	req.RebalanceTimeoutMillis = int32(p.durationSetting("rebalance", 60*time.Second).Milliseconds())
 	req.ProtocolType = "consumer"
 	if typ, ok := p.set["type"]; ok {
 		req.ProtocolType = typ
 	}
-	protocols := p.list("protocols")
+	protocols := p.listSetting("protocols")
 	if _, ok := p.set["protocols"]; !ok {
 		protocols = []string{"range:t"}
 	}
 	for _, s := range protocols {
 		name, topics, _ := strings.Cut(s, ":")
-		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: subscription(topics)})
+		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: encodeSubscription(topics)})
 	}
 	return req
 }
 
-// subscription encodes a consumer's subscription metadata. The argument "a+b" subscribes to the
+// encodeSubscription encodes a consumer's subscription metadata. The argument "a+b" subscribes to the
 // topics a and b. "a|a/0+1" subscribes to a and also reports its partitions 0 and 1 as owned. "!"
 // gives damaged bytes.
-func subscription(topics string) []byte {
+func encodeSubscription(topics string) []byte {
 	if topics == "!" {
 		return []byte{0, 1, 0, 0, 0, 9}
 	}
@@ -207,7 +207,7 @@ func subscription(topics string) []byte {
 	topics, owned, has := strings.Cut(topics, "|")
 	if has {
 		m.Version = 1
-		for _, t := range new(parser).ownedTopics(strings.ReplaceAll(owned, ";", ",")) {
+		for _, t := range new(commandParser).parseOwnedPartitions(strings.ReplaceAll(owned, ";", ",")) {
 			m.OwnedPartitions = append(m.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topicName(t.TopicID), Partitions: t.Partitions})
 		}
 	}
@@ -217,46 +217,46 @@ func subscription(topics string) []byte {
 	return m.AppendTo(nil)
 }
 
-func (p *parser) sync(group string) kmsg.Request {
+func (p *commandParser) syncRequest(group string) kmsg.Request {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Version, req.Group = int16(p.num("v", 5)), group
-	req.MemberID, req.InstanceID, req.Generation = p.member(), p.optional("instance"), int32(p.num("gen", 1))
+	req.Version, req.Group = int16(p.intSetting("v", 5)), group
+	req.MemberID, req.InstanceID, req.Generation = p.memberID(), p.optionalSetting("instance"), int32(p.intSetting("gen", 1))
 	if req.Version >= syncNamesProtocol {
-		req.ProtocolType, req.Protocol = p.name("type", "consumer"), p.name("protocol", "range")
+		req.ProtocolType, req.Protocol = p.nullableSetting("type", "consumer"), p.nullableSetting("protocol", "range")
 	}
-	for _, a := range p.list("assign") {
+	for _, a := range p.listSetting("assign") {
 		id, parts, _ := strings.Cut(a, ":")
 		assignment := []byte(parts)
 		if parts, ok := strings.CutPrefix(parts, "@"); ok {
-			assignment = p.assignment(parts)
+			assignment = p.encodeAssignment(parts)
 		}
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
-			MemberID: p.ids.long(id), MemberAssignment: assignment,
+			MemberID: p.ids.expand(id), MemberAssignment: assignment,
 		})
 	}
 	return req
 }
 
-// assignment encodes a consumer's assignment from a text such as "a/0+1;b/0". If the text ends in
+// encodeAssignment encodes a consumer's assignment from a text such as "a/0+1;b/0". If the text ends in
 // "!", the assignment also has user data.
-func (p *parser) assignment(parts string) []byte {
+func (p *commandParser) encodeAssignment(parts string) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	parts, custom := strings.CutSuffix(parts, "!")
 	if custom {
 		a.UserData = []byte("x")
 	}
-	for _, t := range p.ownedTopics(strings.ReplaceAll(parts, ";", ",")) {
+	for _, t := range p.parseOwnedPartitions(strings.ReplaceAll(parts, ";", ",")) {
 		a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topicName(t.TopicID), Partitions: t.Partitions})
 	}
 	return a.AppendTo(nil)
 }
 
-func (p *parser) leave(group string) kmsg.Request {
+func (p *commandParser) leaveRequest(group string) kmsg.Request {
 	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Version, req.Group, req.MemberID = int16(p.num("v", 5)), group, p.member()
-	for _, m := range p.list("members") {
+	req.Version, req.Group, req.MemberID = int16(p.intSetting("v", 5)), group, p.memberID()
+	for _, m := range p.listSetting("members") {
 		id, instance, static := strings.Cut(m, "@")
-		lm := kmsg.LeaveGroupRequestMember{MemberID: p.ids.long(id)}
+		lm := kmsg.LeaveGroupRequestMember{MemberID: p.ids.expand(id)}
 		if static {
 			lm.InstanceID = &instance
 		}
@@ -265,15 +265,15 @@ func (p *parser) leave(group string) kmsg.Request {
 	return req
 }
 
-// commit builds an OffsetCommit request. Each argument has the form "topic/partition=offset" or
+// offsetCommitRequest builds an OffsetCommit request. Each argument has the form "topic/partition=offset" or
 // "topic/partition=offset=metadata".
-func (p *parser) commit(group string, args []string) kmsg.Request {
+func (p *commandParser) offsetCommitRequest(group string, args []string) kmsg.Request {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Version, req.Group = int16(p.num("v", 9)), group
-	req.MemberID, req.InstanceID, req.Generation = p.member(), p.optional("instance"), int32(p.num("gen", -1))
-	req.RetentionTimeMillis = int64(p.num("retention", -1))
+	req.Version, req.Group = int16(p.intSetting("v", 9)), group
+	req.MemberID, req.InstanceID, req.Generation = p.memberID(), p.optionalSetting("instance"), int32(p.intSetting("gen", -1))
+	req.RetentionTimeMillis = int64(p.intSetting("retention", -1))
 	for _, a := range args {
-		topic, partition, rest := p.partition(a)
+		topic, partition, rest := p.parsePartition(a)
 		rt := kmsg.NewOffsetCommitRequestTopic()
 		rt.Topic = topic
 		if p.cluster != nil {
@@ -281,7 +281,7 @@ func (p *parser) commit(group string, args []string) kmsg.Request {
 			rt.TopicID = known.ID
 		}
 		rp := kmsg.NewOffsetCommitRequestTopicPartition()
-		rp.Partition, rp.LeaderEpoch = partition, int32(p.num("epoch", -1))
+		rp.Partition, rp.LeaderEpoch = partition, int32(p.intSetting("epoch", -1))
 		offset, metadata, ok := strings.Cut(rest, "=")
 		if ok {
 			rp.Metadata = &metadata
@@ -293,14 +293,14 @@ func (p *parser) commit(group string, args []string) kmsg.Request {
 	return req
 }
 
-func (p *parser) fetch(group string, args []string) kmsg.Request {
+func (p *commandParser) offsetFetchRequest(group string, args []string) kmsg.Request {
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.RequireStable = int16(p.num("v", 9)), p.set["stable"] != ""
+	req.Version, req.RequireStable = int16(p.intSetting("v", 9)), p.set["stable"] != ""
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group = group
-	rg.MemberID, rg.MemberEpoch = p.optional("member"), int32(p.num("gen", -1))
+	rg.MemberID, rg.MemberEpoch = p.optionalSetting("member"), int32(p.intSetting("gen", -1))
 	for _, a := range args {
-		topic, partition, _ := p.partition(a)
+		topic, partition, _ := p.parsePartition(a)
 		rg.Topics = append(rg.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: []int32{partition}})
 		req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: topic, Partitions: []int32{partition}})
 	}
@@ -308,18 +308,18 @@ func (p *parser) fetch(group string, args []string) kmsg.Request {
 	return req
 }
 
-func (p *parser) member() string { return p.ids.long(p.set["member"]) }
+func (p *commandParser) memberID() string { return p.ids.expand(p.set["member"]) }
 
-func (p *parser) optional(name string) *string {
+func (p *commandParser) optionalSetting(name string) *string {
 	if v, ok := p.set[name]; ok {
 		return &v
 	}
 	return nil
 }
 
-// name returns the value of a nullable setting. It returns nil if the value is empty, and the default
+// nullableSetting returns the value of a nullable setting. It returns nil if the value is empty, and the default
 // "unset" if the command lacks the setting.
-func (p *parser) name(name, unset string) *string {
+func (p *commandParser) nullableSetting(name, unset string) *string {
 	v, ok := p.set[name]
 	switch {
 	case !ok:
@@ -330,21 +330,21 @@ func (p *parser) name(name, unset string) *string {
 	return &v
 }
 
-func (p *parser) list(name string) []string {
+func (p *commandParser) listSetting(name string) []string {
 	if p.set[name] == "" {
 		return nil
 	}
 	return strings.Split(p.set[name], ",")
 }
 
-func (p *parser) num(name string, unset int) int {
+func (p *commandParser) intSetting(name string, unset int) int {
 	if v, ok := p.set[name]; ok {
 		return p.parseInt(v)
 	}
 	return unset
 }
 
-func (p *parser) parseInt(s string) int {
+func (p *commandParser) parseInt(s string) int {
 	n, err := strconv.Atoi(s)
 	if err != nil {
 		p.err = err
@@ -352,7 +352,7 @@ func (p *parser) parseInt(s string) int {
 	return n
 }
 
-func (p *parser) duration(name string, unset time.Duration) time.Duration {
+func (p *commandParser) durationSetting(name string, unset time.Duration) time.Duration {
 	v, ok := p.set[name]
 	if !ok {
 		return unset
@@ -364,7 +364,7 @@ func (p *parser) duration(name string, unset time.Duration) time.Duration {
 	return d
 }
 
-func (p *parser) partition(s string) (topic string, partition int32, rest string) {
+func (p *commandParser) parsePartition(s string) (topic string, partition int32, rest string) {
 	topic, s, _ = strings.Cut(s, "/")
 	number, rest, _ := strings.Cut(s, "=")
 	return topic, int32(p.parseInt(number)), rest

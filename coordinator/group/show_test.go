@@ -21,16 +21,16 @@ func errorName(code int16) string {
 	return kerr.TypedErrorForCode(code).Message
 }
 
-func or(s *string) string {
+func showNullable(s *string) string {
 	if s == nil {
 		return "null"
 	}
 	return *s
 }
 
-// onTheWire encodes and decodes a response, so that the result has only the fields that a client
+// encodeAndDecode encodes and decodes a response, so that the result has only the fields that a client
 // receives in that version.
-func onTheWire(body any) any {
+func encodeAndDecode(body any) any {
 	resp, ok := body.(kmsg.Response)
 	if !ok {
 		return body
@@ -46,15 +46,15 @@ func showReply(r coordinator.Reply) string {
 	if r.Err != nil {
 		return "error: " + r.Err.Error()
 	}
-	switch b := onTheWire(r.Body).(type) {
+	switch b := encodeAndDecode(r.Body).(type) {
 	case nil:
 		return "done"
 	case *kmsg.JoinGroupResponse:
 		if b.ErrorCode != 0 && b.Generation == -1 {
 			return fmt.Sprintf("%s member=%s", errorName(b.ErrorCode), b.MemberID)
 		}
-		s := fmt.Sprintf("%sgen=%d type=%s protocol=%s leader=%s member=%s", space(errorName(b.ErrorCode)),
-			b.Generation, or(b.ProtocolType), or(b.Protocol), b.LeaderID, b.MemberID)
+		s := fmt.Sprintf("%sgen=%d type=%s protocol=%s leader=%s member=%s", withTrailingSpace(errorName(b.ErrorCode)),
+			b.Generation, showNullable(b.ProtocolType), showNullable(b.Protocol), b.LeaderID, b.MemberID)
 		for _, m := range b.Members {
 			s += " " + m.MemberID
 			if m.InstanceID != nil {
@@ -70,17 +70,17 @@ func showReply(r coordinator.Reply) string {
 		if b.ErrorCode != 0 {
 			return errorName(b.ErrorCode)
 		}
-		return fmt.Sprintf("type=%s protocol=%s assigned=%q", or(b.ProtocolType), or(b.Protocol), b.MemberAssignment)
+		return fmt.Sprintf("type=%s protocol=%s assigned=%q", showNullable(b.ProtocolType), showNullable(b.Protocol), b.MemberAssignment)
 	case *kmsg.HeartbeatResponse:
 		return "ok " + errorName(b.ErrorCode)
 	case *kmsg.LeaveGroupResponse:
 		s := "left " + errorName(b.ErrorCode)
 		for _, m := range b.Members {
-			s += fmt.Sprintf(" %s@%s:%s", m.MemberID, or(m.InstanceID), errorName(m.ErrorCode))
+			s += fmt.Sprintf(" %s@%s:%s", m.MemberID, showNullable(m.InstanceID), errorName(m.ErrorCode))
 		}
 		return s
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		return showBeat(b)
+		return showConsumerHeartbeat(b)
 	case *kmsg.OffsetCommitResponse:
 		s := "saved"
 		for _, t := range b.Topics {
@@ -90,10 +90,10 @@ func showReply(r coordinator.Reply) string {
 		}
 		return s
 	}
-	return showAdmin(onTheWire(r.Body))
+	return showAdminReply(encodeAndDecode(r.Body))
 }
 
-func showAdmin(body any) string {
+func showAdminReply(body any) string {
 	var s strings.Builder
 	switch b := body.(type) {
 	case *kmsg.OffsetFetchResponse:
@@ -102,13 +102,13 @@ func showAdmin(body any) string {
 			s.WriteString(errorName(g.ErrorCode))
 			for _, t := range g.Topics {
 				for _, p := range t.Partitions {
-					fmt.Fprintf(&s, " %s/%d=%d epoch=%d %q%s", t.Topic, p.Partition, p.Offset, p.LeaderEpoch, or(p.Metadata), errorName(p.ErrorCode))
+					fmt.Fprintf(&s, " %s/%d=%d epoch=%d %q%s", t.Topic, p.Partition, p.Offset, p.LeaderEpoch, showNullable(p.Metadata), errorName(p.ErrorCode))
 				}
 			}
 		}
 		for _, t := range b.Topics {
 			for _, p := range t.Partitions {
-				fmt.Fprintf(&s, " %s/%d=%d epoch=%d %q%s", t.Topic, p.Partition, p.Offset, p.LeaderEpoch, or(p.Metadata), errorName(p.ErrorCode))
+				fmt.Fprintf(&s, " %s/%d=%d epoch=%d %q%s", t.Topic, p.Partition, p.Offset, p.LeaderEpoch, showNullable(p.Metadata), errorName(p.ErrorCode))
 			}
 		}
 	case *kmsg.OffsetDeleteResponse:
@@ -120,13 +120,13 @@ func showAdmin(body any) string {
 		}
 	case *kmsg.DescribeGroupsResponse:
 		for _, g := range b.Groups {
-			fmt.Fprintf(&s, "| %s%s %s type=%q protocol=%q ", space(errorName(g.ErrorCode)), g.Group, g.State, g.ProtocolType, g.Protocol)
+			fmt.Fprintf(&s, "| %s%s %s type=%q protocol=%q ", withTrailingSpace(errorName(g.ErrorCode)), g.Group, g.State, g.ProtocolType, g.Protocol)
 			for _, m := range g.Members {
-				fmt.Fprintf(&s, "%s@%s:%s%s:%s:%q ", m.MemberID, or(m.InstanceID), m.ClientID, m.ClientHost, showTopics(m.ProtocolMetadata), m.MemberAssignment)
+				fmt.Fprintf(&s, "%s@%s:%s%s:%s:%q ", m.MemberID, showNullable(m.InstanceID), m.ClientID, m.ClientHost, showTopics(m.ProtocolMetadata), m.MemberAssignment)
 			}
 		}
 	case *kmsg.ConsumerGroupDescribeResponse:
-		s.WriteString(showConsumerGroups(b))
+		s.WriteString(showConsumerGroupDescribe(b))
 	case *kmsg.ListGroupsResponse:
 		s.WriteString("groups")
 		for _, g := range b.Groups {
@@ -143,7 +143,7 @@ func showAdmin(body any) string {
 	return s.String()
 }
 
-func space(s string) string {
+func withTrailingSpace(s string) string {
 	if s == "" {
 		return ""
 	}
@@ -173,7 +173,7 @@ func showRecord(r coordinator.Record) string {
 		}
 		v := kmsg.NewGroupMetadataValue()
 		must(v.ReadFrom(r.Value))
-		return fmt.Sprintf("group/%s %s", k.Group, showStored(&v))
+		return fmt.Sprintf("group/%s %s", k.Group, showGroupMetadata(&v))
 	}
 	var k kmsg.OffsetCommitKey
 	must(k.ReadFrom(r.Key))
@@ -189,39 +189,39 @@ func showRecord(r coordinator.Record) string {
 	return s
 }
 
-func showStored(v *kmsg.GroupMetadataValue) string {
-	s := fmt.Sprintf("v%d type=%q gen=%d protocol=%s leader=%s since=%s", v.Version, v.ProtocolType, v.Generation, or(v.Protocol), or(v.Leader),
+func showGroupMetadata(v *kmsg.GroupMetadataValue) string {
+	s := fmt.Sprintf("v%d type=%q gen=%d protocol=%s leader=%s since=%s", v.Version, v.ProtocolType, v.Generation, showNullable(v.Protocol), showNullable(v.Leader),
 		sinceStart(v.CurrentStateTimestamp))
 	for _, m := range v.Members {
-		s += fmt.Sprintf(" %s@%s:%s:%q", m.MemberID, or(m.InstanceID), showTopics(m.Subscription), m.Assignment)
+		s += fmt.Sprintf(" %s@%s:%s:%q", m.MemberID, showNullable(m.InstanceID), showTopics(m.Subscription), m.Assignment)
 	}
 	return s
 }
 
-// hard formats the shard's persistent state, which is everything that it stores in the log.
-func (s *Shard) hard() string {
+// showPersistentState formats the shard's persistent state, which is everything that it stores in the log.
+func (s *Shard) showPersistentState() string {
 	var out strings.Builder
 	for _, id := range sortedKeys(s.groups) {
 		g := s.groups[id]
 		if g.stored != nil {
-			fmt.Fprintf(&out, "group/%s %s\n", id, showStored(g.stored))
+			fmt.Fprintf(&out, "group/%s %s\n", id, showGroupMetadata(g.stored))
 		}
 		if g.consumers != nil {
-			out.WriteString(showConsumers(g))
+			out.WriteString(showConsumerGroupState(g))
 		}
 		for _, k := range g.allOffsetKeys() {
 			if c, ok := g.offsets[k.topic][k.partition]; ok {
-				fmt.Fprintf(&out, "offset/%s/%s/%d %s\n", id, k.topic, k.partition, showCommitted(c))
+				fmt.Fprintf(&out, "offset/%s/%s/%d %s\n", id, k.topic, k.partition, showCommittedOffset(c))
 			}
 			for _, producer := range sortedProducers(g.open[k.topic][k.partition]) {
-				fmt.Fprintf(&out, "open/%s/%s/%d by %d: %s\n", id, k.topic, k.partition, producer, showCommitted(s.pending[producer][k]))
+				fmt.Fprintf(&out, "open/%s/%s/%d by %d: %s\n", id, k.topic, k.partition, producer, showCommittedOffset(s.pending[producer][k]))
 			}
 		}
 	}
 	return out.String()
 }
 
-func showCommitted(c committedOffset) string {
+func showCommittedOffset(c committedOffset) string {
 	s := fmt.Sprintf("%d epoch=%d %q committed=%s at=%d", c.offset, c.leaderEpoch, c.metadata, sinceStart(c.commitMs), c.at)
 	if c.expireMs >= 0 {
 		s += fmt.Sprintf(" expires=%s", sinceStart(c.expireMs))
@@ -240,9 +240,9 @@ func sortedProducers(m map[int64]struct{}) []int64 {
 	return ids
 }
 
-// soft formats the in-memory state of each group, such as its rebalance state and its waiting
+// showInMemoryState formats the in-memory state of each group, such as its rebalance state and its waiting
 // members.
-func (s *Shard) soft() string {
+func (s *Shard) showInMemoryState() string {
 	var out strings.Builder
 	for _, id := range sortedKeys(s.groups) {
 		g := s.groups[id]

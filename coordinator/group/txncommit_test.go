@@ -32,9 +32,9 @@ func txnCommit(t *testing.T, m *coordtest.ShardSimulator, change func(*kmsg.TxnO
 	return r.Body.(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
-// fetchOne fetches the committed offset of partition t/0 in group "g" twice: with RequireStable and
+// fetchTestOffset fetches the committed offset of partition t/0 in group "g" twice: with RequireStable and
 // without it.
-func fetchOne(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
+func fetchTestOffset(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
 	t.Helper()
 	var out []string
 	for _, requireStable := range []bool{true, false} {
@@ -54,14 +54,14 @@ func TestTxnCommit(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		for _, failover := range []bool{true, false} {
 			t.Run(fmt.Sprintf("commit=%v failover=%v", commit, failover), func(t *testing.T) {
-				m := coordtest.NewShardSimulator(newScript().NewShard, 1)
+				m := coordtest.NewShardSimulator(newScriptRunner().NewShard, 1)
 				if code := txnCommit(t, m, nil); code != 0 {
 					t.Fatalf("code %d", code)
 				}
 				if failover {
 					m.Failover()
 				}
-				if stable, any := fetchOne(t, m); stable != "-1 UNSTABLE_OFFSET_COMMIT" || any != "-1" {
+				if stable, any := fetchTestOffset(t, m); stable != "-1 UNSTABLE_OFFSET_COMMIT" || any != "-1" {
 					t.Errorf("open: stable %q, any %q", stable, any)
 				}
 				m.SubmitInput(coordinator.TxnMarker{ProducerID: 8, Epoch: 1, Commit: !commit}) // Another producer.
@@ -73,7 +73,7 @@ func TestTxnCommit(t *testing.T) {
 				if commit {
 					want = "10"
 				}
-				if stable, any := fetchOne(t, m); stable != want || any != want {
+				if stable, any := fetchTestOffset(t, m); stable != want || any != want {
 					t.Errorf("ended: stable %q, any %q, want %q", stable, any, want)
 				}
 			})
@@ -97,8 +97,8 @@ func TestTxnCommitIsRefused(t *testing.T) {
 		"nobody in particular":     {nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := coordtest.NewShardSimulator(newScript().NewShard, 1)
-			member := joinAlone(m)
+			m := coordtest.NewShardSimulator(newScriptRunner().NewShard, 1)
+			member := joinAsOnlyMember(m)
 			code := txnCommit(t, m, func(r *kmsg.TxnOffsetCommitRequest) {
 				if tc.change != nil {
 					tc.change(r)
@@ -110,19 +110,19 @@ func TestTxnCommitIsRefused(t *testing.T) {
 			if want := tc.want; want == nil && code != 0 || want != nil && code != want.Code {
 				t.Errorf("code %d, want %v", code, want)
 			}
-			if stable, _ := fetchOne(t, m); (code == 0) != strings.Contains(stable, "UNSTABLE") {
+			if stable, _ := fetchTestOffset(t, m); (code == 0) != strings.Contains(stable, "UNSTABLE") {
 				t.Errorf("code %d, and the offset is %q", code, stable)
 			}
 		})
 	}
 }
 
-// joinAlone creates the group "g" with one member, in generation 1, and returns the member id.
-func joinAlone(m *coordtest.ShardSimulator) (member string) {
+// joinAsOnlyMember creates the group "g" with one member, in generation 1, and returns the member id.
+func joinAsOnlyMember(m *coordtest.ShardSimulator) (member string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 60_000
-	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
+	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription("t")}}
 	ticket := m.SubmitInput(ClientRequest{ClientID: "c", Body: req})
 	m.AdvanceClock(DefaultConfig().InitialRebalanceDelay)
 	return m.Replies[ticket].Body.(*kmsg.JoinGroupResponse).MemberID
@@ -131,7 +131,7 @@ func joinAlone(m *coordtest.ShardSimulator) (member string) {
 // TestTxnCommitRefusedByLog checks that the shard passes the error on to its caller if the log
 // rejects a transactional commit, for example because the producer is fenced.
 func TestTxnCommitRefusedByLog(t *testing.T) {
-	m := coordtest.NewShardSimulator(newScript().NewShard, 1)
+	m := coordtest.NewShardSimulator(newScriptRunner().NewShard, 1)
 	fenced := errors.New("producer was fenced")
 	m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: fenced})
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
@@ -146,7 +146,7 @@ func TestTxnCommitRefusedByLog(t *testing.T) {
 // not stay pending, and that the other offsets of the request are committed (KAFKA-16371).
 func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 	cfg := DefaultConfig()
-	b := newBench(t, &cfg)
+	b := newTestShard(t, &cfg)
 	bad := txnCommit(t, b.ShardSimulator, func(r *kmsg.TxnOffsetCommitRequest) {
 		good := r.Topics[0].Partitions[0]
 		good.Partition = 1
@@ -156,16 +156,16 @@ func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 	if bad != kerr.OffsetMetadataTooLarge.Code {
 		t.Errorf("code %d", bad)
 	}
-	b.want("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
+	b.expectReply("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
 	b.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true})
-	b.want("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=10 epoch=-1 ""`)
+	b.expectReply("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=10 epoch=-1 ""`)
 }
 
 // TestTxnCommitUnwritten checks a transactional commit whose only offset is rejected. Without a
 // generation, the request still creates the group. With a generation, it does not.
 func TestTxnCommitUnwritten(t *testing.T) {
 	for _, generation := range []int32{-1, 1} {
-		m := coordtest.NewShardSimulator(newScript().NewShard, 1)
+		m := coordtest.NewShardSimulator(newScriptRunner().NewShard, 1)
 		txnCommit(t, m, func(req *kmsg.TxnOffsetCommitRequest) {
 			req.Generation = generation
 			req.Topics[0].Partitions[0].Metadata = new("more than ten")

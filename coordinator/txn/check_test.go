@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// check returns an error if an invariant of the shard is broken.
-func (s *Shard) check() error {
+// checkInvariants returns an error if an invariant of the shard is broken.
+func (s *Shard) checkInvariants() error {
 	for id, e := range s.ids {
 		_, open := s.ongoing[id]
 		switch {
@@ -47,8 +47,8 @@ func (s *Shard) check() error {
 	return nil
 }
 
-// hard formats the shard's persistent state, with one line for each transactional id.
-func (s *Shard) hard() string {
+// showPersistentState formats the shard's persistent state, with one line for each transactional id.
+func (s *Shard) showPersistentState() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		fmt.Fprintf(&b, "%s\n", showTransaction(&s.ids[id].transaction))
@@ -56,8 +56,8 @@ func (s *Shard) hard() string {
 	return b.String()
 }
 
-// soft formats the shard's in-memory state, which is not stored in the log.
-func (s *Shard) soft() string {
+// showInMemoryState formats the shard's in-memory state, which is not stored in the log.
+func (s *Shard) showInMemoryState() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if e := s.ids[id]; e.last != noEpoch || e.written {

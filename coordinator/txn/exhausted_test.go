@@ -11,11 +11,11 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// at returns a simulator in which the transactional id "a" has producer id 100 and the given epoch
+// newSimulatorAtEpoch returns a simulator in which the transactional id "a" has producer id 100 and the given epoch
 // and status. The parameter "level" is the transaction.version.
-func at(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordtest.ShardSimulator {
+func newSimulatorAtEpoch(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordtest.ShardSimulator {
 	t.Helper()
-	m := coordtest.NewShardSimulator(newScript(level).NewShard, 1)
+	m := coordtest.NewShardSimulator(newScriptRunner(level).NewShard, 1)
 	tr := transaction{
 		id: "a", producerID: 100, prevProducerID: noID, nextProducerID: noID, epoch: epoch, timeoutMs: 60_000,
 		status: status, startMs: m.Now().UnixMilli(), updateMs: m.Now().UnixMilli(), clientVersion: level,
@@ -97,14 +97,14 @@ func TestExhausted(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, newScript(tc.level), at(t, tc.level, tc.epoch, tc.status), tc.script)
+			runScriptLines(t, newScriptRunner(tc.level), newSimulatorAtEpoch(t, tc.level, tc.epoch, tc.status), tc.script)
 		})
 	}
 }
 
-// play runs the script commands in lines on m. It compares the replies and messages that they cause
+// runScriptLines runs the script commands in lines on m. It compares the replies and messages that they cause
 // with the lines that begin with ">".
-func play(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
+func runScriptLines(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
 	t.Helper()
 	var got []string
 	m.OnEvent = func(e coordtest.SimulationEvent) {
@@ -135,7 +135,7 @@ func play(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, l
 			must(err)
 			m.SubmitInput(in)
 		}
-		if err := m.Shard().(*Shard).check(); err != nil {
+		if err := m.Shard().(*Shard).checkInvariants(); err != nil {
 			t.Fatalf("after %q: %v", line, err)
 		}
 	}

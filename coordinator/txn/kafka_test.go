@@ -26,13 +26,13 @@ func TestLoadsKafkasLog(t *testing.T) {
 		}
 	})
 	if coordtest.ShouldUpdateGoldenFiles() {
-		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.hard()), 0o644))
+		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.showPersistentState()), 0o644))
 	}
 	want, err := os.ReadFile("testdata/kafka-4.2.state")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(string(want), s.hard()); diff != "" {
+	if diff := cmp.Diff(string(want), s.showPersistentState()); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 }

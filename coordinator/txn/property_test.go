@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// world simulates a shard that receives random inputs. It also holds what the clients and the marker
+// simulation simulates a shard that receives random inputs. It also holds what the clients and the marker
 // sender have learned from the shard.
-type world struct {
+type simulation struct {
 	begun    int16 // The transaction.version at the start.
 	level    int16
 	machine  *coordtest.ShardSimulator
@@ -25,7 +25,7 @@ type world struct {
 	log      strings.Builder                   // All events, for comparing two runs.
 	since    coordinator.RequestID             // The last request before the latest failover.
 	last     coordinator.RequestID             // The newest request.
-	known    []told                            // Producer ids and epochs given to clients.
+	known    []clientIdentity                  // Producer ids and epochs given to clients.
 	owed     []WriteMarkersRequest             // The markers that the shard has requested.
 	wants    int                               // The number of producer ids requested.
 	nextID   int64
@@ -36,14 +36,14 @@ type world struct {
 	problems []string
 }
 
-// told is a transactional id with a producer id and epoch, as a client knows them.
-type told struct {
+// clientIdentity is a transactional id with a producer id and epoch, as a client knows them.
+type clientIdentity struct {
 	id string
 	producerIDAndEpoch
 }
 
-func newWorld(t *rapid.T) *world {
-	w := &world{
+func newSimulation(t *rapid.T) *simulation {
+	w := &simulation{
 		begun:   rapid.Int16Range(0, 2).Draw(t, "level"),
 		nextID:  1000,
 		owner:   make(map[int64]string),
@@ -51,14 +51,14 @@ func newWorld(t *rapid.T) *world {
 		acked:   make(map[MarkersWrittenEvent]bool),
 		newest:  make(map[string]*transaction),
 	}
-	w.machine = w.newMachine()
-	w.machine.OnEvent = w.event
+	w.machine = w.newShardSimulator()
+	w.machine.OnEvent = w.onEvent
 	return w
 }
 
-// newMachine returns a simulator with two transactional ids. The id "old" has only three epochs left.
+// newShardSimulator returns a simulator with two transactional ids. The id "old" has only three epochs left.
 // The id "worn" has none left, and has an open transaction.
-func (w *world) newMachine() *coordtest.ShardSimulator {
+func (w *simulation) newShardSimulator() *coordtest.ShardSimulator {
 	w.level = w.begun
 	cfg := DefaultConfig()
 	cfg.Version = func() int16 { return w.level }
@@ -81,23 +81,23 @@ func (w *world) newMachine() *coordtest.ShardSimulator {
 	return m
 }
 
-// do runs op on the simulator, and records op so that a second run can repeat it.
-func (w *world) do(op func(*coordtest.ShardSimulator)) {
+// runAndRecord runs op on the simulator, and records op so that a second run can repeat it.
+func (w *simulation) runAndRecord(op func(*coordtest.ShardSimulator)) {
 	w.ops = append(w.ops, op)
 	op(w.machine)
 }
 
-func (w *world) ask(in any) {
-	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
+func (w *simulation) submit(in any) {
+	w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 }
 
-func (w *world) event(e coordtest.SimulationEvent) {
+func (w *simulation) onEvent(e coordtest.SimulationEvent) {
 	describeEvent(&w.log, e)
 	switch {
 	case e.Record != nil:
-		w.record(*e.Record)
+		w.checkRecord(*e.Record)
 	case e.Reply != nil:
-		w.reply(*e.Reply)
+		w.checkReply(*e.Reply)
 	case e.Send != nil:
 		switch m := e.Send.(type) {
 		case WriteMarkersRequest:
@@ -117,20 +117,20 @@ func describeEvent(log *strings.Builder, e coordtest.SimulationEvent) {
 	case e.Reply != nil:
 		fmt.Fprintln(log, "reply", e.Reply.To, showReply(*e.Reply))
 	case e.Send != nil:
-		fmt.Fprintln(log, "send", showSend(e.Send))
+		fmt.Fprintln(log, "send", showSentMessage(e.Send))
 	}
 }
 
-// record checks a new record against the previous record of the same transactional id. Above all, a
+// checkRecord checks a new record against the previous record of the same transactional id. Above all, a
 // prepared commit or abort must complete with the same outcome, and only after its markers are
 // written.
-func (w *world) record(r coordinator.Record) {
+func (w *simulation) checkRecord(r coordinator.Record) {
 	var key kmsg.TxnMetadataKey
 	must(key.ReadFrom(r.Key))
 	id, was := key.TransactionalID, w.newest[key.TransactionalID]
 	if r.Value == nil {
 		if was.isPreparingCommitOrAbort() || was.status == ongoing {
-			w.fail("%s was forgotten while %v", id, was.status)
+			w.recordProblem("%s was forgotten while %v", id, was.status)
 		}
 		delete(w.newest, id)
 		return
@@ -141,59 +141,59 @@ func (w *world) record(r coordinator.Record) {
 	must(err)
 	w.newest[id] = &is
 	if owner, ok := w.owner[is.producerID]; ok && owner != id {
-		w.fail("producer %d belongs to %s and to %s", is.producerID, owner, id)
+		w.recordProblem("producer %d belongs to %s and to %s", is.producerID, owner, id)
 	}
 	w.owner[is.producerID] = id
 	if was == nil {
 		return
 	}
 	if is.producerID == was.producerID && is.epoch < was.epoch {
-		w.fail("the epoch of %s fell from %d to %d", id, was.epoch, is.epoch)
+		w.recordProblem("the epoch of %s fell from %d to %d", id, was.epoch, is.epoch)
 	}
 	if was.isPreparingCommitOrAbort() {
 		switch {
 		case is.isPreparingCommitOrAbort(), is.isCommittingOrCommitted() != was.isCommittingOrCommitted():
-			w.fail("%s became %v after %v", id, is.status, was.status)
+			w.recordProblem("%s became %v after %v", id, is.status, was.status)
 		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{id, was.producerID, was.epoch}]:
-			w.fail("%s is complete before its markers are written", id)
+			w.recordProblem("%s is complete before its markers are written", id)
 		}
 	}
 	if is.isPreparingCommitOrAbort() && is.clientVersion >= epochBump && is.epoch <= was.epoch && was.epoch != maxEpoch {
-		w.fail("%s ended with epoch %d, not above %d", id, is.epoch, was.epoch)
+		w.recordProblem("%s ended with epoch %d, not above %d", id, is.epoch, was.epoch)
 	}
 }
 
-// reply checks that a successful InitProducerId or EndTxn response is allowed, and remembers the
+// checkReply checks that a successful InitProducerId or EndTxn response is allowed, and remembers the
 // producer id and epoch in it.
-func (w *world) reply(r coordinator.Reply) {
+func (w *simulation) checkReply(r coordinator.Reply) {
 	switch b := r.Body.(type) {
 	case *kmsg.InitProducerIDResponse:
 		if b.ErrorCode == 0 {
-			w.tell(b.ProducerID, b.ProducerEpoch)
+			w.rememberProducer(b.ProducerID, b.ProducerEpoch)
 		}
 	case *kmsg.EndTxnResponse:
 		if b.ErrorCode != 0 {
 			return
 		}
 		if err := w.decided[r.To]; err != nil {
-			w.fail("ticket %d: %v", r.To, err)
+			w.recordProblem("ticket %d: %v", r.To, err)
 		}
 		if b.Version >= endEpochBump {
-			w.tell(b.ProducerID, b.ProducerEpoch)
+			w.rememberProducer(b.ProducerID, b.ProducerEpoch)
 		}
 	}
 }
 
-func (w *world) tell(id int64, epoch int16) {
+func (w *simulation) rememberProducer(id int64, epoch int16) {
 	if epoch < 0 || epoch > lastEpoch {
-		w.fail("a client was given epoch %d", epoch)
+		w.recordProblem("a client was given epoch %d", epoch)
 	}
 	if w.owner[id] != "" {
-		w.known = append(w.known, told{w.owner[id], producerIDAndEpoch{id, epoch}})
+		w.known = append(w.known, clientIdentity{w.owner[id], producerIDAndEpoch{id, epoch}})
 	}
 }
 
-func (w *world) fail(format string, args ...any) {
+func (w *simulation) recordProblem(format string, args ...any) {
 	w.problems = append(w.problems, fmt.Sprintf(format, args...))
 }
 
@@ -201,33 +201,33 @@ func pick[T any](t *rapid.T, label string, from ...T) T {
 	return rapid.SampledFrom(from).Draw(t, label)
 }
 
-// client returns a random producer identity for a request, usually one that the shard has recently
+// pickClient returns a random producer identity for a request, usually one that the shard has recently
 // given out.
-func (w *world) client(t *rapid.T) told {
+func (w *simulation) pickClient(t *rapid.T) clientIdentity {
 	if n := len(w.known); n > 0 && rapid.IntRange(0, 9).Draw(t, "known") > 0 {
 		c := w.known[rapid.IntRange(max(0, n-3), n-1).Draw(t, "client")]
 		c.epoch += pick(t, "off", int16(0), 0, 0, 0, 0, -1, 1)
 		return c
 	}
-	return told{pick(t, "id", "a", "b", "old", "worn", ""), producerIDAndEpoch{rapid.Int64Range(-1, 9).Draw(t, "pid"), pick(t, "epoch", int16(-1), 0, 1, lastEpoch, maxEpoch)}}
+	return clientIdentity{pick(t, "id", "a", "b", "old", "worn", ""), producerIDAndEpoch{rapid.Int64Range(-1, 9).Draw(t, "pid"), pick(t, "epoch", int16(-1), 0, 1, lastEpoch, maxEpoch)}}
 }
 
-func (w *world) init(t *rapid.T) {
+func (w *simulation) init(t *rapid.T) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version = pick(t, "version", int16(0), 3, 4, 5)
 	id := pick(t, "id", "a", "b", "old", "old", "worn", "")
 	req.ProducerID, req.ProducerEpoch = noID, noEpoch
 	if rapid.Bool().Draw(t, "again") {
-		c := w.client(t)
+		c := w.pickClient(t)
 		id, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	}
 	req.TransactionalID = &id
 	req.TransactionTimeoutMillis = pick(t, "timeout", int32(60_000), 5_000, 900_000, 0, 900_001)
-	w.ask(ClientRequest{Body: req})
+	w.submit(ClientRequest{Body: req})
 }
 
-func (w *world) add(t *rapid.T) {
-	c := w.client(t)
+func (w *simulation) addPartitions(t *rapid.T) {
+	c := w.pickClient(t)
 	var in AddPartitionsRequest
 	in.TransactionalID, in.ProducerID, in.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	in.ClientVersion = pick(t, "tv", int16(0), epochBump)
@@ -237,7 +237,7 @@ func (w *world) add(t *rapid.T) {
 			Topic: pick(t, "topic", "t", "u"), Partitions: rapid.SliceOfN(rapid.Int32Range(0, 3), 0, 3).Draw(t, "partitions"),
 		})
 	}
-	w.ask(in)
+	w.submit(in)
 	r, _ := w.machine.Replies[w.last].Body.(*kmsg.AddPartitionsToTxnResponseTransaction)
 	if r == nil {
 		return
@@ -252,13 +252,13 @@ func (w *world) add(t *rapid.T) {
 	}
 }
 
-func (w *world) end(t *rapid.T) {
-	c := w.client(t)
+func (w *simulation) endTxn(t *rapid.T) {
+	c := w.pickClient(t)
 	req := kmsg.NewPtrEndTxnRequest()
 	req.Version = pick(t, "version", int16(1), 4, 5, 5, 5)
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	req.Commit = rapid.Bool().Draw(t, "commit")
-	w.ask(ClientRequest{Body: req})
+	w.submit(ClientRequest{Body: req})
 	// The reply may come later, but the shard decides it from the current state. The exception is a
 	// request that waits for a new producer id.
 	s := w.machine.Shard().(*Shard)
@@ -270,32 +270,32 @@ func (w *world) end(t *rapid.T) {
 	}
 }
 
-// written submits a MarkersWrittenEvent, usually for markers that the shard has requested.
-func (w *world) written(t *rapid.T) {
+// confirmMarkers submits a MarkersWrittenEvent, usually for markers that the shard has requested.
+func (w *simulation) confirmMarkers(t *rapid.T) {
 	in := MarkersWrittenEvent{TransactionalID: "a", ProducerID: 1000, Epoch: 0}
 	if n := len(w.owed); n > 0 && rapid.IntRange(0, 9).Draw(t, "owed") > 0 {
 		m := w.owed[rapid.IntRange(max(0, n-3), n-1).Draw(t, "which")]
 		in = MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 	}
 	w.acked[in] = true
-	w.ask(in)
+	w.submit(in)
 }
 
-func (w *world) ids(t *rapid.T) {
+func (w *simulation) grantProducerIDs(t *rapid.T) {
 	if w.wants == 0 {
 		return
 	}
 	w.wants = 0
 	n := rapid.Int32Range(0, 3).Draw(t, "count")
 	w.nextID += int64(n)
-	w.ask(ProducerIDBlock{First: w.nextID - int64(n), Count: n})
+	w.submit(ProducerIDBlock{First: w.nextID - int64(n), Count: n})
 }
 
-func (w *world) tools(t *rapid.T) {
+func (w *simulation) describeOrListTxns(t *rapid.T) {
 	if rapid.Bool().Draw(t, "describe") {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		req.TransactionalIDs = []string{"a", "none", ""}
-		w.ask(ClientRequest{Body: req})
+		w.submit(ClientRequest{Body: req})
 		return
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
@@ -304,41 +304,41 @@ func (w *world) tools(t *rapid.T) {
 	req.TransactionalIDPattern = pick(t, "pattern", nil, new("o.*"), new(""), new("("))
 	req.DurationFilterMillis = pick(t, "duration", int64(-1), 0, 1000)
 	f, _, _ := NewListFilter(req)
-	w.ask(ListTransactionsRequest{Filter: f})
+	w.submit(ListTransactionsRequest{Filter: f})
 }
 
-func (w *world) failover(*rapid.T) {
+func (w *simulation) failover(*rapid.T) {
 	w.since, w.wants, w.owed = w.last, 0, nil
-	w.do((*coordtest.ShardSimulator).Failover)
+	w.runAndRecord((*coordtest.ShardSimulator).Failover)
 }
 
-// refuse makes the log reject the next append and performs a random action. If nothing was written,
+// runWithRejectedAppend makes the log reject the next append and performs a random action. If nothing was written,
 // the persistent state must be unchanged.
-func (w *world) refuse(t *rapid.T) {
+func (w *simulation) runWithRejectedAppend(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
-	before, end := shard.hard(), w.machine.Log.LogEndOffset()
-	w.do(func(m *coordtest.ShardSimulator) {
+	before, end := shard.showPersistentState(), w.machine.Log.LogEndOffset()
+	w.runAndRecord(func(m *coordtest.ShardSimulator) {
 		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
 	})
-	pick(t, "input", w.init, w.add, w.end, w.written, w.ids, w.tick)(t)
-	w.do(func(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) })
-	if w.machine.Log.LogEndOffset() == end && shard.hard() != before {
-		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.hard(), before)
+	pick(t, "input", w.init, w.addPartitions, w.endTxn, w.confirmMarkers, w.grantProducerIDs, w.advanceClock)(t)
+	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) })
+	if w.machine.Log.LogEndOffset() == end && shard.showPersistentState() != before {
+		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.showPersistentState(), before)
 	}
 }
 
-func (w *world) tick(t *rapid.T) {
+func (w *simulation) advanceClock(t *rapid.T) {
 	d := pick(t, "time", time.Second, 10*time.Second, time.Minute, 20*time.Minute, 2*time.Hour)
-	w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
+	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
 }
 
-func (w *world) actions() map[string]func(*rapid.T) {
+func (w *simulation) actions() map[string]func(*rapid.T) {
 	return map[string]func(*rapid.T){
-		"init": w.init, "add": w.add, "add more": w.add, "end": w.end, "end again": w.end,
-		"written": w.written, "written again": w.written, "ids": w.ids, "tools": w.tools, "refuse": w.refuse,
+		"init": w.init, "add": w.addPartitions, "add more": w.addPartitions, "end": w.endTxn, "end again": w.endTxn,
+		"written": w.confirmMarkers, "written again": w.confirmMarkers, "ids": w.grantProducerIDs, "tools": w.describeOrListTxns, "refuse": w.runWithRejectedAppend,
 		"tick": func(t *rapid.T) {
 			if rapid.IntRange(0, 3).Draw(t, "seldom") == 0 {
-				w.tick(t)
+				w.advanceClock(t)
 			}
 		},
 		"failover": func(t *rapid.T) {
@@ -348,55 +348,55 @@ func (w *world) actions() map[string]func(*rapid.T) {
 		},
 		"clock": func(t *rapid.T) {
 			d := pick(t, "by", -10*time.Second, -time.Second, time.Minute)
-			w.do(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
+			w.runAndRecord(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
 		},
 		"level": func(t *rapid.T) {
 			level := rapid.Int16Range(0, 2).Draw(t, "level")
-			w.do(func(*coordtest.ShardSimulator) { w.level = level })
+			w.runAndRecord(func(*coordtest.ShardSimulator) { w.level = level })
 		},
-		"hold":    func(*rapid.T) { w.do(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
-		"release": func(*rapid.T) { w.release() },
-		"":        w.check,
+		"hold":    func(*rapid.T) { w.runAndRecord(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
+		"release": func(*rapid.T) { w.resumeCommits() },
+		"":        w.checkInvariants,
 	}
 }
 
-func (w *world) release() {
-	w.do(func(m *coordtest.ShardSimulator) {
+func (w *simulation) resumeCommits() {
+	w.runAndRecord(func(m *coordtest.ShardSimulator) {
 		m.Log.ResumeCommits()
 		m.CommitAll()
 	})
 }
 
-func (w *world) check(t *rapid.T) {
+func (w *simulation) checkInvariants(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
-	if err := shard.check(); err != nil {
+	if err := shard.checkInvariants(); err != nil {
 		t.Fatalf("%v\n%s", err, w.log.String())
 	}
 	if len(w.problems) > 0 {
 		t.Fatalf("%v\n%s", w.problems, w.log.String())
 	}
-	if live, loaded := shard.hard(), w.machine.ReplayIntoNewShard().(*Shard).hard(); live != loaded {
+	if live, loaded := shard.showPersistentState(), w.machine.ReplayIntoNewShard().(*Shard).showPersistentState(); live != loaded {
 		t.Fatalf("live\n%s\nreplayed\n%s", live, loaded)
 	}
 }
 
-// settle lets all pending work finish. It supplies producer ids, confirms all requested markers, and
+// finishPendingWork lets all pending work finish. It supplies producer ids, confirms all requested markers, and
 // advances the clock until open transactions time out.
-func (w *world) settle(t *rapid.T) {
-	w.release()
+func (w *simulation) finishPendingWork(t *rapid.T) {
+	w.resumeCommits()
 	for range 4 {
 		w.wants = 0
 		w.nextID += 100
-		w.ask(ProducerIDBlock{First: w.nextID - 100, Count: 100})
+		w.submit(ProducerIDBlock{First: w.nextID - 100, Count: 100})
 		for _, m := range w.owed {
 			in := MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 			w.acked[in] = true
-			w.ask(in)
+			w.submit(in)
 		}
 		w.owed = nil
-		w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(20 * time.Minute) })
+		w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(20 * time.Minute) })
 	}
-	w.check(t)
+	w.checkInvariants(t)
 }
 
 // TestWorld runs random requests and faults against a shard, and checks that:
@@ -409,9 +409,9 @@ func (w *world) settle(t *rapid.T) {
 //   - a second run with the same inputs gives the same events.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newSimulation(t)
 		t.Repeat(w.actions())
-		w.settle(t)
+		w.finishPendingWork(t)
 		for ticket := w.since + 1; ticket <= w.last; ticket++ {
 			if _, ok := w.machine.Replies[ticket]; !ok {
 				t.Fatalf("ticket %d was never answered\n%s", ticket, w.log.String())
@@ -423,7 +423,7 @@ func TestWorld(t *testing.T) {
 			}
 		}
 		var again strings.Builder
-		m := w.newMachine()
+		m := w.newShardSimulator()
 		m.OnEvent = func(e coordtest.SimulationEvent) { describeEvent(&again, e) }
 		for _, op := range w.ops {
 			op(m)

@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// value returns a record for the transactional id "a". The function change modifies the record's
+// newTestRecord returns a record for the transactional id "a". The function change modifies the record's
 // value before it is encoded.
-func value(change func(*kmsg.TxnMetadataValue)) coordinator.Record {
+func newTestRecord(change func(*kmsg.TxnMetadataValue)) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version, v.ProducerID, v.TimeoutMillis = 1, 100, 60_000
 	change(&v)
@@ -28,13 +28,13 @@ func TestReplay(t *testing.T) {
 		err    string // A substring of the expected error.
 		ids    int    // The expected number of transactional ids.
 	}{
-		"plain": {value(func(*kmsg.TxnMetadataValue) {}), "", 1},
+		"plain": {newTestRecord(func(*kmsg.TxnMetadataValue) {}), "", 1},
 		// If Replay accepted this record, the transaction would complete without markers.
-		"preparing without partitions": {value(func(v *kmsg.TxnMetadataValue) { v.State = prepareCommit }), "without the transaction's partitions", 0},
-		"preparing with none": {value(func(v *kmsg.TxnMetadataValue) {
+		"preparing without partitions": {newTestRecord(func(v *kmsg.TxnMetadataValue) { v.State = prepareCommit }), "without the transaction's partitions", 0},
+		"preparing with none": {newTestRecord(func(v *kmsg.TxnMetadataValue) {
 			v.State, v.Topics = prepareAbort, []kmsg.TxnMetadataValueTopic{}
 		}), "", 1},
-		"a state that is never written": {value(func(v *kmsg.TxnMetadataValue) { v.State = kmsg.TransactionStateDead }), "state 6 (Dead)", 0},
+		"a state that is never written": {newTestRecord(func(v *kmsg.TxnMetadataValue) { v.State = kmsg.TransactionStateDead }), "state 6 (Dead)", 0},
 		"a newer value":                 {coordinator.Record{Key: txnStateRecordKey("a"), Value: []byte{0, 2, 1, 2, 3}}, "", 0},
 		"another type":                  {coordinator.Record{Key: []byte{0, 1, 1, 2, 3}, Value: []byte{0}}, "", 0},
 		"no key":                        {coordinator.Record{Value: []byte{0, 0}}, "key of 0 bytes", 0},
@@ -61,7 +61,7 @@ func TestReplay(t *testing.T) {
 // later expire every id.
 func TestSweeps(t *testing.T) {
 	const ids = 3000
-	m := coordtest.NewShardSimulator(newScript(epochBump).NewShard, 1)
+	m := coordtest.NewShardSimulator(newScriptRunner(epochBump).NewShard, 1)
 	var recs []coordinator.Record
 	for i := range ids {
 		tr := transaction{
@@ -103,14 +103,14 @@ func TestSweeps(t *testing.T) {
 // FuzzReplay checks that Replay does not panic on arbitrary bytes. If Replay accepts a record,
 // encoding the state and replaying it again must give the same state.
 func FuzzReplay(f *testing.F) {
-	plain := value(func(*kmsg.TxnMetadataValue) {})
+	plain := newTestRecord(func(*kmsg.TxnMetadataValue) {})
 	f.Add(plain.Key, plain.Value)
-	full := value(func(v *kmsg.TxnMetadataValue) {
+	full := newTestRecord(func(v *kmsg.TxnMetadataValue) {
 		v.State, v.NextProducerID = prepareCommit, 7
 		v.Topics = []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{1, 0}}}
 	})
 	f.Add(full.Key, full.Value)
-	emptyWithPartitions := value(func(v *kmsg.TxnMetadataValue) {
+	emptyWithPartitions := newTestRecord(func(v *kmsg.TxnMetadataValue) {
 		v.State, v.Topics = empty, []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{0}}}
 	})
 	f.Add(emptyWithPartitions.Key, emptyWithPartitions.Value)
@@ -129,8 +129,8 @@ func FuzzReplay(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		if s.hard() != again.hard() {
-			t.Fatalf("read %swrote %s", s.hard(), again.hard())
+		if s.showPersistentState() != again.showPersistentState() {
+			t.Fatalf("read %swrote %s", s.showPersistentState(), again.showPersistentState())
 		}
 	})
 }

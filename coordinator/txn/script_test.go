@@ -32,27 +32,27 @@ func TestScripts(t *testing.T) {
 			case strings.HasPrefix(name, "v1"):
 				level = flexibleRecords
 			}
-			coordtest.RunScriptFile(t, newScript(level), path)
+			coordtest.RunScriptFile(t, newScriptRunner(level), path)
 		})
 	}
 }
 
-func newScript(level int16) coordtest.ScriptRunner {
+func newScriptRunner(level int16) coordtest.ScriptRunner {
 	cfg := DefaultConfig()
 	cfg.Version = func() int16 { return level }
 	return coordtest.ScriptRunner{
 		NewShard:   func() coordinator.Shard { return New(cfg) },
-		Parse:      parse,
+		Parse:      parseCommand,
 		ShowRecord: showRecord,
 		ShowReply:  showReply,
-		ShowSend:   showSend,
+		ShowSend:   showSentMessage,
 		ShowTimer:  func(key any) string { return key.(timerKey).String() },
-		ShowState:  func(s coordinator.Shard) string { return s.(*Shard).hard() },
-		ShowSoft:   func(s coordinator.Shard) string { return s.(*Shard).soft() },
+		ShowState:  func(s coordinator.Shard) string { return s.(*Shard).showPersistentState() },
+		ShowSoft:   func(s coordinator.Shard) string { return s.(*Shard).showInMemoryState() },
 	}
 }
 
-// parse converts a script command into an input for the shard. The commands are:
+// parseCommand converts a script command into an input for the shard. The commands are:
 //
 //	init ID [PID/EPOCH] [timeout=1m] [v=4]
 //	add ID PID/EPOCH TOPIC/PARTITION... [tv=2]
@@ -62,39 +62,39 @@ func newScript(level int16) coordtest.ScriptRunner {
 //	ids FIRST COUNT
 //	describe ID...
 //	list [state=Ongoing] [pid=1] [longer=1m] [like=REGEX]
-func parse(command string) (any, error) {
+func parseCommand(command string) (any, error) {
 	word, rest, _ := strings.Cut(command, " ")
-	a := newArgs(rest)
+	a := newCommandArgs(rest)
 	switch word {
 	case "init":
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.Version = a.number("v", 4)
+		req.Version = a.intSetting("v", 4)
 		id := a.next()
 		req.TransactionalID = &id
-		req.TransactionTimeoutMillis = int32(a.duration("timeout", time.Minute).Milliseconds())
+		req.TransactionTimeoutMillis = int32(a.durationSetting("timeout", time.Minute).Milliseconds())
 		req.ProducerID, req.ProducerEpoch = noID, noEpoch
 		if len(a.words) > 0 {
-			req.ProducerID, req.ProducerEpoch = a.producer()
+			req.ProducerID, req.ProducerEpoch = a.nextProducer()
 		}
 		return ClientRequest{Body: req}, a.err
 	case "add", "verify":
 		var in AddPartitionsRequest
-		in.ClientVersion, in.VerifyOnly = a.number("tv", epochBump), word == "verify"
+		in.ClientVersion, in.VerifyOnly = a.intSetting("tv", epochBump), word == "verify"
 		in.TransactionalID = a.next()
-		in.ProducerID, in.ProducerEpoch = a.producer()
+		in.ProducerID, in.ProducerEpoch = a.nextProducer()
 		for len(a.words) > 0 {
-			in.Topics = append(in.Topics, a.partition())
+			in.Topics = append(in.Topics, a.nextPartition())
 		}
 		return in, a.err
 	case "end":
 		req := kmsg.NewPtrEndTxnRequest()
-		req.Version, req.TransactionalID = a.number("v", endEpochBump), a.next()
-		req.ProducerID, req.ProducerEpoch = a.producer()
+		req.Version, req.TransactionalID = a.intSetting("v", endEpochBump), a.next()
+		req.ProducerID, req.ProducerEpoch = a.nextProducer()
 		req.Commit = a.next() == "commit"
 		return ClientRequest{Body: req}, a.err
 	case "written":
 		in := MarkersWrittenEvent{TransactionalID: a.next()}
-		in.ProducerID, in.Epoch = a.producer()
+		in.ProducerID, in.Epoch = a.nextProducer()
 		return in, a.err
 	case "ids":
 		first, _ := strconv.ParseInt(a.next(), 10, 64)
@@ -107,12 +107,12 @@ func parse(command string) (any, error) {
 		}
 		return ClientRequest{Body: req}, a.err
 	case "list":
-		return parseList(a)
+		return parseListCommand(a)
 	}
 	return nil, fmt.Errorf("no command %q", word)
 }
 
-func parseList(a *args) (any, error) {
+func parseListCommand(a *commandArgs) (any, error) {
 	req := kmsg.NewPtrListTransactionsRequest()
 	req.Version, req.DurationFilterMillis = 2, -1
 	if v, ok := a.named["state"]; ok {
@@ -126,7 +126,7 @@ func parseList(a *args) (any, error) {
 		req.ProducerIDFilters = []int64{pid}
 	}
 	if _, ok := a.named["longer"]; ok {
-		req.DurationFilterMillis = a.duration("longer", 0).Milliseconds()
+		req.DurationFilterMillis = a.durationSetting("longer", 0).Milliseconds()
 	}
 	if v, ok := a.named["like"]; ok {
 		req.TransactionalIDPattern = &v
@@ -138,16 +138,16 @@ func parseList(a *args) (any, error) {
 	return ListTransactionsRequest{Filter: f}, a.err
 }
 
-// args holds the arguments of a script command: the positional words, and the settings of the form
+// commandArgs holds the arguments of a script command: the positional words, and the settings of the form
 // name=value.
-type args struct {
+type commandArgs struct {
 	words []string
 	named map[string]string
 	err   error
 }
 
-func newArgs(rest string) *args {
-	a := &args{named: make(map[string]string)}
+func newCommandArgs(rest string) *commandArgs {
+	a := &commandArgs{named: make(map[string]string)}
 	for _, w := range strings.Fields(rest) {
 		if name, value, ok := strings.Cut(w, "="); ok {
 			a.named[name] = value
@@ -160,7 +160,7 @@ func newArgs(rest string) *args {
 
 // next consumes and returns the next positional argument. The argument "-" stands for the empty
 // string.
-func (a *args) next() string {
+func (a *commandArgs) next() string {
 	if len(a.words) == 0 {
 		a.err = fmt.Errorf("too few words")
 		return ""
@@ -173,14 +173,14 @@ func (a *args) next() string {
 	return w
 }
 
-func (a *args) producer() (id int64, epoch int16) {
+func (a *commandArgs) nextProducer() (id int64, epoch int16) {
 	if _, err := fmt.Sscanf(a.next(), "%d/%d", &id, &epoch); err != nil {
 		a.err = err
 	}
 	return id, epoch
 }
 
-func (a *args) partition() (t kmsg.AddPartitionsToTxnRequestTransactionTopic) {
+func (a *commandArgs) nextPartition() (t kmsg.AddPartitionsToTxnRequestTransactionTopic) {
 	name, p, _ := strings.Cut(a.next(), "/")
 	n, err := strconv.ParseInt(p, 10, 32)
 	if err != nil {
@@ -190,7 +190,7 @@ func (a *args) partition() (t kmsg.AddPartitionsToTxnRequestTransactionTopic) {
 	return t
 }
 
-func (a *args) number(name string, or int16) int16 {
+func (a *commandArgs) intSetting(name string, or int16) int16 {
 	v, ok := a.named[name]
 	if !ok {
 		return or
@@ -202,7 +202,7 @@ func (a *args) number(name string, or int16) int16 {
 	return int16(n)
 }
 
-func (a *args) duration(name string, or time.Duration) time.Duration {
+func (a *commandArgs) durationSetting(name string, or time.Duration) time.Duration {
 	v, ok := a.named[name]
 	if !ok {
 		return or

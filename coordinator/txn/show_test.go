@@ -24,14 +24,14 @@ func showTransaction(t *transaction) string {
 	for _, topic := range t.topics {
 		s += fmt.Sprintf(" %s%v", topic.Name, topic.Partitions)
 	}
-	s += fmt.Sprintf(" timeout=%dms updated=%s", t.timeoutMs, since(t.updateMs))
+	s += fmt.Sprintf(" timeout=%dms updated=%s", t.timeoutMs, showSinceStart(t.updateMs))
 	if t.startMs >= 0 {
-		s += " started=" + since(t.startMs)
+		s += " started=" + showSinceStart(t.startMs)
 	}
 	return s + fmt.Sprintf(" tv=%d", t.clientVersion)
 }
 
-func since(ms int64) string {
+func showSinceStart(ms int64) string {
 	return fmt.Sprintf("%gs", float64(ms-coordtest.Start.UnixMilli())/1000)
 }
 
@@ -106,7 +106,7 @@ func showReply(r coordinator.Reply) string {
 	panic(fmt.Sprintf("reply %T", r.Body))
 }
 
-func showSend(message any) string {
+func showSentMessage(message any) string {
 	switch m := message.(type) {
 	case WriteMarkersRequest:
 		outcome := "abort"

@@ -18,20 +18,20 @@ func TestComposeCluster(t *testing.T) {
 	} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			p := newProject(t, file)
-			p.do(t, "up", "-d")
+			p := newComposeProject(t, file)
+			p.mustRun(t, "up", "-d")
 			for _, service := range append(tc.others, "kafka-1", "kafka-2", "kafka-3") {
-				p.healthy(t, service)
+				p.waitUntilHealthy(t, service)
 			}
 			p.waitForOutput(t, "moldau cluster -b $BOOTSTRAP", "3 brokers")
-			p.tool(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
+			p.mustExec(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
 			p.waitForTopic(t, "made-by-its-writer "+tc.parts)
-			p.tool(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --topic numbers --replica-assignment "+tc.replicas)
+			p.mustExec(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --topic numbers --replica-assignment "+tc.replicas)
 			produce(t, p.addr, "numbers", 0, 100)
 
-			p.do(t, "kill", "kafka-2")
+			p.mustRun(t, "kill", "kafka-2")
 			produce(t, p.addr, "numbers", 100, 200)
-			p.do(t, "start", "kafka-2")
+			p.mustRun(t, "start", "kafka-2")
 			p.waitForOutput(t, "kafka-leader-election --bootstrap-server $BOOTSTRAP --election-type preferred --topic numbers --partition 0",
 				"Successfully completed")
 			consume(t, p.addr, "numbers", 200)
@@ -40,7 +40,7 @@ func TestComposeCluster(t *testing.T) {
 }
 
 // waitForOutput repeats a shell command until the command succeeds and its output contains want.
-func (p *project) waitForOutput(t *testing.T, line, want string) {
+func (p *composeProject) waitForOutput(t *testing.T, line, want string) {
 	t.Helper()
 	eventually(t, want+" from "+line, func() bool {
 		out, err := p.exec(t, line)

@@ -34,54 +34,54 @@ func TestCompose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // The test mostly waits for Docker.
-			p := newProject(t, name)
-			p.do(t, "up", "-d")
-			p.healthy(t, tc.broker)
+			p := newComposeProject(t, name)
+			p.mustRun(t, "up", "-d")
+			p.waitUntilHealthy(t, tc.broker)
 			for _, topic := range tc.topics {
 				p.waitForTopic(t, topic)
 			}
-			p.tool(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --if-not-exists --topic numbers --partitions 1")
+			p.mustExec(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --if-not-exists --topic numbers --partitions 1")
 			produce(t, p.addr, "numbers", 0, 100)
 			consume(t, p.addr, "numbers", 100)
-			p.tool(t, "echo 100 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic numbers")
-			read := p.tool(t, "kafka-console-consumer --bootstrap-server $BOOTSTRAP --topic numbers --from-beginning "+
+			p.mustExec(t, "echo 100 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic numbers")
+			read := p.mustExec(t, "kafka-console-consumer --bootstrap-server $BOOTSTRAP --topic numbers --from-beginning "+
 				"--max-messages 101 --timeout-ms 30000")
 			if lines := strings.Fields(read); len(lines) != 101 || lines[0] != "0" || lines[100] != "100" {
 				t.Errorf("another container read %q, want the numbers 0 to 100", lines)
 			}
-			p.tool(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
+			p.mustExec(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
 			p.waitForTopic(t, fmt.Sprint("made-by-its-writer ", tc.parts))
 
-			p.do(t, "down")
-			p.do(t, "up", "-d")
-			p.healthy(t, tc.broker)
-			consumeAs(t, p.addr, "numbers", "after", 101)
-			p.do(t, "down", "-v")
-			if left := p.engine(t, "volume", "ls", "-q") + p.engine(t, "ps", "-aq"); left != "" {
+			p.mustRun(t, "down")
+			p.mustRun(t, "up", "-d")
+			p.waitUntilHealthy(t, tc.broker)
+			consumeInGroup(t, p.addr, "numbers", "after", 101)
+			p.mustRun(t, "down", "-v")
+			if left := p.queryDocker(t, "volume", "ls", "-q") + p.queryDocker(t, "ps", "-aq"); left != "" {
 				t.Errorf("down -v left %q", left)
 			}
 		})
 	}
 }
 
-// project is a Docker Compose project: a compose file that runs under a unique name.
-type project struct {
+// composeProject is a Docker Compose project: a compose file that runs under a unique name.
+type composeProject struct {
 	name, addr string
 	command    []string
 	env        []string
 }
 
-// newProject returns a Compose project for a file in deploy/compose. The project is removed when the
+// newComposeProject returns a Compose project for a file in deploy/compose. The project is removed when the
 // test ends. The test is skipped if Docker Compose is not installed.
-func newProject(t *testing.T, file string) *project {
+func newComposeProject(t *testing.T, file string) *composeProject {
 	t.Helper()
 	compose := []string{"docker", "compose"}
 	if exec.Command("docker", "compose", "version").Run() != nil {
-		need(t, "docker-compose")
+		skipWithoutTools(t, "docker-compose")
 		compose = []string{"docker-compose"}
 	}
 	port := freePort(t)
-	p := &project{
+	p := &composeProject{
 		name: "moldau" + port, addr: "localhost:" + port,
 		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
 	}
@@ -118,7 +118,7 @@ func freePort(t *testing.T) string {
 	return port
 }
 
-func (p *project) run(ctx context.Context, args ...string) (string, error) {
+func (p *composeProject) run(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, programIn)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.command[0], append(p.command[1:], args...)...)
@@ -131,8 +131,8 @@ func (p *project) run(ctx context.Context, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-// do runs a Docker Compose command and returns its output. It fails the test if the command fails.
-func (p *project) do(t *testing.T, args ...string) string {
+// mustRun runs a Docker Compose command and returns its output. It fails the test if the command fails.
+func (p *composeProject) mustRun(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := p.run(t.Context(), args...)
 	if err != nil {
@@ -141,9 +141,9 @@ func (p *project) do(t *testing.T, args ...string) string {
 	return out
 }
 
-// engine runs a docker list command, such as "ps", with a filter for this project. It returns the
+// queryDocker runs a docker list command, such as "ps", with a filter for this project. It returns the
 // output.
-func (p *project) engine(t *testing.T, args ...string) string {
+func (p *composeProject) queryDocker(t *testing.T, args ...string) string {
 	t.Helper()
 	args = append(args, "--filter", "label=com.docker.compose.project="+p.name)
 	out, err := exec.CommandContext(t.Context(), "docker", args...).CombinedOutput()
@@ -153,9 +153,9 @@ func (p *project) engine(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// tool runs a shell command in the client container, which is the Compose service named "service". It
+// mustExec runs a shell command in the client container, which is the Compose service named "service". It
 // returns the output, and fails the test if the command fails.
-func (p *project) tool(t *testing.T, line string) string {
+func (p *composeProject) mustExec(t *testing.T, line string) string {
 	t.Helper()
 	out, err := p.exec(t, line)
 	if err != nil {
@@ -164,9 +164,9 @@ func (p *project) tool(t *testing.T, line string) string {
 	return out
 }
 
-func (p *project) exec(t *testing.T, line string) (stdout string, err error) {
+func (p *composeProject) exec(t *testing.T, line string) (stdout string, err error) {
 	t.Helper()
-	id := strings.TrimSpace(p.engine(t, "ps", "-q", "--filter", "label=com.docker.compose.service=service"))
+	id := strings.TrimSpace(p.queryDocker(t, "ps", "-q", "--filter", "label=com.docker.compose.service=service"))
 	out, err := exec.CommandContext(t.Context(), "docker", "exec", id, "sh", "-c", line).Output()
 	if x, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, x.Stderr)
@@ -174,17 +174,17 @@ func (p *project) exec(t *testing.T, line string) (stdout string, err error) {
 	return string(out), err
 }
 
-// healthy waits until Docker reports that a service is healthy.
-func (p *project) healthy(t *testing.T, service string) {
+// waitUntilHealthy waits until Docker reports that a service is healthy.
+func (p *composeProject) waitUntilHealthy(t *testing.T, service string) {
 	t.Helper()
 	eventually(t, service+" to be healthy", func() bool {
-		return p.engine(t, "ps", "-q", "--filter", "health=healthy", "--filter", "label=com.docker.compose.service="+service) != ""
+		return p.queryDocker(t, "ps", "-q", "--filter", "health=healthy", "--filter", "label=com.docker.compose.service="+service) != ""
 	})
 }
 
 // waitForTopic waits until a topic exists with the expected number of partitions. want has the form
 // "NAME PARTITIONS".
-func (p *project) waitForTopic(t *testing.T, want string) {
+func (p *composeProject) waitForTopic(t *testing.T, want string) {
 	t.Helper()
 	name, parts, _ := strings.Cut(want, " ")
 	eventually(t, "the topic "+want, func() bool {

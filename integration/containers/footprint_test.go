@@ -37,7 +37,7 @@ var (
 // line. A shell prints the current time just before the exec.
 func timeToReady(t *testing.T) time.Duration {
 	t.Helper()
-	c := run(t, testcontainers.WithEntrypoint("bash", "-c", `echo exec at $EPOCHREALTIME; exec moldau serve --from-environment`),
+	c := startContainer(t, testcontainers.WithEntrypoint("bash", "-c", `echo exec at $EPOCHREALTIME; exec moldau serve --from-environment`),
 		testcontainers.WithCmd(), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	log := logOf(t, c)
 	began, line := execLine.FindStringSubmatch(log), readyLine.FindStringSubmatch(log)
@@ -63,10 +63,10 @@ func timeToReady(t *testing.T) time.Duration {
 // TestIdleMemory checks that a container with an idle broker uses less than 30 MiB of anonymous
 // memory. This includes the process that forwards signals.
 func TestIdleMemory(t *testing.T) {
-	c := run(t, testcontainers.WithExposedPorts("9092/tcp"), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
+	c := startContainer(t, testcontainers.WithExposedPorts("9092/tcp"), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	// Use the broker first, to measure a broker that is idle after some work.
-	produce(t, inside(t, c)+":9092", "numbers", 0, 1000)
-	consume(t, inside(t, c)+":9092", "numbers", 1000)
+	produce(t, containerIP(t, c)+":9092", "numbers", 0, 1000)
+	consume(t, containerIP(t, c)+":9092", "numbers", 1000)
 	all, broker := 0, 0
 	for command, kib := range anonymousKiB(t, c) {
 		t.Logf("%d KiB anonymous: %s", kib, command)
@@ -85,7 +85,7 @@ func TestIdleMemory(t *testing.T) {
 func anonymousKiB(t *testing.T, c testcontainers.Container) map[string]int {
 	t.Helper()
 	const ask = `for p in /proc/[0-9]*; do tr "\0" " " <$p/cmdline && grep RssAnon $p/status; done 2>/dev/null`
-	text, _ := in(t, c, "sh", "-c", ask) // The command fails if a process exits meanwhile.
+	text, _ := execInContainer(t, c, "sh", "-c", ask) // The command fails if a process exits meanwhile.
 	out := map[string]int{}
 	for line := range strings.Lines(text) {
 		command, memory, ok := strings.Cut(line, "RssAnon:")

@@ -30,22 +30,22 @@ const readyIn = time.Minute
 // ready matches the log line that most test harnesses wait for.
 const ready = `.*Transitioning from RECOVERY to RUNNING.*`
 
-// run starts a container from the image under test. The container is removed when the test ends.
-func run(t *testing.T, opts ...testcontainers.ContainerCustomizer) testcontainers.Container {
+// startContainer starts a container from the image under test. The container is removed when the test ends.
+func startContainer(t *testing.T, opts ...testcontainers.ContainerCustomizer) testcontainers.Container {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
 	c, err := testcontainers.Run(ctx, imageName(), opts...)
-	cleanUp(t, c)
+	removeAtCleanup(t, c)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, logOf(t, c))
 	}
 	return c
 }
 
-// cleanUp removes a container when the test ends, without waiting for a clean stop. TestVolume covers
+// removeAtCleanup removes a container when the test ends, without waiting for a clean stop. TestVolume covers
 // the clean stop.
-func cleanUp(t *testing.T, c testcontainers.Container) {
+func removeAtCleanup(t *testing.T, c testcontainers.Container) {
 	t.Helper()
 	testcontainers.CleanupContainer(t, c, testcontainers.StopTimeout(0))
 }
@@ -71,8 +71,8 @@ func logOf(t *testing.T, c testcontainers.Container) string {
 	return string(text)
 }
 
-// in runs a command in a container and returns what it printed and its exit code.
-func in(t *testing.T, c testcontainers.Container, command ...string) (output string, code int) {
+// execInContainer runs a command in a container and returns what it printed and its exit code.
+func execInContainer(t *testing.T, c testcontainers.Container, command ...string) (output string, code int) {
 	t.Helper()
 	code, r, err := c.Exec(t.Context(), command, exec.Multiplexed())
 	if err != nil {
@@ -85,8 +85,8 @@ func in(t *testing.T, c testcontainers.Container, command ...string) (output str
 	return b.String(), code
 }
 
-// mapped returns the address on the host at which a container port is published.
-func mapped(t *testing.T, c testcontainers.Container, port string) string {
+// publishedAddr returns the address on the host at which a container port is published.
+func publishedAddr(t *testing.T, c testcontainers.Container, port string) string {
 	t.Helper()
 	addr, err := c.PortEndpoint(t.Context(), port, "")
 	if err != nil {
@@ -95,8 +95,8 @@ func mapped(t *testing.T, c testcontainers.Container, port string) string {
 	return addr
 }
 
-// inside returns the IP address of a container in its network.
-func inside(t *testing.T, c testcontainers.Container) string {
+// containerIP returns the IP address of a container in its network.
+func containerIP(t *testing.T, c testcontainers.Container) string {
 	t.Helper()
 	ip, err := c.ContainerIP(t.Context())
 	if err != nil {
@@ -105,9 +105,9 @@ func inside(t *testing.T, c testcontainers.Container) string {
 	return ip
 }
 
-// connect returns a client for the broker at addr. The client gives up on delivering a record after
+// newClient returns a client for the broker at addr. The client gives up on delivering a record after
 // readyIn.
-func connect(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
+func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.RecordDeliveryTimeout(readyIn),
@@ -124,7 +124,7 @@ func connect(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 // are acknowledged.
 func produce(t *testing.T, addr, topic string, from, to int) {
 	t.Helper()
-	cl := connect(t, addr)
+	cl := newClient(t, addr)
 	var records []*kgo.Record
 	for i := from; i < to; i++ {
 		records = append(records, &kgo.Record{Topic: topic, Value: fmt.Append(nil, i)})
@@ -139,16 +139,16 @@ func produce(t *testing.T, addr, topic string, from, to int) {
 // records are the numbers in [0, n), in order.
 func consume(t *testing.T, addr, topic string, n int) {
 	t.Helper()
-	consumeAs(t, addr, topic, "readers", n)
+	consumeInGroup(t, addr, topic, "readers", n)
 }
 
-// consumeAs reads a topic with one partition in the given consumer group, which must have no
+// consumeInGroup reads a topic with one partition in the given consumer group, which must have no
 // committed offsets. It checks that the records are the numbers in [0, n), in order.
-func consumeAs(t *testing.T, addr, topic, group string, n int) {
+func consumeInGroup(t *testing.T, addr, topic, group string, n int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
-	cl := connect(t, addr, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group))
+	cl := newClient(t, addr, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group))
 	for i := 0; i < n; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
@@ -164,9 +164,9 @@ func consumeAs(t *testing.T, addr, topic, group string, n int) {
 	cl.Close()
 }
 
-// tagged gives the image under test an additional name until the test ends, and returns that name.
+// tagImage gives the image under test an additional name until the test ends, and returns that name.
 // Some Testcontainers modules read the Kafka version from the tag.
-func tagged(t *testing.T, name string) string {
+func tagImage(t *testing.T, name string) string {
 	t.Helper()
 	docker, err := testcontainers.NewDockerClientWithOpts(t.Context())
 	if err != nil {

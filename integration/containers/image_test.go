@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// counter is an io.Writer that counts the bytes written to it.
-type counter struct{ n int64 }
+// byteCounter is an io.Writer that counts the bytes written to it.
+type byteCounter struct{ n int64 }
 
-func (c *counter) Write(p []byte) (int, error) {
+func (c *byteCounter) Write(p []byte) (int, error) {
 	c.n += int64(len(p))
 	return len(p), nil
 }
@@ -33,7 +33,7 @@ func TestSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tar.Close()
-	var size counter
+	var size byteCounter
 	packed := gzip.NewWriter(&size)
 	if _, err := io.Copy(packed, tar); err != nil {
 		t.Fatal(err)
@@ -54,15 +54,15 @@ func TestHealthy(t *testing.T) {
 	for _, image := range []string{imageName(), imageName() + "-scratch"} {
 		for _, user := range []string{"", "4321:4321"} {
 			t.Run(image+" as "+user, func(t *testing.T) {
-				c := run(t, testcontainers.WithImage(image), testcontainers.WithWaitStrategy(wait.ForHealthCheck()),
+				c := startContainer(t, testcontainers.WithImage(image), testcontainers.WithWaitStrategy(wait.ForHealthCheck()),
 					testcontainers.WithConfigModifier(func(cfg *container.Config) {
 						if user != "" {
 							cfg.User = user
 						}
 					}))
-				produce(t, inside(t, c)+":9092", "numbers", 0, 10)
-				consume(t, inside(t, c)+":9092", "numbers", 10)
-				out, code := in(t, c, "moldau", "tool", "kafka-topics", "--bootstrap-server", "localhost:9092", "--list")
+				produce(t, containerIP(t, c)+":9092", "numbers", 0, 10)
+				consume(t, containerIP(t, c)+":9092", "numbers", 10)
+				out, code := execInContainer(t, c, "moldau", "tool", "kafka-topics", "--bootstrap-server", "localhost:9092", "--list")
 				if code != 0 || !strings.HasSuffix(out, "numbers\n") {
 					t.Errorf("kafka-topics printed %q (exit code %d), want numbers at last", out, code)
 				}
@@ -73,7 +73,7 @@ func TestHealthy(t *testing.T) {
 
 // TestShell checks that typical shell commands of users and compose files work in the image.
 func TestShell(t *testing.T) {
-	c := run(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
+	c := startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	for command, want := range map[string]string{
 		"hostname -i | cut -d. -f4 | grep -c .":                            "1\n",
 		"printf 'a\\nb\\n' > /tmp/x && sed -i /a/d /tmp/x && cat /tmp/x":   "b\n",
@@ -85,7 +85,7 @@ func TestShell(t *testing.T) {
 		"grep ^listeners= /etc/kafka/kafka.properties": "listeners=PLAINTEXT://:9092\n",
 		"moldau topics list -b localhost:9092 | wc -l": "1\n",
 	} {
-		if out, code := in(t, c, "sh", "-c", command); code != 0 || out != want {
+		if out, code := execInContainer(t, c, "sh", "-c", command); code != 0 || out != want {
 			t.Errorf("%s: printed %q and exit code %d, want %q", command, out, code, want)
 		}
 	}
@@ -126,9 +126,9 @@ func TestDialects(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := run(t, testcontainers.WithEnv(tc.env), testcontainers.WithFiles(tc.files...),
+			c := startContainer(t, testcontainers.WithEnv(tc.env), testcontainers.WithFiles(tc.files...),
 				testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
-			adm := kadm.NewClient(connect(t, inside(t, c)+":9092"))
+			adm := kadm.NewClient(newClient(t, containerIP(t, c)+":9092"))
 			if _, err := adm.CreateTopic(t.Context(), -1, -1, nil, "t"); err != nil {
 				t.Fatal(err)
 			}
@@ -160,7 +160,7 @@ func TestRefusals(t *testing.T) {
 		"a custom authorizer cannot run": {map[string]string{"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Authorizer"}, "authorizer.class.name"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := run(t, testcontainers.WithEnv(tc.env), testcontainers.WithWaitStrategy(wait.ForExit()))
+			c := startContainer(t, testcontainers.WithEnv(tc.env), testcontainers.WithWaitStrategy(wait.ForExit()))
 			state, err := c.State(t.Context())
 			if err != nil {
 				t.Fatal(err)

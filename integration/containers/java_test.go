@@ -26,37 +26,37 @@ func TestJavaModule(t *testing.T) {
 // and consume 100 records.
 func javaRoundtrip(t *testing.T, image string, env ...string) {
 	t.Helper()
-	cmd := javaProgram(t, "java/Roundtrip.java", image)
+	cmd := javaCommand(t, "java/Roundtrip.java", image)
 	cmd.Env = append(cmd.Environ(), env...)
 	const read = ": read 100, in another container 100\n"
 	wantOutput(t, cmd, "KafkaContainer"+read+"ConfluentKafkaContainer"+read+"older, with ZooKeeper"+read+"older, without"+read+
 		"StrimziKafkaCluster"+read)
 }
 
-// javaProgram returns the command that runs a Java source file against an image.
-func javaProgram(t *testing.T, source, image string) *exec.Cmd {
+// javaCommand returns the command that runs a Java source file against an image.
+func javaCommand(t *testing.T, source, image string) *exec.Cmd {
 	t.Helper()
-	return program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", filepath.Join(javaJars(t), "*"), source, image)
+	return newCommand(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", filepath.Join(javaJars(t), "*"), source, image)
 }
 
 // javaJars returns a directory with the dependencies of java/pom.xml. Maven downloads them again only
 // if that file has changed.
 func javaJars(t *testing.T) string {
 	t.Helper()
-	need(t, "java", "mvn")
+	skipWithoutTools(t, "java", "mvn")
 	dir, err := filepath.Abs("../../bin/testcontainers-java")
 	if err != nil {
 		t.Fatal(err)
 	}
-	fetchOnce(t, dir, "java/pom.xml", func(dir string) *exec.Cmd {
-		return program(t, "mvn", "-q", "-B", "-f", "java/pom.xml", "dependency:copy-dependencies",
+	downloadDependencies(t, dir, "java/pom.xml", func(dir string) *exec.Cmd {
+		return newCommand(t, "mvn", "-q", "-B", "-f", "java/pom.xml", "dependency:copy-dependencies",
 			"-DoutputDirectory="+dir, "-DincludeScope=runtime")
 	})
 	return dir
 }
 
-// need skips the test if one of the tools is not in PATH.
-func need(t *testing.T, tools ...string) {
+// skipWithoutTools skips the test if one of the tools is not in PATH.
+func skipWithoutTools(t *testing.T, tools ...string) {
 	t.Helper()
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -65,10 +65,10 @@ func need(t *testing.T, tools ...string) {
 	}
 }
 
-// fetchOnce fills dir with the packages that the dependency file pinned lists. client returns the
+// downloadDependencies fills dir with the packages that the dependency file pinned lists. client returns the
 // package manager's command. Nothing is downloaded if the file is unchanged since the last download.
 // If the download fails, the test is skipped.
-func fetchOnce(t *testing.T, dir, pinned string, client func(dir string) *exec.Cmd) {
+func downloadDependencies(t *testing.T, dir, pinned string, client func(dir string) *exec.Cmd) {
 	t.Helper()
 	want, err := os.ReadFile(pinned)
 	if err != nil {
@@ -93,8 +93,8 @@ func fetchOnce(t *testing.T, dir, pinned string, client func(dir string) *exec.C
 	}
 }
 
-// program returns a command that is killed when the test ends, or after programIn.
-func program(t *testing.T, name string, args ...string) *exec.Cmd {
+// newCommand returns a command that is killed when the test ends, or after programIn.
+func newCommand(t *testing.T, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programIn)
 	t.Cleanup(cancel)

@@ -22,7 +22,7 @@ func TestModule(t *testing.T) {
 			c, err := kafka.Run(t.Context(), imageName(), opts...)
 			took := time.Since(began)
 			if c != nil {
-				cleanUp(t, c)
+				removeAtCleanup(t, c)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -34,7 +34,7 @@ func TestModule(t *testing.T) {
 			}
 			produce(t, brokers[0], "numbers", 0, 100)
 			consume(t, brokers[0], "numbers", 100)
-			toolsWorked(t, logOf(t, c), formatted)
+			checkStartScriptLog(t, logOf(t, c), formatted)
 
 			// The broker must stop within ten seconds, because Docker kills the container after that
 			// time.

@@ -22,12 +22,12 @@ func TestNothingConfigured(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := run(t, network.WithNetwork([]string{"kafka"}, net), testcontainers.WithExposedPorts("9092/tcp"),
+	c := startContainer(t, network.WithNetwork([]string{"kafka"}, net), testcontainers.WithExposedPorts("9092/tcp"),
 		testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
-	produce(t, mapped(t, c, "9092/tcp"), "numbers", 0, 10)
-	consume(t, inside(t, c)+":9092", "numbers", 10)
-	other := run(t, network.WithNetwork([]string{"other"}, net), testcontainers.WithCmd("sleep", "600"))
-	out, code := in(t, other, "sh", "-c", "moldau consume numbers -b kafka:9092 | tail -1")
+	produce(t, publishedAddr(t, c, "9092/tcp"), "numbers", 0, 10)
+	consume(t, containerIP(t, c)+":9092", "numbers", 10)
+	other := startContainer(t, network.WithNetwork([]string{"other"}, net), testcontainers.WithCmd("sleep", "600"))
+	out, code := execInContainer(t, other, "sh", "-c", "moldau consume numbers -b kafka:9092 | tail -1")
 	if code != 0 || out != "9\n" {
 		t.Errorf("another container read %q (exit code %d), want 9 at last", out, code)
 	}
@@ -45,12 +45,12 @@ func TestLoopbackAdvertised(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := run(t, network.WithNetwork([]string{"kafka"}, net), testcontainers.WithExposedPorts("9092/tcp"),
+	c := startContainer(t, network.WithNetwork([]string{"kafka"}, net), testcontainers.WithExposedPorts("9092/tcp"),
 		testcontainers.WithEnv(map[string]string{"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}),
 		testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	// The host only sends a ping. It cannot use the advertised address, because the published port is
 	// not 9092.
-	cl := connect(t, mapped(t, c, "9092/tcp"))
+	cl := newClient(t, publishedAddr(t, c, "9092/tcp"))
 	if err := cl.Ping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -58,12 +58,12 @@ func TestLoopbackAdvertised(t *testing.T) {
 		t.Errorf("the engine's host was warned about:\n%s", log)
 	}
 	// The other container fails, because nothing listens on its own localhost:9092.
-	other := run(t, network.WithNetwork([]string{"other"}, net), testcontainers.WithCmd("sleep", "600"))
-	if out, code := in(t, other, "moldau", "doctor", "-b", "kafka:9092", "--timeout", "5s"); code == 0 {
+	other := startContainer(t, network.WithNetwork([]string{"other"}, net), testcontainers.WithCmd("sleep", "600"))
+	if out, code := execInContainer(t, other, "moldau", "doctor", "-b", "kafka:9092", "--timeout", "5s"); code == 0 {
 		t.Errorf("the other container reached a broker at its own loopback: %s", out)
 	}
 	log := logOf(t, c)
-	mend := "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + inside(t, c) + ":9092"
+	mend := "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + containerIP(t, c) + ":9092"
 	if strings.Count(log, misleading) != 1 || !strings.Contains(log, mend) {
 		t.Errorf("want one warning with %s:\n%s", mend, log)
 	}
@@ -77,18 +77,18 @@ func TestLoopbackBound(t *testing.T) {
 	const mend = "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://localhost:9093"
 	start := func(listeners string) testcontainers.Container {
 		name, value, _ := strings.Cut(listeners, "=")
-		return run(t, testcontainers.WithExposedPorts("9092/tcp"), testcontainers.WithEnv(map[string]string{
+		return startContainer(t, testcontainers.WithExposedPorts("9092/tcp"), testcontainers.WithEnv(map[string]string{
 			name: value, "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092",
 		}), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))
 	}
 	c := start(bound)
-	if err := connect(t, mapped(t, c, "9092/tcp"), kgo.RetryTimeout(time.Second)).Ping(t.Context()); err == nil {
+	if err := newClient(t, publishedAddr(t, c, "9092/tcp"), kgo.RetryTimeout(time.Second)).Ping(t.Context()); err == nil {
 		t.Error("a published port reaches a listener that is bound to loopback: the warning is wrong")
 	}
 	if log := logOf(t, c); strings.Count(log, "listens on loopback only") != 1 || !strings.Contains(log, "; set "+mend) {
 		t.Errorf("want one warning with %s:\n%s", mend, log)
 	}
-	if err := connect(t, mapped(t, start(mend), "9092/tcp")).Ping(t.Context()); err != nil {
+	if err := newClient(t, publishedAddr(t, start(mend), "9092/tcp")).Ping(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

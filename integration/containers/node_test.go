@@ -12,7 +12,7 @@ import (
 // ZooKeeper only if the tag is 8.0.0 or later.
 func TestNodeModule(t *testing.T) {
 	for _, tag := range []string{"8.0.0", "7.3.0"} {
-		t.Run(tag, func(t *testing.T) { nodeRoundtrip(t, tagged(t, "moldau:"+tag)) })
+		t.Run(tag, func(t *testing.T) { nodeRoundtrip(t, tagImage(t, "moldau:"+tag)) })
 	}
 }
 
@@ -21,7 +21,7 @@ func TestNodeModule(t *testing.T) {
 func nodeRoundtrip(t *testing.T, image string, env ...string) {
 	t.Helper()
 	modules := nodeModules(t)
-	cmd := program(t, "node", "roundtrip.js", image)
+	cmd := newCommand(t, "node", "roundtrip.js", image)
 	cmd.Dir = modules
 	cmd.Env = append(cmd.Environ(), env...)
 	wantOutput(t, cmd, "read 100\n")
@@ -31,18 +31,18 @@ func nodeRoundtrip(t *testing.T, image string, env ...string) {
 // installs them again only if node/package-lock.json has changed.
 func nodeModules(t *testing.T) string {
 	t.Helper()
-	need(t, "node", "npm")
+	skipWithoutTools(t, "node", "npm")
 	dir, err := filepath.Abs("../../bin/testcontainers-node")
 	if err != nil {
 		t.Fatal(err)
 	}
-	fetchOnce(t, dir, "node/package-lock.json", func(dir string) *exec.Cmd {
+	downloadDependencies(t, dir, "node/package-lock.json", func(dir string) *exec.Cmd {
 		if err := os.CopyFS(dir, os.DirFS("node")); err != nil {
 			t.Fatal(err)
 		}
 		// Skip the install scripts, because the native code that they compile is only for other
 		// container engines.
-		cmd := program(t, "npm", "ci", "--ignore-scripts", "--no-progress")
+		cmd := newCommand(t, "npm", "ci", "--ignore-scripts", "--no-progress")
 		cmd.Dir = dir
 		return cmd
 	})

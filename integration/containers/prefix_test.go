@@ -16,14 +16,14 @@ const prefix = "registry.example/team/"
 func TestImageNamePrefix(t *testing.T) {
 	const image = "confluentinc/cp-kafka:8.0.0"
 	const variable = "TESTCONTAINERS_HUB_IMAGE_NAME_PREFIX=" + prefix
-	tagged(t, prefix+image)
+	tagImage(t, prefix+image)
 	t.Run("Go", func(t *testing.T) {
 		// Use a new process, because testcontainers-go reads its settings only once per process.
 		self, err := os.Executable()
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := program(t, self, "-test.run=^TestModule$/^as_it_is$", "-test.v")
+		cmd := newCommand(t, self, "-test.run=^TestModule$/^as_it_is$", "-test.v")
 		cmd.Env = append(cmd.Environ(), variable, "MOLDAU_IMAGE="+image)
 		wantOutput(t, cmd, "PASS\n")
 	})

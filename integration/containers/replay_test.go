@@ -17,7 +17,7 @@ func TestReplays(t *testing.T) {
 			c, addr := replayStartup(t, r)
 			produce(t, addr, "numbers", 0, 100)
 			consume(t, addr, "numbers", 100)
-			toolsWorked(t, logOf(t, c), r.prints)
+			checkStartScriptLog(t, logOf(t, c), r.prints)
 		})
 	}
 }
@@ -30,7 +30,7 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 	if r.entrypoint != nil {
 		opts = append(opts, testcontainers.WithEntrypoint(r.entrypoint...))
 	}
-	c := run(t, opts...)
+	c := startContainer(t, opts...)
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
 	// The port is mapped before anything listens at it.
@@ -41,10 +41,10 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := mapped(t, c, r.port)
-	body := r.body(addr, inspect.Config.Hostname, inside(t, c))
+	addr := publishedAddr(t, c, r.port)
+	body := r.body(addr, inspect.Config.Hostname, containerIP(t, c))
 	if r.byUser {
-		if out, code := in(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
+		if out, code := execInContainer(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
 			t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
 		}
 	} else if err := c.CopyToContainer(ctx, []byte(body), r.script, r.mode); err != nil {
@@ -56,10 +56,10 @@ func replayStartup(t *testing.T, r containerStartupSpec, opts ...testcontainers.
 	return c, addr
 }
 
-// toolsWorked checks that the tools in a container's start script succeeded. The log must contain the
+// checkStartScriptLog checks that the tools in a container's start script succeeded. The log must contain the
 // text prints and no error message. The check is needed because most scripts continue after a tool
 // fails.
-func toolsWorked(t *testing.T, log, prints string) {
+func checkStartScriptLog(t *testing.T, log, prints string) {
 	t.Helper()
 	if !strings.Contains(log, prints) {
 		t.Errorf("the log lacks %q:\n%s", prints, log)

@@ -29,7 +29,7 @@ func TestUsersAndTLS(t *testing.T) {
 		text, err := io.ReadAll(body)
 		return err == nil && trusted.AppendCertsFromPEM(text)
 	})
-	c := run(t, testcontainers.WithEnv(map[string]string{"MOLDAU_USERS": "alice:" + password, "MOLDAU_TLS": "true"}),
+	c := startContainer(t, testcontainers.WithEnv(map[string]string{"MOLDAU_USERS": "alice:" + password, "MOLDAU_TLS": "true"}),
 		testcontainers.WithExposedPorts("9092/tcp", "9464/tcp"), testcontainers.WithWaitStrategy(download, wait.ForHealthCheck()))
 	checkLogin(t, c, &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12})
 }
@@ -39,7 +39,7 @@ func TestUsersAndTLS(t *testing.T) {
 func checkLogin(t *testing.T, c testcontainers.Container, client *tls.Config) {
 	t.Helper()
 	logIn := func(password string) *kgo.Client {
-		return connect(t, mapped(t, c, "9092/tcp"), kgo.DialTLSConfig(client),
+		return newClient(t, publishedAddr(t, c, "9092/tcp"), kgo.DialTLSConfig(client),
 			kgo.SASL(scram.Auth{User: "alice", Pass: password}.AsSha512Mechanism()))
 	}
 	if err := logIn(password).ProduceSync(t.Context(), &kgo.Record{Topic: "numbers"}).FirstErr(); err != nil {
@@ -56,13 +56,13 @@ func checkLogin(t *testing.T, c testcontainers.Container, client *tls.Config) {
 // writeCertificates returns a folder with a self-signed certificate.pem, its key.pem, and both in keystore.pfx.
 func writeCertificates(t *testing.T) string {
 	t.Helper()
-	need(t, "openssl")
+	skipWithoutTools(t, "openssl")
 	dir := t.TempDir()
 	for _, args := range []string{
 		"req -x509 -newkey rsa:2048 -nodes -subj /CN=kafka -addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout key.pem -out certificate.pem",
 		"pkcs12 -export -inkey key.pem -in certificate.pem -out keystore.pfx -passout pass:" + password,
 	} {
-		cmd := program(t, "openssl", strings.Fields(args)...)
+		cmd := newCommand(t, "openssl", strings.Fields(args)...)
 		cmd.Dir = dir
 		wantOutput(t, cmd, "")
 	}
@@ -74,7 +74,7 @@ func TestBitnamiVariablesWithSASL(t *testing.T) {
 	mount := func(name, as string) testcontainers.ContainerFile {
 		return testcontainers.ContainerFile{HostFilePath: filepath.Join(dir, name), ContainerFilePath: "/opt/bitnami/kafka/config/certs/" + as, FileMode: 0o644}
 	}
-	c := run(t, testcontainers.WithEnv(map[string]string{
+	c := startContainer(t, testcontainers.WithEnv(map[string]string{
 		"KAFKA_CFG_NODE_ID":                              "0",
 		"KAFKA_CFG_PROCESS_ROLES":                        "controller,broker",
 		"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS":             "0@localhost:9093",
@@ -105,11 +105,11 @@ func TestBitnamiVariablesWithSASL(t *testing.T) {
 }
 
 func TestNodeModuleWithSASL(t *testing.T) {
-	nodeRoundtrip(t, tagged(t, "moldau:8.0.0"), "CERTIFICATES="+writeCertificates(t))
+	nodeRoundtrip(t, tagImage(t, "moldau:8.0.0"), "CERTIFICATES="+writeCertificates(t))
 }
 
 func TestJavaModuleWithSASL(t *testing.T) {
-	wantOutput(t, javaProgram(t, "java/Sasl.java", imageName()), joinLines(
+	wantOutput(t, javaCommand(t, "java/Sasl.java", imageName()), joinLines(
 		"PLAIN, alice, right password: created",
 		"PLAIN, bob, right password: TopicAuthorizationException",
 		"SCRAM-SHA-256, alice, right password: created",

@@ -33,28 +33,28 @@ func matchOutput(t *testing.T, cmd *exec.Cmd, pattern string) []string {
 	return match
 }
 
-// junitProgram compiles the JUnit tests and returns the command that runs one class.
-func junitProgram(t *testing.T, class string) *exec.Cmd {
+// junitCommand compiles the JUnit tests and returns the command that runs one class.
+func junitCommand(t *testing.T, class string) *exec.Cmd {
 	t.Helper()
-	need(t, "javac")
+	skipWithoutTools(t, "javac")
 	classes := t.TempDir()
 	path := filepath.Join(javaJars(t), "*") + string(os.PathListSeparator) + classes
-	matchOutput(t, program(t, "javac", "-J-XX:TieredStopAtLevel=1", "-cp", path, "-d", classes, examples+"OrdersTest.java", "java/ResetSuite.java"), "")
-	return program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", path,
+	matchOutput(t, newCommand(t, "javac", "-J-XX:TieredStopAtLevel=1", "-cp", path, "-d", classes, examples+"OrdersTest.java", "java/ResetSuite.java"), "")
+	return newCommand(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", path,
 		"org.junit.platform.console.ConsoleLauncher", "execute", "--details=summary", "--select-class", class)
 }
 
 func TestExampleJUnit(t *testing.T) {
-	matchOutput(t, junitProgram(t, "OrdersTest"), " 2 tests successful")
+	matchOutput(t, junitCommand(t, "OrdersTest"), " 2 tests successful")
 }
 
 func TestExamplePytest(t *testing.T) {
-	matchOutput(t, pythonProgram(t, "-m", "pytest", "-p", "no:cacheprovider", examples+"test_orders.py"), " 3 passed")
+	matchOutput(t, pythonCommand(t, "-m", "pytest", "-p", "no:cacheprovider", examples+"test_orders.py"), " 3 passed")
 }
 
 func TestExampleNode(t *testing.T) {
 	modules := filepath.Join(nodeModules(t), "node_modules")
-	cmd := program(t, "node", "--test", examples+"orders.test.js")
+	cmd := newCommand(t, "node", "--test", examples+"orders.test.js")
 	cmd.Env = append(cmd.Environ(), "NODE_PATH="+modules)
 	matchOutput(t, cmd, "pass 3")
 }
@@ -62,14 +62,14 @@ func TestExampleNode(t *testing.T) {
 // TestExampleRust checks that the Rust example passes. The container uses the host network, because
 // the example starts clusters on arbitrary free ports.
 func TestExampleRust(t *testing.T) {
-	need(t, "rustc")
+	skipWithoutTools(t, "rustc")
 	binary := filepath.Join(t.TempDir(), "orders")
-	matchOutput(t, program(t, "rustc", "--edition", "2021", "--test", "-o", binary, examples+"orders.rs"), "")
+	matchOutput(t, newCommand(t, "rustc", "--edition", "2021", "--test", "-o", binary, examples+"orders.rs"), "")
 	url := regexp.MustCompile(`http://(\S+)/test/v1`)
-	c := run(t, testcontainers.WithWaitStrategy(wait.ForLog(url.String()).AsRegexp()),
+	c := startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(url.String()).AsRegexp()),
 		testcontainers.WithCmd("moldau", "serve", "--test-api", "--listen", "127.0.0.1:0", "--set", "moldau.admin.listener=127.0.0.1:0"),
 		testcontainers.WithHostConfigModifier(func(host *container.HostConfig) { host.NetworkMode = "host" }))
-	cmd := program(t, binary)
+	cmd := newCommand(t, binary)
 	cmd.Env = append(cmd.Environ(), "MOLDAU_ADMIN="+url.FindStringSubmatch(logOf(t, c))[1])
 	matchOutput(t, cmd, " 2 passed")
 }
@@ -95,13 +95,13 @@ func TestExampleXUnitReplay(t *testing.T) {
 	for _, step := range find(`(?:Assert.Contains\("(\w+)", )?await (Post|Produce)\("(.+?)", "+(.+?)"+\)`) {
 		want, method, target, text := step[1], step[2], step[3], step[4]
 		if method == "Produce" {
-			producer := connect(t, bootstrap, kgo.MetadataMinAge(100*time.Millisecond))
+			producer := newClient(t, bootstrap, kgo.MetadataMinAge(100*time.Millisecond))
 			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: target, Value: []byte(text)}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 			continue
 		}
-		resp, err := http.Post("http://"+mapped(t, c, port)+"/test/v1/"+target, "text/plain; charset=utf-8", strings.NewReader(text))
+		resp, err := http.Post("http://"+publishedAddr(t, c, port)+"/test/v1/"+target, "text/plain; charset=utf-8", strings.NewReader(text))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,13 +120,13 @@ func TestResetsAreFasterThanOneStartOfApache(t *testing.T) {
 	if !*compareWithApache {
 		t.Skip("it needs a quiet machine: make bench-resets")
 	}
-	suite, err := time.ParseDuration(matchOutput(t, junitProgram(t, "ResetSuite"), `(?s)the tests took (\d+ms).* 200 tests successful`)[1])
+	suite, err := time.ParseDuration(matchOutput(t, junitCommand(t, "ResetSuite"), `(?s)the tests took (\d+ms).* 200 tests successful`)[1])
 	if err != nil {
 		t.Fatal(err)
 	}
 	env := append(os.Environ(), "APACHE_DATA="+t.TempDir(), "APACHE_PORT="+freePort(t), "APACHE_CONTROLLER_PORT="+freePort(t))
 	timeControl := func(args ...string) time.Duration {
-		cmd, began := program(t, "../../compat/apache/control", args...), time.Now()
+		cmd, began := newCommand(t, "../../compat/apache/control", args...), time.Now()
 		cmd.Env = env
 		matchOutput(t, cmd, "")
 		return time.Since(began)

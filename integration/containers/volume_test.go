@@ -40,7 +40,7 @@ func TestVolume(t *testing.T) {
 				t.Fatal(err)
 			}
 			onVolume := func() testcontainers.Container {
-				return run(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()),
+				return startContainer(t, testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()),
 					testcontainers.WithEnv(map[string]string{"KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS": "0"}),
 					testcontainers.WithHostConfigModifier(func(cfg *container.HostConfig) {
 						cfg.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: volume.Volume.Name, Target: target}}
@@ -48,7 +48,7 @@ func TestVolume(t *testing.T) {
 			}
 			c := onVolume()
 			// The address is looked up each time, because the container is restarted and replaced.
-			addr := func() string { return inside(t, c) + ":9092" }
+			addr := func() string { return containerIP(t, c) + ":9092" }
 			produce(t, addr(), "numbers", 0, 1000)
 
 			if _, err := docker.ContainerKill(ctx, c.GetContainerID(), client.ContainerKillOptions{Signal: "SIGKILL"}); err != nil {
@@ -80,7 +80,7 @@ func TestVolume(t *testing.T) {
 
 			c = onVolume()
 			cl := addr()
-			consumeAs(t, cl, "numbers", "others", 2000)
+			consumeInGroup(t, cl, "numbers", "others", 2000)
 			produce(t, cl, "numbers", 2000, 2001)
 			if err := c.Terminate(ctx); err != nil {
 				t.Fatal(err)
@@ -124,7 +124,7 @@ func TestHostFolder(t *testing.T) {
 			if tc.says != "" {
 				until = wait.ForExit()
 			}
-			c := run(t, testcontainers.WithWaitStrategy(until),
+			c := startContainer(t, testcontainers.WithWaitStrategy(until),
 				testcontainers.WithConfigModifier(func(cfg *container.Config) {
 					if tc.user != "" {
 						cfg.User = tc.user

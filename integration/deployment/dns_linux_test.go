@@ -35,7 +35,7 @@ func startClusterDNS(t *testing.T) *clusterDNS {
 
 func (d *clusterDNS) answerQuery(query []byte) []byte {
 	var m dnsmessage.Message
-	check(m.Unpack(query))
+	panicOnError(m.Unpack(query))
 	m.Response, m.Authoritative = true, true
 	q := m.Questions[0]
 	name := strings.TrimSuffix(q.Name.String(), ".")

@@ -65,7 +65,7 @@ func (k *kubelet) startPod(ordinal int) *pod {
 	var output bytes.Buffer
 	p.process = exec.Command(line[0], line[1:]...)
 	p.process.Env, p.process.Stdout, p.process.Stderr = k.buildEnvironment(p, ordinal), &output, &output
-	check(p.process.Start())
+	panicOnError(p.process.Start())
 	k.t.Cleanup(func() {
 		_, _ = p.process.Process.Kill(), p.process.Wait() // The pod may have ended already.
 		if k.t.Failed() {
@@ -80,7 +80,7 @@ func (k *kubelet) publishAddress(p *pod) { k.dns.addresses.Store(p.dnsName, p.ho
 
 // deletePod ends a pod. Its name still resolves to the old address, at which nothing answers.
 func (k *kubelet) deletePod(p *pod, signal syscall.Signal) {
-	check(p.process.Process.Signal(signal))
+	panicOnError(p.process.Process.Signal(signal))
 	if err := p.process.Wait(); err != nil && signal == syscall.SIGTERM {
 		k.t.Fatalf("%s did not stop cleanly: %v", p.name, err)
 	}
@@ -110,8 +110,8 @@ func (k *kubelet) buildEnvironment(p *pod, ordinal int) []string {
 func (k *kubelet) mountRoot(p *pod) string {
 	root := testbed.NewRAMDisk(k.t, 1<<20).Dir
 	mount := func(from, to string) {
-		check(os.MkdirAll(root+to, 0o755))
-		check(syscall.Mount(from, root+to, "", syscall.MS_BIND|syscall.MS_REC, ""))
+		panicOnError(os.MkdirAll(root+to, 0o755))
+		panicOnError(syscall.Mount(from, root+to, "", syscall.MS_BIND|syscall.MS_REC, ""))
 	}
 	mount(*binaryDir, "/usr/bin")
 	mount("/proc", "/proc")
@@ -120,7 +120,7 @@ func (k *kubelet) mountRoot(p *pod) string {
 	for _, m := range k.container.VolumeMounts {
 		mount(volumes[m.Name], m.MountPath)
 	}
-	check(syscall.Mount("", root, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+	panicOnError(syscall.Mount("", root, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	return root
 }
 
@@ -129,7 +129,7 @@ func (k *kubelet) provideVolumes(p *pod) map[string]string {
 	dirs := map[string]string{}
 	for _, claim := range k.set.Spec.VolumeClaimTemplates {
 		dirs[claim.Name] = filepath.Join(k.claims, p.name, claim.Name)
-		check(os.MkdirAll(filepath.Join(dirs[claim.Name], "lost+found"), 0o755)) // A new ext4 volume has this directory.
+		panicOnError(os.MkdirAll(filepath.Join(dirs[claim.Name], "lost+found"), 0o755)) // A new ext4 volume has this directory.
 	}
 	for _, v := range k.set.Spec.Template.Spec.Volumes {
 		switch {
@@ -146,7 +146,7 @@ func (k *kubelet) provideVolumes(p *pod) map[string]string {
 func writeFiles[T string | []byte](t *testing.T, files map[string]T) string {
 	dir := t.TempDir()
 	for name, content := range files {
-		check(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		panicOnError(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	return dir
 }

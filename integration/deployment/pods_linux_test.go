@@ -38,7 +38,7 @@ func TestPods(t *testing.T) {
 		*binaryDir = t.TempDir()
 		build := exec.Command("go", "build", "-C", "../..", "-trimpath", "-o", *binaryDir, "./cmd/moldau")
 		build.Env, build.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
-		check(build.Run())
+		panicOnError(build.Run())
 	}
 	if !testbed.EnsureLinuxNamespaces(t, "-binary-dir", *binaryDir) {
 		return
@@ -98,7 +98,7 @@ func (k *kubelet) replacePodsOneAtATime() {
 
 func (k *kubelet) replaceVolume(ordinal int) {
 	k.deletePod(k.pods[ordinal], syscall.SIGTERM)
-	check(os.RemoveAll(filepath.Join(k.claims, k.pods[ordinal].name)))
+	panicOnError(os.RemoveAll(filepath.Join(k.claims, k.pods[ordinal].name)))
 	k.restartPodAndCheckInSync(ordinal)
 }
 

@@ -47,11 +47,11 @@ func findObject[T metav1.Object](t *testing.T, r release, name string) (found T)
 }
 
 func must[T any](value T, err error) T {
-	check(err)
+	panicOnError(err)
 	return value
 }
 
-func check(err error) {
+func panicOnError(err error) {
 	if err != nil {
 		panic(err)
 	}
@@ -84,7 +84,7 @@ func readPlainManifest() release {
 
 // decodeStrictly rejects unknown kinds, unknown fields, duplicate fields and values of a wrong type.
 func decodeStrictly(manifest string) (release, error) {
-	check(monitoring.AddToScheme(scheme.Scheme))
+	panicOnError(monitoring.AddToScheme(scheme.Scheme))
 	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
 	documents := yaml.NewYAMLReader(bufio.NewReader(strings.NewReader(manifest)))
 	var objects release

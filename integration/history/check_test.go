@@ -10,14 +10,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// run returns a small history without anomalies, which tests then modify.
+// newCorrectHistory returns a small history without anomalies, which tests then modify.
 //
 //   - Process 1 commits a1 and a2, and aborts b1. It also commits c1 and c2, but does not learn the
 //     outcome.
 //   - Process 2 reads records and writes derived records in the same transaction.
 //   - Process 3 only reads.
 //   - The last watermark sample and the last committed offset come from a former leader.
-func run() *History {
+func newCorrectHistory() *History {
 	const in, out = Partition("in-0"), Partition("out-0")
 	at := func(offset int64, value string) Record { return Record{Partition: in, Offset: offset, Value: value} }
 	derived := func(offset int64, of string) Record {
@@ -48,7 +48,7 @@ func run() *History {
 }
 
 func TestCorrectHistory(t *testing.T) {
-	for _, a := range FindAnomalies(run()) {
+	for _, a := range FindAnomalies(newCorrectHistory()) {
 		t.Error(a)
 	}
 }
@@ -90,7 +90,7 @@ func TestAnomalies(t *testing.T) {
 		"duplicate, aborted":       func(h *History) { h.Logs["in-0"][4].Value = "b1" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := run()
+			h := newCorrectHistory()
 			corrupt(h)
 			found := FindAnomalies(h)
 			name, _, _ := strings.Cut(name, ",")

@@ -41,14 +41,14 @@ func TestGuestBroker(t *testing.T) {
 			c := newCluster(t, staticVoters, "offsets.topic.num.partitions=4\ntransaction.state.log.num.partitions=4\ngroup.initial.rebalance.delay.ms=0\n",
 				host, guest)
 			c.formatAndStart()
-			c.create("guest", 2)
-			c.create("both", 1, 2)
-			committed := c.transact("guest")
+			c.createTopic("guest", 2)
+			c.createTopic("both", 1, 2)
+			committed := c.runTransactions("guest")
 			c.consumeInGroups("guest", committed)
 
-			progress, stop := c.load("both")
+			progress, stop := c.startProducing("both")
 			for i := range *moves {
-				c.lead("both", int32(2-i%2))
+				c.moveLeader("both", int32(2-i%2))
 				progress()
 			}
 			guest.kill()
@@ -58,32 +58,32 @@ func TestGuestBroker(t *testing.T) {
 			c.awaitISR("both", 1, 2)
 			written := stop()
 
-			c.consumeInGroups("guest", c.transact("guest")) // The groups continue at their offsets.
-			c.read(c.client(kgo.ConsumeTopics("both")), written)
+			c.consumeInGroups("guest", c.runTransactions("guest")) // The groups continue at their offsets.
+			c.expectRecords(c.newClient(kgo.ConsumeTopics("both")), written)
 			t.Logf("%d records, %d moves of the leadership, %d equal bytes", len(written), *moves, c.compareLogs("both-0"))
 		})
 	}
 }
 
-// create creates a topic with one partition on the given brokers.
-func (c *cluster) create(topic string, replicas ...int32) {
+// createTopic creates a topic with one partition on the given brokers.
+func (c *cluster) createTopic(topic string, replicas ...int32) {
 	c.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{
 		Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
 		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
 	}}
-	if resp, err := req.RequestWith(c.limited(), c.client()); err != nil || resp.Topics[0].ErrorCode != 0 {
+	if resp, err := req.RequestWith(c.timeoutContext(), c.newClient()); err != nil || resp.Topics[0].ErrorCode != 0 {
 		c.Fatalf("creating %s: %+v, %v", topic, resp, err)
 	}
 	c.awaitISR(topic, slices.Sorted(slices.Values(replicas))...)
 }
 
-// load produces a record every 2 ms in the background. The returned progress function waits until a
+// startProducing produces a record every 2 ms in the background. The returned progress function waits until a
 // record that is sent after the call is acknowledged. The returned stop function ends the load, waits
 // for all acknowledgements, and returns the produced values.
-func (c *cluster) load(topic string) (progress func(), stop func() []string) {
-	producer := c.client(kgo.DefaultProduceTopic(topic), kgo.StopProducerOnDataLossDetected())
+func (c *cluster) startProducing(topic string) (progress func(), stop func() []string) {
+	producer := c.newClient(kgo.DefaultProduceTopic(topic), kgo.StopProducerOnDataLossDetected())
 	var sent, acked atomic.Int64
 	var stopped atomic.Bool
 	var values []string
@@ -114,17 +114,17 @@ func (c *cluster) load(topic string) (progress func(), stop func() []string) {
 	}
 }
 
-// lead makes broker 1 or 2 the preferred leader of partition 0 of a topic, and waits until that
+// moveLeader makes broker 1 or 2 the preferred leader of partition 0 of a topic, and waits until that
 // broker is the leader.
-func (c *cluster) lead(topic string, leader int32) {
+func (c *cluster) moveLeader(topic string, leader int32) {
 	c.Helper()
 	var req kadm.AlterPartitionAssignmentsReq
 	req.Assign(topic, 0, []int32{leader, 3 - leader})
-	if _, err := c.admin.AlterPartitionAssignments(c.limited(), req); err != nil {
+	if _, err := c.admin.AlterPartitionAssignments(c.timeoutContext(), req); err != nil {
 		c.Fatal(err)
 	}
 	eventually(c.T, func() error {
-		results, err := c.admin.ElectLeaders(c.limited(), kadm.ElectPreferredReplica, kadm.TopicsSet{topic: {0: {}}})
+		results, err := c.admin.ElectLeaders(c.timeoutContext(), kadm.ElectPreferredReplica, kadm.TopicsSet{topic: {0: {}}})
 		if err == nil && c.awaitISR(topic, 1, 2) != leader {
 			err = fmt.Errorf("broker %d does not lead: %v", leader, results)
 		}
@@ -136,20 +136,20 @@ func (c *cluster) lead(topic string, leader int32) {
 // of __consumer_offsets and __transaction_state.
 var keys = []string{"key-0", "key-1", "key-2", "key-3"}
 
-// transact aborts one transaction and commits another for each of the test's transactional ids. It
+// runTransactions aborts one transaction and commits another for each of the test's transactional ids. It
 // returns the committed values.
-func (c *cluster) transact(topic string) (committed []string) {
+func (c *cluster) runTransactions(topic string) (committed []string) {
 	c.Helper()
 	for _, id := range keys {
-		cl := c.client(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic))
+		cl := c.newClient(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic))
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			value := fmt.Sprint(id, commit, time.Now().UnixNano())
 			err := cl.BeginTransaction()
 			if err == nil {
-				err = cl.ProduceSync(c.limited(), kgo.StringRecord(value)).FirstErr()
+				err = cl.ProduceSync(c.timeoutContext(), kgo.StringRecord(value)).FirstErr()
 			}
 			if err == nil {
-				err = cl.EndTransaction(c.limited(), commit)
+				err = cl.EndTransaction(c.timeoutContext(), commit)
 			}
 			if err != nil {
 				c.Fatalf("%s: %v", id, err)
@@ -159,7 +159,7 @@ func (c *cluster) transact(topic string) (committed []string) {
 			}
 		}
 	}
-	c.onBothBrokers(c.admin.FindTxnCoordinators(c.limited(), keys...))
+	c.checkCoordinatorsOnBoth(c.admin.FindTxnCoordinators(c.timeoutContext(), keys...))
 	return committed
 }
 
@@ -168,21 +168,21 @@ func (c *cluster) transact(topic string) (committed []string) {
 func (c *cluster) consumeInGroups(topic string, want []string) {
 	c.Helper()
 	for _, group := range keys {
-		cl := c.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-		c.read(cl, want)
-		if err := cl.CommitUncommittedOffsets(c.limited()); err != nil {
+		cl := c.newClient(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		c.expectRecords(cl, want)
+		if err := cl.CommitUncommittedOffsets(c.timeoutContext()); err != nil {
 			c.Fatalf("%s: %v", group, err)
 		}
 		cl.LeaveGroup()
 	}
-	c.onBothBrokers(c.admin.FindGroupCoordinators(c.limited(), keys...))
+	c.checkCoordinatorsOnBoth(c.admin.FindGroupCoordinators(c.timeoutContext(), keys...))
 }
 
-// read checks that the next records that a consumer gets have exactly the wanted values.
-func (c *cluster) read(cl *kgo.Client, want []string) {
+// expectRecords checks that the next records that a consumer gets have exactly the wanted values.
+func (c *cluster) expectRecords(cl *kgo.Client, want []string) {
 	c.Helper()
 	var got []string
-	for ctx := c.limited(); len(got) < len(want) && ctx.Err() == nil; {
+	for ctx := c.timeoutContext(); len(got) < len(want) && ctx.Err() == nil; {
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	if !slices.Equal(want, got) {
@@ -190,9 +190,9 @@ func (c *cluster) read(cl *kgo.Client, want []string) {
 	}
 }
 
-// onBothBrokers checks that the found coordinators include broker 1 and broker 2, so that the test
+// checkCoordinatorsOnBoth checks that the found coordinators include broker 1 and broker 2, so that the test
 // covers the coordinators of both Moldau and Apache Kafka.
-func (c *cluster) onBothBrokers(found kadm.FindCoordinatorResponses) {
+func (c *cluster) checkCoordinatorsOnBoth(found kadm.FindCoordinatorResponses) {
 	c.Helper()
 	used := map[int32]bool{}
 	for _, f := range found {
@@ -209,8 +209,8 @@ func (c *cluster) compareLogs(partition string) int {
 	c.Helper()
 	var logs [2][]byte
 	for i, n := range c.nodes {
-		path := filepath.Join(n.dir(), partition, "00000000000000000000.log")
-		dump := apache.tool(c.T, "", "kafka-dump-log", "--deep-iteration", "--files", path)
+		path := filepath.Join(n.dataDir(), partition, "00000000000000000000.log")
+		dump := apache.runTool(c.T, "", "kafka-dump-log", "--deep-iteration", "--files", path)
 		if !strings.Contains(dump, "isvalid: true") || strings.Contains(dump, "isvalid: false") || strings.Contains(dump, "invalid bytes") {
 			c.Errorf("kafka-dump-log on %v:\n%s", n, dump)
 		}

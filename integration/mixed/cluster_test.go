@@ -64,9 +64,9 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 	var controllers []string
 	for i, n := range nodes {
 		n.id, n.addr, n.controllerAddr, n.home = int32(i+1), freeAddr(t), freeAddr(t), t.TempDir()
-		if n.is(controller) && quorum == staticVoters {
+		if n.hasRole(controller) && quorum == staticVoters {
 			controllers = append(controllers, fmt.Sprintf("%d@%s", n.id, n.controllerAddr))
-		} else if n.is(controller) {
+		} else if n.hasRole(controller) {
 			controllers = append(controllers, n.controllerAddr)
 		}
 	}
@@ -74,19 +74,19 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 		listeners := strings.NewReplacer(broker, "PLAINTEXT://"+n.addr, controller, "CONTROLLER://"+n.controllerAddr).Replace(n.roles)
 		// If a key appears twice in the file, the last value applies.
 		text := fmt.Sprintf("%s\nprocess.roles=%s\nnode.id=%d\nlisteners=%s\nadvertised.listeners=%[4]s\nlog.dirs=%s\n%s=\n%s=%s\n%s",
-			shipped, n.roles, n.id, listeners, n.dir(), bootstrapServers, quorum, strings.Join(controllers, ","), more)
-		if err := os.WriteFile(n.settings(), []byte(text), 0o600); err != nil {
+			shipped, n.roles, n.id, listeners, n.dataDir(), bootstrapServers, quorum, strings.Join(controllers, ","), more)
+		if err := os.WriteFile(n.settingsPath(), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
 			n.kill()
-			if log := n.log(); t.Failed() {
+			if log := n.readOutput(); t.Failed() {
 				t.Logf("the log of %v ends:\n%s", n, log[max(0, len(log)-5000):])
 			}
 		})
 	}
 	c := &cluster{T: t, nodes: nodes}
-	c.admin = kadm.NewClient(c.client())
+	c.admin = kadm.NewClient(c.newClient())
 	return c
 }
 
@@ -95,7 +95,7 @@ func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
 func (c *cluster) formatAndStart() {
 	c.Helper()
 	for _, n := range c.nodes {
-		if n.product != moldau || n.is(controller) {
+		if n.product != moldau || n.hasRole(controller) {
 			n.format(c.T)
 		}
 	}
@@ -111,25 +111,25 @@ func (c *cluster) start(nodes ...*node) time.Duration {
 	}
 	began := time.Now()
 	for _, n := range nodes {
-		n.await(c.T)
+		n.awaitStarted(c.T)
 	}
 	return time.Since(began)
 }
 
-// brokers returns the addresses of the brokers' client listeners.
-func (c *cluster) brokers() (addrs []string) {
+// brokerAddrs returns the addresses of the brokers' client listeners.
+func (c *cluster) brokerAddrs() (addrs []string) {
 	for _, n := range c.nodes {
-		if n.is(broker) {
+		if n.hasRole(broker) {
 			addrs = append(addrs, n.addr)
 		}
 	}
 	return addrs
 }
 
-func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
+func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 	c.Helper()
 	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(c.brokers()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(c.brokerAddrs()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.UnknownTopicRetries(-1), kgo.RetryTimeout(patience), kgo.RequestRetries(1000),
 	}, c.login, opts)...)
 	if err != nil {
@@ -139,8 +139,8 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// limited returns a context with the timeout for one step of a test.
-func (c *cluster) limited() context.Context {
+// timeoutContext returns a context with the timeout for one step of a test.
+func (c *cluster) timeoutContext() context.Context {
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	c.Cleanup(cancel)
 	return ctx
@@ -151,7 +151,7 @@ func (c *cluster) limited() context.Context {
 func (c *cluster) awaitISR(topic string, want ...int32) (leader int32) {
 	c.Helper()
 	eventually(c.T, func() error {
-		topics, err := c.admin.ListTopics(c.limited(), topic)
+		topics, err := c.admin.ListTopics(c.timeoutContext(), topic)
 		if err != nil {
 			return err
 		}

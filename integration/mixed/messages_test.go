@@ -88,10 +88,10 @@ var (
 	presentFields = strings.Fields("TopicID Configs RecordBatches TokenID HMAC")
 )
 
-// summarize returns a response as text that can be compared between brokers. The text has the error
+// summarizeResponse returns a response as text that can be compared between brokers. The text has the error
 // codes and selected data fields, and omits empty fields. If err is not nil, the text is the error
 // message.
-func summarize(resp kmsg.Response, err error) string {
+func summarizeResponse(resp kmsg.Response, err error) string {
 	if err != nil {
 		return err.Error()
 	}

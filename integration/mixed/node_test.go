@@ -27,8 +27,8 @@ const (
 	apache42 product = "Apache 4.2"
 )
 
-// home returns the folder with the jars and tools of a release of Apache Kafka.
-func (p product) home() string {
+// installDir returns the folder with the jars and tools of a release of Apache Kafka.
+func (p product) installDir() string {
 	home := cmp.Or(os.Getenv("APACHE_HOME"), "../../.apache")
 	if p == apache42 {
 		return filepath.Join(home, "4.2.2")
@@ -36,10 +36,10 @@ func (p product) home() string {
 	return home
 }
 
-// tool runs one of Apache Kafka's command-line tools and returns its standard output.
-func (p product) tool(t *testing.T, input, name string, args ...string) string {
+// runTool runs one of Apache Kafka's command-line tools and returns its standard output.
+func (p product) runTool(t *testing.T, input, name string, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), filepath.Join(p.home(), "bin", name+".sh"), args...)
+	cmd := exec.CommandContext(t.Context(), filepath.Join(p.installDir(), "bin", name+".sh"), args...)
 	var complaints strings.Builder
 	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &complaints
 	out, err := cmd.Output()
@@ -76,20 +76,20 @@ type node struct {
 
 func (n *node) String() string { return fmt.Sprintf("node %d (%s)", n.id, n.product) }
 
-func (n *node) is(role string) bool { return strings.Contains(n.roles, role) }
-func (n *node) settings() string    { return filepath.Join(n.home, "server.properties") }
-func (n *node) dir() string         { return filepath.Join(n.home, "data") }
+func (n *node) hasRole(role string) bool { return strings.Contains(n.roles, role) }
+func (n *node) settingsPath() string     { return filepath.Join(n.home, "server.properties") }
+func (n *node) dataDir() string          { return filepath.Join(n.home, "data") }
 
 // addSettings appends lines to the settings file. They override earlier lines with the same key.
 func (n *node) addSettings(t *testing.T, lines ...string) {
 	t.Helper()
-	text, err := os.ReadFile(n.settings())
+	text, err := os.ReadFile(n.settingsPath())
 	must(t, err)
-	must(t, os.WriteFile(n.settings(), fmt.Appendf(text, "\n%s\n", strings.Join(lines, "\n")), 0o600))
+	must(t, os.WriteFile(n.settingsPath(), fmt.Appendf(text, "\n%s\n", strings.Join(lines, "\n")), 0o600))
 }
 
-// log returns what the node's process has printed since its last start.
-func (n *node) log() string {
+// readOutput returns what the node's process has printed since its last start.
+func (n *node) readOutput() string {
 	text, _ := os.ReadFile(filepath.Join(n.home, "log")) // The file is missing before the first start.
 	return string(text)
 }
@@ -97,12 +97,12 @@ func (n *node) log() string {
 // format formats the data directory.
 func (n *node) format(t *testing.T, more ...string) {
 	t.Helper()
-	args := []string{"format", "-t", clusterID, "-c", n.settings()}
+	args := []string{"format", "-t", clusterID, "-c", n.settingsPath()}
 	if n.release != "" {
 		args = append(args, "--release-version", n.release)
 	}
 	if n.product != moldau {
-		n.product.tool(t, "", "kafka-storage", append(args, more...)...)
+		n.product.runTool(t, "", "kafka-storage", append(args, more...)...)
 		return
 	}
 	cmd := exec.Command(*binary, args...)
@@ -115,12 +115,12 @@ func (n *node) format(t *testing.T, more ...string) {
 // launch starts the process and does not wait for it.
 func (n *node) launch(t *testing.T) {
 	t.Helper()
-	cmd := exec.Command(*binary, "serve", "--config", n.settings())
+	cmd := exec.Command(*binary, "serve", "--config", n.settingsPath())
 	if n.product != moldau {
-		classPath := append([]string{filepath.Join(n.product.home(), "libs", "*")}, n.plugins...)
+		classPath := append([]string{filepath.Join(n.product.installDir(), "libs", "*")}, n.plugins...)
 		cmd = exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-			"-Dlog4j2.configurationFile="+filepath.Join(n.product.home(), "bin", "log4j2-server.properties"),
-			"-cp", strings.Join(classPath, string(os.PathListSeparator)), "kafka.Kafka", n.settings())
+			"-Dlog4j2.configurationFile="+filepath.Join(n.product.installDir(), "bin", "log4j2-server.properties"),
+			"-cp", strings.Join(classPath, string(os.PathListSeparator)), "kafka.Kafka", n.settingsPath())
 		cmd.Args = slices.Insert(cmd.Args, 1, n.javaOptions...)
 	}
 	log, err := os.Create(filepath.Join(n.home, "log"))
@@ -135,11 +135,11 @@ func (n *node) launch(t *testing.T) {
 	n.cmd = cmd
 }
 
-// await waits until the node has started.
-func (n *node) await(t *testing.T) {
+// awaitStarted waits until the node has started.
+func (n *node) awaitStarted(t *testing.T) {
 	t.Helper()
 	eventually(t, func() error {
-		if !strings.Contains(n.log(), "Kafka Server started") {
+		if !strings.Contains(n.readOutput(), "Kafka Server started") {
 			return fmt.Errorf("%v has not started", n)
 		}
 		return nil

@@ -45,7 +45,7 @@ func TestKilledLeaders(t *testing.T) {
 			}
 			c := newCluster(t, staticVoters, "metadata.log.max.snapshot.interval.ms=2000\n", append(nodes, &node{product: moldau, roles: broker})...)
 			c.formatAndStart()
-			q := c.watchQuorum()
+			q := c.newQuorumClient()
 			stop := c.churnTopics()
 			var took []time.Duration
 			killed := map[product]int{}
@@ -67,18 +67,18 @@ func TestKilledLeaders(t *testing.T) {
 	}
 }
 
-// quorumWatch sends DescribeQuorum directly to the controllers. Through a broker, the broker's
+// quorumClient sends DescribeQuorum directly to the controllers. Through a broker, the broker's
 // retries would add to the measured failover times.
-type quorumWatch struct {
+type quorumClient struct {
 	*cluster
 	controllers map[*node]*kgo.Broker
 }
 
-func (c *cluster) watchQuorum() quorumWatch {
-	q := quorumWatch{c, map[*node]*kgo.Broker{}}
+func (c *cluster) newQuorumClient() quorumClient {
+	q := quorumClient{c, map[*node]*kgo.Broker{}}
 	for _, n := range c.nodes {
-		if n.is(controller) {
-			q.controllers[n] = c.client(kgo.SeedBrokers(n.controllerAddr)).SeedBrokers()[0]
+		if n.hasRole(controller) {
+			q.controllers[n] = c.newClient(kgo.SeedBrokers(n.controllerAddr)).SeedBrokers()[0]
 		}
 	}
 	return q
@@ -86,7 +86,7 @@ func (c *cluster) watchQuorum() quorumWatch {
 
 // awaitLeader waits until a running controller leads the quorum, and returns its DescribeQuorum
 // response for the metadata partition.
-func (q quorumWatch) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartition) {
+func (q quorumClient) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartition) {
 	q.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -110,7 +110,7 @@ func (q quorumWatch) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartit
 
 // awaitFollowers waits until every voter has replicated five records beyond the current high
 // watermark. It returns the leader.
-func (q quorumWatch) awaitFollowers() (leader *node) {
+func (q quorumClient) awaitFollowers() (leader *node) {
 	q.Helper()
 	want := q.awaitLeader().HighWatermark + 5
 	eventually(q.T, func() error {
@@ -183,10 +183,10 @@ func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 		eventually(c.T, func() error {
 			// Apache Kafka decides whether to write a snapshot only after a new record. So each
 			// attempt sets the same config again; only the first one changes the state.
-			if _, err := c.admin.AlterBrokerConfigs(c.limited(), []kadm.AlterConfig{{Name: "log.retention.bytes", Value: new(mark)}}); err != nil {
+			if _, err := c.admin.AlterBrokerConfigs(c.timeoutContext(), []kadm.AlterConfig{{Name: "log.retention.bytes", Value: new(mark)}}); err != nil {
 				return err
 			}
-			if files, _ := filepath.Glob(filepath.Join(n.dir(), "__cluster_metadata-0", "*.checkpoint")); len(files) > 0 {
+			if files, _ := filepath.Glob(filepath.Join(n.dataDir(), "__cluster_metadata-0", "*.checkpoint")); len(files) > 0 {
 				name = files[len(files)-1]
 				content, _ = os.ReadFile(name) // The node may have replaced the file; then try again.
 			}
@@ -226,7 +226,7 @@ func (c *cluster) decodeSnapshot(name string, content []byte) (records []string)
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		c.Fatal(err)
 	}
-	for line := range strings.Lines(apache.tool(c.T, "", "kafka-dump-log", "--cluster-metadata-decoder", "--files", path)) {
+	for line := range strings.Lines(apache.runTool(c.T, "", "kafka-dump-log", "--cluster-metadata-decoder", "--files", path)) {
 		_, record, ok := strings.Cut(line, " payload: ")
 		if !ok {
 			continue

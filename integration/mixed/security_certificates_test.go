@@ -51,7 +51,7 @@ func newAliceCertificate(t *testing.T, authority *tls.Certificate) (certificate 
 	return certificate, file
 }
 
-func oddSubjects() map[string]pkix.RDNSequence {
+func unusualSubjects() map[string]pkix.RDNSequence {
 	attribute := func(oid ...int) func(any) pkix.AttributeTypeAndValue {
 		return func(value any) pkix.AttributeTypeAndValue { return pkix.AttributeTypeAndValue{Type: oid, Value: value} }
 	}
@@ -96,7 +96,7 @@ func compareCertificates(c *comparison) {
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
 		return config
 	}
-	for name, subject := range oddSubjects() {
+	for name, subject := range unusualSubjects() {
 		raw, err := asn1.Marshal(subject)
 		must(c.T, err)
 		try("a subject with "+name, ssl, present(&x509.Certificate{RawSubject: raw}, c.authority), true)

@@ -28,18 +28,18 @@ var clientValues = []string{"plain", "committed"}
 // certificate.
 const clientCertificate = "certificate"
 
-// clientRun is one test case for a client library: it names the node, the listener and the
+// clientCase is one test case for a client library: it names the node, the listener and the
 // authentication mechanism.
-type clientRun struct {
+type clientCase struct {
 	*nodePair
 	side                int
 	listener, mechanism string
 	name                string // Used as the topic name, the group id and the transactional id.
 }
 
-func (r clientRun) addr() string { return r.addrs[r.side][r.listener] }
+func (r clientCase) addr() string { return r.addrs[r.side][r.listener] }
 
-func (r clientRun) protocol() string {
+func (r clientCase) protocol() string {
 	if r.listener == shortSessionSSL {
 		return saslSSL
 	}
@@ -47,7 +47,7 @@ func (r clientRun) protocol() string {
 }
 
 // tlsConfig returns the client's TLS configuration, or nil if the listener has no TLS.
-func (r clientRun) tlsConfig() *tls.Config {
+func (r clientCase) tlsConfig() *tls.Config {
 	config := r.tlsFor(r.listener).Clone()
 	if r.mechanism == clientCertificate {
 		config.Certificates = []tls.Certificate{*r.aliceCertificate}
@@ -58,15 +58,15 @@ func (r clientRun) tlsConfig() *tls.Config {
 // runClients checks that each client library can produce and consume on both nodes. The clients log
 // in as the user alice, who has only the ACLs that they need.
 func runClients(c *comparison) {
-	c.admin.change(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "alice",
+	c.admin.changeMetadata(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "alice",
 		"allow write topic app-", "allow read topic app-", "allow read group app-", "allow write transactionalId app-")})
 	// Load the coordinators first. Otherwise the clients would lose time in their retry backoff.
-	c.admin.require(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first"})
-	c.admin.require(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first", "CoordinatorType": 1})
-	c.admin.require(kmsg.InitProducerID, fields{"TransactionalID": "app-first", "TransactionTimeoutMillis": 60_000})
+	c.admin.mustSend(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first"})
+	c.admin.mustSend(kmsg.FindCoordinator, fields{"CoordinatorKeys": "app-first", "CoordinatorType": 1})
+	c.admin.mustSend(kmsg.InitProducerID, fields{"TransactionalID": "app-first", "TransactionTimeoutMillis": 60_000})
 
-	c.Run("franz-go", func(t *testing.T) { runTogether(t, c.prepareRuns(t, "franz"), runFranz) })
-	c.Run("sarama", func(t *testing.T) { runTogether(t, c.prepareRuns(t, "sarama"), runSarama) })
+	c.Run("franz-go", func(t *testing.T) { runInParallel(t, c.prepareClientCases(t, "franz"), runFranz) })
+	c.Run("sarama", func(t *testing.T) { runInParallel(t, c.prepareClientCases(t, "sarama"), runSarama) })
 	c.Run("kcat", func(t *testing.T) {
 		if _, err := exec.LookPath("kcat"); err != nil {
 			t.Skipf("SKIP kcat: %v", err)
@@ -74,7 +74,7 @@ func runClients(c *comparison) {
 		// Skip OAUTHBEARER, because kcat has no option for a signed token. Skip SCRAM on Apache
 		// Kafka, because it rejects the SCRAM messages of an older librdkafka
 		// (deviations.md#scram-repeated-nonce).
-		runTogether(t, slices.DeleteFunc(c.prepareRuns(t, "kcat"), func(r clientRun) bool {
+		runInParallel(t, slices.DeleteFunc(c.prepareClientCases(t, "kcat"), func(r clientCase) bool {
 			return r.mechanism == oauthBearer || strings.HasPrefix(r.mechanism, "SCRAM") && pairProducts[r.side] == apache
 		}), runKcat)
 	})
@@ -85,30 +85,30 @@ func runClients(c *comparison) {
 	}
 }
 
-func (p *nodePair) runsOnBothNodes(listener, mechanism, name string) []clientRun {
-	return []clientRun{{p, 0, listener, mechanism, name}, {p, 1, listener, mechanism, name}}
+func (p *nodePair) casesForBothNodes(listener, mechanism, name string) []clientCase {
+	return []clientCase{{p, 0, listener, mechanism, name}, {p, 1, listener, mechanism, name}}
 }
 
-// prepareRuns returns the test cases for a client library, one for each node, listener and mechanism.
+// prepareClientCases returns the test cases for a client library, one for each node, listener and mechanism.
 // It also creates their topics.
-func (p *nodePair) prepareRuns(t *testing.T, library string) (runs []clientRun) {
+func (p *nodePair) prepareClientCases(t *testing.T, library string) (runs []clientCase) {
 	var topics []string
 	add := func(listener, mechanism string) {
 		name := fmt.Sprintf("app-%s-%s-%s", library, listener, mechanism)
-		topics, runs = append(topics, name), append(runs, p.runsOnBothNodes(listener, mechanism, name)...)
+		topics, runs = append(topics, name), append(runs, p.casesForBothNodes(listener, mechanism, name)...)
 	}
 	add(ssl, clientCertificate)
 	for _, mechanism := range mechanisms {
 		add(saslPlaintext, mechanism)
 		add(saslSSL, mechanism)
 	}
-	newComparison(t, p).admin.change(kmsg.CreateTopics, newTopics(topics...))
+	newComparison(t, p).admin.changeMetadata(kmsg.CreateTopics, createTopicsFields(topics...))
 	return runs
 }
 
-// runTogether calls run for all cases in parallel, because the clients spend most of their time
+// runInParallel calls run for all cases in parallel, because the clients spend most of their time
 // waiting. run returns the consumed values, which must equal clientValues.
-func runTogether(t *testing.T, runs []clientRun, run func(context.Context, clientRun) ([]string, error)) {
+func runInParallel(t *testing.T, runs []clientCase, run func(context.Context, clientCase) ([]string, error)) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var running sync.WaitGroup
@@ -122,7 +122,7 @@ func runTogether(t *testing.T, runs []clientRun, run func(context.Context, clien
 	running.Wait()
 }
 
-func franzOptions(r clientRun) []kgo.Opt {
+func franzOptions(r clientCase) []kgo.Opt {
 	options := []kgo.Opt{kgo.SeedBrokers(r.addr()), kgo.DialTLSConfig(r.tlsConfig()), kgo.DefaultProduceTopic(r.name)}
 	switch r.mechanism {
 	case clientCertificate:
@@ -136,7 +136,7 @@ func franzOptions(r clientRun) []kgo.Opt {
 	return append(options, kgo.SASL(r.aliceLogin(r.mechanism)))
 }
 
-func runFranz(ctx context.Context, r clientRun) (got []string, err error) {
+func runFranz(ctx context.Context, r clientCase) (got []string, err error) {
 	common := franzOptions(r)
 	member, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.ConsumerGroup(r.name), kgo.ConsumeTopics(r.name), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
@@ -160,7 +160,7 @@ func runFranz(ctx context.Context, r clientRun) (got []string, err error) {
 	return got, errors.Join(err, member.CommitUncommittedOffsets(ctx))
 }
 
-func runSarama(ctx context.Context, r clientRun) ([]string, error) {
+func runSarama(ctx context.Context, r clientCase) ([]string, error) {
 	for i, id := range []string{"", r.name} {
 		if err := produceWithSarama(r, id, clientValues[i]); err != nil {
 			return nil, err
@@ -170,12 +170,12 @@ func runSarama(ctx context.Context, r clientRun) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	var member saramaMember
+	var member saramaGroupHandler
 	err = errors.Join(group.Consume(ctx, []string{r.name}, &member), group.Close())
 	return member.got, err
 }
 
-func produceWithSarama(r clientRun, transactionalID, value string) error {
+func produceWithSarama(r clientCase, transactionalID, value string) error {
 	config := saramaConfig(r)
 	config.Producer.Transaction.ID = transactionalID
 	producer, err := sarama.NewSyncProducer([]string{r.addr()}, config)
@@ -189,7 +189,7 @@ func produceWithSarama(r clientRun, transactionalID, value string) error {
 	return errors.Join(producer.BeginTxn(), producer.SendMessages(messages), producer.CommitTxn(), producer.Close())
 }
 
-func saramaConfig(r clientRun) *sarama.Config {
+func saramaConfig(r clientCase) *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version, c.Net.MaxOpenRequests = sarama.V3_6_0_0, 1
 	c.Producer.Idempotent, c.Producer.RequiredAcks, c.Producer.Return.Successes = true, sarama.WaitForAll, true
@@ -228,14 +228,14 @@ func (s *saramaSCRAM) Step(challenge string) (_ string, err error) {
 	return string(message), err
 }
 
-// saramaMember is a sarama consumer group handler. It ends its session when it has consumed as many
+// saramaGroupHandler is a sarama consumer group handler. It ends its session when it has consumed as many
 // records as clientValues has.
-type saramaMember struct{ got []string }
+type saramaGroupHandler struct{ got []string }
 
-func (*saramaMember) Setup(sarama.ConsumerGroupSession) error   { return nil }
-func (*saramaMember) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+func (*saramaGroupHandler) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (*saramaGroupHandler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
-func (m *saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+func (m *saramaGroupHandler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for message := range claim.Messages() {
 		session.MarkMessage(message, "")
 		if m.got = append(m.got, string(message.Value)); len(m.got) == len(clientValues) {
@@ -245,7 +245,7 @@ func (m *saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim s
 	return nil
 }
 
-func runKcat(ctx context.Context, r clientRun) ([]string, error) {
+func runKcat(ctx context.Context, r clientCase) ([]string, error) {
 	login := []string{"-X", "sasl.mechanism=" + r.mechanism, "-X", "sasl.username=alice", "-X", "sasl.password=" + password}
 	if r.mechanism == clientCertificate {
 		login = []string{"-X", "ssl.key.location=" + r.aliceCertificateFile, "-X", "ssl.certificate.location=" + r.aliceCertificateFile}

@@ -22,20 +22,20 @@ import (
 // ACLs and with SASL_SSL on every listener. Nodes log in to controllers with PLAIN.
 func TestSecurityMixedCluster(t *testing.T) {
 	t.Run("Moldau leads a mixed quorum", func(t *testing.T) {
-		nodes := threeOf(moldau)
+		nodes := threeCombinedNodes(moldau)
 		nodes[1].product = apache
 		c := newSecureCluster(t, "SCRAM-SHA-512", nodes)
 		c.start(nodes[0], nodes[2]) // Moldau must be the first controller, because it creates the SCRAM user.
 		c.start(nodes[1])
-		c.replicate()
-		c.administer()
+		c.checkReplication()
+		c.checkAdminRequests()
 	})
 	t.Run("Apache is the only controller", func(t *testing.T) {
 		nodes := []*node{{product: apache, roles: combined}, {product: moldau, roles: broker}, {product: moldau, roles: broker}}
 		c := newSecureCluster(t, "PLAIN", nodes)
 		c.start(nodes...)
-		c.replicate()
-		c.administer()
+		c.checkReplication()
+		c.checkAdminRequests()
 	})
 }
 
@@ -43,7 +43,7 @@ func TestSecurityMixedCluster(t *testing.T) {
 // brokers log in to each other with the given SASL mechanism.
 func newSecureCluster(t *testing.T, mechanism string, nodes []*node) secureCluster {
 	stores := newKeystores(t, nil)
-	c := newCluster(t, staticVoters, securitySettings+stores.settings+loginModules([]string{"alice"}, saslSSL, controllerListener)+`
+	c := newCluster(t, staticVoters, securitySettings+stores.settings+jaasSettings([]string{"alice"}, saslSSL, controllerListener)+`
 listener.security.protocol.map=CONTROLLER:SASL_SSL,SASL_SSL:SASL_SSL
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=`+mechanism+`
@@ -51,7 +51,7 @@ offsets.topic.num.partitions=4
 transaction.state.log.num.partitions=4
 moldau.users=admin:`+password, nodes...)
 	c.login = []kgo.Opt{kgo.DialTLSConfig(stores.clientTLS), kgo.SASL(plainLogin("admin"))}
-	c.admin = kadm.NewClient(c.client())
+	c.admin = kadm.NewClient(c.newClient())
 	for _, n := range nodes {
 		n.listenOn(t, saslSSL)
 		n.format(t)
@@ -64,19 +64,19 @@ type secureCluster struct {
 	clientTLS *tls.Config
 }
 
-// replicate checks that a partition is replicated byte for byte with each node as its leader. It
+// checkReplication checks that a partition is replicated byte for byte with each node as its leader. It
 // writes the records in transactions and reads them in groups.
-func (c secureCluster) replicate() {
+func (c secureCluster) checkReplication() {
 	for _, leader := range c.nodes {
 		topic := fmt.Sprint("led-by-", leader.id)
-		c.create(topic, leader.id, leader.id%3+1, (leader.id+1)%3+1)
-		committed := c.transact(topic)
+		c.createTopic(topic, leader.id, leader.id%3+1, (leader.id+1)%3+1)
+		committed := c.runTransactions(topic)
 		c.consumeInGroups(topic, committed)
 		if got := c.awaitISR(topic, 1, 2, 3); got != leader.id {
 			c.Errorf("node %d leads %s", got, topic)
 		}
 		readLog := func(n *node) []byte {
-			content, err := os.ReadFile(filepath.Join(n.dir(), topic+"-0", "00000000000000000000.log"))
+			content, err := os.ReadFile(filepath.Join(n.dataDir(), topic+"-0", "00000000000000000000.log"))
 			must(c.T, err)
 			return content
 		}
@@ -91,41 +91,41 @@ func (c secureCluster) replicate() {
 	}
 }
 
-// administer checks that each node forwards the admin requests of ordinary users to the controller.
+// checkAdminRequests checks that each node forwards the admin requests of ordinary users to the controller.
 // The created ACLs, SCRAM users and delegation tokens must then work on all nodes.
-func (c secureCluster) administer() {
+func (c secureCluster) checkAdminRequests() {
 	alice := plainLogin("alice")
 	operator := parseACL(c.T, "alice", "allow alter cluster kafka-cluster")
-	c.expect(c.nodes[0], plainLogin("admin"), kmsg.CreateACLs, operator, "")
+	c.sendAndCheck(c.nodes[0], plainLogin("admin"), kmsg.CreateACLs, operator, "")
 	c.awaitACL(operator)
 	for _, entry := range c.nodes {
 		user := fmt.Sprint("user", entry.id)
 		auth := scram.Auth{User: user, Pass: password}
-		c.expect(entry, alice, kmsg.AlterUserSCRAMCredentials, scramCredential(c.T, user, scram512), "")
+		c.sendAndCheck(entry, alice, kmsg.AlterUserSCRAMCredentials, scramUserFields(c.T, user, scram512), "")
 		acl := parseACL(c.T, user, "allow all topic "+user+"- 127.0.0.1")
-		c.expect(entry, alice, kmsg.CreateACLs, acl, "")
+		c.sendAndCheck(entry, alice, kmsg.CreateACLs, acl, "")
 		c.awaitACL(acl)
-		token := tokenAuth(c.expect(entry, auth.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, ""))
+		token := tokenAuth(c.sendAndCheck(entry, auth.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, ""))
 		if token.User == "" {
 			continue // The failed request is already reported.
 		}
 		for _, n := range c.nodes {
 			for kind, login := range map[string]sasl.Mechanism{"password": auth.AsSha512Mechanism(), "token": token.AsSha256Mechanism()} {
-				c.expect(n, login, kmsg.CreateTopics, newTopics(fmt.Sprint(user, "-", kind, n.id)), "")
-				c.expect(n, login, kmsg.CreateTopics, newTopics("forbidden"), "TOPIC_AUTHORIZATION_FAILED")
+				c.sendAndCheck(n, login, kmsg.CreateTopics, createTopicsFields(fmt.Sprint(user, "-", kind, n.id)), "")
+				c.sendAndCheck(n, login, kmsg.CreateTopics, createTopicsFields("forbidden"), "TOPIC_AUTHORIZATION_FAILED")
 			}
-			c.expect(n, auth.AsSha512Mechanism(), kmsg.CreateACLs, acl, "CLUSTER_AUTHORIZATION_FAILED")
-			c.expect(n, token.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED")
+			c.sendAndCheck(n, auth.AsSha512Mechanism(), kmsg.CreateACLs, acl, "CLUSTER_AUTHORIZATION_FAILED")
+			c.sendAndCheck(n, token.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED")
 		}
 	}
 }
 
-// expect sends a request to a node and checks that the response has the error named wantError, or no
+// sendAndCheck sends a request to a node and checks that the response has the error named wantError, or no
 // error if wantError is empty. It retries the login, because a new credential may not have reached
 // the node yet.
-func (c secureCluster) expect(n *node, login sasl.Mechanism, key kmsg.Key, values fields, wantError string) kmsg.Response {
+func (c secureCluster) sendAndCheck(n *node, login sasl.Mechanism, key kmsg.Key, values fields, wantError string) kmsg.Response {
 	c.Helper()
-	var w *wire
+	var w *rawConn
 	eventually(c.T, func() error {
 		if w = dial(c.T, n.addr, c.clientTLS); w.logIn(login) != nil {
 			w.Close()
@@ -134,11 +134,11 @@ func (c secureCluster) expect(n *node, login sasl.Mechanism, key kmsg.Key, value
 		return nil
 	})
 	defer w.Close()
-	resp, err := w.request(newRequest(key, values.with(fields{"Version": min(2, key.Request().MaxVersion())})))
+	resp, err := w.roundTrip(newRequest(key, values.with(fields{"Version": min(2, key.Request().MaxVersion())})))
 	if err != nil {
 		c.Fatalf("%s through %v: %v", key.Name(), n, err)
 	}
-	if got := summarize(resp, nil); hasError(got) != (wantError != "") || !strings.Contains(got, wantError) {
+	if got := summarizeResponse(resp, nil); hasError(got) != (wantError != "") || !strings.Contains(got, wantError) {
 		c.Errorf("%s through %v with %s: %s, want the error %q", key.Name(), n, login.Name(), got, wantError)
 	}
 	return resp
@@ -149,7 +149,7 @@ func (c secureCluster) awaitACL(acl fields) {
 	c.Helper()
 	for _, n := range c.nodes {
 		eventually(c.T, func() error {
-			if len(c.expect(n, plainLogin("admin"), kmsg.DescribeACLs, acl, "").(*kmsg.DescribeACLsResponse).Resources) == 0 {
+			if len(c.sendAndCheck(n, plainLogin("admin"), kmsg.DescribeACLs, acl, "").(*kmsg.DescribeACLsResponse).Resources) == 0 {
 				return fmt.Errorf("%v lacks the ACL %v", n, acl)
 			}
 			return nil

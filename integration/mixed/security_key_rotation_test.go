@@ -26,9 +26,9 @@ const (
 // first key, because the provider publishes only its two newest keys.
 func rotateSigningKeys(c *comparison) {
 	const topic = "key-rotation"
-	c.admin.change(kmsg.CreateTopics, newTopics(topic))
-	c.admin.change(kmsg.CreateACLs, parseACL(c.T, "alice", "allow write topic "+topic))
-	produce := startProducers(c.T, c.nodePair, c.runsOnBothNodes(shortSessionSSL, oauthBearer, topic))
+	c.admin.changeMetadata(kmsg.CreateTopics, createTopicsFields(topic))
+	c.admin.changeMetadata(kmsg.CreateACLs, parseACL(c.T, "alice", "allow write topic "+topic))
+	produce := startProducers(c.T, c.nodePair, c.casesForBothNodes(shortSessionSSL, oauthBearer, topic))
 	produceUntil := func(done func() bool) {
 		eventually(c.T, func() error {
 			if produce(); !done() {
@@ -50,11 +50,11 @@ func rotateSigningKeys(c *comparison) {
 		produce()
 	}
 	for side, p := range pairProducts {
-		if got := c.play(side, shortSessionSSL, logIn(bearerLogin(first.aliceToken))); !strings.Contains(got, "invalid_token") {
+		if got := c.runScript(side, shortSessionSSL, logIn(bearerLogin(first.aliceToken))); !strings.Contains(got, "invalid_token") {
 			c.Errorf("%s does not reject a token of the withdrawn key: %s", p, got)
 		}
 	}
-	c.compareScripts(shortSessionSSL, map[string]script{"a JWT of a withdrawn key": logIn(bearerLogin(first.aliceToken))})
+	c.compareScripts(shortSessionSSL, map[string]loginScript{"a JWT of a withdrawn key": logIn(bearerLogin(first.aliceToken))})
 }
 
 // switchSigningKey makes the provider sign with a new key. Apache Kafka fetches the keys only after
@@ -62,10 +62,10 @@ func rotateSigningKeys(c *comparison) {
 // accepts the new key. Moldau gets no such help: it must accept the first token.
 func switchSigningKey(c *comparison) {
 	next := c.provider.newKey(c.T)
-	c.provider.publish(c.T, c.provider.key.Load(), next)
+	c.provider.publishKeys(c.T, c.provider.key.Load(), next)
 	for _, listener := range []string{saslPlaintext, saslSSL, shortSessionSSL} {
 		eventually(c.T, func() error {
-			if got := c.play(0, listener, logIn(bearerLogin(next.aliceToken))); !strings.Contains(got, "PrincipalName=alice") {
+			if got := c.runScript(0, listener, logIn(bearerLogin(next.aliceToken))); !strings.Contains(got, "PrincipalName=alice") {
 				return fmt.Errorf("%s of %s rejects the new key: %s", listener, apache, got)
 			}
 			return nil
@@ -76,7 +76,7 @@ func switchSigningKey(c *comparison) {
 
 // startProducers starts a Java and a franz-go producer for each run. The returned function writes one
 // record with every producer, and fails the test if a write fails.
-func startProducers(t *testing.T, p *nodePair, runs []clientRun) (produce func()) {
+func startProducers(t *testing.T, p *nodePair, runs []clientCase) (produce func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
 	var producers []*kgo.Client

@@ -25,8 +25,8 @@ type clientProgram struct{ command, env []string }
 func (p *nodePair) javaProgram(options ...string) clientProgram {
 	return clientProgram{command: slices.Concat([]string{"java"}, options, []string{
 		"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", allowedURLs + p.provider.tokenURL,
-		"-Dlog4j2.configurationFile=" + filepath.Join(apache.home(), "bin", "log4j2-tools.properties"),
-		"-cp", filepath.Join(apache.home(), "libs", "*"), "testdata/SecureClient.java",
+		"-Dlog4j2.configurationFile=" + filepath.Join(apache.installDir(), "bin", "log4j2-tools.properties"),
+		"-cp", filepath.Join(apache.installDir(), "libs", "*"), "testdata/SecureClient.java",
 	})}
 }
 
@@ -58,7 +58,7 @@ func installOrSkip(t *testing.T, dir, installer string, args ...string) {
 	}
 }
 
-func (p *nodePair) clientCommand(ctx context.Context, program clientProgram, runs []clientRun) *exec.Cmd {
+func (p *nodePair) clientCommand(ctx context.Context, program clientProgram, runs []clientCase) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program.command[0], program.command[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), program.env, []string{
 		"CA_FILE=" + p.certificateFile, "KEY_AND_CERTIFICATE_FILE=" + p.aliceCertificateFile,
@@ -73,7 +73,7 @@ func (p *nodePair) clientCommand(ctx context.Context, program clientProgram, run
 // runProgram runs all test cases of a client library in one process, and checks the values that each
 // case has consumed.
 func (p *nodePair) runProgram(t *testing.T, library string, program clientProgram) {
-	runs := p.prepareRuns(t, library)
+	runs := p.prepareClientCases(t, library)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	cmd := p.clientCommand(ctx, program, runs)

@@ -60,7 +60,7 @@ func startIdentityProvider(t *testing.T) *identityProvider {
 	t.Cleanup(func() { must(t, server.Server.Close()) })
 	p.issuer, p.keysURL, p.tokenURL = server.Issuer(), server.JWKSEndpoint(), server.TokenEndpoint()
 	p.key.Store(p.newKey(t))
-	p.publish(t, p.key.Load())
+	p.publishKeys(t, p.key.Load())
 	return p
 }
 
@@ -88,7 +88,7 @@ func (p *identityProvider) middleware(server *mockoidc.MockOIDC) func(http.Handl
 	}
 }
 
-func (p *identityProvider) settings() string {
+func (p *identityProvider) brokerSettings() string {
 	return fmt.Sprintf(`
 sasl.oauthbearer.expected.issuer=%s
 sasl.oauthbearer.expected.audience=%s
@@ -96,8 +96,8 @@ sasl.oauthbearer.jwks.endpoint.url=%s
 `, p.issuer, oauthClientID, p.keysURL)
 }
 
-// publish replaces the key set that the provider serves at its JWKS endpoint.
-func (p *identityProvider) publish(t *testing.T, keys ...*signingKey) {
+// publishKeys replaces the key set that the provider serves at its JWKS endpoint.
+func (p *identityProvider) publishKeys(t *testing.T, keys ...*signingKey) {
 	var all jsonKeySet
 	for _, key := range keys {
 		text, err := key.pair.JWKS()
@@ -142,12 +142,12 @@ func (p *identityProvider) newKey(t *testing.T) *signingKey {
 	pair, err := mockoidc.RandomKeypair(2048)
 	must(t, err)
 	key := &signingKey{pair: pair, issuer: p.issuer}
-	key.aliceToken = key.sign(t, nil)
+	key.aliceToken = key.signToken(t, nil)
 	return key
 }
 
-// sign returns a token for alice with some claims changed. A nil value removes a claim.
-func (k *signingKey) sign(t *testing.T, changes fields) string {
+// signToken returns a token for alice with some claims changed. A nil value removes a claim.
+func (k *signingKey) signToken(t *testing.T, changes fields) string {
 	now := time.Now().Unix()
 	claims := fields{"sub": "alice", "iss": k.issuer, "aud": oauthClientID, "iat": now, "exp": now + 7200}.with(changes)
 	maps.DeleteFunc(claims, func(_ string, value any) bool { return value == nil })

@@ -12,7 +12,7 @@ import (
 )
 
 func compareACLRequests(c *comparison) {
-	c.admin.change(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "dave",
+	c.admin.changeMetadata(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "dave",
 		"allow read topic a-b", "deny write topic a-", "allow all topic *", "allow read group a-b 192.0.2.1", "allow alter cluster kafka-cluster")})
 	c.admin.compareEach(kmsg.CreateACLs, parseACL(c.T, "erin", "allow read topic e"), map[string]fields{
 		"create an ACL":                         nil,
@@ -61,10 +61,10 @@ func compareACLRequests(c *comparison) {
 
 func compareUserRequests(c *comparison) {
 	one := []fields{nil}
-	c.admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(c.T, "deleted", scram256))
-	c.admin.compareEach(kmsg.AlterUserSCRAMCredentials, scramCredential(c.T, "frank", scram256), map[string]fields{
+	c.admin.changeMetadata(kmsg.AlterUserSCRAMCredentials, scramUserFields(c.T, "deleted", scram256))
+	c.admin.compareEach(kmsg.AlterUserSCRAMCredentials, scramUserFields(c.T, "frank", scram256), map[string]fields{
 		"create a user":                      nil,
-		"create a second mechanism":          scramCredential(c.T, "frank", scram512),
+		"create a second mechanism":          scramUserFields(c.T, "frank", scram512),
 		"create no user":                     {"Upsertions": nil},
 		"create an empty and a valid name":   {"Upsertions": []fields{{"Name": ""}, {"Name": "valid"}}},
 		"create both mechanisms at once":     {"Name": "both", "Upsertions": []fields{nil, {"Mechanism": 2}}},
@@ -140,7 +140,7 @@ func compareQuotaRequests(c *comparison) {
 		"describe any user but with a name":   {"Match": "grace"},
 		"describe with an unknown match type": {"MatchType": 9},
 	})
-	c.admin.change(kmsg.AlterClientQuotas, userQuota.with(fields{"Name": nil, "Remove": true}))
+	c.admin.changeMetadata(kmsg.AlterClientQuotas, userQuota.with(fields{"Name": nil, "Remove": true}))
 	c.admin.compare("describe the remaining quotas", kmsg.DescribeClientQuotas, fields{"Components": nil})
 }
 
@@ -154,12 +154,12 @@ func tokenAuth(created kmsg.Response) scram.Auth {
 func compareTokenRequests(c *comparison) {
 	const hourMs = 3_600_000
 	owner, bob := c.connect(saslPlaintext, plainLogin("alice")), fields{"PrincipalType": "User", "PrincipalName": "bob"}
-	created := c.admin.change(kmsg.CreateDelegationToken, bob.with(fields{"OwnerPrincipalType": "User", "OwnerPrincipalName": "alice"}))
-	token := fields{"HMAC": pick(created, tokenHMAC), "RenewTimeMillis": 2 * hourMs, "ExpiryPeriodMillis": 2 * hourMs}
+	created := c.admin.changeMetadata(kmsg.CreateDelegationToken, bob.with(fields{"OwnerPrincipalType": "User", "OwnerPrincipalName": "alice"}))
+	token := fields{"HMAC": extractPerNode(created, tokenHMAC), "RenewTimeMillis": 2 * hourMs, "ExpiryPeriodMillis": 2 * hourMs}
 	compareLogin := func(name string) {
 		auths := [2]scram.Auth{tokenAuth(created[0]), tokenAuth(created[1])}
 		c.compare(name, [2]string{
-			c.play(0, saslPlaintext, logIn(auths[0].AsSha256Mechanism())), c.play(1, saslPlaintext, logIn(auths[1].AsSha256Mechanism())),
+			c.runScript(0, saslPlaintext, logIn(auths[0].AsSha256Mechanism())), c.runScript(1, saslPlaintext, logIn(auths[1].AsSha256Mechanism())),
 		})
 	}
 	compareLogin("a token logs in and may not create tokens")
@@ -180,7 +180,7 @@ func compareTokenRequests(c *comparison) {
 		"renew beyond the limit": {"RenewTimeMillis": 500 * hourMs}, "renew without an HMAC": {"HMAC": nil},
 	})
 	owner.compare("expire beyond the limit", kmsg.ExpireDelegationToken, token.with(fields{"ExpiryPeriodMillis": 500 * hourMs}))
-	owner.change(kmsg.ExpireDelegationToken, token.with(fields{"ExpiryPeriodMillis": 0}))
+	owner.changeMetadata(kmsg.ExpireDelegationToken, token.with(fields{"ExpiryPeriodMillis": 0}))
 	expiredMs := time.Now().UnixMilli()
 	eventually(c.T, func() error {
 		if time.Now().UnixMilli() == expiredMs {

@@ -21,8 +21,8 @@ const (
 	hidden   = "hidden" // Exists, but most users must not see it in list responses.
 )
 
-// aclSets returns the ACL rules of each user in the authorization test, by user name.
-func aclSets() map[string][]string {
+// aclRulesByUser returns the ACL rules of each user in the authorization test, by user name.
+func aclRulesByUser() map[string][]string {
 	operations := map[string]string{
 		"topic res-":            "all read write create delete alter describe describeConfigs alterConfigs",
 		"group res-":            "all read delete describe describeConfigs alterConfigs",
@@ -92,7 +92,7 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 			"creating": {"Topic": "res-invalid!", "TopicID": nil, "AllowAutoTopicCreation": true},
 		},
 		kmsg.DescribeTopicPartitions: namedOrAll, kmsg.DescribeLogDirs: namedOrAll, kmsg.ListPartitionReassignments: namedOrAll,
-		kmsg.CreateTopics:     {"": newTopics().with(fields{"Topics": []fields{nil}})},
+		kmsg.CreateTopics:     {"": createTopicsFields().with(fields{"Topics": []fields{nil}})},
 		kmsg.CreatePartitions: {"": {"Count": 2, "Assignment": nil}},
 		kmsg.DeleteTopics: { // compareTopicDeletion covers topics that exist.
 			"unknown name": {"TopicNames": unknown, "Topic": unknown, "TopicID": nil}, "unknown id": {"Version": 6, "Topic": nil, "TopicID": [16]byte{9}},
@@ -152,9 +152,9 @@ func encodeBatch(transactional bool) []byte {
 	return b.AppendTo(nil)
 }
 
-// target returns the request fields that name the resources of a request. The parameter other is used
+// resourceFields returns the request fields that name the resources of a request. The parameter other is used
 // as the group id and as the transactional id.
-func target(topic string, topicID any, other string) fields {
+func resourceFields(topic string, topicID any, other string) fields {
 	return fields{
 		"Topic": topic, "TopicID": topicID, "SubscribedTopicNames": topic, "ResourceName": topic,
 		"Group": other, "Groups": other, "TransactionalID": other, "TransactionalIDs": other, "CoordinatorKey": other, "CoordinatorKeys": other,
@@ -164,46 +164,46 @@ func target(topic string, topicID any, other string) fields {
 
 func createdTopicID(r *kmsg.CreateTopicsResponse) any { return r.Topics[0].TopicID }
 
-// createTargets creates the topics, groups, transactions and the delegation token for the
+// createResources creates the topics, groups, transactions and the delegation token for the
 // authorization test. It returns sets of request fields that name existing or unknown resources.
-func createTargets(admin *pairClient) map[string]fields {
-	admin.require(kmsg.CreateTopics, newTopics(hidden))
-	all := target(existing, pick(admin.change(kmsg.CreateTopics, newTopics(existing)), createdTopicID), existing)
-	all["HMAC"] = pick(admin.require(kmsg.CreateDelegationToken, fields{"Renewers": nil}), tokenHMAC)
-	admin.require(kmsg.Produce, all.with(fields{"Acks": -1, "Records": encodeBatch(false)}))
-	admin.require(kmsg.FindCoordinator, all)
-	admin.require(kmsg.FindCoordinator, all.with(fields{"CoordinatorType": 1}))
-	admin.require(kmsg.DescribeShareGroupOffsets, all.with(fields{"Partitions": 0})) // This request creates __share_group_state.
+func createResources(admin *pairClient) map[string]fields {
+	admin.mustSend(kmsg.CreateTopics, createTopicsFields(hidden))
+	all := resourceFields(existing, extractPerNode(admin.changeMetadata(kmsg.CreateTopics, createTopicsFields(existing)), createdTopicID), existing)
+	all["HMAC"] = extractPerNode(admin.mustSend(kmsg.CreateDelegationToken, fields{"Renewers": nil}), tokenHMAC)
+	admin.mustSend(kmsg.Produce, all.with(fields{"Acks": -1, "Records": encodeBatch(false)}))
+	admin.mustSend(kmsg.FindCoordinator, all)
+	admin.mustSend(kmsg.FindCoordinator, all.with(fields{"CoordinatorType": 1}))
+	admin.mustSend(kmsg.DescribeShareGroupOffsets, all.with(fields{"Partitions": 0})) // This request creates __share_group_state.
 	bothTopics := []fields{{"Topic": existing}, {"Topic": hidden}}
 	for _, name := range []string{existing, hidden, "res-classic"} {
-		admin.require(kmsg.OffsetCommit, fields{"Version": 8, "Group": name, "Generation": -1, "Topics": bothTopics})
-		producer := admin.require(kmsg.InitProducerID, fields{"TransactionalID": name, "TransactionTimeoutMillis": 900_000})
-		admin.require(kmsg.AddPartitionsToTxn, fields{
+		admin.mustSend(kmsg.OffsetCommit, fields{"Version": 8, "Group": name, "Generation": -1, "Topics": bothTopics})
+		producer := admin.mustSend(kmsg.InitProducerID, fields{"TransactionalID": name, "TransactionTimeoutMillis": 900_000})
+		admin.mustSend(kmsg.AddPartitionsToTxn, fields{
 			"Version": 3, "TransactionalID": name, "Topics": bothTopics, "Partitions": 0,
-			"ProducerID": pick(producer, func(r *kmsg.InitProducerIDResponse) any { return r.ProducerID }),
+			"ProducerID": extractPerNode(producer, func(r *kmsg.InitProducerIDResponse) any { return r.ProducerID }),
 		})
 	}
 	// Add a member, because a group with a member cannot be deleted, nor can its offsets.
-	admin.require(kmsg.ConsumerGroupHeartbeat, all.with(fields{"MemberID": "member", "RebalanceTimeoutMillis": 900_000, "Topics": []fields{}}))
+	admin.mustSend(kmsg.ConsumerGroupHeartbeat, all.with(fields{"MemberID": "member", "RebalanceTimeoutMillis": 900_000, "Topics": []fields{}}))
 	return map[string]fields{
 		"existing":      all,
-		"unknown":       target(unknown, [16]byte{9}, unknown).with(fields{"HMAC": unknown}),
-		"unknown topic": all.with(target(unknown, [16]byte{9}, existing)),
+		"unknown":       resourceFields(unknown, [16]byte{9}, unknown).with(fields{"HMAC": unknown}),
+		"unknown topic": all.with(resourceFields(unknown, [16]byte{9}, existing)),
 	}
 }
 
-// compareRights checks that Moldau and Apache Kafka authorize requests in the same way. Each test
+// compareAuthorization checks that Moldau and Apache Kafka authorize requests in the same way. Each test
 // user calls every API that both nodes serve, for existing and for unknown resources.
-func compareRights(c *comparison) {
-	targets := createTargets(c.admin)
+func compareAuthorization(c *comparison) {
+	targets := createResources(c.admin)
 	var acls []fields
 	users := map[string]*pairClient{"anonymous": c.connect(plaintext, nil)}
-	for user, rules := range aclSets() {
+	for user, rules := range aclRulesByUser() {
 		acls = append(acls, parseACLs(c.T, user, rules...)...)
 		users[user] = c.connect(saslPlaintext, plainLogin(user))
 	}
-	c.admin.change(kmsg.CreateACLs, fields{"Creations": acls})
-	for key, answers := range compareTable(c, users, targets) {
+	c.admin.changeMetadata(kmsg.CreateACLs, fields{"Creations": acls})
+	for key, answers := range compareAPIsPerUser(c, users, targets) {
 		if len(answers) < 2 {
 			c.Errorf("%s tests no rights, because Apache Kafka always answers %v; correct it in requestVariants", key.Name(), answers)
 		}
@@ -214,13 +214,13 @@ func compareRights(c *comparison) {
 	for _, user := range []string{"none", "cluster_describe", "cluster_alter", "topic_all", "all_but_cluster_clusterAction"} {
 		controllerUsers[user+" on the controller"] = c.connect(controllerListener, plainLogin(user))
 	}
-	compareTable(c, controllerUsers, targets)
+	compareAPIsPerUser(c, controllerUsers, targets)
 	compareTopicDeletion(c, users)
 }
 
-// compareTable sends the oldest and the newest version of each API as each user, and compares the
+// compareAPIsPerUser sends the oldest and the newest version of each API as each user, and compares the
 // responses of the two nodes. It returns Apache Kafka's distinct responses for each API.
-func compareTable(c *comparison, users map[string]*pairClient, targets map[string]fields) map[kmsg.Key]map[string]bool {
+func compareAPIsPerUser(c *comparison, users map[string]*pairClient, targets map[string]fields) map[kmsg.Key]map[string]bool {
 	names, answers := slices.Sorted(maps.Keys(users)), map[kmsg.Key]map[string]bool{}
 	first, special := users[names[0]], requestVariants(c)
 	for _, key := range slices.Sorted(maps.Keys(first.versions)) {
@@ -271,13 +271,13 @@ func distinctRequests(p *pairClient, key kmsg.Key, variants, targets map[string]
 // After each successful deletion it creates the topic again.
 func compareTopicDeletion(c *comparison, users map[string]*pairClient) {
 	const topic = "res-deleted"
-	id := pick(c.admin.require(kmsg.CreateTopics, newTopics(topic)), createdTopicID)
+	id := extractPerNode(c.admin.mustSend(kmsg.CreateTopics, createTopicsFields(topic)), createdTopicID)
 	for user, client := range users {
 		for _, field := range []string{"Topic", "TopicID"} {
-			values := fields{field: target(topic, id, "")[field]}
+			values := fields{field: resourceFields(topic, id, "")[field]}
 			for side, answer := range client.compare("DeleteTopics by "+field+" as "+user, kmsg.DeleteTopics, values) {
 				if !hasError(answer) {
-					resp, err := c.admin.send(side, kmsg.CreateTopics, newTopics(topic))
+					resp, err := c.admin.send(side, kmsg.CreateTopics, createTopicsFields(topic))
 					must(c.T, err)
 					id[side] = createdTopicID(resp.(*kmsg.CreateTopicsResponse))
 				}

@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// script is a sequence of steps that a client performs on a new connection. It stops at the first
+// loginScript is a sequence of steps that a client performs on a new connection. It stops at the first
 // error.
-type script func(*wire) error
+type loginScript func(*rawConn) error
 
-func logIn(logins ...sasl.Mechanism) script {
-	return func(w *wire) error {
+func logIn(logins ...sasl.Mechanism) loginScript {
+	return func(w *rawConn) error {
 		for _, m := range logins {
 			if err := w.logIn(m); err != nil {
 				return err
@@ -29,10 +29,10 @@ func logIn(logins ...sasl.Mechanism) script {
 	}
 }
 
-func sendAll(reqs ...kmsg.Request) script {
-	return func(w *wire) error {
+func sendAll(reqs ...kmsg.Request) loginScript {
+	return func(w *rawConn) error {
 		for _, req := range reqs {
-			if _, err := w.step(req); err != nil {
+			if _, err := w.sendAndRecord(req); err != nil {
 				return err
 			}
 		}
@@ -40,18 +40,18 @@ func sendAll(reqs ...kmsg.Request) script {
 	}
 }
 
-// play runs a script on a new connection to one node. It returns the node's responses as text,
+// runScript runs a script on a new connection to one node. It returns the node's responses as text,
 // followed by the principal that the connection has afterwards.
-func (c *comparison) play(side int, listener string, s script) string {
+func (c *comparison) runScript(side int, listener string, s loginScript) string {
 	w := dial(c.T, c.addrs[side][listener], c.tlsFor(listener))
 	defer w.Close()
 	err := s(w)
 	return fmt.Sprintf("%s; completed=%t; then %s", strings.Join(w.transcript, "; "), err == nil, w.askPrincipal())
 }
 
-func (c *comparison) compareScripts(listener string, scripts map[string]script) {
+func (c *comparison) compareScripts(listener string, scripts map[string]loginScript) {
 	for name, s := range scripts {
-		c.compare(name, [2]string{c.play(0, listener, s), c.play(1, listener, s)})
+		c.compare(name, [2]string{c.runScript(0, listener, s), c.runScript(1, listener, s)})
 	}
 }
 
@@ -74,12 +74,12 @@ func (p *nodePair) aliceLogin(mechanism string) sasl.Mechanism {
 func compareLogins(c *comparison) {
 	for _, name := range mechanisms {
 		m := c.aliceLogin(name)
-		c.compareScripts(saslPlaintext, map[string]script{
+		c.compareScripts(saslPlaintext, map[string]loginScript{
 			name + " logs in":                  logIn(m),
 			name + " logs in twice":            logIn(m, m),
-			name + " logs in with raw frames":  func(w *wire) error { return w.logInRaw(m) },
-			name + " with an empty message":    sendAll(handshake(name), authenticate("")),
-			name + " with a malformed message": sendAll(handshake(name), authenticate("hello")),
+			name + " logs in with raw frames":  func(w *rawConn) error { return w.logInRaw(m) },
+			name + " with an empty message":    sendAll(handshakeRequest(name), authenticateRequest("")),
+			name + " with a malformed message": sendAll(handshakeRequest(name), authenticateRequest("hello")),
 		})
 	}
 	compareLoginOrder(c)
@@ -88,29 +88,29 @@ func compareLogins(c *comparison) {
 }
 
 func compareLoginOrder(c *comparison) {
-	begin, alice := handshake(plainMechanism), authenticate("\x00alice\x00"+password)
+	begin, alice := handshakeRequest(plainMechanism), authenticateRequest("\x00alice\x00"+password)
 	versions, list := &kmsg.ApiVersionsRequest{}, &kmsg.ListGroupsRequest{}
-	c.compareScripts(saslPlaintext, map[string]script{
+	c.compareScripts(saslPlaintext, map[string]loginScript{
 		"a request without a login":       sendAll(list),
 		"a request after the handshake":   sendAll(begin, list),
 		"ApiVersions before the login":    sendAll(versions, begin, alice),
 		"ApiVersions twice":               sendAll(versions, versions, begin, alice),
 		"ApiVersions of a future version": sendAll(&futureAPIVersions{versions}, versions, begin, alice),
 		"ApiVersions after the handshake": sendAll(begin, versions),
-		"a mechanism that is not enabled": sendAll(handshake("GSSAPI")),
-		"a mechanism in lower case":       sendAll(handshake("plain")),
+		"a mechanism that is not enabled": sendAll(handshakeRequest("GSSAPI")),
+		"a mechanism in lower case":       sendAll(handshakeRequest("plain")),
 		"two handshakes":                  sendAll(begin, begin),
 		"a message without a handshake":   sendAll(alice),
 		"a message after the login":       sendAll(begin, alice, alice),
-		"an unknown user with raw frames": func(w *wire) error { return w.logInRaw(plainLogin(unknown)) },
+		"an unknown user with raw frames": func(w *rawConn) error { return w.logInRaw(plainLogin(unknown)) },
 	})
-	c.compareScripts(plaintext, map[string]script{"a handshake without SASL": sendAll(begin), "a message without SASL": sendAll(alice)})
-	c.compareScripts(saslSSL, map[string]script{ // Sessions of PLAIN expire on this listener.
+	c.compareScripts(plaintext, map[string]loginScript{"a handshake without SASL": sendAll(begin), "a message without SASL": sendAll(alice)})
+	c.compareScripts(saslSSL, map[string]loginScript{ // Sessions of PLAIN expire on this listener.
 		"re-authenticate":                           sendAll(begin, alice, begin, alice),
 		"re-authenticate as another user":           logIn(plainLogin("alice"), plainLogin("bob")),
 		"re-authenticate as an unknown user":        logIn(plainLogin("alice"), plainLogin(unknown)),
 		"re-authenticate with another mechanism":    logIn(plainLogin("alice"), c.aliceLogin(scram256)),
-		"re-authenticate with a disabled mechanism": sendAll(begin, alice, handshake("GSSAPI")),
+		"re-authenticate with a disabled mechanism": sendAll(begin, alice, handshakeRequest("GSSAPI")),
 	})
 }
 
@@ -122,12 +122,12 @@ func (*futureAPIVersions) GetVersion() int16 { return 99 }
 func (*futureAPIVersions) IsFlexible() bool  { return true }
 
 func comparePasswords(c *comparison) {
-	c.admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(c.T, "a=b,c", scram256))
-	sendPlain := func(parts ...string) script {
-		return sendAll(handshake(plainMechanism), authenticate(strings.Join(parts, "\x00")))
+	c.admin.changeMetadata(kmsg.AlterUserSCRAMCredentials, scramUserFields(c.T, "a=b,c", scram256))
+	sendPlain := func(parts ...string) loginScript {
+		return sendAll(handshakeRequest(plainMechanism), authenticateRequest(strings.Join(parts, "\x00")))
 	}
-	sendSCRAM := func(auth scram.Auth) script { return logIn(auth.AsSha256Mechanism()) }
-	c.compareScripts(saslPlaintext, map[string]script{
+	sendSCRAM := func(auth scram.Auth) loginScript { return logIn(auth.AsSha256Mechanism()) }
+	c.compareScripts(saslPlaintext, map[string]loginScript{
 		"PLAIN with a wrong password":         sendPlain("", "alice", "wrong"),
 		"PLAIN with an unknown user":          sendPlain("", unknown, password),
 		"PLAIN with a user of SCRAM":          sendPlain("", "a=b,c", password),
@@ -142,16 +142,16 @@ func comparePasswords(c *comparison) {
 		"SCRAM with escapes in the name":      sendSCRAM(scram.Auth{User: "a=b,c", Pass: password}),
 		"SCRAM with its own authorization id": sendSCRAM(scram.Auth{Zid: "alice", User: "alice", Pass: password}),
 		"SCRAM with another authorization id": sendSCRAM(scram.Auth{Zid: "admin", User: "alice", Pass: password}),
-		"SCRAM with channel binding":          sendAll(handshake(scram256), authenticate("p=tls-unique,,n=alice,r=abc")),
-		"SCRAM without the broker's nonce":    sendAll(handshake(scram256), authenticate("n,,n=alice,r=abc"), authenticate("c=biws,r=abc,p=AAAA")),
+		"SCRAM with channel binding":          sendAll(handshakeRequest(scram256), authenticateRequest("p=tls-unique,,n=alice,r=abc")),
+		"SCRAM without the broker's nonce":    sendAll(handshakeRequest(scram256), authenticateRequest("n,,n=alice,r=abc"), authenticateRequest("c=biws,r=abc,p=AAAA")),
 	})
 }
 
 func compareBearerTokens(c *comparison) {
 	key, now := c.provider.key.Load(), time.Now().Unix()
-	withClaims := func(changes fields) script { return logIn(bearerLogin(key.sign(c.T, changes))) }
-	parts, adminClaims := strings.Split(key.aliceToken, "."), strings.Split(key.sign(c.T, fields{"sub": "admin"}), ".")[1]
-	c.compareScripts(saslPlaintext, map[string]script{
+	withClaims := func(changes fields) loginScript { return logIn(bearerLogin(key.signToken(c.T, changes))) }
+	parts, adminClaims := strings.Split(key.aliceToken, "."), strings.Split(key.signToken(c.T, fields{"sub": "admin"}), ".")[1]
+	c.compareScripts(saslPlaintext, map[string]loginScript{
 		"a JWT for several audiences":         withClaims(fields{"aud": []string{"other", "kafka"}}),
 		"a JWT for another audience":          withClaims(fields{"aud": "other"}),
 		"a JWT of another issuer":             withClaims(fields{"iss": "other"}),
@@ -167,7 +167,7 @@ func compareBearerTokens(c *comparison) {
 		"a JWT with an extension":             logIn(oauth.Auth{Token: key.aliceToken, Extensions: map[string]string{"trace": "1"}}.AsMechanism()),
 		"a JWT with another authorization id": logIn(oauth.Auth{Token: key.aliceToken, Zid: "admin"}.AsMechanism()),
 		"a bearer token that is no JWT":       logIn(bearerLogin("opaque")),
-		"a session ends with its JWT": func(w *wire) error {
+		"a session ends with its JWT": func(w *rawConn) error {
 			err := withClaims(fields{"exp": time.Now().Unix() + 2})(w)
 			w.transcript = nil // Do not compare the session lifetime, because it depends on timing.
 			eventually(c.T, func() error {

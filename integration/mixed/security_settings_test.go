@@ -56,9 +56,9 @@ num.io.threads=2
 log.cleaner.dedupe.buffer.size=2097152
 `
 
-// loginModules returns the JAAS settings for the listeners. Nodes log in to each other as admin. The
+// jaasSettings returns the JAAS settings for the listeners. Nodes log in to each other as admin. The
 // PLAIN mechanism accepts admin and the given users.
-func loginModules(users []string, listeners ...string) string {
+func jaasSettings(users []string, listeners ...string) string {
 	var accepted, settings strings.Builder
 	for _, user := range append([]string{"admin"}, users...) {
 		fmt.Fprintf(&accepted, " user_%s=%q", user, password)
@@ -134,8 +134,8 @@ func plainLogin(user string) sasl.Mechanism {
 	return plain.Auth{User: user, Pass: password}.AsMechanism()
 }
 
-// scramCredential returns the fields of an AlterUserScramCredentials request that creates a user.
-func scramCredential(t *testing.T, user, mechanism string) fields {
+// scramUserFields returns the fields of an AlterUserScramCredentials request that creates a user.
+func scramUserFields(t *testing.T, user, mechanism string) fields {
 	t.Helper()
 	number, newHash := 1, sha256.New
 	if mechanism == scram512 {
@@ -175,8 +175,8 @@ func parseACLs(t *testing.T, user string, rules ...string) (acls []fields) {
 	return acls
 }
 
-// newTopics returns the fields of a request that creates topics with one partition and one replica.
-func newTopics(names ...string) fields {
+// createTopicsFields returns the fields of a request that creates topics with one partition and one replica.
+func createTopicsFields(names ...string) fields {
 	var topics []fields
 	for _, name := range names {
 		topics = append(topics, fields{"Topic": name})

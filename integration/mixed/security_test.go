@@ -25,11 +25,11 @@ func TestSecurityMatchesApache(t *testing.T) {
 	run := func(name string, test func(*comparison)) {
 		t.Run(name, func(t *testing.T) {
 			c := newComparison(t, nodes)
-			defer c.report()
+			defer c.reportDifferences()
 			test(c)
 		})
 	}
-	run("rights", compareRights) // Runs first, because it would list the topics and groups of the other subtests.
+	run("rights", compareAuthorization) // Runs first, because it would list the topics and groups of the other subtests.
 	run("acls", compareACLRequests)
 	run("users", compareUserRequests)
 	run("quotas", compareQuotaRequests)
@@ -60,8 +60,8 @@ func startNodePair(t *testing.T) *nodePair {
 	p := &nodePair{provider: startIdentityProvider(t), authority: newAuthority(t)}
 	p.keystores = newKeystores(t, p.authority.Leaf)
 	p.aliceCertificate, p.aliceCertificateFile = newAliceCertificate(t, p.authority)
-	users := append(slices.Collect(maps.Keys(aclSets())), "alice", "bob", "carol")
-	settings := securitySettings + p.settings + p.provider.settings() + loginModules(users, saslPlaintext, saslSSL, shortSessionSSL, controllerListener) + `
+	users := append(slices.Collect(maps.Keys(aclRulesByUser())), "alice", "bob", "carol")
+	settings := securitySettings + p.settings + p.provider.brokerSettings() + jaasSettings(users, saslPlaintext, saslSSL, shortSessionSSL, controllerListener) + `
 listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,SHORT_SESSION_SSL:SASL_SSL
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
 sasl.mechanism.inter.broker.protocol=PLAIN
@@ -82,8 +82,8 @@ group.consumer.max.session.timeout.ms=3600000
 		c.formatAndStart()
 	}
 	admin := newComparison(t, p).admin
-	admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(t, "alice", scram256))
-	admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(t, "alice", scram512))
+	admin.changeMetadata(kmsg.AlterUserSCRAMCredentials, scramUserFields(t, "alice", scram256))
+	admin.changeMetadata(kmsg.AlterUserSCRAMCredentials, scramUserFields(t, "alice", scram512))
 	return p
 }
 
@@ -161,9 +161,9 @@ func (c *comparison) compare(name string, answers [2]string) {
 	}
 }
 
-// report fails the test if the nodes had unexpected differences. It prints each pair of responses
+// reportDifferences fails the test if the nodes had unexpected differences. It prints each pair of responses
 // once, with up to four of the cases that got it.
-func (c *comparison) report() {
+func (c *comparison) reportDifferences() {
 	var groups []string
 	for answers, names := range c.differences {
 		slices.Sort(names)
@@ -186,8 +186,8 @@ func (c *comparison) report() {
 // is sent its own element.
 type perNode [2]any
 
-// pick extracts one value from the response of each node.
-func pick[R kmsg.Response](resps [2]kmsg.Response, value func(R) any) perNode {
+// extractPerNode extracts one value from the response of each node.
+func extractPerNode[R kmsg.Response](resps [2]kmsg.Response, value func(R) any) perNode {
 	return perNode{value(resps[0].(R)), value(resps[1].(R))}
 }
 
@@ -198,13 +198,13 @@ type pairClient struct {
 	c        *comparison
 	listener string
 	login    sasl.Mechanism // nil without SASL.
-	conns    [2]*wire
+	conns    [2]*rawConn
 	versions map[kmsg.Key]versionRange // The API versions that both nodes support.
 }
 
 func (c *comparison) connect(listener string, login sasl.Mechanism) *pairClient {
 	p := &pairClient{c: c, listener: listener, login: login, versions: map[kmsg.Key]versionRange{}}
-	served := p.require(kmsg.ApiVersions, nil)
+	served := p.mustSend(kmsg.ApiVersions, nil)
 	for _, a := range served[0].(*kmsg.ApiVersionsResponse).ApiKeys {
 		for _, m := range served[1].(*kmsg.ApiVersionsResponse).ApiKeys {
 			if a.ApiKey == m.ApiKey {
@@ -234,7 +234,7 @@ func (p *pairClient) send(side int, key kmsg.Key, values fields) (kmsg.Response,
 			p.c.Fatalf("the login to %s of %s failed: %q", p.listener, pairProducts[side], w.transcript)
 		}
 	}
-	resp, err := p.conns[side].request(p.requestFor(side, key, values))
+	resp, err := p.conns[side].roundTrip(p.requestFor(side, key, values))
 	if err != nil {
 		p.conns[side] = nil
 	}
@@ -244,7 +244,7 @@ func (p *pairClient) send(side int, key kmsg.Key, values fields) (kmsg.Response,
 // compare sends a request to both nodes and compares the summaries of the responses. It returns the
 // summaries.
 func (p *pairClient) compare(name string, key kmsg.Key, values fields) [2]string {
-	answers := [2]string{summarize(p.send(0, key, values)), summarize(p.send(1, key, values))}
+	answers := [2]string{summarizeResponse(p.send(0, key, values)), summarizeResponse(p.send(1, key, values))}
 	p.c.compare(name, answers)
 	return answers
 }
@@ -258,13 +258,13 @@ func (p *pairClient) compareEach(key kmsg.Key, base fields, variants map[string]
 	p.c.awaitMetadata()
 }
 
-// require sends a request that must succeed on both nodes. It retries after coordinator errors,
+// mustSend sends a request that must succeed on both nodes. It retries after coordinator errors,
 // because a coordinator may still be loading.
-func (p *pairClient) require(key kmsg.Key, values fields) (resps [2]kmsg.Response) {
+func (p *pairClient) mustSend(key kmsg.Key, values fields) (resps [2]kmsg.Response) {
 	for side := range resps {
 		eventually(p.c.T, func() (err error) {
 			resps[side], err = p.send(side, key, values)
-			if answer := summarize(resps[side], err); hasError(answer) {
+			if answer := summarizeResponse(resps[side], err); hasError(answer) {
 				err = fmt.Errorf("%s on %s: %s", key.Name(), pairProducts[side], answer)
 				if !strings.Contains(answer, "COORDINATOR") {
 					p.c.Fatal(err)
@@ -276,10 +276,10 @@ func (p *pairClient) require(key kmsg.Key, values fields) (resps [2]kmsg.Respons
 	return resps
 }
 
-// change sends a request that changes the metadata and must succeed on both nodes. It waits until
+// changeMetadata sends a request that changes the metadata and must succeed on both nodes. It waits until
 // both nodes have applied the change.
-func (p *pairClient) change(key kmsg.Key, values fields) [2]kmsg.Response {
-	resps := p.require(key, values)
+func (p *pairClient) changeMetadata(key kmsg.Key, values fields) [2]kmsg.Response {
+	resps := p.mustSend(key, values)
 	p.c.awaitMetadata()
 	return resps
 }
@@ -289,9 +289,9 @@ func (p *pairClient) change(key kmsg.Key, values fields) [2]kmsg.Response {
 // after topics, users, quotas and tokens.
 func (c *comparison) awaitMetadata() {
 	marker := parseACL(c.T, "marker", "allow read group "+rand.Text())
-	c.admin.require(kmsg.CreateACLs, marker)
+	c.admin.mustSend(kmsg.CreateACLs, marker)
 	eventually(c.T, func() error {
-		for _, resp := range c.admin.require(kmsg.DescribeACLs, marker) {
+		for _, resp := range c.admin.mustSend(kmsg.DescribeACLs, marker) {
 			if len(resp.(*kmsg.DescribeACLsResponse).Resources) == 0 {
 				return errors.New("DescribeAcls does not return a new ACL")
 			}

@@ -25,52 +25,52 @@ share.coordinator.state.topic.prune.interval.ms=200
 group.share.delivery.count.limit=10
 `, &node{product: moldau, roles: combined}, &node{product: apache, roles: broker})
 	c.formatAndStart()
-	c.create("jobs", 1, 2)
-	producer := c.client(kgo.DefaultProduceTopic("jobs"))
+	c.createTopic("jobs", 1, 2)
+	producer := c.newClient(kgo.DefaultProduceTopic("jobs"))
 	c.setShareStartOffset(0)
 	for round := range int64(rounds) {
 		placement := round % 8
 		placement ^= placement >> 1 // A Gray code, so each round moves only one role.
 		for bit, topic := range []string{"__share_group_state", "__consumer_offsets", "jobs"} {
-			c.lead(topic, 1+int32(placement>>bit&1))
+			c.moveLeader(topic, 1+int32(placement>>bit&1))
 		}
 		// Offset 0 is released in every round, so the start offset never advances. The share state
 		// must therefore keep all later records.
 		deliveries := map[int64]int32{0: int32(round) + 1}
 		for offset := round * perRound; offset < (round+1)*perRound; offset++ {
-			must(t, producer.ProduceSync(c.limited(), kgo.StringRecord("job")).FirstErr())
+			must(t, producer.ProduceSync(c.timeoutContext(), kgo.StringRecord("job")).FirstErr())
 			deliveries[offset] = 1
 		}
-		c.consumeQueue(deliveries)
+		c.expectShareDeliveries(deliveries)
 		c.awaitShareLag(producer, 1)
 	}
 	eventually(t, func() error {
-		starts, err := c.admin.ListStartOffsets(c.limited(), "__share_group_state")
+		starts, err := c.admin.ListStartOffsets(c.timeoutContext(), "__share_group_state")
 		if err == nil && starts["__share_group_state"][0].Offset <= 0 {
 			err = fmt.Errorf("the log is not pruned: %v", starts)
 		}
 		return err
 	})
 	for coordinator := range int32(2) { // Each group coordinator initializes and deletes state in the other product's share coordinator.
-		c.lead("__consumer_offsets", 1+coordinator)
-		c.lead("__share_group_state", 2-coordinator)
+		c.moveLeader("__consumer_offsets", 1+coordinator)
+		c.moveLeader("__share_group_state", 2-coordinator)
 		c.setShareStartOffset(1)
 		c.awaitShareLag(producer, rounds*perRound-1)
-		_, err := c.admin.DeleteGroup(c.limited(), "workers")
+		_, err := c.admin.DeleteGroup(c.timeoutContext(), "workers")
 		must(t, err)
 		c.awaitShareLag(producer, -1)
 	}
 }
 
-// consumeQueue checks that a new member of the share group gets exactly the offsets in deliveries,
+// expectShareDeliveries checks that a new member of the share group gets exactly the offsets in deliveries,
 // each with the given delivery count. The member releases offset 0, accepts the other records, and
 // leaves the group.
-func (c *cluster) consumeQueue(deliveries map[int64]int32) {
-	cl, memberID := c.client(), fmt.Sprint("member-", deliveries[0])
+func (c *cluster) expectShareDeliveries(deliveries map[int64]int32) {
+	cl, memberID := c.newClient(), fmt.Sprint("member-", deliveries[0])
 	heartbeat := &kmsg.ShareGroupHeartbeatRequest{GroupID: "workers", MemberID: memberID, SubscribedTopicNames: []string{"jobs"}}
 	var topicID [16]byte
 	eventually(c.T, func() error {
-		resp, err := heartbeat.RequestWith(c.limited(), cl)
+		resp, err := heartbeat.RequestWith(c.timeoutContext(), cl)
 		if err != nil || resp.Assignment == nil || len(resp.Assignment.TopicPartitions) == 0 {
 			return fmt.Errorf("no assignment: %+v, %w", resp, err)
 		}
@@ -85,7 +85,7 @@ func (c *cluster) consumeQueue(deliveries map[int64]int32) {
 	}
 	var acknowledgements []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 	eventually(c.T, func() error {
-		resp, err := leader.request(fetch)
+		resp, err := leader.roundTrip(fetch)
 		must(c.T, err)
 		fetch.ShareSessionEpoch++
 		for _, topic := range resp.(*kmsg.ShareFetchResponse).Topics {
@@ -108,9 +108,9 @@ func (c *cluster) consumeQueue(deliveries map[int64]int32) {
 	})
 	acknowledgements[0].AcknowledgeTypes[0] = int8(kgo.AckRelease)
 	fetch.ShareSessionEpoch, partition[0].AcknowledgementBatches, heartbeat.MemberEpoch = -1, acknowledgements, -1
-	_, err := leader.request(fetch)
+	_, err := leader.roundTrip(fetch)
 	must(c.T, err)
-	_, err = heartbeat.RequestWith(c.limited(), cl)
+	_, err = heartbeat.RequestWith(c.timeoutContext(), cl)
 	must(c.T, err)
 }
 
@@ -119,9 +119,9 @@ func (c *cluster) setShareStartOffset(offset int64) {
 		Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
 	}}}
 	eventually(c.T, func() error {
-		cl := c.client() // For this request, franz-go never forgets a coordinator that has moved.
+		cl := c.newClient() // For this request, franz-go never forgets a coordinator that has moved.
 		defer cl.Close()
-		if resp, err := req.RequestWith(c.limited(), cl); err != nil || resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		if resp, err := req.RequestWith(c.timeoutContext(), cl); err != nil || resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 			return fmt.Errorf("the offset was not altered: %+v, %w", resp, err)
 		}
 		return nil
@@ -136,7 +136,7 @@ func (c *cluster) awaitShareLag(cl *kgo.Client, want int64) {
 	}}}
 	for _, n := range c.nodes {
 		eventually(c.T, func() error {
-			resp, err := req.RequestWith(c.limited(), cl.Broker(int(n.id)))
+			resp, err := req.RequestWith(c.timeoutContext(), cl.Broker(int(n.id)))
 			if err != nil || len(resp.Groups[0].Topics) == 0 || resp.Groups[0].Topics[0].Partitions[0].Lag != want {
 				return fmt.Errorf("%v does not report the lag %d: %+v, %w", n, want, resp, err)
 			}

@@ -27,10 +27,10 @@ const telemetryMaxBytes = 100_000
 // interval is so long that it never ends during a sequence.
 func TestTelemetryMatchesApache(t *testing.T) {
 	plugin := t.TempDir()
-	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.home(), "libs", "*"), "../../compat/apache/TelemetryReceiver.java").CombinedOutput(); err != nil {
+	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.installDir(), "libs", "*"), "../../compat/apache/TelemetryReceiver.java").CombinedOutput(); err != nil {
 		t.Fatalf("javac: %v\n%s", err, out)
 	}
-	var conns [2]*wire
+	var conns [2]*rawConn
 	for side, setting := range []string{"metric.reporters=TelemetryReceiver", "moldau.admin.listener=" + freeAddr(t)} {
 		n := &node{product: pairProducts[side], roles: combined, plugins: []string{plugin}}
 		newCluster(t, staticVoters, fmt.Sprintf("%s\ntelemetry.max.bytes=%d\n", setting, telemetryMaxBytes), n).formatAndStart()
@@ -51,13 +51,13 @@ func TestTelemetryMatchesApache(t *testing.T) {
 			req := newRequest(key, fields{"ClientInstanceID": id, "SubscriptionID": subscriptionID}.with(steps[name]))
 			var answers [2]string
 			for side, conn := range conns {
-				resp, err := conn.request(req)
+				resp, err := conn.roundTrip(req)
 				must(t, err)
 				answers[side] = fmt.Sprintf("%+v", resp)
 				if r, ok := resp.(*kmsg.GetTelemetrySubscriptionsResponse); ok && r.ErrorCode == 0 {
 					subscriptionID = r.SubscriptionID
 				}
-				seen[summarize(resp, nil)] += side
+				seen[summarizeResponse(resp, nil)] += side
 			}
 			if answers[0] != answers[1] {
 				t.Fatalf("%q\nApache: %s\nMoldau: %s", names[:i+1], answers[0], answers[1])
@@ -99,8 +99,8 @@ func telemetrySteps(t *testing.T) map[string]fields {
 	}
 }
 
-func addSubscription(t *testing.T, w *wire, metrics, interval, match string) {
-	answer := summarize(w.request(newRequest(kmsg.IncrementalAlterConfigs, fields{
+func addSubscription(t *testing.T, w *rawConn, metrics, interval, match string) {
+	answer := summarizeResponse(w.roundTrip(newRequest(kmsg.IncrementalAlterConfigs, fields{
 		"ResourceType": kmsg.ConfigResourceTypeClientMetrics, "ResourceName": rand.Text(),
 		"Configs": []fields{{"Name": "metrics", "Value": metrics}, {"Name": "interval.ms", "Value": interval}, {"Name": "match", "Value": match}},
 	})))
@@ -109,9 +109,9 @@ func addSubscription(t *testing.T, w *wire, metrics, interval, match string) {
 	}
 }
 
-func awaitSubscription(t *testing.T, w *wire, prefix string) {
+func awaitSubscription(t *testing.T, w *rawConn, prefix string) {
 	eventually(t, func() error {
-		resp, err := w.request(kmsg.NewPtrGetTelemetrySubscriptionsRequest())
+		resp, err := w.roundTrip(kmsg.NewPtrGetTelemetrySubscriptionsRequest())
 		if err == nil && !slices.Contains(resp.(*kmsg.GetTelemetrySubscriptionsResponse).RequestedMetrics, prefix) {
 			return fmt.Errorf("%s is not requested: %+v", prefix, resp)
 		}
@@ -128,7 +128,7 @@ func TestTelemetryOfJavaClient(t *testing.T) {
 	addSubscription(t, w, "*", "200", "")
 	awaitSubscription(t, w, "*")
 
-	producer := exec.Command(filepath.Join(apache.home(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders")
+	producer := exec.Command(filepath.Join(apache.installDir(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders")
 	input, err := producer.StdinPipe()
 	must(t, err)
 	must(t, producer.Start())

@@ -29,16 +29,16 @@ var (
 	errNoResponse = errors.New("no response")
 )
 
-// wire is a raw connection to a broker. Unlike a client, it sends only the requests that the test
+// rawConn is a raw connection to a broker. Unlike a client, it sends only the requests that the test
 // gives it, and never retries.
-type wire struct {
+type rawConn struct {
 	net.Conn
 	t          *testing.T
 	transcript []string // A summary of the broker's response to each step of a login.
 }
 
 // dial connects with TLS unless config is nil. The first request does the TLS handshake.
-func dial(t *testing.T, addr string, config *tls.Config) *wire {
+func dial(t *testing.T, addr string, config *tls.Config) *rawConn {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	must(t, err)
@@ -46,11 +46,11 @@ func dial(t *testing.T, addr string, config *tls.Config) *wire {
 		conn = tls.Client(conn, config)
 	}
 	t.Cleanup(func() { conn.Close() })
-	return &wire{Conn: conn, t: t}
+	return &rawConn{Conn: conn, t: t}
 }
 
-// exchange sends a frame that begins with its size, and returns the content of the next frame.
-func (w *wire) exchange(frame []byte) (reply []byte, err error) {
+// exchangeFrame sends a frame that begins with its size, and returns the content of the next frame.
+func (w *rawConn) exchangeFrame(frame []byte) (reply []byte, err error) {
 	size := kbin.Reader{Src: make([]byte, 4)}
 	if err = w.SetDeadline(time.Now().Add(responseTimeout)); err == nil {
 		_, err = w.Write(frame)
@@ -75,8 +75,8 @@ func encodeRequest(req kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)
 }
 
-func (w *wire) request(req kmsg.Request) (kmsg.Response, error) {
-	reply, err := w.exchange(encodeRequest(req))
+func (w *rawConn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+	reply, err := w.exchangeFrame(encodeRequest(req))
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +91,11 @@ func (w *wire) request(req kmsg.Request) (kmsg.Response, error) {
 // invalidToken is the prefix of the error message for a rejected bearer token.
 const invalidToken = `{"status":"invalid_token"}`
 
-// step sends a request and adds a summary of the response to the transcript. It returns the SASL
+// sendAndRecord sends a request and adds a summary of the response to the transcript. It returns the SASL
 // bytes of the response, if there are any.
-func (w *wire) step(req kmsg.Request) (message []byte, err error) {
-	resp, err := w.request(req)
-	line := summarize(resp, err)
+func (w *rawConn) sendAndRecord(req kmsg.Request) (message []byte, err error) {
+	resp, err := w.roundTrip(req)
+	line := summarizeResponse(resp, err)
 	switch resp := resp.(type) {
 	case *kmsg.ApiVersionsResponse:
 		line = fmt.Sprint("code ", resp.ErrorCode)
@@ -117,30 +117,30 @@ func (w *wire) step(req kmsg.Request) (message []byte, err error) {
 	return message, err
 }
 
-func handshake(mechanism string) kmsg.Request {
+func handshakeRequest(mechanism string) kmsg.Request {
 	return &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism}
 }
 
-func authenticate(message string) kmsg.Request {
+func authenticateRequest(message string) kmsg.Request {
 	return &kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: []byte(message)}
 }
 
-func (w *wire) logIn(m sasl.Mechanism) error {
-	if _, err := w.step(handshake(m.Name())); err != nil {
+func (w *rawConn) logIn(m sasl.Mechanism) error {
+	if _, err := w.sendAndRecord(handshakeRequest(m.Name())); err != nil {
 		return err
 	}
-	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.step(authenticate(string(message))) })
+	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.sendAndRecord(authenticateRequest(string(message))) })
 }
 
 // logInRaw uses version 0 of SaslHandshake, after which SASL messages have no request header.
-func (w *wire) logInRaw(m sasl.Mechanism) error {
-	if _, err := w.step(&kmsg.SASLHandshakeRequest{Mechanism: m.Name()}); err != nil {
+func (w *rawConn) logInRaw(m sasl.Mechanism) error {
+	if _, err := w.sendAndRecord(&kmsg.SASLHandshakeRequest{Mechanism: m.Name()}); err != nil {
 		return err
 	}
-	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.exchange(kbin.AppendBytes(nil, message)) })
+	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.exchangeFrame(kbin.AppendBytes(nil, message)) })
 }
 
-func (w *wire) runMechanism(m sasl.Mechanism, send func([]byte) ([]byte, error)) error {
+func (w *rawConn) runMechanism(m sasl.Mechanism, send func([]byte) ([]byte, error)) error {
 	session, message, err := m.Authenticate(w.t.Context(), "")
 	for done := false; err == nil && !done; {
 		if message, err = send(message); err == nil {
@@ -153,6 +153,6 @@ func (w *wire) runMechanism(m sasl.Mechanism, send func([]byte) ([]byte, error))
 // askPrincipal returns the summary of a response that names the connection's principal. It requests a
 // delegation token with an invalid renewer, because the error response names the principal and the
 // request changes nothing.
-func (w *wire) askPrincipal() string {
-	return summarize(w.request(newRequest(kmsg.CreateDelegationToken, fields{"Version": 2, "PrincipalType": "Group"})))
+func (w *rawConn) askPrincipal() string {
+	return summarizeResponse(w.roundTrip(newRequest(kmsg.CreateDelegationToken, fields{"Version": 2, "PrincipalType": "Group"})))
 }

@@ -26,17 +26,17 @@ var (
 	goTest     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
 )
 
-// caseEntry is a row of the table in casesPage: the id of a case, a remark, and the names of the
+// bugCaseRow is a row of the table in casesPage: the id of a case, a remark, and the names of the
 // tests that cover the case.
-type caseEntry struct {
+type bugCaseRow struct {
 	id, remark string
 	names      []string
 }
 
-// caseEntries parses the rows of the table of cases from the text of a Markdown page.
-func caseEntries(text string) (rows []caseEntry) {
+// parseBugCaseRows parses the rows of the table of cases from the text of a Markdown page.
+func parseBugCaseRows(text string) (rows []bugCaseRow) {
 	for _, m := range caseRow.FindAllStringSubmatch(text, -1) {
-		row := caseEntry{id: m[1], remark: strings.TrimSpace(m[5])}
+		row := bugCaseRow{id: m[1], remark: strings.TrimSpace(m[5])}
 		for _, name := range quoted.FindAllStringSubmatch(m[4], -1) {
 			row.names = append(row.names, name[1])
 		}
@@ -45,16 +45,16 @@ func caseEntries(text string) (rows []caseEntry) {
 	return rows
 }
 
-// scenarioCases maps the id of each compatibility scenario to the ids of the cases that it refers to.
+// bugCasesByScenario maps the id of each compatibility scenario to the ids of the cases that it refers to.
 // It reads the source files of the scenarios, because they are in another module.
-func scenarioCases(t *testing.T, root string) map[string][]string {
+func bugCasesByScenario(t *testing.T, root string) map[string][]string {
 	t.Helper()
 	cases := map[string][]string{}
 	for _, path := range glob(t, root, "compat/scenarios/*/*.go") {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}
-		for line := range strings.Lines(read(t, path)) {
+		for line := range strings.Lines(readFile(t, path)) {
 			id := scenarioID.FindStringSubmatch(line)
 			if id == nil {
 				continue
@@ -77,7 +77,7 @@ func glob(t *testing.T, root, pattern string) []string {
 	return found
 }
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -86,9 +86,9 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// wrongCases compares a table of cases with the tests, scripts and scenarios below root. It returns a
+// checkBugCaseTable compares a table of cases with the tests, scripts and scenarios below root. It returns a
 // message for each mismatch.
-func wrongCases(t *testing.T, root, table string) (wrong []string) {
+func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 	t.Helper()
 	complain := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
 	missing := map[string]bool{}
@@ -97,9 +97,9 @@ func wrongCases(t *testing.T, root, table string) (wrong []string) {
 			missing[fmt.Sprintf("%s%02d", area, n)] = true
 		}
 	}
-	scenarios := scenarioCases(t, root)
+	scenarios := bugCasesByScenario(t, root)
 	told := map[string][]string{} // For each scenario, the cases whose rows name it.
-	for _, row := range caseEntries(table) {
+	for _, row := range parseBugCaseRows(table) {
 		if !missing[row.id] {
 			complain("%s is in the table twice, or is no case", row.id)
 		}
@@ -112,7 +112,7 @@ func wrongCases(t *testing.T, root, table string) (wrong []string) {
 			_, isScenario := scenarios[name]
 			switch {
 			case isTest:
-				if !slices.Contains(testsOf(t, root, folder), test) {
+				if !slices.Contains(testNamesIn(t, root, folder), test) {
 					complain("%s: there is no %s in %s", row.id, test, folder)
 				}
 			case strings.Contains(name, "/"):
@@ -139,11 +139,11 @@ func wrongCases(t *testing.T, root, table string) (wrong []string) {
 
 func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
-// testsOf returns the names of the test and fuzz functions in one folder.
-func testsOf(t *testing.T, root, folder string) (names []string) {
+// testNamesIn returns the names of the test and fuzz functions in one folder.
+func testNamesIn(t *testing.T, root, folder string) (names []string) {
 	t.Helper()
 	for _, path := range glob(t, root, folder+"/*_test.go") {
-		for _, m := range goTest.FindAllStringSubmatch(read(t, path), -1) {
+		for _, m := range goTest.FindAllStringSubmatch(readFile(t, path), -1) {
 			names = append(names, m[1])
 		}
 	}
@@ -153,18 +153,18 @@ func testsOf(t *testing.T, root, folder string) (names []string) {
 // TestCasesAreTested checks that casesPage lists every case, and that the tests, scripts and
 // scenarios that it names exist.
 func TestCasesAreTested(t *testing.T) {
-	for _, w := range wrongCases(t, ".", read(t, filepath.FromSlash(casesPage))) {
+	for _, w := range checkBugCaseTable(t, ".", readFile(t, filepath.FromSlash(casesPage))) {
 		t.Errorf("%s: %s", casesPage, w)
 	}
 }
 
-// TestWrongCases checks that wrongCases reports each kind of mistake in a table of cases. It uses a
+// TestWrongCases checks that checkBugCaseTable reports each kind of mistake in a table of cases. It uses a
 // fake repository with one test, one script and one scenario.
 func TestWrongCases(t *testing.T) {
 	root := t.TempDir()
-	write(t, root, "broker/x_test.go", "package broker\n\nfunc TestX(t *testing.T) {}\n")
-	write(t, root, "broker/testdata/x.script", "# P03: it is so.\n")
-	write(t, root, "compat/scenarios/x/x.go", "\t{ID: \"x.y\", Says: \"So.\", Refs: []string{\"KIP-1\", \"case P05\"}, Run: x},\n")
+	writeFile(t, root, "broker/x_test.go", "package broker\n\nfunc TestX(t *testing.T) {}\n")
+	writeFile(t, root, "broker/testdata/x.script", "# P03: it is so.\n")
+	writeFile(t, root, "compat/scenarios/x/x.go", "\t{ID: \"x.y\", Says: \"So.\", Refs: []string{\"KIP-1\", \"case P05\"}, Run: x},\n")
 	var rest strings.Builder
 	for area, last := range caseAreas {
 		for n := 1; n <= last; n += 2 {
@@ -195,7 +195,7 @@ func TestWrongCases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rows := sound
 			rows[tc.row] = tc.text
-			got := strings.Join(wrongCases(t, root, strings.Join(rows[:], "")+rest.String()), "\n")
+			got := strings.Join(checkBugCaseTable(t, root, strings.Join(rows[:], "")+rest.String()), "\n")
 			if (tc.want == "") != (got == "") || !strings.Contains(got, tc.want) {
 				t.Errorf("said %q, want %q", got, tc.want)
 			}

@@ -18,8 +18,8 @@ var (
 	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.ReportKnownDeviation\("|deviations \+ ")([a-z0-9-]+)`)
 )
 
-// ids returns the first capture group of each match of pattern in text.
-func ids(pattern *regexp.Regexp, text string) []string {
+// findCaptures returns the first capture group of each match of pattern in text.
+func findCaptures(pattern *regexp.Regexp, text string) []string {
 	var found []string
 	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
 		found = append(found, match[1])
@@ -34,7 +34,7 @@ func TestDeviations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := ids(deviationRow, string(page))
+	rows := findCaptures(deviationRow, string(page))
 	if all := strings.Count(string(page), "\n| `"); all != len(rows) || all == 0 {
 		t.Errorf("%d of %d rows have an id, both behaviours and a reason", len(rows), all)
 	}
@@ -57,7 +57,7 @@ func TestDeviations(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for _, id := range ids(deviationUse, string(code)) {
+		for _, id := range findCaptures(deviationUse, string(code)) {
 			used++
 			if !slices.Contains(rows, id) {
 				t.Errorf("%s refers to %q, which is no row of docs/deviations.md", path, id)

@@ -18,12 +18,12 @@ var (
 	pathLike = regexp.MustCompile(`^(\.ci/|[a-z0-9_-]+/)*[A-Za-z0-9_.-]+(\.go|\.md|\.xml|\.yml)$|^(\.ci/)?[a-z0-9_-]+(/[a-z0-9_.-]+)+/?$`)
 )
 
-// missing returns the paths that a document names but that do not exist below root. It checks the
+// findMissingPaths returns the paths that a document names but that do not exist below root. It checks the
 // targets of links, which are relative to dir, the folder of the document. It also checks code spans
 // that look like paths, which are relative to root.
-func missing(root, dir, text string) []string {
+func findMissingPaths(root, dir, text string) []string {
 	exists := func(name string) bool {
-		if within(name, "bin") {
+		if isWithin(name, "bin") {
 			return false // A build creates bin, so a fresh checkout does not have it.
 		}
 		_, err := os.Stat(filepath.Join(root, filepath.FromSlash(name)))
@@ -36,23 +36,23 @@ func missing(root, dir, text string) []string {
 		}
 	}
 	for _, m := range quoted.FindAllStringSubmatch(text, -1) {
-		if pathLike.MatchString(m[1]) && !foreign(m[1]) && !exists(m[1]) {
+		if pathLike.MatchString(m[1]) && !isExternalImport(m[1]) && !exists(m[1]) {
 			found = append(found, m[1])
 		}
 	}
 	return slices.Compact(found)
 }
 
-// foreign reports whether a code span is an import path of another module or of the standard library.
+// isExternalImport reports whether a code span is an import path of another module or of the standard library.
 // Such a path looks like a path in this repository, but must not be checked as one.
-func foreign(span string) bool {
+func isExternalImport(span string) bool {
 	first, _, nested := strings.Cut(span, "/")
 	return nested && strings.Contains(first, ".") && first != ".ci" ||
 		slices.Contains([]string{"testing", "net", "math", "log", "sync"}, first)
 }
 
-// documents returns the pages that TestDocumentsNameWhatExists checks.
-func documents(t *testing.T, root string) []string {
+// documentPaths returns the pages that TestDocumentsNameWhatExists checks.
+func documentPaths(t *testing.T, root string) []string {
 	t.Helper()
 	names := []string{"README.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/adr/*.md", "docs/format/*.md"} {
@@ -73,7 +73,7 @@ func documents(t *testing.T, root string) []string {
 
 // TestDocumentsNameWhatExists fails if a document names a file that was renamed or deleted.
 func TestDocumentsNameWhatExists(t *testing.T) {
-	names := documents(t, ".")
+	names := documentPaths(t, ".")
 	if !slices.Contains(names, "docs/ARCHITECTURE.md") {
 		t.Fatalf("documents %q lack the architecture", names)
 	}
@@ -82,7 +82,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, gone := range missing(".", path.Dir(name), string(text)) {
+		for _, gone := range findMissingPaths(".", path.Dir(name), string(text)) {
 			t.Errorf("%s names %s, which does not exist", name, gone)
 		}
 	}
@@ -92,9 +92,9 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 // small fake repository.
 func TestMissing(t *testing.T) {
 	root := t.TempDir()
-	plant(t, root, "broker/internal/api/table.go", "fmt")
-	plant(t, root, "docs/there.go", "fmt")
-	plant(t, root, "bin/built.go", "fmt")
+	writeFileWithImport(t, root, "broker/internal/api/table.go", "fmt")
+	writeFileWithImport(t, root, "docs/there.go", "fmt")
+	writeFileWithImport(t, root, "bin/built.go", "fmt")
 	for name, tc := range map[string]struct {
 		text string
 		want []string
@@ -114,7 +114,7 @@ func TestMissing(t *testing.T) {
 		"a command with arguments": {"`go test ./gone/...`", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := missing(root, "docs", tc.text); !slices.Equal(got, tc.want) {
+			if got := findMissingPaths(root, "docs", tc.text); !slices.Equal(got, tc.want) {
 				t.Errorf("missing %q, want %q", got, tc.want)
 			}
 		})

@@ -22,20 +22,20 @@ func TestGoroutinesAreNamed(t *testing.T) {
 	if !ok || !ended {
 		t.Fatal("docs/ARCHITECTURE.md has no section Goroutines")
 	}
-	files, err := scan(".")
+	files, err := scanGoFiles(".")
 	if err != nil {
 		t.Fatal(err)
 	}
 	starting := 0
 	for _, f := range files {
-		if f.isTest() || !within(f.path, "broker", "coordinator", "logstore", "protocol") || within(f.path, "broker/brokertest") {
+		if f.isTest() || !isWithin(f.path, "broker", "coordinator", "logstore", "protocol") || isWithin(f.path, "broker/brokertest") {
 			continue
 		}
 		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.FromSlash(f.path), nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !starts(parsed) {
+		if !startsGoroutine(parsed) {
 			continue
 		}
 		starting++
@@ -48,8 +48,8 @@ func TestGoroutinesAreNamed(t *testing.T) {
 	}
 }
 
-// starts reports whether a file has a go statement or calls a method like WaitGroup.Go.
-func starts(parsed *ast.File) (found bool) {
+// startsGoroutine reports whether a file has a go statement or calls a method like WaitGroup.Go.
+func startsGoroutine(parsed *ast.File) (found bool) {
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt:

@@ -80,16 +80,16 @@ var walls = []struct {
 // apart lists folders whose subfolders must not import each other.
 var apart = []string{"compat/scenarios"}
 
-// home is a rule that only certain folders may import certain packages. The field imports lists the
+// importRestriction is a rule that only certain folders may import certain packages. The field imports lists the
 // packages, and the field "in" lists the folders.
-type home struct {
+type importRestriction struct {
 	imports []string
 	in      []string
 	tests   bool // Tests in every folder may import them too.
 }
 
 // homes lists the packages that only some folders may import.
-var homes = []home{
+var homes = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "bench"}, false},
 	{[]string{"unsafe"}, []string{"logstore/internal/mmap"}, true},
@@ -150,33 +150,33 @@ var clocks = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "T
 // seeded lists the functions of math/rand/v2 that do not use the global random source.
 var seeded = []string{"New", "NewPCG", "NewChaCha8", "NewZipf"}
 
-// file describes one Go file. Its path is relative to the root of the repository and uses forward
+// goFile describes one Go file. Its path is relative to the root of the repository and uses forward
 // slashes. The field unpure is set only for production code of pure packages: it lists the file's
 // uses of goroutines, channels, the clock and the global random source.
-type file struct {
+type goFile struct {
 	path    string
 	imports []string
 	unpure  []string
 }
 
-func (f file) isTest() bool { return strings.HasSuffix(f.path, "_test.go") }
+func (f goFile) isTest() bool { return strings.HasSuffix(f.path, "_test.go") }
 
-// within reports whether dir is one of the folders or lies below one.
-func within(dir string, folders ...string) bool {
+// isWithin reports whether dir is one of the folders or lies below one.
+func isWithin(dir string, folders ...string) bool {
 	return slices.ContainsFunc(folders, func(folder string) bool {
 		return dir == folder || strings.HasPrefix(dir, folder+"/")
 	})
 }
 
-// violations returns a message for each import and each statement that breaks one of the layering
+// findViolations returns a message for each import and each statement that breaks one of the layering
 // rules in this file. The messages are in the order of the files.
-func violations(files []file) []string {
+func findViolations(files []goFile) []string {
 	var found []string
 	for _, f := range files {
 		for _, imported := range f.imports {
 			for _, why := range slices.Concat(
-				againstRooms(f, imported), againstWalls(f, imported),
-				againstHomes(f, imported), againstPurity(f, imported),
+				checkLayerImport(f, imported), checkForbiddenImport(f, imported),
+				checkRestrictedImport(f, imported), checkPureImport(f, imported),
 			) {
 				found = append(found, fmt.Sprintf("%s imports %s: %s", f.path, imported, why))
 			}
@@ -188,66 +188,66 @@ func violations(files []file) []string {
 	return found
 }
 
-// ours returns the folder of an imported package, relative to the root of the repository. ok is false
+// repoDirOfImport returns the folder of an imported package, relative to the root of the repository. ok is false
 // if the package is not part of this repository.
-func ours(imported string) (dir string, ok bool) {
+func repoDirOfImport(imported string) (dir string, ok bool) {
 	return strings.CutPrefix(imported, module+"/")
 }
 
-// room returns the longest key of the map rooms that is dir or a parent folder of dir.
-func room(dir string) (name string, ok bool) {
+// findLayer returns the longest key of the map rooms that is dir or a parent folder of dir.
+func findLayer(dir string) (name string, ok bool) {
 	for folder := range rooms {
-		if (dir == folder || folder != "." && within(dir, folder)) && len(folder) > len(name) {
+		if (dir == folder || folder != "." && isWithin(dir, folder)) && len(folder) > len(name) {
 			name, ok = folder, true
 		}
 	}
 	return name, ok
 }
 
-func againstRooms(f file, imported string) []string {
-	to, ok := ours(imported)
+func checkLayerImport(f goFile, imported string) []string {
+	to, ok := repoDirOfImport(imported)
 	if !ok {
 		return nil
 	}
-	from, ok := room(path.Dir(f.path))
+	from, ok := findLayer(path.Dir(f.path))
 	if !ok {
 		return []string{"its folder has no entry in rooms of layering_test.go"}
 	}
-	if within(to, from) || within(to, rooms[from]...) {
+	if isWithin(to, from) || isWithin(to, rooms[from]...) {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s may import %v and itself", from, rooms[from])}
 }
 
-func againstWalls(f file, imported string) []string {
-	to, ok := ours(imported)
+func checkForbiddenImport(f goFile, imported string) []string {
+	to, ok := repoDirOfImport(imported)
 	if !ok || f.isTest() {
 		return nil
 	}
 	var found []string
 	for _, w := range walls {
 		from := path.Dir(f.path)
-		if within(from, w.from...) && slices.ContainsFunc(w.to, func(t string) bool {
+		if isWithin(from, w.from...) && slices.ContainsFunc(w.to, func(t string) bool {
 			// If the importing package is itself below the folder t, only the package t is forbidden,
 			// and the packages below t are allowed.
-			return to == t || within(to, t) && !within(from, t)
+			return to == t || isWithin(to, t) && !isWithin(from, t)
 		}) {
 			found = append(found, w.why)
 		}
 	}
 	for _, folder := range apart {
 		from := path.Dir(f.path)
-		if within(from, folder) && within(to, folder) && from != to {
+		if isWithin(from, folder) && isWithin(to, folder) && from != to {
 			found = append(found, "the folders of "+folder+" do not import each other")
 		}
 	}
 	return found
 }
 
-func againstHomes(f file, imported string) []string {
+func checkRestrictedImport(f goFile, imported string) []string {
 	var found []string
 	for _, h := range homes {
-		if !within(imported, h.imports...) || within(path.Dir(f.path), h.in...) || h.tests && f.isTest() {
+		if !isWithin(imported, h.imports...) || isWithin(path.Dir(f.path), h.in...) || h.tests && f.isTest() {
 			continue
 		}
 		found = append(found, fmt.Sprintf("only %v may", h.in))
@@ -255,22 +255,22 @@ func againstHomes(f file, imported string) []string {
 	return found
 }
 
-// pure reports whether the file belongs to a pure package and is not a test file.
-func (f file) pure() bool { return !f.isTest() && within(path.Dir(f.path), pure...) }
+// mustBePure reports whether the file belongs to a pure package and is not a test file.
+func (f goFile) mustBePure() bool { return !f.isTest() && isWithin(path.Dir(f.path), pure...) }
 
-func againstPurity(f file, imported string) []string {
-	if !f.pure() || slices.Contains(harmless, imported) {
+func checkPureImport(f goFile, imported string) []string {
+	if !f.mustBePure() || slices.Contains(harmless, imported) {
 		return nil
 	}
-	if !within(imported, impure...) {
+	if !isWithin(imported, impure...) {
 		return nil
 	}
 	return []string{"a pure package does no I/O and uses no lock and no context"}
 }
 
-// unpure returns a message with a line number for each use of a goroutine, a channel, the clock or
+// findImpureCode returns a message with a line number for each use of a goroutine, a channel, the clock or
 // the global random source in a file. A pure package must use none of them.
-func unpure(fset *token.FileSet, parsed *ast.File) []string {
+func findImpureCode(fset *token.FileSet, parsed *ast.File) []string {
 	packages := map[string]string{} // The imports, by their name in this file.
 	for _, spec := range parsed.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)
@@ -320,11 +320,11 @@ func unpure(fset *token.FileSet, parsed *ast.File) []string {
 	return found
 }
 
-// scan parses every Go file below root, including files for other operating systems and files of
+// scanGoFiles parses every Go file below root, including files for other operating systems and files of
 // nested modules. It does not call "go list", because the test cache would then not know which files
 // the test depends on. A cached result could hide a new violation.
-func scan(root string) ([]file, error) {
-	var files []file
+func scanGoFiles(root string) ([]goFile, error) {
+	var files []goFile
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -343,9 +343,9 @@ func scan(root string) ([]file, error) {
 		if err != nil {
 			return err
 		}
-		f := file{path: filepath.ToSlash(rel)}
+		f := goFile{path: filepath.ToSlash(rel)}
 		mode := parser.ImportsOnly
-		if f.pure() {
+		if f.mustBePure() {
 			mode = parser.SkipObjectResolution
 		}
 		fset := token.NewFileSet()
@@ -353,8 +353,8 @@ func scan(root string) ([]file, error) {
 		if err != nil {
 			return err
 		}
-		if f.pure() {
-			f.unpure = unpure(fset, parsed)
+		if f.mustBePure() {
+			f.unpure = findImpureCode(fset, parsed)
 		}
 		for _, spec := range parsed.Imports {
 			imported, err := strconv.Unquote(spec.Path.Value)
@@ -372,14 +372,14 @@ func scan(root string) ([]file, error) {
 // TestLayering checks that no Go file in the repository breaks the import rules or the rules for pure
 // packages.
 func TestLayering(t *testing.T) {
-	files, err := scan(".")
+	files, err := scanGoFiles(".")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(files, func(f file) bool { return f.path == "internal/conventions/layering_test.go" }) {
+	if !slices.ContainsFunc(files, func(f goFile) bool { return f.path == "internal/conventions/layering_test.go" }) {
 		t.Fatalf("scanned %d files and did not find this one", len(files))
 	}
-	for _, v := range violations(files) {
+	for _, v := range findViolations(files) {
 		t.Error(v)
 	}
 }
@@ -425,12 +425,12 @@ func TestLayeringFindsImpureCode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
-			write(t, root, tc.path, "package x\n\n"+tc.code+"\n")
-			files, err := scan(root)
+			writeFile(t, root, tc.path, "package x\n\n"+tc.code+"\n")
+			files, err := scanGoFiles(root)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := violations(files)
+			got := findViolations(files)
 			switch {
 			case tc.want == "" && len(got) > 0:
 				t.Errorf("legal, but: %q", got)
@@ -504,17 +504,17 @@ func TestLayeringFindsViolation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
-			plant(t, root, "protocol/clean.go", "fmt")
-			plant(t, root, tc.path, tc.imported)
+			writeFileWithImport(t, root, "protocol/clean.go", "fmt")
+			writeFileWithImport(t, root, tc.path, tc.imported)
 			// These two files must not be reported, because testdata and hidden folders are skipped.
-			plant(t, root, "logstore/testdata/x.go", module+"/broker")
-			plant(t, root, ".apache/x.go", module+"/broker")
+			writeFileWithImport(t, root, "logstore/testdata/x.go", module+"/broker")
+			writeFileWithImport(t, root, ".apache/x.go", module+"/broker")
 
-			files, err := scan(root)
+			files, err := scanGoFiles(root)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := violations(files)
+			got := findViolations(files)
 			switch {
 			case tc.want == "" && len(got) > 0:
 				t.Errorf("legal, but: %q", got)
@@ -525,14 +525,14 @@ func TestLayeringFindsViolation(t *testing.T) {
 	}
 }
 
-// plant writes a Go file with one import below root.
-func plant(t *testing.T, root, name, imported string) {
+// writeFileWithImport writes a Go file with one import below root.
+func writeFileWithImport(t *testing.T, root, name, imported string) {
 	t.Helper()
-	write(t, root, name, fmt.Sprintf("package x\n\nimport _ %q\n", imported))
+	writeFile(t, root, name, fmt.Sprintf("package x\n\nimport _ %q\n", imported))
 }
 
-// write writes a file below root.
-func write(t *testing.T, root, name, text string) {
+// writeFile writes a file below root.
+func writeFile(t *testing.T, root, name, text string) {
 	t.Helper()
 	full := filepath.Join(root, filepath.FromSlash(name))
 	if err := os.MkdirAll(filepath.Dir(full), 0o755); err != nil {
@@ -556,8 +556,8 @@ func TestRequirementsHaveAHome(t *testing.T) {
 		t.Fatalf("go.mod has %d direct requirements", len(direct))
 	}
 	for _, m := range direct {
-		covered := slices.ContainsFunc(homes, func(h home) bool {
-			return slices.ContainsFunc(h.imports, func(i string) bool { return within(i, m[1]) || within(m[1], i) })
+		covered := slices.ContainsFunc(homes, func(h importRestriction) bool {
+			return slices.ContainsFunc(h.imports, func(i string) bool { return isWithin(i, m[1]) || isWithin(m[1], i) })
 		})
 		if !covered && m[1] != "github.com/twmb/franz-go/pkg/kmsg" {
 			t.Errorf("go.mod requires %s, which no entry of homes in layering_test.go names", m[1])

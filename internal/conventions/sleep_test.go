@@ -13,13 +13,13 @@ import (
 	"testing"
 )
 
-// sleeps returns the positions of the forbidden uses of time.Sleep in a test file. Sleeping is
+// findForbiddenSleeps returns the positions of the forbidden uses of time.Sleep in a test file. Sleeping is
 // allowed only in a synctest bubble, where it is exact and takes no real time. So a file may sleep if
 // it imports testing/synctest.
 //
 // The parameter bubbles says whether any file of the package imports testing/synctest. If so, a file
 // that has only helpers may sleep too, because tests in bubbles call the helpers.
-func sleeps(name string, source any, bubbles bool) ([]string, error) {
+func findForbiddenSleeps(name string, source any, bubbles bool) ([]string, error) {
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
 	if err != nil {
@@ -51,7 +51,7 @@ const synctest = "testing/synctest"
 
 // TestNoSleepOutsideBubble checks that test files use time.Sleep only together with testing/synctest.
 func TestNoSleepOutsideBubble(t *testing.T) {
-	files, err := scan(".")
+	files, err := scanGoFiles(".")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestNoSleepOutsideBubble(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found, err := sleeps(f.path, text, bubbles[path.Dir(f.path)])
+		found, err := findForbiddenSleeps(f.path, text, bubbles[path.Dir(f.path)])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func TestSleeps(t *testing.T) {
 		"a helper of none":       {`"time"`, "func f() { time.Sleep(1) }", false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := sleeps("x_test.go", "package x\nimport ("+tc.imports+")\n"+tc.body, tc.bubbles)
+			got, err := findForbiddenSleeps("x_test.go", "package x\nimport ("+tc.imports+")\n"+tc.body, tc.bubbles)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -16,17 +16,17 @@ import (
 
 var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// rec is the key and value of a test record. An empty value means a tombstone, and the key "-" means
+// keyValue is the key and value of a test record. An empty value means a tombstone, and the key "-" means
 // a null key.
-type rec struct{ key, value string }
+type keyValue struct{ key, value string }
 
-func at(offset int64, c codec.Codec, recs ...rec) batch.Batch {
+func batchAt(offset int64, c codec.Codec, recs ...keyValue) batch.Batch {
 	m := batch.DefaultHeaderFields(offset, 1)
 	m.Codec = c
-	return of(m, recs...)
+	return batchWithHeader(m, recs...)
 }
 
-func of(m batch.HeaderFields, recs ...rec) batch.Batch {
+func batchWithHeader(m batch.HeaderFields, recs ...keyValue) batch.Batch {
 	bl := batch.NewBuilder(m)
 	for i, r := range recs {
 		var key, value []byte
@@ -41,21 +41,21 @@ func of(m batch.HeaderFields, recs ...rec) batch.Batch {
 	return bl.Build()
 }
 
-func txn(offset, pid int64, seq int32, recs ...rec) batch.Batch {
+func txnBatch(offset, pid int64, seq int32, recs ...keyValue) batch.Batch {
 	m := batch.DefaultHeaderFields(offset, 1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = pid, 0, seq, true
-	return of(m, recs...)
+	return batchWithHeader(m, recs...)
 }
 
-func marker(offset, pid int64, commit bool) batch.Batch {
+func markerBatch(offset, pid int64, commit bool) batch.Batch {
 	m := batch.DefaultHeaderFields(offset, 1)
 	m.ProducerID, m.ProducerEpoch = pid, 0
 	return batch.NewEndTxnMarker(m, commit, 0, t0.UnixMilli())
 }
 
-// show formats a batch for comparison with an expected string. It also checks the CRC, and that every
+// formatBatch formats a batch for comparison with an expected string. It also checks the CRC, and that every
 // record still has its original header and timestamp.
-func show(t *testing.T, b batch.Batch) string {
+func formatBatch(t *testing.T, b batch.Batch) string {
 	if err := b.CheckCRC(); err != nil {
 		t.Error(err)
 	}
@@ -89,11 +89,11 @@ func show(t *testing.T, b batch.Batch) string {
 	return s + "]"
 }
 
-// round runs one compaction round over the whole log. It returns the remaining batches and the new
+// compactOnce runs one compaction round over the whole log. It returns the remaining batches and the new
 // transaction index. hw is the high watermark.
-func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.SnapshotEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
+func compactOnce(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.SnapshotEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
 	t.Helper()
-	keys := NewOffsetMap(0, 1<<20, 0.9, [16]byte{1}, heap)
+	keys := NewOffsetMap(0, 1<<20, 0.9, [16]byte{1}, allocateOnHeap)
 	var txns TxnTracker
 	txns.AddAbortedTxns(aborted)
 	for _, b := range log {
@@ -126,7 +126,7 @@ func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []p
 }
 
 func TestFilter(t *testing.T) {
-	a, b, del := rec{"a", "1"}, rec{"b", "2"}, rec{"a", ""}
+	a, b, del := keyValue{"a", "1"}, keyValue{"b", "2"}, keyValue{"a", ""}
 	abort := []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 2, LastStable: 3}}
 	for name, tc := range map[string]struct {
 		log       []batch.Batch
@@ -138,78 +138,78 @@ func TestFilter(t *testing.T) {
 		index     []producer.AbortedTxn
 	}{
 		"the latest of a key stays": {
-			log:  []batch.Batch{at(0, 0, a, b), at(2, 0, rec{"a", "3"}), at(3, 0, rec{"c", "4"})},
+			log:  []batch.Batch{batchAt(0, 0, a, b), batchAt(2, 0, keyValue{"a", "3"}), batchAt(3, 0, keyValue{"c", "4"})},
 			want: []string{"[0-1 1:b=2]", "[2-2 2:a=3]", "[3-3 3:c=4]"},
 		},
 		"a batch keeps its span, whichever record goes": {
-			log:  []batch.Batch{at(0, 0, b, a, rec{"x", "y"}, rec{"a", "2"}, rec{"b", "3"}), at(5, 0, rec{"b", "4"})},
+			log:  []batch.Batch{batchAt(0, 0, b, a, keyValue{"x", "y"}, keyValue{"a", "2"}, keyValue{"b", "3"}), batchAt(5, 0, keyValue{"b", "4"})},
 			want: []string{"[0-4 2:x=y 3:a=2]", "[5-5 5:b=4]"},
 		},
 		"records without a key go": {
-			log:  []batch.Batch{at(0, 0, rec{"-", "x"}, a), at(2, 0, rec{"-", "y"}), at(3, 0, b)},
+			log:  []batch.Batch{batchAt(0, 0, keyValue{"-", "x"}, a), batchAt(2, 0, keyValue{"-", "y"}), batchAt(3, 0, b)},
 			want: []string{"[0-1 1:a=1]", "[3-3 3:b=2]"},
 		},
 		"a batch without records goes, the last one too": {
-			log:  []batch.Batch{at(0, 0, a), at(1, 0, rec{"-", "y"})},
+			log:  []batch.Batch{batchAt(0, 0, a), batchAt(1, 0, keyValue{"-", "y"})},
 			want: []string{"[0-0 0:a=1]"},
 		},
 		"the batch at the high watermark stays without records": {
-			log: []batch.Batch{at(0, 0, rec{"-", "y"}), at(1, 0, a), at(2, 0, rec{"-", "y"})}, hw: 3, later: time.Hour,
+			log: []batch.Batch{batchAt(0, 0, keyValue{"-", "y"}), batchAt(1, 0, a), batchAt(2, 0, keyValue{"-", "y"})}, hw: 3, later: time.Hour,
 			want: []string{"[1-1 1:a=1]", "[2-2]"},
 		},
 		"and goes when there are more": {
-			log:  []batch.Batch{at(0, 0, a), batch.NewEmptyBatch(batch.DefaultHeaderFields(1, 1), 0, 0), at(2, 0, b)},
+			log:  []batch.Batch{batchAt(0, 0, a), batch.NewEmptyBatch(batch.DefaultHeaderFields(1, 1), 0, 0), batchAt(2, 0, b)},
 			hw:   3,
 			want: []string{"[0-0 0:a=1]", "[2-2 2:b=2]"},
 		},
 		"a tombstone gets its horizon": {
-			log:  []batch.Batch{at(0, 0, a), at(1, 0, del, b)},
+			log:  []batch.Batch{batchAt(0, 0, a), batchAt(1, 0, del, b)},
 			want: []string{"[1-2 until 1h0m0s 1:a= 2:b=2]"},
 		},
 		"a tombstone is there until its horizon": {
-			log: []batch.Batch{at(0, 0, a), at(1, 0, del, b)}, later: time.Hour - time.Millisecond,
+			log: []batch.Batch{batchAt(0, 0, a), batchAt(1, 0, del, b)}, later: time.Hour - time.Millisecond,
 			want: []string{"[1-2 until 1h0m0s 1:a= 2:b=2]"},
 		},
 		"and gone from then on, while the batch keeps it": {
-			log: []batch.Batch{at(0, 0, a), at(1, 0, del, b)}, later: time.Hour,
+			log: []batch.Batch{batchAt(0, 0, a), batchAt(1, 0, del, b)}, later: time.Hour,
 			want: []string{"[1-2 until 1h0m0s 2:b=2]"},
 		},
 		"aborted data goes, its marker stays": {
-			log:     []batch.Batch{txn(0, 5, 0, a), at(1, 0, b), marker(2, 5, false), at(3, 0, a)},
+			log:     []batch.Batch{txnBatch(0, 5, 0, a), batchAt(1, 0, b), markerBatch(2, 5, false), batchAt(3, 0, a)},
 			aborted: abort, want: []string{"[1-1 1:b=2]", "[2-2 marker]", "[3-3 3:a=1]"}, index: abort,
 		},
 		"aborted data does not supersede": {
-			log:     []batch.Batch{at(0, 0, a), txn(1, 5, 0, rec{"a", "x"}), marker(2, 5, false), at(3, 0, b)},
+			log:     []batch.Batch{batchAt(0, 0, a), txnBatch(1, 5, 0, keyValue{"a", "x"}), markerBatch(2, 5, false), batchAt(3, 0, b)},
 			aborted: []producer.AbortedTxn{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
 			want:    []string{"[0-0 0:a=1]", "[2-2 marker]", "[3-3 3:b=2]"},
 			index:   []producer.AbortedTxn{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
 		},
 		"a marker of nothing gets a horizon in the second round": {
-			log: []batch.Batch{txn(0, 5, 0, a), marker(2, 5, false), at(3, 0, a)}, later: time.Minute,
+			log: []batch.Batch{txnBatch(0, 5, 0, a), markerBatch(2, 5, false), batchAt(3, 0, a)}, later: time.Minute,
 			aborted: abort, want: []string{"[2-2 until 1h1m0s marker]", "[3-3 3:a=1]"},
 		},
 		"a commit marker stays with its data": {
-			log: []batch.Batch{txn(0, 5, 0, a), marker(1, 5, true), at(2, 0, b)}, later: 24 * time.Hour,
+			log: []batch.Batch{txnBatch(0, 5, 0, a), markerBatch(1, 5, true), batchAt(2, 0, b)}, later: 24 * time.Hour,
 			want: []string{"[0-0 0:a=1]", "[1-1 marker]", "[2-2 2:b=2]"},
 		},
 		"a commit marker whose data went gets a horizon": {
-			log: []batch.Batch{txn(0, 5, 0, a), marker(1, 5, true), at(2, 0, a)}, later: time.Minute,
+			log: []batch.Batch{txnBatch(0, 5, 0, a), markerBatch(1, 5, true), batchAt(2, 0, a)}, later: time.Minute,
 			want: []string{"[1-1 until 1h1m0s marker]", "[2-2 2:a=1]"},
 		},
 		"the last batch of a producer stays without records": {
-			log:       []batch.Batch{txn(0, 5, 0, a, b), marker(2, 5, true), at(3, 0, a, b)},
+			log:       []batch.Batch{txnBatch(0, 5, 0, a, b), markerBatch(2, 5, true), batchAt(3, 0, a, b)},
 			producers: []producer.SnapshotEntry{{ProducerID: 5, LastOffset: 1}},
 			want:      []string{"[0-1]", "[2-2 marker]", "[3-4 3:a=1 4:b=2]"},
 		},
 		"the last marker of a producer without data stays": {
-			log: []batch.Batch{txn(0, 5, 0, a), marker(1, 5, true), at(2, 0, a)}, later: 48 * time.Hour,
+			log: []batch.Batch{txnBatch(0, 5, 0, a), markerBatch(1, 5, true), batchAt(2, 0, a)}, later: 48 * time.Hour,
 			producers: []producer.SnapshotEntry{{ProducerID: 5, LastOffset: -1, Epoch: 0}},
 			want:      []string{"[1-1 until 49h0m0s marker]", "[2-2 2:a=1]"},
 		},
 		"a key that looks like a marker's is only a key": {
 			log: []batch.Batch{
-				txn(0, 5, 0, a), marker(1, 5, false),
-				at(2, 0, rec{string(batch.EncodeControlKey(batch.ControlAbort)), "x"}, rec{string(batch.EncodeControlKey(batch.ControlCommit)), "y"}),
+				txnBatch(0, 5, 0, a), markerBatch(1, 5, false),
+				batchAt(2, 0, keyValue{string(batch.EncodeControlKey(batch.ControlAbort)), "x"}, keyValue{string(batch.EncodeControlKey(batch.ControlCommit)), "y"}),
 			},
 			aborted: []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
 			want:    []string{"[1-1 marker]", "[2-3 2:\x00\x00\x00\x00=x 3:\x00\x00\x00\x01=y]"},
@@ -217,13 +217,13 @@ func TestFilter(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			kept, index := round(t, tc.log, t0, tc.hw, tc.aborted, tc.producers...)
+			kept, index := compactOnce(t, tc.log, t0, tc.hw, tc.aborted, tc.producers...)
 			if tc.later > 0 {
-				kept, index = round(t, kept, t0.Add(tc.later), tc.hw, index, tc.producers...)
+				kept, index = compactOnce(t, kept, t0.Add(tc.later), tc.hw, index, tc.producers...)
 			}
 			var got []string
 			for _, b := range kept {
-				got = append(got, show(t, b))
+				got = append(got, formatBatch(t, b))
 			}
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Error(diff)
@@ -244,8 +244,8 @@ func TestFilterKeepsHeader(t *testing.T) {
 				BaseOffset: 7, LeaderEpoch: 3, Codec: c, LogAppendTime: appendTime,
 				ProducerID: 9, ProducerEpoch: 2, BaseSequence: 40, Transactional: true,
 			}
-			in := of(m, rec{"a", "1"}, rec{"b", "2"}, rec{"a", ""})
-			kept, _ := round(t, []batch.Batch{in}, t0, 0, nil)
+			in := batchWithHeader(m, keyValue{"a", "1"}, keyValue{"b", "2"}, keyValue{"a", ""})
+			kept, _ := compactOnce(t, []batch.Batch{in}, t0, 0, nil)
 			if len(kept) != 1 {
 				t.Fatalf("%d batches", len(kept))
 			}
@@ -267,13 +267,13 @@ func TestFilterMemory(t *testing.T) {
 	const size, most = 16 << 20, 24 << 20
 	zeros := strings.Repeat("\x00", size)
 	log := []batch.Batch{
-		at(0, codec.Zstd, rec{"a", zeros}, rec{"b", "1"}),
-		at(2, codec.Zstd, rec{"a", zeros}, rec{"b", ""}),
-		at(4, codec.Zstd, rec{zeros, "2"}),
+		batchAt(0, codec.Zstd, keyValue{"a", zeros}, keyValue{"b", "1"}),
+		batchAt(2, codec.Zstd, keyValue{"a", zeros}, keyValue{"b", ""}),
+		batchAt(4, codec.Zstd, keyValue{zeros, "2"}),
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	kept, _ := round(t, log, t0, 0, nil)
+	kept, _ := compactOnce(t, log, t0, 0, nil)
 	runtime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; n > most {
 		t.Errorf("%d bytes were allocated", n)
@@ -283,8 +283,8 @@ func TestFilterMemory(t *testing.T) {
 	}
 }
 
-// heap allocates from the Go heap, so its release function does nothing.
-func heap(bytes int) ([]byte, func()) { return make([]byte, bytes), func() {} }
+// allocateOnHeap allocates from the Go heap, so its release function does nothing.
+func allocateOnHeap(bytes int) ([]byte, func()) { return make([]byte, bytes), func() {} }
 
 // TestMapMemory checks that an OffsetMap uses at most 1.5 times its memory limit while it grows, and
 // that Close frees all its memory.
@@ -297,7 +297,7 @@ func TestMapMemory(t *testing.T) {
 			return make([]byte, bytes), func() { held -= bytes }
 		})
 		for i := int64(0); !m.IsFull(); i++ {
-			if _, err := m.AddKeysFromBatch(at(i, 0, rec{fmt.Sprint(i), "x"})); err != nil {
+			if _, err := m.AddKeysFromBatch(batchAt(i, 0, keyValue{fmt.Sprint(i), "x"})); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -317,15 +317,15 @@ func TestMapMemory(t *testing.T) {
 }
 
 func TestMap(t *testing.T) {
-	m := NewOffsetMap(0, 3000*slotBytes, 0.9, [16]byte{1}, heap)
+	m := NewOffsetMap(0, 3000*slotBytes, 0.9, [16]byte{1}, allocateOnHeap)
 	next := int64(0)
 	key := func(i int64) string { return fmt.Sprint(i % 2000) }
 	for ; next < 5000; next += 10 {
-		var recs []rec
+		var recs []keyValue
 		for i := range int64(10) {
-			recs = append(recs, rec{key(next + i), "x"})
+			recs = append(recs, keyValue{key(next + i), "x"})
 		}
-		if ok, err := m.AddKeysFromBatch(at(next, 0, recs...)); !ok || err != nil {
+		if ok, err := m.AddKeysFromBatch(batchAt(next, 0, recs...)); !ok || err != nil {
 			t.Fatal(next, ok, err)
 		}
 	}
@@ -337,18 +337,18 @@ func TestMap(t *testing.T) {
 		if i >= 1000 {
 			want -= 2000
 		}
-		if got := lastOf(m, fmt.Sprint(i)); got != want {
+		if got := lookupKeyOffset(m, fmt.Sprint(i)); got != want {
 			t.Fatalf("key %d at %d, want %d", i, got, want)
 		}
 	}
-	if got := lastOf(m, "none"); got != -1 {
+	if got := lookupKeyOffset(m, "none"); got != -1 {
 		t.Errorf("a key that is not there is at %d", got)
 	}
 }
 
-// lastOf returns the latest offset that m has for key, or -1.
-func lastOf(m *OffsetMap, key string) int64 {
-	s := at(0, 0, rec{key, "x"}).NewRecordScanner()
+// lookupKeyOffset returns the latest offset that m has for key, or -1.
+func lookupKeyOffset(m *OffsetMap, key string) int64 {
+	s := batchAt(0, 0, keyValue{key, "x"}).NewRecordScanner()
 	m.hashNextRecordKey(s)
 	return m.latestOffsetOfKey(m.lastReadKeyHash())
 }
@@ -356,22 +356,22 @@ func lastOf(m *OffsetMap, key string) int64 {
 // TestMapFull checks that a map that becomes full in the middle of a batch stops at the first record
 // that does not fit.
 func TestMapFull(t *testing.T) {
-	m := NewOffsetMap(100, 10*slotBytes, 0.5, [16]byte{1}, heap)
-	many := func(from, n int) (recs []rec) {
+	m := NewOffsetMap(100, 10*slotBytes, 0.5, [16]byte{1}, allocateOnHeap)
+	many := func(from, n int) (recs []keyValue) {
 		for i := range n {
-			recs = append(recs, rec{fmt.Sprint(from + i), "x"})
+			recs = append(recs, keyValue{fmt.Sprint(from + i), "x"})
 		}
 		return recs
 	}
-	if ok, err := m.AddKeysFromBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
+	if ok, err := m.AddKeysFromBatch(batchAt(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
 		t.Fatal(ok, err, m.Len()) // The map ignores offsets below 100.
 	}
-	if ok, err := m.AddKeysFromBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
+	if ok, err := m.AddKeysFromBatch(batchAt(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 	// Even the smallest map must take one key, so that every round makes progress.
-	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
-	if ok, err := m.AddKeysFromBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
+	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, allocateOnHeap)
+	if ok, err := m.AddKeysFromBatch(batchAt(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 }

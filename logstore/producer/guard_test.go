@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-func isA[E error](err error) bool { _, ok := errors.AsType[E](err); return ok }
+func isErrorType[E error](err error) bool { _, ok := errors.AsType[E](err); return ok }
 
-// begin starts a transaction verification for producer 9, and returns its guard.
-func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGuard {
+// startVerification starts a transaction verification for producer 9, and returns its guard.
+func startVerification(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGuard {
 	t.Helper()
 	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: epoch, FirstSequence: seq}, 0)
 	if err != nil {
@@ -18,8 +18,8 @@ func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGu
 	return g
 }
 
-// try validates a transactional batch of producer 9, and applies the batch if it is valid.
-func try(s *StateManager, at head, o AppendOrigin, g VerificationGuard) error {
+// tryAppendTxnBatch validates a transactional batch of producer 9, and applies the batch if it is valid.
+func tryAppendTxnBatch(s *StateManager, at testHeader, o AppendOrigin, g VerificationGuard) error {
 	at.pid, at.txn = 9, true
 	_, err := s.CheckDataBatch(at.batch(), o, g)
 	if err == nil {
@@ -28,28 +28,28 @@ func try(s *StateManager, at head, o AppendOrigin, g VerificationGuard) error {
 	return err
 }
 
-func end(s *StateManager, offset int64, epoch int16) {
-	s.ApplyBatch(head{offset: offset, pid: 9, epoch: epoch, control: true}.batch(), &TxnMarker{Abort: true})
+func abortTxn(s *StateManager, offset int64, epoch int16) {
+	s.ApplyBatch(testHeader{offset: offset, pid: 9, epoch: epoch, control: true}.batch(), &TxnMarker{Abort: true})
 }
 
 func TestGuardBeginsTransaction(t *testing.T) {
 	for _, o := range []AppendOrigin{Client, Coordinator} {
 		s := New(expiry)
-		if err := try(s, head{}, o, NoGuard); !isA[*UnverifiedTxnError](err) {
+		if err := tryAppendTxnBatch(s, testHeader{}, o, NoGuard); !isErrorType[*UnverifiedTxnError](err) {
 			t.Errorf("%v: without a guard: %v", o, err)
 		}
-		g := begin(t, s, 0, 0)
-		if err := try(s, head{}, o, g+1); !isA[*UnverifiedTxnError](err) {
+		g := startVerification(t, s, 0, 0)
+		if err := tryAppendTxnBatch(s, testHeader{}, o, g+1); !isErrorType[*UnverifiedTxnError](err) {
 			t.Errorf("%v: with another guard: %v", o, err)
 		}
-		if err := try(s, head{}, o, g); err != nil {
+		if err := tryAppendTxnBatch(s, testHeader{}, o, g); err != nil {
 			t.Errorf("%v: with the guard: %v", o, err)
 		}
 		// The transaction is open now, so later batches need no verification guard and get none.
-		if g := begin(t, s, 0, 1); g != NoGuard {
+		if g := startVerification(t, s, 0, 1); g != NoGuard {
 			t.Errorf("%v: guard %d for an open transaction", o, g)
 		}
-		if err := try(s, head{offset: 1, seq: 1}, o, NoGuard); err != nil {
+		if err := tryAppendTxnBatch(s, testHeader{offset: 1, seq: 1}, o, NoGuard); err != nil {
 			t.Errorf("%v: next batch: %v", o, err)
 		}
 	}
@@ -60,24 +60,24 @@ func TestGuardBeginsTransaction(t *testing.T) {
 // verified.
 func TestGuardEndsWithTransaction(t *testing.T) {
 	s := New(expiry)
-	old := begin(t, s, 0, 0)
-	end(s, 0, 0)
-	if err := try(s, head{offset: 1}, Client, old); !isA[*UnverifiedTxnError](err) {
+	old := startVerification(t, s, 0, 0)
+	abortTxn(s, 0, 0)
+	if err := tryAppendTxnBatch(s, testHeader{offset: 1}, Client, old); !isErrorType[*UnverifiedTxnError](err) {
 		t.Errorf("after the marker: %v", err)
 	}
-	g := begin(t, s, 0, 0)
-	if err := try(s, head{offset: 1}, Client, old); g == old || !isA[*UnverifiedTxnError](err) {
+	g := startVerification(t, s, 0, 0)
+	if err := tryAppendTxnBatch(s, testHeader{offset: 1}, Client, old); g == old || !isErrorType[*UnverifiedTxnError](err) {
 		t.Errorf("guard %d after %d: %v", g, old, err)
 	}
-	if err := try(s, head{offset: 1}, Client, g); err != nil {
+	if err := tryAppendTxnBatch(s, testHeader{offset: 1}, Client, g); err != nil {
 		t.Errorf("with the new one: %v", err)
 	}
 	// A batch with an old producer epoch gets a StaleEpochError, whatever its guard is.
-	end(s, 2, 1)
-	if err := try(s, head{offset: 3}, Client, g); !isA[*StaleEpochError](err) {
+	abortTxn(s, 2, 1)
+	if err := tryAppendTxnBatch(s, testHeader{offset: 3}, Client, g); !isErrorType[*StaleEpochError](err) {
 		t.Errorf("old epoch: %v", err)
 	}
-	if _, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 0}, 0); !isA[*StaleEpochError](err) {
+	if _, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 0}, 0); !isErrorType[*StaleEpochError](err) {
 		t.Errorf("verifying an old epoch: %v", err)
 	}
 }
@@ -86,19 +86,19 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 // verification began first, has not been appended.
 func TestGuardKeepsOrder(t *testing.T) {
 	s := New(expiry)
-	begin(t, s, 0, 3)
-	g := begin(t, s, 0, 5)
-	if err := try(s, head{seq: 5}, Client, g); !isA[*OutOfOrderSequenceError](err) {
+	startVerification(t, s, 0, 3)
+	g := startVerification(t, s, 0, 5)
+	if err := tryAppendTxnBatch(s, testHeader{seq: 5}, Client, g); !isErrorType[*OutOfOrderSequenceError](err) {
 		t.Errorf("sequence 5 before 3: %v", err)
 	}
-	if err := try(s, head{seq: 3}, Client, g); err != nil {
+	if err := tryAppendTxnBatch(s, testHeader{seq: 3}, Client, g); err != nil {
 		t.Errorf("sequence 3: %v", err)
 	}
 	// Verifications of an older producer epoch do not restrict the sequence of a new epoch.
 	s = New(expiry)
-	begin(t, s, 0, 0)
-	g = begin(t, s, 1, 7)
-	if err := try(s, head{epoch: 1, seq: 7}, Client, g); err != nil {
+	startVerification(t, s, 0, 0)
+	g = startVerification(t, s, 1, 7)
+	if err := tryAppendTxnBatch(s, testHeader{epoch: 1, seq: 7}, Client, g); err != nil {
 		t.Errorf("sequence 7 of the next epoch: %v", err)
 	}
 	// A producer that gets a new epoch for each transaction must begin at sequence 0.
@@ -107,7 +107,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := try(s, head{seq: 3}, Client, g); !isA[*OutOfOrderSequenceError](err) {
+	if err := tryAppendTxnBatch(s, testHeader{seq: 3}, Client, g); !isErrorType[*OutOfOrderSequenceError](err) {
 		t.Errorf("first sequence 3: %v", err)
 	}
 }
@@ -117,15 +117,15 @@ func TestGuardKeepsOrder(t *testing.T) {
 func TestGuardOfTheNextTransaction(t *testing.T) {
 	for _, bump := range []bool{true, false} {
 		s := New(expiry)
-		if err := try(s, head{epoch: 0}, Client, begin(t, s, 0, 0)); err != nil {
+		if err := tryAppendTxnBatch(s, testHeader{epoch: 0}, Client, startVerification(t, s, 0, 0)); err != nil {
 			t.Fatal(err)
 		}
 		g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		end(s, 1, 1)
-		if err := try(s, head{offset: 2, epoch: 1}, Client, g); (err == nil) != bump {
+		abortTxn(s, 1, 1)
+		if err := tryAppendTxnBatch(s, testHeader{offset: 2, epoch: 1}, Client, g); (err == nil) != bump {
 			t.Errorf("bump %v: %v", bump, err)
 		}
 		// After the marker of the verified transaction itself, its batches are rejected.
@@ -133,8 +133,8 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		end(s, 3, 2)
-		if err := try(s, head{offset: 4, epoch: 1}, Client, g); !isA[*StaleEpochError](err) {
+		abortTxn(s, 3, 2)
+		if err := tryAppendTxnBatch(s, testHeader{offset: 4, epoch: 1}, Client, g); !isErrorType[*StaleEpochError](err) {
 			t.Errorf("bump %v: after its marker: %v", bump, err)
 		}
 	}
@@ -142,13 +142,13 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 
 func TestGuardExpires(t *testing.T) {
 	s := New(time.Hour)
-	g := begin(t, s, 0, 0)
+	g := startVerification(t, s, 0, 0)
 	s.ExpireIdleProducers(time.Hour.Milliseconds() - 1)
-	if again := begin(t, s, 0, 0); again != g {
+	if again := startVerification(t, s, 0, 0); again != g {
 		t.Errorf("guard %d, had %d", again, g)
 	}
 	s.ExpireIdleProducers(time.Hour.Milliseconds())
-	if again := begin(t, s, 0, 0); again == g {
+	if again := startVerification(t, s, 0, 0); again == g {
 		t.Error("a guard was kept for an hour")
 	}
 }
@@ -177,12 +177,12 @@ func TestGuardOfReplacedState(t *testing.T) {
 // coordinator response from before the reset could open a transaction.
 func TestGuardsGoOnAfterReset(t *testing.T) {
 	s := New(expiry)
-	old := begin(t, s, 0, 0)
+	old := startVerification(t, s, 0, 0)
 	s.Reset(0)
-	if g := begin(t, s, 0, 0); g == old {
+	if g := startVerification(t, s, 0, 0); g == old {
 		t.Errorf("guard %d is given twice", g)
 	}
-	if err := try(s, head{}, Client, old); !isA[*UnverifiedTxnError](err) {
+	if err := tryAppendTxnBatch(s, testHeader{}, Client, old); !isErrorType[*UnverifiedTxnError](err) {
 		t.Errorf("with the guard from before: %v", err)
 	}
 }

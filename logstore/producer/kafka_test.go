@@ -44,8 +44,8 @@ func readFile(t *testing.T, path string) []byte {
 	return b
 }
 
-// numberOf returns the offset in the name of a segment or snapshot file.
-func numberOf(t *testing.T, path string) int64 {
+// offsetInFileName returns the offset in the name of a segment or snapshot file.
+func offsetInFileName(t *testing.T, path string) int64 {
 	t.Helper()
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
 	n, err := strconv.ParseInt(name, 10, 64)
@@ -81,7 +81,7 @@ func TestKafkaTransactionIndexes(t *testing.T) {
 	entries := 0
 	for _, path := range kafkaFiles(t, kafkaDirs, "*.txnindex") {
 		b := readFile(t, path)
-		list, err := DecodeTxnIndex(b, numberOf(t, path))
+		list, err := DecodeTxnIndex(b, offsetInFileName(t, path))
 		if err != nil {
 			t.Errorf("%s: %v", path, err)
 			continue
@@ -119,7 +119,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 			t.Fatal(err)
 		}
 		slices.SortFunc(list, func(a, b SnapshotEntry) int { return stdcmp.Compare(a.ProducerID, b.ProducerID) })
-		snapshots[numberOf(t, path)] = list
+		snapshots[offsetInFileName(t, path)] = list
 	}
 	s, compared := New(expiry), 0
 	compare := func(offset int64) {
@@ -134,17 +134,17 @@ func replayKafkaLog(t *testing.T, dir string) {
 	}
 	for _, path := range kafkaFiles(t, dir, "*.log") {
 		aborted := []AbortedTxn{}
-		for rest := readFile(t, path); len(rest) > 0 && !zeros(rest); {
+		for rest := readFile(t, path); len(rest) > 0 && !isAllZeros(rest); {
 			var b batch.Batch
 			var err error
 			if b, rest, err = batch.ParseFirstBatch(rest); err != nil {
 				t.Fatal(err)
 			}
 			compare(b.BaseOffset())
-			if done := s.ApplyBatch(b, markerIn(t, b)); done != nil && done.Aborted {
+			if done := s.ApplyBatch(b, parseMarker(t, b)); done != nil && done.Aborted {
 				aborted = append(aborted, done.ToAbortedTxn())
 			}
-			if err := s.check(); err != nil {
+			if err := s.checkInvariants(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -152,7 +152,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.Fatal(err)
 		}
-		want, err := DecodeTxnIndex(index, numberOf(t, path))
+		want, err := DecodeTxnIndex(index, offsetInFileName(t, path))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,10 +166,10 @@ func replayKafkaLog(t *testing.T, dir string) {
 	}
 }
 
-// zeros reports whether b has only zero bytes, as the preallocated end of a segment does.
-func zeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
+// isAllZeros reports whether b has only zero bytes, as the preallocated end of a segment does.
+func isAllZeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
 
-func markerIn(t *testing.T, b batch.Batch) *TxnMarker {
+func parseMarker(t *testing.T, b batch.Batch) *TxnMarker {
 	t.Helper()
 	if !b.IsControl() || b.ProducerID() < 0 {
 		return nil

@@ -63,10 +63,10 @@ func TestSnapshotGolden(t *testing.T) {
 func TestSnapshotOfState(t *testing.T) {
 	s := New(expiry)
 	applyAll(t, s,
-		head{offset: 96, pid: 1000, epoch: 2, seq: 7, count: 5, ts: 1, txn: true},
-		head{offset: 101, pid: 9, seq: 3, ts: 5},
-		head{offset: 102, pid: 9, seq: 4, ts: 6},
-		head{offset: 103, pid: 8, ts: 7, control: true})
+		testHeader{offset: 96, pid: 1000, epoch: 2, seq: 7, count: 5, ts: 1, txn: true},
+		testHeader{offset: 101, pid: 9, seq: 3, ts: 5},
+		testHeader{offset: 102, pid: 9, seq: 4, ts: 6},
+		testHeader{offset: 103, pid: 8, ts: 7, control: true})
 	entries, err := DecodeSnapshot(s.EncodeSnapshot())
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestSnapshotOfState(t *testing.T) {
 
 	loaded := New(time.Hour)
 	loaded.LoadSnapshot(entries, 104, 0)
-	if err := loaded.check(); err != nil {
+	if err := loaded.checkInvariants(); err != nil {
 		t.Error(err)
 	}
 	if diff := cmp.Diff(want, loaded.ListProducers()); diff != "" {
@@ -93,10 +93,10 @@ func TestSnapshotOfState(t *testing.T) {
 	}
 	// A snapshot keeps only the last batch of a producer, so only that batch is recognized as a
 	// duplicate.
-	if v, err := loaded.CheckDataBatch(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
+	if v, err := loaded.CheckDataBatch(testHeader{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
 		t.Errorf("the last batch again: %+v, %v", v, err)
 	}
-	if v, err := loaded.CheckDataBatch(head{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
+	if v, err := loaded.CheckDataBatch(testHeader{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
 		t.Errorf("the batch before it again: %+v", v)
 	}
 
@@ -207,8 +207,8 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("a loaded state does not save: %v", err)
 		}
 		for _, e := range entries {
-			_, _ = s.CheckDataBatch(head{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
-			s.ApplyBatch(head{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &TxnMarker{})
+			_, _ = s.CheckDataBatch(testHeader{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
+			s.ApplyBatch(testHeader{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &TxnMarker{})
 		}
 		if _, ok := s.FirstUnstableOffset(); ok {
 			s.RemoveTxnsBelowHighWatermark(1 << 62)

@@ -11,9 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// outcomes simulates 400 random crashes of m, and returns the set of results. A result is the
+// crashOutcomes simulates 400 random crashes of m, and returns the set of results. A result is the
 // contents of the files at paths, joined by "|", with "-" for a missing file.
-func outcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[string]bool {
+func crashOutcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[string]bool {
 	t.Helper()
 	seen := map[string]bool{}
 	for seed := range uint64(400) {
@@ -31,9 +31,9 @@ func outcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[strin
 	return seen
 }
 
-// moment returns a file system whose file /f has the durable content "old" and two unsynced writes:
+// newFSWithUnsyncedWrites returns a file system whose file /f has the durable content "old" and two unsynced writes:
 // "AAAA" at position 0 and "BBBB" at position 4.
-func moment(t *testing.T) *MemFS {
+func newFSWithUnsyncedWrites(t *testing.T) *MemFS {
 	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	write(t, f, 0, "old")
@@ -65,7 +65,7 @@ func TestCrashModesReachTheirOutcomes(t *testing.T) {
 		},
 	} {
 		t.Run(mode.String(), func(t *testing.T) {
-			got := slices.Sorted(maps.Keys(outcomes(t, moment(t), mode, "/f")))
+			got := slices.Sorted(maps.Keys(crashOutcomes(t, newFSWithUnsyncedWrites(t), mode, "/f")))
 			slices.Sort(want)
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("outcomes (-want +got):\n%s", diff)
@@ -81,7 +81,7 @@ func TestCrashSubsetSplitsAtBlocks(t *testing.T) {
 	// Write a little more than eight 512-byte blocks, at an unaligned position.
 	write(t, f, 100, strings.Repeat("x", 8*512+10))
 	var laterWithoutEarlier, inSmallBlocks bool
-	for out := range outcomes(t, m, CrashSubset, "/f") {
+	for out := range crashOutcomes(t, m, CrashSubset, "/f") {
 		for i := 0; i+512 <= len(out); i += 512 {
 			block := out[max(i, 100):min(i+512, len(out))]
 			if n := strings.Count(block, "x"); n != 0 && n != len(block) {
@@ -111,7 +111,7 @@ func TestCrashOfUnsyncedTruncate(t *testing.T) {
 		CrashPrefix:  {"ab", "abXY", "abcdef"},
 		CrashSubset:  {"ab", "ab\x00", "ab\x00\x00", "abXY", "abXYef", "abcdef"},
 	} {
-		got := slices.Sorted(maps.Keys(outcomes(t, m, mode, "/f")))
+		got := slices.Sorted(maps.Keys(crashOutcomes(t, m, mode, "/f")))
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%v (-want +got):\n%s", mode, diff)
 		}
@@ -140,16 +140,16 @@ func TestCrashOfUnsyncedRename(t *testing.T) {
 				must(t, f.Sync())
 			}
 			must(t, m.Rename("/f.tmp", "/f"))
-			got := slices.Sorted(maps.Keys(outcomes(t, m, CrashSubset, "/f", "/f.tmp")))
+			got := slices.Sorted(maps.Keys(crashOutcomes(t, m, CrashSubset, "/f", "/f.tmp")))
 			slices.Sort(tc.want)
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("outcomes (-want +got):\n%s", diff)
 			}
-			if got := outcomes(t, m, CrashPrefix, "/f", "/f.tmp")["|-"]; got == tc.sync {
+			if got := crashOutcomes(t, m, CrashPrefix, "/f", "/f.tmp")["|-"]; got == tc.sync {
 				t.Errorf("by prefix, new name without data: %v", got)
 			}
 			must(t, m.SyncDir("/"))
-			for out := range outcomes(t, m, CrashSubset, "/f", "/f.tmp") {
+			for out := range crashOutcomes(t, m, CrashSubset, "/f", "/f.tmp") {
 				if strings.HasPrefix(out, "old") || !strings.HasSuffix(out, "|-") {
 					t.Errorf("a synced rename was lost: %q", out)
 				}
@@ -171,7 +171,7 @@ func TestCrashOfUnsyncedCreateAndRemove(t *testing.T) {
 		CrashPrefix:  {"-|-", "-|y", "x|-"},
 		CrashSubset:  {"-|-", "-|y", "x|-", "x|y"},
 	} {
-		got := slices.Sorted(maps.Keys(outcomes(t, m, mode, "/gone", "/made")))
+		got := slices.Sorted(maps.Keys(crashOutcomes(t, m, mode, "/gone", "/made")))
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%v (-want +got):\n%s", mode, diff)
 		}
@@ -185,11 +185,11 @@ func TestCrashOfNewDirectory(t *testing.T) {
 	must(t, f.Sync())
 	must(t, m.SyncDir("/d"))
 	lose := func() *MemFS { return m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll) }
-	if got := names(t, lose(), "/"); len(got) != 0 {
+	if got := listDir(t, lose(), "/"); len(got) != 0 {
 		t.Errorf("a directory is durable by syncing its inside: %v", got)
 	}
 	must(t, m.SyncDir("/"))
-	if got := names(t, lose(), "/d"); !slices.Equal(got, []string{"f"}) {
+	if got := listDir(t, lose(), "/d"); !slices.Equal(got, []string{"f"}) {
 		t.Errorf("after syncing the parent too: %v", got)
 	}
 }
@@ -214,7 +214,7 @@ func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
 }
 
 func TestCrashLeavesTheOriginalAlone(t *testing.T) {
-	m := moment(t)
+	m := newFSWithUnsyncedWrites(t)
 	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll)
 	write(t, open(t, after, "/f", os.O_RDWR), 0, "after")
 	write(t, open(t, m, "/f", os.O_RDWR), 7, "!")

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// each runs test on every implementation of FS, because all must behave the same.
-func each(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
+// forEachFS runs test on every implementation of FS, because all must behave the same.
+func forEachFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
 	t.Run("os", func(t *testing.T) { test(t, OS, t.TempDir()) })
 	t.Run("mem", func(t *testing.T) {
 		dir := filepath.FromSlash("/data")
@@ -55,7 +55,7 @@ func read(t *testing.T, fsys FS, path string) string {
 }
 
 func TestFileKeepsPositionsAndLength(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		path := filepath.Join(dir, "f")
 		f := open(t, fsys, path, os.O_CREATE|os.O_RDWR)
 		write(t, f, 3, "abc")
@@ -87,7 +87,7 @@ func TestFileKeepsPositionsAndLength(t *testing.T) {
 }
 
 func TestAllocateKeepsLength(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		f := open(t, fsys, filepath.Join(dir, "f"), os.O_CREATE|os.O_RDWR)
 		write(t, f, 0, "abc")
 		if err := f.Preallocate(0, 1<<16); err != nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -100,7 +100,7 @@ func TestAllocateKeepsLength(t *testing.T) {
 }
 
 func TestOpenFlags(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		path := filepath.Join(dir, "f")
 		if _, err := fsys.OpenFile(path, os.O_RDWR, 0); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("open of nothing: %v", err)
@@ -134,7 +134,7 @@ func TestOpenFlags(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		at := func(elems ...string) string { return filepath.Join(append([]string{dir}, elems...)...) }
 		must(t, fsys.MkdirAll(at("a", "b"), 0o755))
 		must(t, fsys.MkdirAll(at("a", "b"), 0o755))
@@ -169,13 +169,13 @@ func TestNames(t *testing.T) {
 			t.Errorf("remove of nothing: %v", err)
 		}
 		must(t, fsys.Remove(at("z")))
-		if left := names(t, fsys, dir); len(left) > 0 {
+		if left := listDir(t, fsys, dir); len(left) > 0 {
 			t.Errorf("left over: %v", left)
 		}
 	})
 }
 
-func names(t *testing.T, fsys FS, dir string) []string {
+func listDir(t *testing.T, fsys FS, dir string) []string {
 	t.Helper()
 	entries, err := fsys.ReadDir(dir)
 	must(t, err)
@@ -191,12 +191,12 @@ func names(t *testing.T, fsys FS, dir string) []string {
 }
 
 func TestReadDirIsSorted(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		for _, name := range []string{"b", "a", "c"} {
 			open(t, fsys, filepath.Join(dir, name), os.O_CREATE|os.O_RDWR)
 		}
 		must(t, fsys.MkdirAll(filepath.Join(dir, "aa"), 0o755))
-		if diff := cmp.Diff([]string{"a", "aa/", "b", "c"}, names(t, fsys, dir)); diff != "" {
+		if diff := cmp.Diff([]string{"a", "aa/", "b", "c"}, listDir(t, fsys, dir)); diff != "" {
 			t.Error(diff)
 		}
 		if _, err := fsys.ReadDir(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
@@ -206,7 +206,7 @@ func TestReadDirIsSorted(t *testing.T) {
 }
 
 func TestLockIsExclusive(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		path := filepath.Join(dir, ".lock")
 		l, err := fsys.Lock(path)
 		must(t, err)
@@ -221,7 +221,7 @@ func TestLockIsExclusive(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		total, usable, err := DiskUsage(fsys, dir)
 		if err != nil || total <= 0 || usable < 0 || usable > total {
 			t.Errorf("Usage: %d of %d, %v", usable, total, err)
@@ -230,14 +230,14 @@ func TestUsage(t *testing.T) {
 }
 
 func TestWriteFileAtomicReplacesAndCleansUp(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	forEachFS(t, func(t *testing.T, fsys FS, dir string) {
 		path := filepath.Join(dir, "f")
 		must(t, WriteFileAtomic(fsys, path, bytes.Repeat([]byte("long"), 100)))
 		must(t, WriteFileAtomic(fsys, path, []byte("short")))
 		if got := read(t, fsys, path); got != "short" {
 			t.Errorf("content %q", got)
 		}
-		if diff := cmp.Diff([]string{"f"}, names(t, fsys, dir)); diff != "" {
+		if diff := cmp.Diff([]string{"f"}, listDir(t, fsys, dir)); diff != "" {
 			t.Error(diff)
 		}
 	})

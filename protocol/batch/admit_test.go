@@ -24,16 +24,16 @@ var defaults = ValidationRules{
 	MaxBytes: 1_048_588, AllowZstd: true,
 }
 
-// with returns the default validation rules after applying change to a copy.
-func with(change func(r *ValidationRules)) ValidationRules {
+// rulesWith returns the default validation rules after applying change to a copy.
+func rulesWith(change func(r *ValidationRules)) ValidationRules {
 	r := defaults
 	change(&r)
 	return r
 }
 
-// changed builds a valid batch of three records, applies change to it, and updates its CRC.
-func changed(change func(b Batch)) []byte {
-	b := buildOf(DefaultHeaderFields(0, NoLeaderEpoch), []entry{
+// modifiedBatch builds a valid batch of three records, applies change to it, and updates its CRC.
+func modifiedBatch(change func(b Batch)) []byte {
+	b := buildBatch(DefaultHeaderFields(0, NoLeaderEpoch), []testRecord{
 		{Timestamp: nowMs, Key: []byte("a"), Value: []byte("1")},
 		{Timestamp: nowMs - 5, Key: []byte("b"), Value: []byte("2")},
 		{Timestamp: nowMs - 1, Key: []byte("c"), Value: []byte("3")},
@@ -43,15 +43,15 @@ func changed(change func(b Batch)) []byte {
 	return b
 }
 
-func put32(at int, v int32) func(Batch) {
+func setInt32At(at int, v int32) func(Batch) {
 	return func(b Batch) { binary.BigEndian.PutUint32(b[at:], uint32(v)) }
 }
 
-func attrs(set int16) func(Batch) {
+func addAttributes(set int16) func(Batch) {
 	return func(b Batch) { b.setAttributes(b.Attributes() | set) }
 }
 
-func all(changes ...func(Batch)) func(Batch) {
+func combineChanges(changes ...func(Batch)) func(Batch) {
 	return func(b Batch) {
 		for _, c := range changes {
 			c(b)
@@ -59,8 +59,8 @@ func all(changes ...func(Batch)) func(Batch) {
 	}
 }
 
-// kind returns a short label for an error of ValidateForAppend, or "ok" for nil.
-func kind(err error) string {
+// errorLabel returns a short label for an error of ValidateForAppend, or "ok" for nil.
+func errorLabel(err error) string {
 	var (
 		bad     *CorruptError
 		records *InvalidRecordsError
@@ -97,45 +97,45 @@ type headerCase struct {
 
 func headerCases() map[string]headerCase {
 	none := func(Batch) {}
-	good := changed(none)
-	old := with(func(r *ValidationRules) { r.AllowZstd = false })
+	good := modifiedBatch(none)
+	old := rulesWith(func(r *ValidationRules) { r.AllowZstd = false })
 	return map[string]headerCase{
 		"good":                            {good, defaults, "ok", ""},
 		"nothing":                         {[]byte{}, defaults, "invalid", ""},
 		"half a batch":                    {good[:70], defaults, "invalid", ""},
-		"magic 1":                         {changed(func(b Batch) { b[atMagic] = 1 }), defaults, "invalid", ""},
-		"magic 7":                         {changed(func(b Batch) { b[atMagic] = 7 }), defaults, "corrupt", ""},
-		"length 13":                       {changed(put32(atLength, 13)), defaults, "corrupt", ""},
+		"magic 1":                         {modifiedBatch(func(b Batch) { b[atMagic] = 1 }), defaults, "invalid", ""},
+		"magic 7":                         {modifiedBatch(func(b Batch) { b[atMagic] = 7 }), defaults, "corrupt", ""},
+		"length 13":                       {modifiedBatch(setInt32At(atLength, 13)), defaults, "corrupt", ""},
 		"two batches":                     {slices.Concat(good, good), defaults, "invalid", ""},
-		"a message of magic 0 follows":    {slices.Concat(good, changed(func(b Batch) { b[atMagic] = 0 })), defaults, "invalid", ""},
+		"a message of magic 0 follows":    {slices.Concat(good, modifiedBatch(func(b Batch) { b[atMagic] = 0 })), defaults, "invalid", ""},
 		"garbage follows":                 {slices.Concat(good, make([]byte, 20)), defaults, "corrupt", ""},
 		"part of a batch follows":         {slices.Concat(good, good[:40]), defaults, "ok", ""},
 		"a few bytes follow":              {slices.Concat(good, good[:5]), defaults, "ok", ""},
-		"base offset":                     {changed(func(b Batch) { b.SetBaseOffset(1) }), defaults, "invalid", ""},
-		"damaged":                         {flip(good, 70), defaults, "corrupt", ""},
-		"damaged, base offset":            {flip(changed(func(b Batch) { b.SetBaseOffset(1) }), 70), defaults, "invalid", ""},
-		"exactly max.message.bytes":       {good, with(func(r *ValidationRules) { r.MaxBytes = len(good) }), "ok", ""},
-		"a byte too large":                {good, with(func(r *ValidationRules) { r.MaxBytes = len(good) - 1 }), "large", ""},
-		"too large and damaged":           {flip(good, 70), with(func(r *ValidationRules) { r.MaxBytes = 80 }), "large", ""},
-		"no size limit":                   {good, with(func(r *ValidationRules) { r.MaxBytes = 0 }), "ok", ""},
-		"unknown codec":                   {changed(attrs(5)), defaults, "codec", "unknown"},
-		"unknown codec, damaged":          {flip(changed(attrs(5)), 70), defaults, "corrupt", ""},
-		"zstd in an old request":          {sample(codec.Zstd, 1, 1), old, "codec", ""},
-		"zstd in an old request, damaged": {flip(sample(codec.Zstd, 1, 1), 65), old, "codec", ""},
-		"zstd":                            {sample(codec.Zstd, 1, 1), defaults, "ok", ""},
-		"negative last offset":            {changed(put32(atLastOffsetDelta, -1)), defaults, "invalid", ""},
-		"count too small":                 {changed(put32(atCount, 2)), defaults, "invalid", ""},
-		"no records":                      {changed(all(put32(atCount, 0), put32(atLastOffsetDelta, 0))), defaults, "invalid", ""},
+		"base offset":                     {modifiedBatch(func(b Batch) { b.SetBaseOffset(1) }), defaults, "invalid", ""},
+		"damaged":                         {flipBit(good, 70), defaults, "corrupt", ""},
+		"damaged, base offset":            {flipBit(modifiedBatch(func(b Batch) { b.SetBaseOffset(1) }), 70), defaults, "invalid", ""},
+		"exactly max.message.bytes":       {good, rulesWith(func(r *ValidationRules) { r.MaxBytes = len(good) }), "ok", ""},
+		"a byte too large":                {good, rulesWith(func(r *ValidationRules) { r.MaxBytes = len(good) - 1 }), "large", ""},
+		"too large and damaged":           {flipBit(good, 70), rulesWith(func(r *ValidationRules) { r.MaxBytes = 80 }), "large", ""},
+		"no size limit":                   {good, rulesWith(func(r *ValidationRules) { r.MaxBytes = 0 }), "ok", ""},
+		"unknown codec":                   {modifiedBatch(addAttributes(5)), defaults, "codec", "unknown"},
+		"unknown codec, damaged":          {flipBit(modifiedBatch(addAttributes(5)), 70), defaults, "corrupt", ""},
+		"zstd in an old request":          {sampleBatch(codec.Zstd, 1, 1), old, "codec", ""},
+		"zstd in an old request, damaged": {flipBit(sampleBatch(codec.Zstd, 1, 1), 65), old, "codec", ""},
+		"zstd":                            {sampleBatch(codec.Zstd, 1, 1), defaults, "ok", ""},
+		"negative last offset":            {modifiedBatch(setInt32At(atLastOffsetDelta, -1)), defaults, "invalid", ""},
+		"count too small":                 {modifiedBatch(setInt32At(atCount, 2)), defaults, "invalid", ""},
+		"no records":                      {modifiedBatch(combineChanges(setInt32At(atCount, 0), setInt32At(atLastOffsetDelta, 0))), defaults, "invalid", ""},
 		"an empty batch":                  {NewEmptyBatch(DefaultHeaderFields(0, 0), 0, 0), defaults, "invalid", ""},
-		"last offset too large":           {changed(put32(atLastOffsetDelta, 3)), defaults, "invalid", ""},
-		"last offset 2^31-1":              {changed(put32(atLastOffsetDelta, math.MaxInt32)), defaults, "invalid", ""},
-		"control":                         {changed(attrs(attrControl)), defaults, "invalid", ""},
-		"producer without sequence":       {changed(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], 7) }), defaults, "invalid", ""},
-		"producer with sequence": {changed(all(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], 7) },
-			put32(atBaseSequence, 0))), defaults, "ok", ""},
-		"producer -2 is none":      {changed(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], math.MaxUint64-1) }), defaults, "ok", ""},
-		"transactional":            {changed(attrs(attrTransactional)), defaults, "ok", "transactional"},
-		"attributes of no meaning": {changed(attrs(0x700)), defaults, "ok", ""},
+		"last offset too large":           {modifiedBatch(setInt32At(atLastOffsetDelta, 3)), defaults, "invalid", ""},
+		"last offset 2^31-1":              {modifiedBatch(setInt32At(atLastOffsetDelta, math.MaxInt32)), defaults, "invalid", ""},
+		"control":                         {modifiedBatch(addAttributes(attrControl)), defaults, "invalid", ""},
+		"producer without sequence":       {modifiedBatch(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], 7) }), defaults, "invalid", ""},
+		"producer with sequence": {modifiedBatch(combineChanges(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], 7) },
+			setInt32At(atBaseSequence, 0))), defaults, "ok", ""},
+		"producer -2 is none":      {modifiedBatch(func(b Batch) { binary.BigEndian.PutUint64(b[atProducerID:], math.MaxUint64-1) }), defaults, "ok", ""},
+		"transactional":            {modifiedBatch(addAttributes(attrTransactional)), defaults, "ok", "transactional"},
+		"attributes of no meaning": {modifiedBatch(addAttributes(0x700)), defaults, "ok", ""},
 	}
 }
 
@@ -148,7 +148,7 @@ func TestAdmitHeader(t *testing.T) {
 				in := bytes.Clone(tc.in)
 				tc.rules.HeaderOnly = headerOnly
 				b, err := ValidateForAppend(in, tc.rules)
-				if got := kind(err); got != tc.want {
+				if got := errorLabel(err); got != tc.want {
 					t.Errorf("header only %v: %s, %v; want %s", headerOnly, got, err, tc.want)
 				}
 				if err != nil && (b != nil || !bytes.Equal(in, tc.in)) {
@@ -159,7 +159,7 @@ func TestAdmitHeader(t *testing.T) {
 	}
 }
 
-func flip(in []byte, at int) []byte {
+func flipBit(in []byte, at int) []byte {
 	out := bytes.Clone(in)
 	out[at] ^= 1
 	return out
@@ -167,7 +167,7 @@ func flip(in []byte, at int) []byte {
 
 // recordCase is a test case for the validation of the records in a batch.
 type recordCase struct {
-	es     []entry
+	es     []testRecord
 	change func(Batch)
 	rules  []func(*ValidationRules)
 	want   string
@@ -184,9 +184,9 @@ func recordCases(now int64) map[string]recordCase {
 	bounded := func(r *ValidationRules) { r.BeforeMaxMs, r.AfterMaxMs = beforeMs, afterMs }
 	appendTime := func(r *ValidationRules) { r.LogAppendTime = true }
 	compacted := func(r *ValidationRules) { r.Compacted = true }
-	at := func(ts ...int64) (es []entry) {
+	at := func(ts ...int64) (es []testRecord) {
 		for _, ts := range ts {
-			es = append(es, entry{Timestamp: ts, Key: key})
+			es = append(es, testRecord{Timestamp: ts, Key: key})
 		}
 		return es
 	}
@@ -206,17 +206,17 @@ func recordCases(now int64) map[string]recordCase {
 		"out of bounds, append time":   {at(5, 2*now), nil, []func(*ValidationRules){bounded, appendTime}, "ok", nil, now},
 		"largest is first":             {at(now+9, now, now+3), nil, nil, "ok", nil, now + 9},
 		"header lies about the max":    {at(now, now-1), func(b Batch) { binary.BigEndian.PutUint64(b[atMaxTimestamp:], 1) }, nil, "ok", nil, now},
-		"no keys, not compacted":       {[]entry{{Timestamp: now}}, nil, nil, "ok", nil, now},
-		"empty key":                    {[]entry{{Timestamp: now, Key: []byte{}}}, nil, []func(*ValidationRules){compacted}, "ok", nil, now},
-		"null keys":                    {[]entry{{Timestamp: now}, {Timestamp: now, Key: key}, {Timestamp: now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0, 2}, 0},
-		"null key and bad time":        {[]entry{{Timestamp: now}, {Timestamp: 2 * now, Key: key}}, nil, []func(*ValidationRules){compacted}, "timestamp", []int32{0, 1}, 0},
-		"null key of a bad time":       {[]entry{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0}, 0},
-		"null key, append time":        {[]entry{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted, appendTime}, "invalid", []int32{0}, 0},
+		"no keys, not compacted":       {[]testRecord{{Timestamp: now}}, nil, nil, "ok", nil, now},
+		"empty key":                    {[]testRecord{{Timestamp: now, Key: []byte{}}}, nil, []func(*ValidationRules){compacted}, "ok", nil, now},
+		"null keys":                    {[]testRecord{{Timestamp: now}, {Timestamp: now, Key: key}, {Timestamp: now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0, 2}, 0},
+		"null key and bad time":        {[]testRecord{{Timestamp: now}, {Timestamp: 2 * now, Key: key}}, nil, []func(*ValidationRules){compacted}, "timestamp", []int32{0, 1}, 0},
+		"null key of a bad time":       {[]testRecord{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0}, 0},
+		"null key, append time":        {[]testRecord{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted, appendTime}, "invalid", []int32{0}, 0},
 		"claims append time, in time":  {at(now-7, now), claims, nil, "ok", nil, now},
 		"claims append time, too new":  {at(now, 2*now), claims, nil, "timestamp", []int32{0, 1}, 0},
 		"claims append time, has none": {at(-1, -1), claims, nil, "timestamp", []int32{0, 1}, 0},
 		"claims it where it is rule":   {at(now, now), claims, []func(*ValidationRules){appendTime}, "timestamp", []int32{0, 1}, 0},
-		"claims it, null key":          {[]entry{{Timestamp: now}}, claims, []func(*ValidationRules){appendTime, compacted}, "invalid", []int32{0}, 0},
+		"claims it, null key":          {[]testRecord{{Timestamp: now}}, claims, []func(*ValidationRules){appendTime, compacted}, "invalid", []int32{0}, 0},
 	}
 }
 
@@ -234,7 +234,7 @@ func faultyRecords(err error) (faulty []int32) {
 func (tc recordCase) batch(c codec.Codec) Batch {
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
-	in := buildOf(m, tc.es)
+	in := buildBatch(m, tc.es)
 	if tc.change != nil {
 		tc.change(in)
 		in.UpdateCRC()
@@ -257,7 +257,7 @@ func TestAdmitRecords(t *testing.T) {
 						change(&r)
 					}
 					b, err := ValidateForAppend(tc.batch(c), r)
-					if got := kind(err); got != tc.want {
+					if got := errorLabel(err); got != tc.want {
 						t.Fatalf("%s, %v; want %s", got, err, tc.want)
 					}
 					if diff := cmp.Diff(tc.faulty, faultyRecords(err)); diff != "" {
@@ -296,9 +296,9 @@ func TestAdmitBounds(t *testing.T) {
 		"as old as can be told": {math.MaxInt64, 0, nowMs - math.MaxInt64, "ok"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := with(func(r *ValidationRules) { r.BeforeMaxMs, r.AfterMaxMs = tc.before, tc.after })
-			_, err := ValidateForAppend(recordCase{es: []entry{{Timestamp: tc.ts}}}.batch(codec.None), r)
-			if got := kind(err); got != tc.want {
+			r := rulesWith(func(r *ValidationRules) { r.BeforeMaxMs, r.AfterMaxMs = tc.before, tc.after })
+			_, err := ValidateForAppend(recordCase{es: []testRecord{{Timestamp: tc.ts}}}.batch(codec.None), r)
+			if got := errorLabel(err); got != tc.want {
 				t.Errorf("%v, want %s", err, tc.want)
 			}
 		})
@@ -311,8 +311,8 @@ func TestAdmitBadRecords(t *testing.T) {
 	for name, tc := range badRecords() {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			t.Run(name+"/"+c.String(), func(t *testing.T) {
-				in := crafted(t, c, tc.count, tc.payload)
-				r := with(func(r *ValidationRules) { r.Compacted, r.BeforeMaxMs = true, 1 })
+				in := batchOfRawRecords(t, c, tc.count, tc.payload)
+				r := rulesWith(func(r *ValidationRules) { r.Compacted, r.BeforeMaxMs = true, 1 })
 				_, err := ValidateForAppend(in, r)
 				bad, ok := errors.AsType[*InvalidRecordsError](err)
 				if !ok || bad.Timestamp || len(bad.Records) != 0 || !strings.Contains(bad.Message, tc.why) {
@@ -327,7 +327,7 @@ func TestAdmitBadRecords(t *testing.T) {
 // corrupt. Clients resend a corrupt batch, which cannot help here.
 func TestAdmitUndecodable(t *testing.T) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
-		whole := sample(c, 50, 100)
+		whole := sampleBatch(c, 50, 100)
 		for name, payload := range map[string][]byte{
 			"garbage": []byte("this was never compressed by anything"),
 			"cut":     whole.RawRecords()[:len(whole.RawRecords())/2],
@@ -337,10 +337,10 @@ func TestAdmitUndecodable(t *testing.T) {
 			in := Batch(append(bytes.Clone(whole[:HeaderLen]), payload...))
 			in.setLength()
 			in.UpdateCRC()
-			if _, err := ValidateForAppend(in, defaults); kind(err) != "invalid" {
+			if _, err := ValidateForAppend(in, defaults); errorLabel(err) != "invalid" {
 				t.Errorf("%v, %s: %v", c, name, err)
 			}
-			r := with(func(r *ValidationRules) { r.HeaderOnly = true; r.AfterMaxMs = math.MaxInt64 })
+			r := rulesWith(func(r *ValidationRules) { r.HeaderOnly = true; r.AfterMaxMs = math.MaxInt64 })
 			if _, err := ValidateForAppend(in, r); err != nil {
 				t.Errorf("%v, %s, header only: %v", c, name, err)
 			}
@@ -356,7 +356,7 @@ func TestAdmitManyFaults(t *testing.T) {
 		bl.Append(nowMs, nil, nil)
 	}
 	bl.Append(nowMs*2, []byte("k"), nil)
-	_, err := ValidateForAppend(bl.Build(), with(func(r *ValidationRules) { r.Compacted = true }))
+	_, err := ValidateForAppend(bl.Build(), rulesWith(func(r *ValidationRules) { r.Compacted = true }))
 	bad, ok := errors.AsType[*InvalidRecordsError](err)
 	if !ok || len(bad.Records) != MaxRecordErrors || !bad.Timestamp {
 		t.Errorf("%d records at fault, %v", len(bad.Records), err)
@@ -365,7 +365,7 @@ func TestAdmitManyFaults(t *testing.T) {
 
 // TestAdmitAllocates checks that ValidateForAppend does not allocate for a valid, uncompressed batch.
 func TestAdmitAllocates(t *testing.T) {
-	in := changed(func(Batch) {})
+	in := modifiedBatch(func(Batch) {})
 	if n := testing.AllocsPerRun(100, func() {
 		if _, err := ValidateForAppend(in, defaults); err != nil {
 			t.Error(err)
@@ -379,13 +379,13 @@ func TestAdmitAllocates(t *testing.T) {
 // rules, and that it accepts its own output.
 func TestAdmitKeeps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		want := drawEntries(t)
+		want := drawRecords(t)
 		m := DefaultHeaderFields(0, NoLeaderEpoch)
 		m.Codec = drawCodec(t)
 		if rapid.Bool().Draw(t, "idempotent") {
 			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 77, 3, math.MaxInt32, rapid.Bool().Draw(t, "transactional")
 		}
-		in := buildOf(m, want)
+		in := buildBatch(m, want)
 		r := ValidationRules{
 			NowMs: nowMs, BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true,
 			LogAppendTime: rapid.Bool().Draw(t, "append time"),
@@ -408,11 +408,11 @@ func TestAdmitKeeps(t *testing.T) {
 				want[i].Timestamp, largest = nowMs, nowMs
 			}
 		}
-		got, err := entries(b, 0)
+		got, err := readTestRecords(b, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := diffEntries(want, got); diff != "" {
+		if diff := diffRecords(want, got); diff != "" {
 			t.Fatalf("sent (-), stored (+):\n%s", diff)
 		}
 		if b.MaxTimestamp() != largest || b.Codec() != r.codecForStorage(m.Codec) || b.ProducerID() != m.ProducerID ||
@@ -437,14 +437,14 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 	for name, deltas := range map[string][]int{"gap": {0, 2}, "all zero": {0, 0}, "backwards": {1, 0}, "negative": {-5, 1}} {
 		var records [][]byte
 		for i, d := range deltas {
-			records = append(records, raw(byte(0), i, d, 1, string(rune('a'+i)), -1, 0))
+			records = append(records, rawRecord(byte(0), i, d, 1, string(rune('a'+i)), -1, 0))
 		}
 		for from := codec.None; from <= codec.Zstd; from++ {
 			for to := codec.None; to <= codec.Zstd; to++ {
-				r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, to })
-				b, err := ValidateForAppend(crafted(t, from, int32(len(records)), records...), r)
+				r := rulesWith(func(r *ValidationRules) { r.Recompress, r.Codec = true, to })
+				b, err := ValidateForAppend(batchOfRawRecords(t, from, int32(len(records)), records...), r)
 				if from == to && from != codec.None {
-					if kind(err) != "invalid" {
+					if errorLabel(err) != "invalid" {
 						t.Errorf("%s, %v: %v", name, from, err)
 					}
 					continue
@@ -452,9 +452,9 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%s, %v to %v: %v", name, from, to, err)
 				}
-				want := []entry{{0, 1000, []byte("a"), nil, nil}, {1, 1001, []byte("b"), nil, nil}}
-				got, err := entries(b, 0)
-				if diff := diffEntries(want, got); err != nil || diff != "" || b.CheckCRC() != nil || b.Codec() != to {
+				want := []testRecord{{0, 1000, []byte("a"), nil, nil}, {1, 1001, []byte("b"), nil, nil}}
+				got, err := readTestRecords(b, 0)
+				if diff := diffRecords(want, got); err != nil || diff != "" || b.CheckCRC() != nil || b.Codec() != to {
 					t.Errorf("%s, %v to %v: %v, %v, want (-), got (+):\n%s", name, from, to, err, b.CheckCRC(), diff)
 				}
 			}
@@ -466,12 +466,12 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 // and so on, and is accepted again. Some inputs get a correct length, magic byte and CRC first.
 func FuzzAdmit(f *testing.F) {
 	for c := codec.None; c <= codec.Zstd; c++ {
-		f.Add([]byte(sample(c, 3, 9)), uint8(0), true)
-		f.Add([]byte(sample(c, 3, 9)), uint8(0xff), false)
+		f.Add([]byte(sampleBatch(c, 3, 9)), uint8(0), true)
+		f.Add([]byte(sampleBatch(c, 3, 9)), uint8(0xff), false)
 	}
 	f.Fuzz(func(t *testing.T, in []byte, how uint8, sealed bool) {
 		if sealed {
-			in = seal(in)
+			in = makeValidBatch(in)
 			Batch(in).SetBaseOffset(0)
 		}
 		r := defaults
@@ -481,7 +481,7 @@ func FuzzAdmit(f *testing.F) {
 		before := bytes.Clone(in)
 		b, err := ValidateForAppend(in, r)
 		if err != nil {
-			if k := kind(err); k == err.Error() || !bytes.Equal(in, before) {
+			if k := errorLabel(err); k == err.Error() || !bytes.Equal(in, before) {
 				t.Fatalf("refused an input that it changed, or with %v", err)
 			}
 			return
@@ -489,7 +489,7 @@ func FuzzAdmit(f *testing.F) {
 		if err := b.CheckCRC(); err != nil {
 			t.Fatal(err)
 		}
-		got, err := entries(b, 0)
+		got, err := readTestRecords(b, 0)
 		if err != nil || len(got) != int(b.RecordCount()) {
 			t.Fatalf("admitted %d records, %d can be read: %v", b.RecordCount(), len(got), err)
 		}
@@ -501,7 +501,7 @@ func FuzzAdmit(f *testing.F) {
 		b.setAttributes(b.Attributes() &^ attrLogAppendTime)
 		b.UpdateCRC()
 		r.AfterMaxMs, r.BeforeMaxMs = math.MaxInt64, math.MaxInt64
-		if _, err := ValidateForAppend(b, r); err != nil && kind(err) != "timestamp" {
+		if _, err := ValidateForAppend(b, r); err != nil && errorLabel(err) != "timestamp" {
 			t.Fatalf("not taken again: %v", err)
 		}
 	})

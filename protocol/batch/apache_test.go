@@ -26,8 +26,8 @@ import (
 // tests in this file send that broker the test inputs of ValidateForAppend, and compare the results.
 const apacheEnv = "MOLDAU_APACHE"
 
-// apache is a client of the Apache Kafka broker that the tests use as the reference.
-type apache struct {
+// apacheClient is a client of the Apache Kafka broker that the tests use as the reference.
+type apacheClient struct {
 	client *kgo.Client
 	admin  *kadm.Client
 	broker *kgo.Broker
@@ -37,7 +37,7 @@ type apache struct {
 
 // dialApache connects to the Apache Kafka broker, and limits Produce requests to the given version.
 // It skips the test if no broker is configured.
-func dialApache(t *testing.T, produce int16) *apache {
+func dialApache(t *testing.T, produce int16) *apacheClient {
 	addr := os.Getenv(apacheEnv)
 	if addr == "" {
 		t.Skipf("SKIP apache: %s is not set", apacheEnv)
@@ -50,7 +50,7 @@ func dialApache(t *testing.T, produce int16) *apache {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
-	a := &apache{client: client, admin: kadm.NewClient(client), prefix: fmt.Sprintf("batch-%d", time.Now().UnixNano())}
+	a := &apacheClient{client: client, admin: kadm.NewClient(client), prefix: fmt.Sprintf("batch-%d", time.Now().UnixNano())}
 	brokers, err := a.admin.ListBrokers(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -59,9 +59,9 @@ func dialApache(t *testing.T, produce int16) *apache {
 	return a
 }
 
-// topic creates a topic whose settings match r, and returns its name. The topic is deleted after the
+// createTopic creates a topic whose settings match r, and returns its name. The topic is deleted after the
 // test.
-func (a *apache) topic(t *testing.T, r ValidationRules) string {
+func (a *apacheClient) createTopic(t *testing.T, r ValidationRules) string {
 	a.topics++
 	name := a.prefix + "-" + strconv.Itoa(a.topics)
 	set := map[string]*string{
@@ -100,7 +100,7 @@ func (a *apache) topic(t *testing.T, r ValidationRules) string {
 
 // produce sends in as the records of one partition. It returns a short label for the broker's error
 // code, the indexes of the rejected records, and the base offset.
-func (a *apache) produce(t *testing.T, topic string, in []byte) (verdict string, faulty []int32, base int64) {
+func (a *apacheClient) produce(t *testing.T, topic string, in []byte) (verdict string, faulty []int32, base int64) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	rt := kmsg.NewProduceRequestTopic()
@@ -140,8 +140,8 @@ func (a *apache) produce(t *testing.T, topic string, in []byte) (verdict string,
 	return verdict, faulty, part.BaseOffset
 }
 
-// stored fetches the batch at offset from the broker.
-func (a *apache) stored(t *testing.T, topic string, offset int64) Batch {
+// fetchBatch fetches the batch at offset from the broker.
+func (a *apacheClient) fetchBatch(t *testing.T, topic string, offset int64) Batch {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.MaxWaitMillis, req.MinBytes = 1<<30, 1000, 1
 	rt := kmsg.NewFetchRequestTopic()
@@ -176,7 +176,7 @@ func TestApacheHeaders(t *testing.T) {
 			}
 			topic, ok := byRules[tc.rules]
 			if !ok {
-				topic = a.topic(t, tc.rules)
+				topic = a.createTopic(t, tc.rules)
 			}
 			got, _, _ := a.produce(t, topic, tc.in)
 			if want := cmp.Or(tc.apache, tc.want); got != want {
@@ -194,7 +194,7 @@ func TestApacheRecords(t *testing.T) {
 			for _, change := range recordCases(0)[name].rules {
 				change(&r)
 			}
-			topic := a.topic(t, r)
+			topic := a.createTopic(t, r)
 			for c := codec.None; c <= codec.Zstd; c++ {
 				r.NowMs = time.Now().UnixMilli()
 				tc := recordCases(r.NowMs)[name]
@@ -206,15 +206,15 @@ func TestApacheRecords(t *testing.T) {
 					t.Errorf("%v: records at fault, expected (-), Apache (+):\n%s", c, diff)
 				}
 				if verdict == "ok" && tc.want == "ok" {
-					compareStored(t, tc.batch(c), r, a.stored(t, topic, base))
+					compareWithApacheBatch(t, tc.batch(c), r, a.fetchBatch(t, topic, base))
 				}
 			}
 		})
 	}
 }
 
-// compareStored checks that ValidateForAppend turns in into the same batch that Apache Kafka stored.
-func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
+// compareWithApacheBatch checks that ValidateForAppend turns in into the same batch that Apache Kafka stored.
+func compareWithApacheBatch(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 	t.Helper()
 	if r.LogAppendTime {
 		r.NowMs = theirs.MaxTimestamp()
@@ -230,9 +230,9 @@ func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 		return
 	}
 	// After recompression, the compressed bytes may differ. The header fields and records must not.
-	want, err1 := entries(theirs, 0)
-	got, err2 := entries(ours, 0)
-	diff := diffEntries(want, got)
+	want, err1 := readTestRecords(theirs, 0)
+	got, err2 := readTestRecords(ours, 0)
+	diff := diffRecords(want, got)
 	if !bytes.Equal(theirs[atAttributes:HeaderLen], ours[atAttributes:HeaderLen]) || err1 != nil || err2 != nil || diff != "" || ours.Codec() == codec.None {
 		t.Errorf("Apache stored\n%x, we\n%x\n%v, %v, records (Apache -, ours +):\n%s", []byte(theirs), []byte(ours), err1, err2, diff)
 	}
@@ -242,14 +242,14 @@ func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 // exception is a malformed length in an uncompressed batch, for which Kafka reports an unknown error.
 func TestApacheBadRecords(t *testing.T) {
 	a := dialApache(t, 9)
-	topic := a.topic(t, defaults)
+	topic := a.createTopic(t, defaults)
 	for name, tc := range badRecords() {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			want := "invalid"
 			if name == "length without end" && c == codec.None {
 				want = "unknown"
 			}
-			verdict, faulty, _ := a.produce(t, topic, crafted(t, c, tc.count, tc.payload))
+			verdict, faulty, _ := a.produce(t, topic, batchOfRawRecords(t, c, tc.count, tc.payload))
 			if verdict != want || len(faulty) > 0 {
 				t.Errorf("%s, %v: Apache says %s %v", name, c, verdict, faulty)
 			}
@@ -261,10 +261,10 @@ func TestApacheBadRecords(t *testing.T) {
 func TestApacheRecordSize(t *testing.T) {
 	a := dialApache(t, 9)
 	for _, size := range recordSizes {
-		exact := a.topic(t, with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) }))
-		less := a.topic(t, with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size)-1 }))
+		exact := a.createTopic(t, rulesWith(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, recordBodySize(size) }))
+		less := a.createTopic(t, rulesWith(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, recordBodySize(size)-1 }))
 		for c := codec.None; c <= codec.Zstd; c++ {
-			in := twoRecords(t, c, size)
+			in := twoRecordBatch(t, c, size)
 			if verdict, _, _ := a.produce(t, exact, in); verdict != "ok" {
 				t.Errorf("%v, exactly the limit: Apache says %s", c, verdict)
 			}
@@ -283,7 +283,7 @@ func TestApacheRecordSize(t *testing.T) {
 // content checksum, and reject a wrong LZ4 header checksum.
 func TestApacheLZ4Checksums(t *testing.T) {
 	a := dialApache(t, 9)
-	topic := a.topic(t, defaults)
+	topic := a.createTopic(t, defaults)
 	for name, tc := range map[string]struct {
 		header string // The LZ4 header from the flags on. The flags announce a content checksum.
 		want   string
@@ -291,7 +291,7 @@ func TestApacheLZ4Checksums(t *testing.T) {
 		"wrong content checksum": {"\x64\x40\xa7", "ok"},
 		"wrong header checksum":  {"\x64\x40\xa8", "unknown"},
 	} {
-		in := crafted(t, codec.LZ4, 1, raw(byte(0), 0, 0, 1, "k", 1, "v", 0))
+		in := batchOfRawRecords(t, codec.LZ4, 1, rawRecord(byte(0), 0, 0, 1, "k", 1, "v", 0))
 		copy(in.RawRecords()[4:], tc.header)
 		in = append(in, "none"...)
 		in.setLength()
@@ -309,27 +309,27 @@ func TestApacheLZ4Checksums(t *testing.T) {
 // ValidateForAppend, it stores an uncompressed batch with the gap.
 func TestApacheOffsetDeltas(t *testing.T) {
 	a := dialApache(t, 9)
-	topic := a.topic(t, defaults)
-	records := [][]byte{raw(byte(0), 0, 0, 1, "a", -1, 0), raw(byte(0), 1, 5, 1, "b", -1, 0)}
-	if verdict, _, _ := a.produce(t, topic, crafted(t, codec.Gzip, 2, records...)); verdict != "unknown" {
+	topic := a.createTopic(t, defaults)
+	records := [][]byte{rawRecord(byte(0), 0, 0, 1, "a", -1, 0), rawRecord(byte(0), 1, 5, 1, "b", -1, 0)}
+	if verdict, _, _ := a.produce(t, topic, batchOfRawRecords(t, codec.Gzip, 2, records...)); verdict != "unknown" {
 		t.Errorf("compressed: Apache says %s", verdict)
 	}
-	verdict, _, base := a.produce(t, topic, crafted(t, codec.None, 2, records...))
+	verdict, _, base := a.produce(t, topic, batchOfRawRecords(t, codec.None, 2, records...))
 	if verdict != "ok" {
 		t.Fatalf("uncompressed: Apache says %s", verdict)
 	}
-	got, err := entries(a.stored(t, topic, base), 0)
+	got, err := readTestRecords(a.fetchBatch(t, topic, base), 0)
 	if err != nil || got[1].Offset != base+5 {
 		t.Errorf("the second record at base %d is %+v, %v", base, got[1], err)
 	}
-	r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Zstd })
-	topic = a.topic(t, r)
-	in := crafted(t, codec.Gzip, 2, records...)
+	r := rulesWith(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Zstd })
+	topic = a.createTopic(t, r)
+	in := batchOfRawRecords(t, codec.Gzip, 2, records...)
 	verdict, _, base = a.produce(t, topic, in)
 	if verdict != "ok" {
 		t.Fatalf("recompressed: Apache says %s", verdict)
 	}
-	compareStored(t, in, r, a.stored(t, topic, base))
+	compareWithApacheBatch(t, in, r, a.fetchBatch(t, topic, base))
 }
 
 // TestApacheRecompresses checks that Apache Kafka and ValidateForAppend give the same result for each
@@ -338,16 +338,16 @@ func TestApacheOffsetDeltas(t *testing.T) {
 func TestApacheRecompresses(t *testing.T) {
 	a := dialApache(t, 9)
 	for c := codec.None; c <= codec.Zstd; c++ {
-		r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, c })
-		topic := a.topic(t, r)
+		r := rulesWith(func(r *ValidationRules) { r.Recompress, r.Codec = true, c })
+		topic := a.createTopic(t, r)
 		for from := codec.None; from <= codec.Zstd; from++ {
-			in := sample(from, 40, 60)
+			in := sampleBatch(from, 40, 60)
 			verdict, _, base := a.produce(t, topic, in)
 			if verdict != "ok" {
 				t.Fatalf("%v to %v: Apache says %s", from, c, verdict)
 			}
-			theirs := a.stored(t, topic, base)
-			compareStored(t, in, r, theirs)
+			theirs := a.fetchBatch(t, topic, base)
+			compareWithApacheBatch(t, in, r, theirs)
 			if dir := os.Getenv("MOLDAU_GOLDEN"); dir != "" && from == (c+1)%5 {
 				if err := os.WriteFile(dir+"/apache-"+c.String()+".batch", theirs, 0o644); err != nil {
 					t.Fatal(err)
@@ -361,7 +361,7 @@ func TestApacheRecompresses(t *testing.T) {
 // markers. If MOLDAU_GOLDEN names a directory, it writes them there as golden files.
 func TestApacheMarkers(t *testing.T) {
 	a := dialApache(t, 9)
-	topic := a.topic(t, defaults)
+	topic := a.createTopic(t, defaults)
 	client, err := kgo.NewClient(kgo.SeedBrokers(os.Getenv(apacheEnv)), kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic))
 	if err != nil {
 		t.Fatal(err)
@@ -377,7 +377,7 @@ func TestApacheMarkers(t *testing.T) {
 		if err := client.EndTransaction(t.Context(), name == "commit"); err != nil {
 			t.Fatal(err)
 		}
-		marker := a.stored(t, topic, int64(2*i+1))
+		marker := a.fetchBatch(t, topic, int64(2*i+1))
 		if !marker.IsControl() || !marker.IsTransactional() || marker.RecordCount() != 1 {
 			t.Errorf("%s: %x", name, []byte(marker))
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 func TestNext(t *testing.T) {
-	whole := sample(codec.None, 3, 20)
+	whole := sampleBatch(codec.None, 3, 20)
 	with := func(change func(b Batch)) []byte {
 		b := bytes.Clone(whole)
 		change(b)
@@ -134,7 +134,7 @@ func TestHeader(t *testing.T) {
 }
 
 func TestDeleteHorizon(t *testing.T) {
-	b := sample(codec.None, 1, 1)
+	b := sampleBatch(codec.None, 1, 1)
 	if b.HasDeleteHorizon() {
 		t.Error("a fresh batch has a delete horizon")
 	}
@@ -165,7 +165,7 @@ func TestSequences(t *testing.T) {
 }
 
 func TestCRC(t *testing.T) {
-	b := sample(codec.None, 2, 10)
+	b := sampleBatch(codec.None, 2, 10)
 	for at := range b {
 		damaged := bytes.Clone(b)
 		damaged[at] ^= 0x10
@@ -185,11 +185,11 @@ func TestCRC(t *testing.T) {
 // Setting the base offset and leader epoch must not affect the CRC check.
 func FuzzNext(f *testing.F) {
 	f.Add(make([]byte, HeaderLen), true)
-	f.Add([]byte(sample(codec.None, 3, 20)), false)
-	f.Add([]byte(sample(codec.Zstd, 3, 20)), true)
+	f.Add([]byte(sampleBatch(codec.None, 3, 20)), false)
+	f.Add([]byte(sampleBatch(codec.Zstd, 3, 20)), true)
 	f.Fuzz(func(t *testing.T, in []byte, sealed bool) {
 		if sealed {
-			in = seal(in)
+			in = makeValidBatch(in)
 		}
 		b, rest, err := ParseFirstBatch(in)
 		if got := append(bytes.Clone(b), rest...); !bytes.Equal(got, in) {
@@ -216,8 +216,8 @@ func FuzzNext(f *testing.F) {
 	})
 }
 
-// seal returns a copy of in with a correct magic byte, length and CRC, which the fuzzer cannot guess.
-func seal(in []byte) []byte {
+// makeValidBatch returns a copy of in with a correct magic byte, length and CRC, which the fuzzer cannot guess.
+func makeValidBatch(in []byte) []byte {
 	b := make(Batch, max(len(in), HeaderLen))
 	copy(b, in)
 	b[atMagic] = Magic

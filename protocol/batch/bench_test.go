@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// sample returns a client's batch of n records whose values are size bytes long.
-func sample(c codec.Codec, n, size int) Batch {
+// sampleBatch returns a client's batch of n records whose values are size bytes long.
+func sampleBatch(c codec.Codec, n, size int) Batch {
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	bl := NewBuilder(m)
@@ -27,7 +27,7 @@ var anyRules = ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxI
 func BenchmarkAdmit(b *testing.B) {
 	for _, size := range []int{10, 150, 1000} {
 		for c := codec.None; c <= codec.Zstd; c++ {
-			in := sample(c, 100, size)
+			in := sampleBatch(c, 100, size)
 			b.Run(fmt.Sprintf("%v/100x%dB", c, size), func(b *testing.B) {
 				b.ReportAllocs()
 				b.SetBytes(int64(len(in)))
@@ -45,7 +45,7 @@ func BenchmarkAdmit(b *testing.B) {
 // BenchmarkCheckRecords measures the record checks of ValidateForAppend, without the CRC check.
 func BenchmarkCheckRecords(b *testing.B) {
 	for _, size := range []int{10, 150} {
-		in := sample(codec.None, 100, size)
+		in := sampleBatch(codec.None, 100, size)
 		b.Run(fmt.Sprintf("100x%dB", size), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -59,7 +59,7 @@ func BenchmarkCheckRecords(b *testing.B) {
 }
 
 func BenchmarkHeaderOnly(b *testing.B) {
-	in := sample(codec.Zstd, 100, 1000)
+	in := sampleBatch(codec.Zstd, 100, 1000)
 	r := anyRules
 	r.HeaderOnly = true
 	b.ReportAllocs()
@@ -73,7 +73,7 @@ func BenchmarkHeaderOnly(b *testing.B) {
 
 func BenchmarkCheckCRC(b *testing.B) {
 	for _, size := range []int{10, 1000, 10_000} {
-		in := sample(codec.None, 100, size)
+		in := sampleBatch(codec.None, 100, size)
 		b.Run(fmt.Sprintf("%dB", len(in)), func(b *testing.B) {
 			b.SetBytes(int64(len(in)))
 			for b.Loop() {
@@ -87,7 +87,7 @@ func BenchmarkCheckCRC(b *testing.B) {
 
 func BenchmarkRecords(b *testing.B) {
 	for c := codec.None; c <= codec.Zstd; c++ {
-		in := sample(c, 100, 150)
+		in := sampleBatch(c, 100, 150)
 		b.Run(c.String(), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -105,7 +105,7 @@ func BenchmarkRecords(b *testing.B) {
 }
 
 func BenchmarkStamp(b *testing.B) {
-	in := sample(codec.None, 100, 150)
+	in := sampleBatch(codec.None, 100, 150)
 	r := anyRules
 	r.LogAppendTime = true
 	b.ReportAllocs()
@@ -117,7 +117,7 @@ func BenchmarkStamp(b *testing.B) {
 }
 
 func BenchmarkRebuild(b *testing.B) {
-	in := sample(codec.None, 100, 1000)
+	in := sampleBatch(codec.None, 100, 1000)
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		r := anyRules
 		r.Recompress, r.Codec = true, c

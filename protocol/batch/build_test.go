@@ -29,9 +29,9 @@ func TestBuilder(t *testing.T) {
 	if len(b) != size || b.NextOffset() != 7 || b.RecordCount() != 2 || b.BaseTimestamp() != 7 || b.MaxTimestamp() != 7 {
 		t.Errorf("%d bytes of %d, %d records up to %d, times %d to %d", len(b), size, b.RecordCount(), b.NextOffset(), b.BaseTimestamp(), b.MaxTimestamp())
 	}
-	want := []entry{{5, 7, []byte("k"), nil, nil}, {6, 3, nil, []byte{}, nil}}
-	got, err := entries(b, 0)
-	if diff := diffEntries(want, got); err != nil || diff != "" {
+	want := []testRecord{{5, 7, []byte("k"), nil, nil}, {6, 3, nil, []byte{}, nil}}
+	got, err := readTestRecords(b, 0)
+	if diff := diffRecords(want, got); err != nil || diff != "" {
 		t.Errorf("%v, appended (-), read (+):\n%s", err, diff)
 	}
 }
@@ -40,16 +40,16 @@ func TestBuilder(t *testing.T) {
 // every codec.
 func TestRetain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		all := drawEntries(t)
+		all := drawRecords(t)
 		m := HeaderFields{
 			BaseOffset: 70, LeaderEpoch: 3, ProducerID: 9, ProducerEpoch: 2, BaseSequence: 40, Transactional: true,
 			Codec: drawCodec(t), LogAppendTime: rapid.Bool().Draw(t, "append time"),
 		}
-		b := buildOf(m, all)
+		b := buildBatch(m, all)
 		horizon := rapid.SampledFrom([]int64{NoTimestamp, 5, 1 << 41}).Draw(t, "horizon")
 		keep := rapid.SliceOfN(rapid.Bool(), len(all), len(all)).Draw(t, "keep")
 		keep[rapid.IntRange(0, len(all)-1).Draw(t, "kept at least")] = true
-		var want []entry
+		var want []testRecord
 		newest := int64(NoTimestamp)
 		for i, e := range all {
 			if e.Offset += m.BaseOffset; m.LogAppendTime {
@@ -63,8 +63,8 @@ func TestRetain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := entries(kept, 0)
-		if diff := diffEntries(want, got); err != nil || diff != "" || kept.CheckCRC() != nil {
+		got, err := readTestRecords(kept, 0)
+		if diff := diffRecords(want, got); err != nil || diff != "" || kept.CheckCRC() != nil {
 			t.Fatalf("%v, %v, want (-), got (+):\n%s", err, kept.CheckCRC(), diff)
 		}
 		if kept.RecordCount() != int32(len(want)) || kept.LastOffset() != b.LastOffset() || kept.MaxTimestamp() != newest ||
@@ -110,7 +110,7 @@ func TestEmpty(t *testing.T) {
 	if b.NextOffset() != 45 || b.LastSequence() != 6 || b.RecordCount() != 0 || b.MaxTimestamp() != 77 || b.BaseTimestamp() != NoTimestamp || b.Codec() != codec.None {
 		t.Errorf("%x", []byte(b))
 	}
-	if got, err := entries(b, 0); err != nil || len(got) != 0 {
+	if got, err := readTestRecords(b, 0); err != nil || len(got) != 0 {
 		t.Errorf("%d records of none, %v", len(got), err)
 	}
 }
@@ -123,7 +123,7 @@ func TestEndTxn(t *testing.T) {
 			b.ProducerID() != 5 || b.ProducerEpoch() != 6 || b.BaseOffset() != 3 || b.LeaderEpoch() != 4 {
 			t.Errorf("header %x", []byte(b[:HeaderLen]))
 		}
-		got, err := entries(b, 0)
+		got, err := readTestRecords(b, 0)
 		if err != nil || len(got) != 1 {
 			t.Fatal(got, err)
 		}

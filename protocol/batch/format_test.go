@@ -27,14 +27,14 @@ func TestFormatPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		rest = next
-		sayBatch(&got, b)
+		addBatchFields(&got, b)
 		m := DefaultHeaderFields(b.BaseOffset(), b.LeaderEpoch())
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence = b.ProducerID(), b.ProducerEpoch(), b.BaseSequence()
 		m.Transactional, m.Control = b.IsTransactional(), b.IsControl()
 		bl := NewBuilder(m)
 		it := b.Records(1 << 10)
 		for it.Next() {
-			sayRecord(&got, *it.Record(), b.IsControl())
+			addRecordFields(&got, *it.Record(), b.IsControl())
 			bl.Append(it.Timestamp(), it.Record().Key, it.Record().Value, it.Record().Headers...)
 		}
 		if err := it.Err(); err != nil {
@@ -51,7 +51,7 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func sayBatch(n *formattest.FieldNameValueList, b Batch) {
+func addBatchFields(n *formattest.FieldNameValueList, b Batch) {
 	n.Add("baseOffset", b.BaseOffset())
 	n.Add("batchLength", b.Size()-lengthOverhead)
 	n.Add("partitionLeaderEpoch", b.LeaderEpoch())
@@ -67,7 +67,7 @@ func sayBatch(n *formattest.FieldNameValueList, b Batch) {
 	n.Add("recordCount", b.RecordCount())
 }
 
-func sayRecord(n *formattest.FieldNameValueList, r Record, control bool) {
+func addRecordFields(n *formattest.FieldNameValueList, r Record, control bool) {
 	n.Add("length", len(r.appendTo(nil))-1) // The length field of a short record has one byte.
 	n.Add("attributes", 0)
 	n.Add("timestampDelta", r.TimestampDelta)
@@ -82,17 +82,17 @@ func sayRecord(n *formattest.FieldNameValueList, r Record, control bool) {
 		epoch, _ := ParseEndTxnMarker(r.Value)
 		n.Add("value.coordinatorEpoch", epoch)
 	} else {
-		n.Add("key", orNull(r.Key))
-		n.Add("value", orNull(r.Value))
+		n.Add("key", stringOrNull(r.Key))
+		n.Add("value", stringOrNull(r.Value))
 	}
 	n.Add("headers", len(r.Headers))
 	for _, h := range r.Headers {
 		n.Add("header.key", string(h.Key))
-		n.Add("header.value", orNull(h.Value))
+		n.Add("header.value", stringOrNull(h.Value))
 	}
 }
 
-func orNull(b []byte) string {
+func stringOrNull(b []byte) string {
 	if b == nil {
 		return "null"
 	}

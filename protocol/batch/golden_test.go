@@ -18,19 +18,19 @@ func TestGolden(t *testing.T) {
 		if err != nil || len(rest) != 0 || b.CheckCRC() != nil || b.Codec() != c {
 			t.Fatalf("%v: %v, %d bytes left, CRC %v, codec %v", c, err, len(rest), b.CheckCRC(), b.Codec())
 		}
-		want, err := entries(sample(codec.None, 40, 60), 0)
+		want, err := readTestRecords(sampleBatch(codec.None, 40, 60), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i := range want {
 			want[i].Offset += b.BaseOffset()
 		}
-		got, err := entries(b, 0)
-		if diff := diffEntries(want, got); err != nil || diff != "" {
+		got, err := readTestRecords(b, 0)
+		if diff := diffRecords(want, got); err != nil || diff != "" {
 			t.Errorf("%v: %v, sent (-), stored (+):\n%s", c, err, diff)
 		}
 		if c == codec.None {
-			ours := sample(c, 40, 60)
+			ours := sampleBatch(c, 40, 60)
 			ours.SetBaseOffset(b.BaseOffset())
 			ours.SetLeaderEpoch(b.LeaderEpoch())
 			if !bytes.Equal(ours, b) {

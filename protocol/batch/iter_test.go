@@ -17,21 +17,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// entry is a record with an absolute offset and timestamp, for comparisons in tests.
-type entry struct {
+// testRecord is a record with an absolute offset and timestamp, for comparisons in tests.
+type testRecord struct {
 	Offset, Timestamp int64
 	Key, Value        []byte
 	Headers           []RecordHeader
 }
 
-// entries returns copies of the records of b.
-func entries(b Batch, limit int64) ([]entry, error) {
+// readTestRecords returns copies of the records of b.
+func readTestRecords(b Batch, limit int64) ([]testRecord, error) {
 	it := b.Records(limit)
 	defer it.Close()
-	var out []entry
+	var out []testRecord
 	for it.Next() {
 		r := it.Record()
-		e := entry{Offset: it.Offset(), Timestamp: it.Timestamp(), Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
+		e := testRecord{Offset: it.Offset(), Timestamp: it.Timestamp(), Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
 		for _, h := range r.Headers {
 			e.Headers = append(e.Headers, RecordHeader{bytes.Clone(h.Key), bytes.Clone(h.Value)})
 		}
@@ -52,12 +52,12 @@ func drawBytes(t *rapid.T, label string) []byte {
 	}
 }
 
-func drawEntries(t *rapid.T) []entry {
+func drawRecords(t *rapid.T) []testRecord {
 	n := rapid.IntRange(1, 20).Draw(t, "records")
 	base := rapid.Int64Range(-5, 1<<41).Draw(t, "first timestamp")
-	out := make([]entry, n)
+	out := make([]testRecord, n)
 	for i := range out {
-		e := entry{
+		e := testRecord{
 			Offset:    int64(i),
 			Timestamp: base + rapid.Int64Range(-1000, 100_000).Draw(t, "timestamp"),
 			Key:       drawBytes(t, "key"),
@@ -76,7 +76,7 @@ func drawCodec(t *rapid.T) codec.Codec {
 	return codec.Codec(rapid.IntRange(0, 4).Draw(t, "codec"))
 }
 
-func buildOf(m HeaderFields, es []entry) Batch {
+func buildBatch(m HeaderFields, es []testRecord) Batch {
 	bl := NewBuilder(m)
 	for _, e := range es {
 		bl.Append(e.Timestamp, e.Key, e.Value, e.Headers...)
@@ -84,11 +84,11 @@ func buildOf(m HeaderFields, es []entry) Batch {
 	return bl.Build()
 }
 
-// diffEntries describes how got differs from want, or returns "" if they are equal. A null key or
+// diffRecords describes how got differs from want, or returns "" if they are equal. A null key or
 // value differs from an empty one.
-func diffEntries(want, got []entry) string {
+func diffRecords(want, got []testRecord) string {
 	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
-	if slices.EqualFunc(want, got, func(a, b entry) bool {
+	if slices.EqualFunc(want, got, func(a, b testRecord) bool {
 		return a.Offset == b.Offset && a.Timestamp == b.Timestamp && same(a.Key, b.Key) && same(a.Value, b.Value) &&
 			slices.EqualFunc(a.Headers, b.Headers, func(a, b RecordHeader) bool {
 				return bytes.Equal(a.Key, b.Key) && same(a.Value, b.Value)
@@ -104,10 +104,10 @@ func diffEntries(want, got []entry) string {
 // that a Builder wrote, with every codec.
 func TestBuildIterate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		want := drawEntries(t)
+		want := drawRecords(t)
 		m := DefaultHeaderFields(rapid.Int64Range(0, 1<<50).Draw(t, "base offset"), 3)
 		m.Codec = drawCodec(t)
-		b := buildOf(m, want)
+		b := buildBatch(m, want)
 		for i := range want {
 			want[i].Offset += m.BaseOffset
 		}
@@ -115,26 +115,26 @@ func TestBuildIterate(t *testing.T) {
 		if err != nil || len(rest) != 0 || next.CheckCRC() != nil {
 			t.Fatalf("built a batch that is not one: %v, %d left, %v", err, len(rest), next.CheckCRC())
 		}
-		got, err := entries(b, 0)
+		got, err := readTestRecords(b, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := diffEntries(want, got); diff != "" {
+		if diff := diffRecords(want, got); diff != "" {
 			t.Fatalf("built (-), read (+):\n%s", diff)
 		}
 		if b.NextOffset() != m.BaseOffset+int64(len(want)) {
 			t.Fatalf("next offset %d after %d records at %d", b.NextOffset(), len(want), m.BaseOffset)
 		}
-		if diff := diffEntries(want, kmsgEntries(t, b)); diff != "" {
+		if diff := diffRecords(want, decodeWithKmsg(t, b)); diff != "" {
 			t.Fatalf("built (-), kmsg reads (+):\n%s", diff)
 		}
 	})
 }
 
-// kmsgEntries decodes the records of b with franz-go's kmsg package.
-func kmsgEntries(t *rapid.T, b Batch) []entry {
-	raw := unpack(t, b)
-	var out []entry
+// decodeWithKmsg decodes the records of b with franz-go's kmsg package.
+func decodeWithKmsg(t *rapid.T, b Batch) []testRecord {
+	raw := decompressRecords(t, b)
+	var out []testRecord
 	for len(raw) > 0 {
 		size, n := decodeVarint32(raw)
 		var r kmsg.Record
@@ -142,7 +142,7 @@ func kmsgEntries(t *rapid.T, b Batch) []entry {
 			t.Fatal(err)
 		}
 		raw = raw[n+int(size):]
-		e := entry{Offset: b.BaseOffset() + int64(r.OffsetDelta), Timestamp: b.BaseTimestamp() + r.TimestampDelta64, Key: r.Key, Value: r.Value}
+		e := testRecord{Offset: b.BaseOffset() + int64(r.OffsetDelta), Timestamp: b.BaseTimestamp() + r.TimestampDelta64, Key: r.Key, Value: r.Value}
 		for _, h := range r.Headers {
 			e.Headers = append(e.Headers, RecordHeader{[]byte(h.Key), h.Value})
 		}
@@ -154,8 +154,8 @@ func kmsgEntries(t *rapid.T, b Batch) []entry {
 // fataler is implemented by *testing.T and *rapid.T.
 type fataler interface{ Fatal(args ...any) }
 
-// unpack returns the decompressed record bytes of b.
-func unpack(t fataler, b Batch) []byte {
+// decompressRecords returns the decompressed record bytes of b.
+func decompressRecords(t fataler, b Batch) []byte {
 	r, err := codec.NewReader(b.Codec(), b.RawRecords())
 	if err != nil {
 		t.Fatal(err)
@@ -168,9 +168,9 @@ func unpack(t fataler, b Batch) []byte {
 	return out.Bytes()
 }
 
-// crafted returns a batch with the given encoded records, compressed with c. Its header claims n
+// batchOfRawRecords returns a batch with the given encoded records, compressed with c. Its header claims n
 // records.
-func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
+func batchOfRawRecords(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	b := Batch(make([]byte, HeaderLen))
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
@@ -182,9 +182,9 @@ func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	return b
 }
 
-// raw encodes a record from arbitrary fields, and prefixes its length. An int becomes a varint. A
+// rawRecord encodes a record from arbitrary fields, and prefixes its length. An int becomes a varint. A
 // byte or a string is copied unchanged.
-func raw(fields ...any) []byte {
+func rawRecord(fields ...any) []byte {
 	var body []byte
 	for _, f := range fields {
 		switch f := f.(type) {
@@ -205,7 +205,7 @@ func badRecords() map[string]struct {
 	payload []byte
 	why     string
 } {
-	good := raw(byte(0), 0, 0, 1, "k", 1, "v", 0)
+	good := rawRecord(byte(0), 0, 0, 1, "k", 1, "v", 0)
 	large := strings.Repeat("x", 2*windowBytes)
 	largest := strings.Repeat("x", windowKeepBytes+1) // Larger than any pooled decompression buffer.
 	type bad = struct {
@@ -222,29 +222,29 @@ func badRecords() map[string]struct {
 		"negative length":             {1, appendVarint(nil, -1), errRecordCut.Error()},
 		"length without end":          {1, bytes.Repeat([]byte{0x80}, 12), errRecordCut.Error()},
 		"length of 2 GiB":             {1, appendVarint(nil, math.MaxInt32), errRecordCut.Error()},
-		"empty record":                {1, raw(), errRecordFields.Error()},
-		"attributes alone":            {1, raw(byte(0)), errRecordFields.Error()},
-		"timestamp without end":       {1, raw(byte(0), strings.Repeat("\x80", 11), 0, -1, -1, 0), errRecordFields.Error()},
-		"key past the end":            {1, raw(byte(0), 0, 0, 100, "k", -1, 0), errRecordFields.Error()},
-		"key of 2 GiB":                {1, raw(byte(0), 0, 0, math.MaxInt32, "k", -1, 0), errRecordFields.Error()},
-		"value past the end":          {1, raw(byte(0), 0, 0, -1, 2, "v"), errRecordFields.Error()},
-		"value past, in next record":  {2, append(raw(byte(0), 0, 0, -1, 9, "v"), good...), errRecordFields.Error()},
-		"no header count":             {1, raw(byte(0), 0, 0, 1, "k", 1, "v"), errRecordFields.Error()},
-		"negative header count":       {1, raw(byte(0), 0, 0, -1, -1, -1), errHeaderCount.Error()},
-		"header count beyond the end": {1, raw(byte(0), 0, 0, -1, -1, 3, 0), errHeaderCount.Error()},
-		"header count of 2^31-1":      {1, raw(byte(0), 0, 0, -1, -1, math.MaxInt32, 0, 0, 0), errHeaderCount.Error()},
-		"null header key":             {1, raw(byte(0), 0, 0, -1, -1, 1, -1, -1), errHeaderKey.Error()},
-		"header key past the end":     {1, raw(byte(0), 0, 0, -1, -1, 1, 5, "h"), errRecordFields.Error()},
-		"header value past the end":   {1, raw(byte(0), 0, 0, -1, -1, 1, 1, "h", 2, "v"), errRecordFields.Error()},
-		"bytes after the headers":     {1, raw(byte(0), 0, 0, -1, -1, 1, 1, "h", 1, "v", 0), errRecordLength.Error()},
-		"bytes after no headers":      {1, raw(byte(0), 0, 0, -1, -1, 0, 0), errRecordLength.Error()},
-		"long value, bytes after it":  {1, raw(byte(0), 0, 0, -1, len(large), large, 0, 0), errRecordLength.Error()},
-		"long value, cut":             {1, raw(byte(0), 0, 0, -1, len(large), large, 0)[:windowBytes+99], errRecordCut.Error()},
-		"long key, null header key":   {1, raw(byte(0), 0, 0, len(large), large, -1, 1, -1, -1), errHeaderKey.Error()},
-		"long key, no header count":   {1, raw(byte(0), 0, 0, len(large), large, -1), errRecordFields.Error()},
-		"long key, absurd headers":    {1, raw(byte(0), 0, 0, len(large), large, -1, math.MaxInt32, 0), errHeaderCount.Error()},
-		"long record, then a byte":    {1, append(raw(byte(0), 0, 0, -1, len(largest), largest, 0), 0), errRecordsRemain.Error()},
-		"long header past the end":    {1, raw(byte(0), 0, 0, -1, -1, 1, 1, "h", len(large)+1, large), errRecordFields.Error()},
+		"empty record":                {1, rawRecord(), errRecordFields.Error()},
+		"attributes alone":            {1, rawRecord(byte(0)), errRecordFields.Error()},
+		"timestamp without end":       {1, rawRecord(byte(0), strings.Repeat("\x80", 11), 0, -1, -1, 0), errRecordFields.Error()},
+		"key past the end":            {1, rawRecord(byte(0), 0, 0, 100, "k", -1, 0), errRecordFields.Error()},
+		"key of 2 GiB":                {1, rawRecord(byte(0), 0, 0, math.MaxInt32, "k", -1, 0), errRecordFields.Error()},
+		"value past the end":          {1, rawRecord(byte(0), 0, 0, -1, 2, "v"), errRecordFields.Error()},
+		"value past, in next record":  {2, append(rawRecord(byte(0), 0, 0, -1, 9, "v"), good...), errRecordFields.Error()},
+		"no header count":             {1, rawRecord(byte(0), 0, 0, 1, "k", 1, "v"), errRecordFields.Error()},
+		"negative header count":       {1, rawRecord(byte(0), 0, 0, -1, -1, -1), errHeaderCount.Error()},
+		"header count beyond the end": {1, rawRecord(byte(0), 0, 0, -1, -1, 3, 0), errHeaderCount.Error()},
+		"header count of 2^31-1":      {1, rawRecord(byte(0), 0, 0, -1, -1, math.MaxInt32, 0, 0, 0), errHeaderCount.Error()},
+		"null header key":             {1, rawRecord(byte(0), 0, 0, -1, -1, 1, -1, -1), errHeaderKey.Error()},
+		"header key past the end":     {1, rawRecord(byte(0), 0, 0, -1, -1, 1, 5, "h"), errRecordFields.Error()},
+		"header value past the end":   {1, rawRecord(byte(0), 0, 0, -1, -1, 1, 1, "h", 2, "v"), errRecordFields.Error()},
+		"bytes after the headers":     {1, rawRecord(byte(0), 0, 0, -1, -1, 1, 1, "h", 1, "v", 0), errRecordLength.Error()},
+		"bytes after no headers":      {1, rawRecord(byte(0), 0, 0, -1, -1, 0, 0), errRecordLength.Error()},
+		"long value, bytes after it":  {1, rawRecord(byte(0), 0, 0, -1, len(large), large, 0, 0), errRecordLength.Error()},
+		"long value, cut":             {1, rawRecord(byte(0), 0, 0, -1, len(large), large, 0)[:windowBytes+99], errRecordCut.Error()},
+		"long key, null header key":   {1, rawRecord(byte(0), 0, 0, len(large), large, -1, 1, -1, -1), errHeaderKey.Error()},
+		"long key, no header count":   {1, rawRecord(byte(0), 0, 0, len(large), large, -1), errRecordFields.Error()},
+		"long key, absurd headers":    {1, rawRecord(byte(0), 0, 0, len(large), large, -1, math.MaxInt32, 0), errHeaderCount.Error()},
+		"long record, then a byte":    {1, append(rawRecord(byte(0), 0, 0, -1, len(largest), largest, 0), 0), errRecordsRemain.Error()},
+		"long header past the end":    {1, rawRecord(byte(0), 0, 0, -1, -1, 1, 1, "h", len(large)+1, large), errRecordFields.Error()},
 	}
 }
 
@@ -252,7 +252,7 @@ func TestBadRecords(t *testing.T) {
 	for name, tc := range badRecords() {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			t.Run(name+"/"+c.String(), func(t *testing.T) {
-				_, err := entries(crafted(t, c, tc.count, tc.payload), 0)
+				_, err := readTestRecords(batchOfRawRecords(t, c, tc.count, tc.payload), 0)
 				bad, ok := errors.AsType[*CorruptError](err)
 				if !ok || bad.Err == nil || bad.Err.Error() != tc.why {
 					t.Errorf("error %v, want corrupt: %s", err, tc.why)
@@ -266,21 +266,21 @@ func TestOddButGoodRecords(t *testing.T) {
 	for name, tc := range map[string]struct {
 		count   int32
 		payload []byte
-		want    []entry
+		want    []testRecord
 	}{
 		"no records, bytes ignored": {0, []byte("anything"), nil},
-		"negative lengths are null": {1, raw(byte(0), 0, 0, -7, -9, 1, 1, "h", -3), []entry{{0, 1000, nil, nil, []RecordHeader{{Key: []byte("h")}}}}},
-		"attributes are ignored":    {1, raw(byte(0xff), 5, 0, 0, 0, 0), []entry{{0, 1005, []byte{}, []byte{}, nil}}},
-		"long varints":              {1, raw(byte(0), "\x82\x80\x80\x00", "\x84\x80\x00", "\x82\x80\x80\x80\x00", "k", "\x81\x80\x00", "\x80\x00"), []entry{{2, 1001, []byte("k"), nil, nil}}},
-		"delta beyond 64 bits":      {1, raw(byte(0), "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x7f", 0, -1, -1, 0), []entry{{0, math.MinInt64 + 999, nil, nil, nil}}},
+		"negative lengths are null": {1, rawRecord(byte(0), 0, 0, -7, -9, 1, 1, "h", -3), []testRecord{{0, 1000, nil, nil, []RecordHeader{{Key: []byte("h")}}}}},
+		"attributes are ignored":    {1, rawRecord(byte(0xff), 5, 0, 0, 0, 0), []testRecord{{0, 1005, []byte{}, []byte{}, nil}}},
+		"long varints":              {1, rawRecord(byte(0), "\x82\x80\x80\x00", "\x84\x80\x00", "\x82\x80\x80\x80\x00", "k", "\x81\x80\x00", "\x80\x00"), []testRecord{{2, 1001, []byte("k"), nil, nil}}},
+		"delta beyond 64 bits":      {1, rawRecord(byte(0), "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x7f", 0, -1, -1, 0), []testRecord{{0, math.MinInt64 + 999, nil, nil, nil}}},
 	} {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			t.Run(name+"/"+c.String(), func(t *testing.T) {
-				got, err := entries(crafted(t, c, tc.count, tc.payload), 0)
+				got, err := readTestRecords(batchOfRawRecords(t, c, tc.count, tc.payload), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if diff := diffEntries(tc.want, got); diff != "" {
+				if diff := diffRecords(tc.want, got); diff != "" {
 					t.Errorf("want (-), got (+):\n%s", diff)
 				}
 			})
@@ -289,7 +289,7 @@ func TestOddButGoodRecords(t *testing.T) {
 }
 
 func TestRecordsNegativeCount(t *testing.T) {
-	_, err := entries(crafted(t, codec.None, -1), 0)
+	_, err := readTestRecords(batchOfRawRecords(t, codec.None, -1), 0)
 	if !errors.Is(err, errCount) {
 		t.Errorf("error %v, want %v", err, errCount)
 	}
@@ -298,21 +298,21 @@ func TestRecordsNegativeCount(t *testing.T) {
 func TestRecordsLogAppendTime(t *testing.T) {
 	m := DefaultHeaderFields(10, 0)
 	m.LogAppendTime = true
-	got, err := entries(buildOf(m, []entry{{Timestamp: 5}, {Timestamp: 9}}), 0)
-	if diff := diffEntries([]entry{{Offset: 10, Timestamp: 9}, {Offset: 11, Timestamp: 9}}, got); err != nil || diff != "" {
+	got, err := readTestRecords(buildBatch(m, []testRecord{{Timestamp: 5}, {Timestamp: 9}}), 0)
+	if diff := diffRecords([]testRecord{{Offset: 10, Timestamp: 9}, {Offset: 11, Timestamp: 9}}, got); err != nil || diff != "" {
 		t.Errorf("%v, want (-), got (+):\n%s", err, diff)
 	}
 }
 
 func TestRecordsLimit(t *testing.T) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
-		record := raw(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0)
-		b := crafted(t, c, 2, record, record) // The limit applies to each record, not to the batch.
+		record := rawRecord(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0)
+		b := batchOfRawRecords(t, c, 2, record, record) // The limit applies to each record, not to the batch.
 		size := int64(len(record) - varintLen(int64(len(record))))
-		if _, err := entries(b, size); err != nil {
+		if _, err := readTestRecords(b, size); err != nil {
 			t.Errorf("%v: exactly the limit: %v", c, err)
 		}
-		_, err := entries(b, size-1)
+		_, err := readTestRecords(b, size-1)
 		if _, ok := errors.AsType[*recordSizeError](err); !ok {
 			t.Errorf("%v: a byte over the limit: %v", c, err)
 		}
@@ -321,7 +321,7 @@ func TestRecordsLimit(t *testing.T) {
 
 // TestRecordsReuse checks that an iteration over 1000 uncompressed records allocates at most once.
 func TestRecordsReuse(t *testing.T) {
-	b := sample(codec.None, 1000, 50)
+	b := sampleBatch(codec.None, 1000, 50)
 	if n := testing.AllocsPerRun(10, func() {
 		it := b.Records(0)
 		for it.Next() {
@@ -332,7 +332,7 @@ func TestRecordsReuse(t *testing.T) {
 }
 
 func TestCloseTwice(t *testing.T) {
-	it := sample(codec.LZ4, 5, 5).Records(0)
+	it := sampleBatch(codec.LZ4, 5, 5).Records(0)
 	it.Next()
 	it.Close()
 	it.Close()
@@ -350,10 +350,10 @@ func FuzzRecords(f *testing.F) {
 			f.Add(bad.payload, bad.count, uint8(3))
 		}
 	}
-	f.Add(sample(codec.None, 4, 9).RawRecords(), int32(4), uint8(4))
+	f.Add(sampleBatch(codec.None, 4, 9).RawRecords(), int32(4), uint8(4))
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
-		b := crafted(t, codec.Codec(c%5), max(count, 1), payload)
-		_, iterErr := entries(b, 1<<20)
+		b := batchOfRawRecords(t, codec.Codec(c%5), max(count, 1), payload)
+		_, iterErr := readTestRecords(b, 1<<20)
 		_, _, checkErr := checkRecords(b, &ValidationRules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
 		if (iterErr == nil) != (checkErr == nil) {
 			t.Fatalf("the iterator says %v, the check says %v", iterErr, checkErr)
@@ -365,7 +365,7 @@ func FuzzRecords(f *testing.F) {
 // compressed bytes are valid records.
 func FuzzCompressed(f *testing.F) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
-		f.Add(sample(c, 4, 30).RawRecords(), int32(4), uint8(c))
+		f.Add(sampleBatch(c, 4, 30).RawRecords(), int32(4), uint8(c))
 	}
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
 		b := Batch(append(make([]byte, HeaderLen), payload...))
@@ -373,7 +373,7 @@ func FuzzCompressed(f *testing.F) {
 		m.Codec = codec.Codec(c % 8)
 		count = max(count, 1)
 		b.writeHeader(m, count-1, count, 0, 0)
-		_, iterErr := entries(b, 1<<20)
+		_, iterErr := readTestRecords(b, 1<<20)
 		_, _, checkErr := checkRecords(b, &ValidationRules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
 		if (iterErr == nil) != (checkErr == nil) {
 			t.Fatalf("the iterator says %v, the check says %v", iterErr, checkErr)

@@ -14,8 +14,8 @@ import (
 func TestAdmitRecordSize(t *testing.T) {
 	for _, size := range recordSizes {
 		for c := codec.None; c <= codec.Zstd; c++ {
-			in := twoRecords(t, c, size)
-			r := with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) })
+			in := twoRecordBatch(t, c, size)
+			r := rulesWith(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, recordBodySize(size) })
 			if _, err := ValidateForAppend(in, r); err != nil {
 				t.Errorf("%v, exactly the limit: %v", c, err)
 			}
@@ -24,28 +24,28 @@ func TestAdmitRecordSize(t *testing.T) {
 			if c == codec.None {
 				want = "ok"
 			}
-			if _, err := ValidateForAppend(in, r); kind(err) != want {
+			if _, err := ValidateForAppend(in, r); errorLabel(err) != want {
 				t.Errorf("%v, a byte over the limit: %v, want %s", c, err, want)
 			}
 		}
 	}
 }
 
-// recordSizes holds the value sizes for twoRecords: one that fits in the decompression buffer, and
+// recordSizes holds the value sizes for twoRecordBatch: one that fits in the decompression buffer, and
 // one that does not.
 var recordSizes = []int{100, 1 << 20}
 
-// twoRecords returns a batch with two records, whose values are size bytes long.
-func twoRecords(t *testing.T, c codec.Codec, size int) Batch {
+// twoRecordBatch returns a batch with two records, whose values are size bytes long.
+func twoRecordBatch(t *testing.T, c codec.Codec, size int) Batch {
 	value := strings.Repeat("x", size)
-	return crafted(t, c, 2, raw(byte(0), 0, 0, -1, size, value, 0), raw(byte(0), 0, 1, -1, size, value, 0))
+	return batchOfRawRecords(t, c, 2, rawRecord(byte(0), 0, 0, -1, size, value, 0), rawRecord(byte(0), 0, 1, -1, size, value, 0))
 }
 
-// bodyBytes returns the encoded size of one record of twoRecords, without its length field.
-func bodyBytes(size int) int64 { return int64(5 + varintLen(int64(size)) + size) }
+// recordBodySize returns the encoded size of one record of twoRecordBatch, without its length field.
+func recordBodySize(size int) int64 { return int64(5 + varintLen(int64(size)) + size) }
 
-// bomb returns a compressed batch with one record, whose key and value are size zero bytes each.
-func bomb(t *testing.T, c codec.Codec, size int64) Batch {
+// compressionBomb returns a compressed batch with one record, whose key and value are size zero bytes each.
+func compressionBomb(t *testing.T, c codec.Codec, size int64) Batch {
 	out := boundedWriter{b: make([]byte, HeaderLen)}
 	zw, err := codec.NewWriter(&out, c, codec.DefaultLevel)
 	if err != nil {
@@ -81,12 +81,12 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 // checks that none of these operations holds the whole record in memory.
 func TestBombs(t *testing.T) {
 	const size, most = 16 << 20, 24 << 20
-	recompress := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Gzip })
+	recompress := rulesWith(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Gzip })
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		if c == codec.Snappy {
 			continue // Snappy expands data by a factor of at most 22.
 		}
-		in := bomb(t, c, size)
+		in := compressionBomb(t, c, size)
 		for name, run := range map[string]func() error{
 			"admit":      func() error { _, err := ValidateForAppend(in, defaults); return err },
 			"recompress": func() error { _, err := ValidateForAppend(in, recompress); return err },
@@ -113,10 +113,10 @@ func TestBombs(t *testing.T) {
 }
 
 func TestAdmitRecompressedTooLarge(t *testing.T) {
-	in := crafted(t, codec.Gzip, 1, raw(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0))
+	in := batchOfRawRecords(t, codec.Gzip, 1, rawRecord(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0))
 	for want, maxBytes := range map[string]int{"ok": 100_000 + HeaderLen + 11, "large": 100_000 + HeaderLen + 10} {
-		r := with(func(r *ValidationRules) { r.Recompress, r.MaxBytes = true, maxBytes })
-		if _, err := ValidateForAppend(in, r); kind(err) != want {
+		r := rulesWith(func(r *ValidationRules) { r.Recompress, r.MaxBytes = true, maxBytes })
+		if _, err := ValidateForAppend(in, r); errorLabel(err) != want {
 			t.Errorf("%d bytes: %v, want %s", maxBytes, err, want)
 		}
 	}

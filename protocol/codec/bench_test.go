@@ -12,10 +12,10 @@ import (
 // benchmarkSize is the uncompressed size of a large producer batch.
 const benchmarkSize = 100 << 10
 
-// payload returns data that resembles the records of a batch: half is repeated text, and half is
+// benchmarkPayload returns data that resembles the records of a batch: half is repeated text, and half is
 // random letters.
-func payload() []byte {
-	words, random := text(benchmarkSize), noise(benchmarkSize)
+func benchmarkPayload() []byte {
+	words, random := repeatedText(benchmarkSize), randomBytes(benchmarkSize)
 	for i := range words {
 		if i/16%2 == 0 {
 			words[i] = 'a' + random[i]%16
@@ -25,7 +25,7 @@ func payload() []byte {
 }
 
 func BenchmarkCompress(b *testing.B) {
-	src := payload()
+	src := benchmarkPayload()
 	for c := Gzip; c <= Zstd; c++ {
 		b.Run(c.String(), func(b *testing.B) {
 			b.ReportAllocs()
@@ -49,7 +49,7 @@ func BenchmarkCompress(b *testing.B) {
 func BenchmarkDecompressSummedLZ4(b *testing.B) {
 	var out bytes.Buffer
 	zw := lz4.NewWriter(&out)
-	if _, err := zw.Write(payload()); err != nil {
+	if _, err := zw.Write(benchmarkPayload()); err != nil {
 		b.Fatal(err)
 	}
 	if err := zw.Close(); err != nil {
@@ -71,7 +71,7 @@ func BenchmarkDecompressSummedLZ4(b *testing.B) {
 
 func BenchmarkDecompress(b *testing.B) {
 	for _, size := range []int{1000, benchmarkSize} {
-		src := payload()[:size]
+		src := benchmarkPayload()[:size]
 		for c := Gzip; c <= Zstd; c++ {
 			packed := compress(b, c, src)
 			b.Run(fmt.Sprintf("%v/%d", c, size), func(b *testing.B) {

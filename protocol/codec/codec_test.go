@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// read returns the decompressed content of src.
-func read(c Codec, src []byte) ([]byte, error) {
+// decompressAll returns the decompressed content of src.
+func decompressAll(c Codec, src []byte) ([]byte, error) {
 	r, err := NewReader(c, src)
 	if err != nil {
 		return nil, err
@@ -33,12 +33,12 @@ func compress(t testing.TB, c Codec, src []byte) []byte {
 	return out
 }
 
-// text returns n bytes that compress well.
-func text(n int) []byte {
+// repeatedText returns n bytes that compress well.
+func repeatedText(n int) []byte {
 	return []byte(strings.Repeat("the quick brown fox jumps over the lazy dog, ", n/45+1)[:n])
 }
 
-func noise(n int) []byte {
+func randomBytes(n int) []byte {
 	rng := rand.New(rand.NewPCG(1, 2))
 	p := make([]byte, n)
 	for i := range p {
@@ -76,13 +76,13 @@ func TestRoundTrip(t *testing.T) {
 	prefix := []byte("kept ")
 	for c := None; c <= Zstd; c++ {
 		for _, size := range []int{0, 1, 100, xerialChunk - 1, xerialChunk, xerialChunk + 1, 64 << 10, 300_000} {
-			for kind, src := range map[string][]byte{"text": text(size), "noise": noise(size)} {
+			for kind, src := range map[string][]byte{"text": repeatedText(size), "noise": randomBytes(size)} {
 				t.Run(fmt.Sprintf("%v/%s/%d", c, kind, size), func(t *testing.T) {
 					packed, err := Compress(bytes.Clone(prefix), c, DefaultLevel, src)
 					if err != nil || !bytes.HasPrefix(packed, prefix) {
 						t.Fatalf("%v, begins %.10q", err, packed)
 					}
-					got, err := read(c, packed[len(prefix):])
+					got, err := decompressAll(c, packed[len(prefix):])
 					if err != nil || !bytes.Equal(got, src) {
 						t.Errorf("%d bytes came back as %d, %v", len(src), len(got), err)
 					}
@@ -95,7 +95,7 @@ func TestRoundTrip(t *testing.T) {
 // TestLevels checks that compression works at the levels that Kafka allows, and at levels out of
 // range. The levels of a codec must not all give the same size.
 func TestLevels(t *testing.T) {
-	src := text(20_000)
+	src := repeatedText(20_000)
 	rng := rand.New(rand.NewPCG(3, 4))
 	for i := range src {
 		if rng.IntN(9) == 0 {
@@ -113,7 +113,7 @@ func TestLevels(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v level %d: %v", c, level, err)
 			}
-			if got, err := read(c, packed); err != nil || !bytes.Equal(got, src) {
+			if got, err := decompressAll(c, packed); err != nil || !bytes.Equal(got, src) {
 				t.Errorf("%v level %d: %d bytes, %v", c, level, len(got), err)
 			}
 			sizes[len(packed)] = true
@@ -126,7 +126,7 @@ func TestLevels(t *testing.T) {
 
 func TestAfterClose(t *testing.T) {
 	for c := None; c <= Zstd; c++ {
-		r, err := NewReader(c, compress(t, c, text(100)))
+		r, err := NewReader(c, compress(t, c, repeatedText(100)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,14 +149,14 @@ func TestAfterClose(t *testing.T) {
 	}
 }
 
-// failsOnce is a decoder whose first read fails.
-type failsOnce struct {
+// failOnceDecoder is a decoder whose first read fails.
+type failOnceDecoder struct {
 	passthroughDecoder
 
 	failed bool
 }
 
-func (d *failsOnce) Read(p []byte) (int, error) {
+func (d *failOnceDecoder) Read(p []byte) (int, error) {
 	if !d.failed {
 		d.failed = true
 		return 0, errors.New("damaged")
@@ -167,7 +167,7 @@ func (d *failsOnce) Read(p []byte) (int, error) {
 // TestErrorsStay checks that a reader repeats its first error, even if the decoder library would
 // succeed on the next read.
 func TestErrorsStay(t *testing.T) {
-	r := &decompressingReader{codec: LZ4, dec: &failsOnce{}}
+	r := &decompressingReader{codec: LZ4, dec: &failOnceDecoder{}}
 	_, first := r.Read(make([]byte, 1))
 	_, second := r.Read(make([]byte, 1))
 	if !errors.Is(first, ErrCorrupt) || !errors.Is(second, first) {
@@ -175,12 +175,12 @@ func TestErrorsStay(t *testing.T) {
 	}
 }
 
-// failing is a writer that accepts room bytes and then fails.
-type failing struct{ room int }
+// failingWriter is a writer that accepts room bytes and then fails.
+type failingWriter struct{ room int }
 
 var errNoRoom = errors.New("no room")
 
-func (f *failing) Write(p []byte) (int, error) {
+func (f *failingWriter) Write(p []byte) (int, error) {
 	if f.room -= len(p); f.room < 0 {
 		return 0, errNoRoom
 	}
@@ -190,9 +190,9 @@ func (f *failing) Write(p []byte) (int, error) {
 // TestWriteError checks that a compressing writer returns the error of its destination, and that the
 // pooled encoder works for the next stream.
 func TestWriteError(t *testing.T) {
-	src := noise(500_000)
+	src := randomBytes(500_000)
 	for c := None; c <= Zstd; c++ {
-		w, err := NewWriter(&failing{room: 1000}, c, DefaultLevel)
+		w, err := NewWriter(&failingWriter{room: 1000}, c, DefaultLevel)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -200,7 +200,7 @@ func TestWriteError(t *testing.T) {
 		if err := errors.Join(err, w.Close()); !errors.Is(err, errNoRoom) {
 			t.Errorf("%v: %v", c, err)
 		}
-		if got, err := read(c, compress(t, c, src)); err != nil || !bytes.Equal(got, src) {
+		if got, err := decompressAll(c, compress(t, c, src)); err != nil || !bytes.Equal(got, src) {
 			t.Errorf("%v: after a failure %d bytes, %v", c, len(got), err)
 		}
 	}
@@ -226,7 +226,7 @@ func TestFranz(t *testing.T) {
 			if Codec(used) != c {
 				t.Fatalf("franz-go used %v for %v", used, c)
 			}
-			if got, err := read(c, packed); err != nil || !bytes.Equal(got, src) {
+			if got, err := decompressAll(c, packed); err != nil || !bytes.Equal(got, src) {
 				t.Fatalf("%v of franz-go: %d bytes of %d, %v", c, len(got), len(src), err)
 			}
 			mine, err := Compress(nil, c, DefaultLevel, src)
@@ -252,7 +252,7 @@ func TestPools(t *testing.T) {
 			for n := range 40 {
 				c := Codec(n % 5)
 				packed, cerr := Compress(nil, c, DefaultLevel, src)
-				got, rerr := read(c, packed)
+				got, rerr := decompressAll(c, packed)
 				if cerr != nil || rerr != nil || !bytes.Equal(got, src) {
 					err = fmt.Errorf("%v: %w, %w, %d bytes", c, cerr, rerr, len(got))
 				}

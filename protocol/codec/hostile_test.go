@@ -17,11 +17,11 @@ import (
 // TestDamage checks that a truncated stream, or one with trailing garbage, gives ErrCorrupt. A stream
 // with a changed byte must give ErrCorrupt or no error, and never a panic.
 func TestDamage(t *testing.T) {
-	src := append(text(300), noise(200)...)
+	src := append(repeatedText(300), randomBytes(200)...)
 	for c := Gzip; c <= Zstd; c++ {
 		packed := compress(t, c, src)
 		for n := range packed {
-			if got, err := read(c, packed[:n]); err == nil {
+			if got, err := decompressAll(c, packed[:n]); err == nil {
 				// Xerial snappy framing has no end marker, so a stream without chunks is valid. The
 				// other codecs must detect every truncation.
 				if c != Snappy || (n != 0 && n != xerialHeaderLen) || len(got) != 0 {
@@ -34,18 +34,18 @@ func TestDamage(t *testing.T) {
 		for at := range packed {
 			damaged := bytes.Clone(packed)
 			damaged[at] ^= 0xff
-			if _, err := read(c, damaged); err != nil && !errors.Is(err, ErrCorrupt) {
+			if _, err := decompressAll(c, damaged); err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%v: byte %d changed: %v", c, at, err)
 			}
 		}
-		if _, err := read(c, append(bytes.Clone(packed), "garbage"...)); !errors.Is(err, ErrCorrupt) {
+		if _, err := decompressAll(c, append(bytes.Clone(packed), "garbage"...)); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%v: garbage after the stream: %v", c, err)
 		}
 	}
 }
 
-// allocated returns the number of bytes that call allocates.
-func allocated(call func()) int64 {
+// allocatedBytes returns the number of bytes that call allocates.
+func allocatedBytes(call func()) int64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	call()
@@ -53,10 +53,10 @@ func allocated(call func()) int64 {
 	return int64(after.TotalAlloc - before.TotalAlloc)
 }
 
-// zeros is a reader of n zero bytes.
-type zeros struct{ n int64 }
+// zeroReader is a reader of n zero bytes.
+type zeroReader struct{ n int64 }
 
-func (z *zeros) Read(p []byte) (int, error) {
+func (z *zeroReader) Read(p []byte) (int, error) {
 	if z.n == 0 {
 		return 0, io.EOF
 	}
@@ -76,14 +76,14 @@ func TestBombs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.Copy(w, &zeros{size}); err != nil {
+		if _, err := io.Copy(w, &zeroReader{size}); err != nil {
 			t.Fatal(err)
 		}
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
 		var n int64
-		got := allocated(func() {
+		got := allocatedBytes(func() {
 			r, err2 := NewReader(c, out.b)
 			if err = err2; err == nil {
 				n, err = io.Copy(io.Discard, r)
@@ -143,7 +143,7 @@ func TestLies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var err error
-			got := allocated(func() { _, err = read(tc.codec, tc.src) })
+			got := allocatedBytes(func() { _, err = decompressAll(tc.codec, tc.src) })
 			if !errors.Is(err, tc.want) {
 				t.Errorf("error %v, want %v", err, tc.want)
 			}
@@ -157,7 +157,7 @@ func TestLies(t *testing.T) {
 // TestZstdWindows checks that the reader accepts a zstd frame that declares a window of up to 128
 // MiB, as Kafka's producers do at level 22. It must reject a larger window.
 func TestZstdWindows(t *testing.T) {
-	src := append(noise(200_000), noise(200_000)...) // The second half is one distant match.
+	src := append(randomBytes(200_000), randomBytes(200_000)...) // The second half is one distant match.
 	var out bytes.Buffer
 	zw, err := zstd.NewWriter(&out, zstd.WithWindowSize(1<<20), zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -179,7 +179,7 @@ func TestZstdWindows(t *testing.T) {
 	for log := 20; log <= 28; log++ {
 		frame[5] = byte(log-10) << 3
 		before := bytes.Clone(frame)
-		got, err := read(Zstd, frame)
+		got, err := decompressAll(Zstd, frame)
 		if log == 28 {
 			if !errors.Is(err, ErrCorrupt) {
 				t.Errorf("window 2^%d: %v", log, err)
@@ -192,12 +192,12 @@ func TestZstdWindows(t *testing.T) {
 		}
 	}
 	// A single-segment frame uses its content size as its window size.
-	large := bytes.Repeat(noise(1000), 10_000)
+	large := bytes.Repeat(randomBytes(1000), 10_000)
 	zw, err = zstd.NewWriter(nil, zstd.WithSingleSegment(true), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := read(Zstd, zw.EncodeAll(large, nil)); err != nil || !bytes.Equal(got, large) {
+	if got, err := decompressAll(Zstd, zw.EncodeAll(large, nil)); err != nil || !bytes.Equal(got, large) {
 		t.Errorf("single segment of %d: %d bytes, %v", len(large), len(got), err)
 	}
 }
@@ -205,7 +205,7 @@ func TestZstdWindows(t *testing.T) {
 // TestZstdFarMatches checks that the reader handles a match that is further back than the decoder's
 // initial window. Kafka's producers write such matches for large batches at level 22.
 func TestZstdFarMatches(t *testing.T) {
-	far := noise(50_000)
+	far := randomBytes(50_000)
 	src := slices.Concat(far, make([]byte, zstdWindowBytes), far)
 	var out bytes.Buffer
 	zw, err := zstd.NewWriter(&out, zstd.WithWindowSize(2*zstdWindowBytes), zstd.WithEncoderConcurrency(1))
@@ -222,20 +222,20 @@ func TestZstdFarMatches(t *testing.T) {
 		t.Fatalf("%d bytes: the frame has no far match", out.Len())
 	}
 	for range 2 {
-		if got, err := read(Zstd, out.Bytes()); err != nil || !bytes.Equal(got, src) {
+		if got, err := decompressAll(Zstd, out.Bytes()); err != nil || !bytes.Equal(got, src) {
 			t.Errorf("%d bytes of %d, %v", len(got), len(src), err)
 		}
 	}
 	damaged := bytes.Clone(out.Bytes())
 	damaged[len(damaged)/2] ^= 0xff
 	damaged = damaged[:len(damaged)-20]
-	if _, err := read(Zstd, damaged); !errors.Is(err, ErrCorrupt) {
+	if _, err := decompressAll(Zstd, damaged); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("damaged: %v", err)
 	}
 }
 
 func TestSnappyForms(t *testing.T) {
-	a, b := text(1000), noise(1000)
+	a, b := repeatedText(1000), randomBytes(1000)
 	block := s2.EncodeSnappy(nil, a)
 	framedA, framedB := compress(t, Snappy, a), compress(t, Snappy, b)
 	both := append(bytes.Clone(a), b...)
@@ -248,12 +248,12 @@ func TestSnappyForms(t *testing.T) {
 		"a header and no chunks": {framedA[:xerialHeaderLen], nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got, err := read(Snappy, tc.src); err != nil || !bytes.Equal(got, tc.want) {
+			if got, err := decompressAll(Snappy, tc.src); err != nil || !bytes.Equal(got, tc.want) {
 				t.Errorf("%d bytes, want %d: %v", len(got), len(tc.want), err)
 			}
 		})
 	}
-	if _, err := read(Snappy, nil); !errors.Is(err, ErrCorrupt) {
+	if _, err := decompressAll(Snappy, nil); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("nothing at all: %v", err)
 	}
 }
@@ -261,7 +261,7 @@ func TestSnappyForms(t *testing.T) {
 // TestLZ4Frames checks that the reader accepts the same LZ4 frames as Kafka's reader. It must reject
 // all others, because Java consumers could not read them.
 func TestLZ4Frames(t *testing.T) {
-	src := append(text(100_000), noise(100_000)...)
+	src := append(repeatedText(100_000), randomBytes(100_000)...)
 	frame := func(opts ...lz4.Option) []byte {
 		var out bytes.Buffer
 		zw := lz4.NewWriter(&out)
@@ -305,7 +305,7 @@ func TestLZ4Frames(t *testing.T) {
 		"no end mark":              {plain[:len(plain)-4], false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := read(LZ4, tc.src)
+			got, err := decompressAll(LZ4, tc.src)
 			if tc.want && (err != nil || !bytes.Equal(got, src)) {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
@@ -317,9 +317,9 @@ func TestLZ4Frames(t *testing.T) {
 }
 
 func TestGzipMembers(t *testing.T) {
-	a, b := text(1000), noise(1000)
+	a, b := repeatedText(1000), randomBytes(1000)
 	two := append(compress(t, Gzip, a), compress(t, Gzip, b)...)
-	if got, err := read(Gzip, two); err != nil || !bytes.Equal(got, append(a, b...)) {
+	if got, err := decompressAll(Gzip, two); err != nil || !bytes.Equal(got, append(a, b...)) {
 		t.Errorf("two members: %d bytes, %v", len(got), err)
 	}
 }
@@ -327,12 +327,12 @@ func TestGzipMembers(t *testing.T) {
 // FuzzDecompress checks that any input decompresses or gives ErrCorrupt, and never causes a panic.
 func FuzzDecompress(f *testing.F) {
 	for c := Gzip; c <= Zstd; c++ {
-		f.Add(compress(f, c, text(500)), uint8(c))
-		f.Add(compress(f, c, noise(100)), uint8(c))
+		f.Add(compress(f, c, repeatedText(500)), uint8(c))
+		f.Add(compress(f, c, randomBytes(100)), uint8(c))
 	}
-	f.Add(s2.EncodeSnappy(nil, text(500)), uint8(Snappy))
+	f.Add(s2.EncodeSnappy(nil, repeatedText(500)), uint8(Snappy))
 	f.Fuzz(func(t *testing.T, src []byte, c uint8) {
-		_, err := read(Codec(c%5), src)
+		_, err := decompressAll(Codec(c%5), src)
 		if err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("an error of no kind: %v", err)
 		}

@@ -37,9 +37,9 @@ type keyPair struct {
 	cert *x509.Certificate
 }
 
-// issue returns a new key with a CA certificate that issuer signed. If issuer is nil, the certificate
+// issueCert returns a new key with a CA certificate that issuer signed. If issuer is nil, the certificate
 // is self-signed.
-func issue(issuer *keyPair, commonName string, hosts ...string) *keyPair {
+func issueCert(issuer *keyPair, commonName string, hosts ...string) *keyPair {
 	p := &keyPair{must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), &x509.Certificate{
 		Subject: pkix.Name{CommonName: commonName}, DNSNames: hosts, IsCA: true, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
@@ -52,10 +52,10 @@ func issue(issuer *keyPair, commonName string, hosts ...string) *keyPair {
 }
 
 var (
-	rootCA   = issue(nil, "root")
-	middleCA = issue(rootCA, "middle")
-	server   = issue(middleCA, "server", "kafka.example")
-	stranger = issue(nil, "stranger", "kafka.example")
+	rootCA   = issueCert(nil, "root")
+	middleCA = issueCert(rootCA, "middle")
+	server   = issueCert(middleCA, "server", "kafka.example")
+	stranger = issueCert(nil, "stranger", "kafka.example")
 
 	serverKey    = must(x509.MarshalPKCS8PrivateKey(server.key))
 	keyPEM       = encodePEM("PRIVATE KEY", serverKey)
@@ -91,7 +91,7 @@ func encodePKCS12(e *pkcs12.Encoder) string {
 	return string(must(e.Encode(server.key, server.cert, []*x509.Certificate{middleCA.cert}, "hunter2")))
 }
 
-func poolOf(pairs ...*keyPair) *x509.CertPool {
+func certPoolOf(pairs ...*keyPair) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, p := range pairs {
 		pool.AddCert(p.cert)
@@ -143,11 +143,11 @@ func TestTruststoreFormats(t *testing.T) {
 		content, password string
 		want              *x509.CertPool
 	}{
-		"PEM ignores keys":                     {encryptedPEM + certificatesPEM(rootCA, stranger), "", poolOf(rootCA, stranger)},
-		"JKS does not trust a key's issuer":    {encodeJKS("hunter2", "other"), "hunter2", poolOf(stranger, server)},
-		"JKS needs no password":                {encodeJKS("hunter2", "other"), "", poolOf(stranger, server)},
-		"PKCS12 has several authorities":       {authorities, "hunter2", poolOf(rootCA, stranger)},
-		"PKCS12 does not trust a key's issuer": {encodePKCS12(pkcs12.Modern2023), "hunter2", poolOf(server)},
+		"PEM ignores keys":                     {encryptedPEM + certificatesPEM(rootCA, stranger), "", certPoolOf(rootCA, stranger)},
+		"JKS does not trust a key's issuer":    {encodeJKS("hunter2", "other"), "hunter2", certPoolOf(stranger, server)},
+		"JKS needs no password":                {encodeJKS("hunter2", "other"), "", certPoolOf(stranger, server)},
+		"PKCS12 has several authorities":       {authorities, "hunter2", certPoolOf(rootCA, stranger)},
+		"PKCS12 does not trust a key's issuer": {encodePKCS12(pkcs12.Modern2023), "hunter2", certPoolOf(server)},
 	} {
 		if got, err := Load(fileSettings(t, "truststore", tc.content, tc.password, "").get); err != nil || !tc.want.Equal(got.Trusted) {
 			t.Errorf("%s: other certificates are trusted, error %v", name, err)

@@ -19,12 +19,12 @@ func TestClientVerifiesServer(t *testing.T) {
 		"the host is not checked":                  {server, "other.example", "", true},
 		"the issuer is unknown":                    {stranger, "kafka.example", "https", false},
 		"the issuer is checked without the host":   {stranger, "kafka.example", "", false},
-		"the common name counts if it is alone":    {issue(rootCA, "kafka"), "kafka", "https", true},
-		"the common name is another one":           {issue(rootCA, "kafka"), "other", "https", false},
+		"the common name counts if it is alone":    {issueCert(rootCA, "kafka"), "kafka", "https", true},
+		"the common name is another one":           {issueCert(rootCA, "kafka"), "other", "https", false},
 		"alternative names hide the common name":   {server, "server", "https", false},
-		"the common name never matches an address": {issue(rootCA, "10.0.0.1"), "10.0.0.1", "https", false},
+		"the common name never matches an address": {issueCert(rootCA, "10.0.0.1"), "10.0.0.1", "https", false},
 	} {
-		c := must(KeyAndTrustStores{Trusted: poolOf(rootCA)}.ClientTLSConfig(settings{"ssl.endpoint.identification.algorithm": tc.algorithm}.get, tc.host))
+		c := must(KeyAndTrustStores{Trusted: certPoolOf(rootCA)}.ClientTLSConfig(settings{"ssl.endpoint.identification.algorithm": tc.algorithm}.get, tc.host))
 		err := c.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{tc.peer.cert, middleCA.cert, stranger.cert}})
 		if (err == nil) != tc.want {
 			t.Errorf("%s: error %v, want success: %v", name, err, tc.want)
@@ -45,11 +45,11 @@ func TestServerConfig(t *testing.T) {
 		"a suite of TLS 1.2":             {"ssl.cipher.suites", suite12, nil, "TLS 1.2 to TLS 1.2 [c02b]"},
 		"a suite of TLS 1.3":             {"ssl.cipher.suites", "TLS_AES_256_GCM_SHA384", nil, "TLS 1.3 to TLS 1.3 []"},
 		"only an insecure suite":         {"ssl.cipher.suites", "TLS_RSA_WITH_RC4_128_SHA", nil, "allow neither"},
-		"required":                       {"ssl.client.auth", "REQUIRED", poolOf(rootCA), "TLS 1.2 to TLS 1.3 [] RequireAndVerifyClientCert"},
-		"requested":                      {"ssl.client.auth", "requested", poolOf(rootCA), "VerifyClientCertIfGiven"},
+		"required":                       {"ssl.client.auth", "REQUIRED", certPoolOf(rootCA), "TLS 1.2 to TLS 1.3 [] RequireAndVerifyClientCert"},
+		"requested":                      {"ssl.client.auth", "requested", certPoolOf(rootCA), "VerifyClientCertIfGiven"},
 		"required without a truststore":  {"ssl.client.auth", "required", nil, "set ssl.truststore.location"},
 		"requested without a truststore": {"ssl.client.auth", "requested", nil, "NoClientCert"},
-		"a misspelled value":             {"ssl.client.auth", "require", poolOf(rootCA), `cannot be "require"`},
+		"a misspelled value":             {"ssl.client.auth", "require", certPoolOf(rootCA), `cannot be "require"`},
 	} {
 		c, err := KeyAndTrustStores{Trusted: tc.trusted}.ServerTLSConfig(settings{tc.setting: tc.value}.get)
 		got := fmt.Sprint(err)

@@ -29,7 +29,7 @@ type goldenLine struct {
 	dump    string
 }
 
-func golden(t *testing.T) []goldenLine {
+func readGoldenLines(t *testing.T) []goldenLine {
 	t.Helper()
 	files, err := filepath.Glob("testdata/kafka-*.txt")
 	if err != nil || len(files) == 0 {
@@ -70,7 +70,7 @@ func unhex(t *testing.T, s string) []byte {
 // kafka-dump-log. Each record must encode to the same bytes again.
 func TestGolden(t *testing.T) {
 	seen := map[string]bool{}
-	for _, l := range golden(t) {
+	for _, l := range readGoldenLines(t) {
 		var again []byte
 		var got any
 		var err error
@@ -106,16 +106,16 @@ func TestGolden(t *testing.T) {
 		if diff := cmp.Diff(l.value, again); diff != "" {
 			t.Errorf("%s: bytes (-kafka +ours)\n%s", l.where, diff)
 		}
-		sameLeaves(t, l, got)
+		checkValuesMatchDump(t, l, got)
 	}
 	if len(seen) < 17 {
 		t.Errorf("the golden files hold %d kinds of records, want 17 or more: %v", len(seen), seen)
 	}
 }
 
-// sameLeaves fails the test unless got contains every scalar value of the JSON that kafka-dump-log
+// checkValuesMatchDump fails the test unless got contains every scalar value of the JSON that kafka-dump-log
 // printed. It ignores field names.
-func sameLeaves(t *testing.T, l goldenLine, got any) {
+func checkValuesMatchDump(t *testing.T, l goldenLine, got any) {
 	t.Helper()
 	_, dump, ok := strings.Cut(l.dump, "{")
 	if !ok {
@@ -131,23 +131,23 @@ func sameLeaves(t *testing.T, l goldenLine, got any) {
 		tree = m["data"]
 	}
 	ours := map[string]int{}
-	goLeaves(reflect.ValueOf(got), ours)
-	for leaf, n := range jsonLeaves(tree, map[string]int{}) {
+	countGoValues(reflect.ValueOf(got), ours)
+	for leaf, n := range countJSONValues(tree, map[string]int{}) {
 		if ours[leaf] < n {
 			t.Errorf("%s: %q is %d times in Kafka's dump, %d times in ours\n%s\n%+v", l.where, leaf, n, ours[leaf], l.dump, got)
 		}
 	}
 }
 
-func jsonLeaves(v any, out map[string]int) map[string]int {
+func countJSONValues(v any, out map[string]int) map[string]int {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, x := range v {
-			jsonLeaves(x, out)
+			countJSONValues(x, out)
 		}
 	case []any:
 		for _, x := range v {
-			jsonLeaves(x, out)
+			countJSONValues(x, out)
 		}
 	case json.Number:
 		f, _ := v.Float64()
@@ -160,7 +160,7 @@ func jsonLeaves(v any, out map[string]int) map[string]int {
 	return out
 }
 
-func goLeaves(v reflect.Value, out map[string]int) {
+func countGoValues(v reflect.Value, out map[string]int) {
 	switch x := v.Interface().(type) {
 	case [16]byte:
 		out[base64.RawURLEncoding.EncodeToString(x[:])]++
@@ -172,15 +172,15 @@ func goLeaves(v reflect.Value, out map[string]int) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			goLeaves(v.Elem(), out)
+			countGoValues(v.Elem(), out)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			goLeaves(v.Field(i), out)
+			countGoValues(v.Field(i), out)
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			goLeaves(v.Index(i), out)
+			countGoValues(v.Index(i), out)
 		}
 	case reflect.String:
 		out[v.String()]++

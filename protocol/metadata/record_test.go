@@ -28,18 +28,18 @@ var nullable = map[RecordType][]string{
 	KeyBrokerRegistrationChange: {"CordonedLogDirs"},
 }
 
-// fill sets v to a random value. If null is true, v is a nullable slice and may also be empty but not
+// fillRandomly sets v to a random value. If null is true, v is a nullable slice and may also be empty but not
 // nil.
-func fill(t *rapid.T, v reflect.Value, null bool) {
+func fillRandomly(t *rapid.T, v reflect.Value, null bool) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(t, v.Field(i), false)
+			fillRandomly(t, v.Field(i), false)
 		}
 	case reflect.Pointer:
 		if rapid.Bool().Draw(t, "set") {
 			v.Set(reflect.New(v.Type().Elem()))
-			fill(t, v.Elem(), false)
+			fillRandomly(t, v.Elem(), false)
 		}
 	case reflect.Slice:
 		n := rapid.IntRange(-1, 3).Draw(t, "len")
@@ -48,11 +48,11 @@ func fill(t *rapid.T, v reflect.Value, null bool) {
 		}
 		v.Set(reflect.MakeSlice(v.Type(), n, n))
 		for i := range n {
-			fill(t, v.Index(i), false)
+			fillRandomly(t, v.Index(i), false)
 		}
 	case reflect.Array:
 		for i := range v.Len() {
-			fill(t, v.Index(i), false)
+			fillRandomly(t, v.Index(i), false)
 		}
 	case reflect.String:
 		v.SetString(rapid.StringN(0, 6, 300).Draw(t, "string"))
@@ -68,8 +68,8 @@ func fill(t *rapid.T, v reflect.Value, null bool) {
 	}
 }
 
-// record returns a random record and version. It sets only the fields that exist in that version.
-func record(t *rapid.T) (Record, int16) {
+// drawRecord returns a random record and version. It sets only the fields that exist in that version.
+func drawRecord(t *rapid.T) (Record, int16) {
 	key := rapid.SampledFrom(slices.Sorted(maps.Keys(recordTypes))).Draw(t, "key")
 	version := rapid.Int16Range(0, key.MaxVersion()).Draw(t, "version")
 	r := recordTypes[key].make()
@@ -77,7 +77,7 @@ func record(t *rapid.T) (Record, int16) {
 	for i := range v.NumField() {
 		name := v.Type().Field(i).Name
 		if introduced[key][name] <= version {
-			fill(t, v.Field(i), slices.Contains(nullable[key], name))
+			fillRandomly(t, v.Field(i), slices.Contains(nullable[key], name))
 		}
 	}
 	return r, version
@@ -85,7 +85,7 @@ func record(t *rapid.T) (Record, int16) {
 
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		r, version := record(t)
+		r, version := drawRecord(t)
 		in := EncodeRecord(r, version)
 		got, v, err := DecodeRecordAndVersion(in)
 		if err != nil {
@@ -106,19 +106,19 @@ func TestRoundTrip(t *testing.T) {
 // TestPrefix checks that a truncated record, or one with an extra byte, gives a MalformedRecordError.
 func TestPrefix(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		r, version := record(t)
+		r, version := drawRecord(t)
 		in := EncodeRecord(r, version)
 		n := rapid.IntRange(0, len(in)-1).Draw(t, "cut")
-		if _, err := DecodeRecord(in[:n]); !malformed(err) {
+		if _, err := DecodeRecord(in[:n]); !isMalformedError(err) {
 			t.Fatalf("%d of %d bytes of %s: %v", n, len(in), r.RecordType(), err)
 		}
-		if _, err := DecodeRecord(append(in, 0)); !malformed(err) {
+		if _, err := DecodeRecord(append(in, 0)); !isMalformedError(err) {
 			t.Fatalf("one byte more than %s: %v", r.RecordType(), err)
 		}
 	})
 }
 
-func malformed(err error) bool {
+func isMalformedError(err error) bool {
 	_, ok := errors.AsType[*MalformedRecordError](err)
 	return ok
 }
@@ -195,7 +195,7 @@ func TestControlRoundTrip(t *testing.T) {
 	if _, err := DecodeControlRecord(9, nil); err == nil {
 		t.Error("control type 9 was read")
 	}
-	if _, err := DecodeControlRecord(ControlLeaderChange, []byte{0, 2, 0}); !malformed(err) {
+	if _, err := DecodeControlRecord(ControlLeaderChange, []byte{0, 2, 0}); !isMalformedError(err) {
 		t.Errorf("leader change version 2: %v", err)
 	}
 }
@@ -211,7 +211,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			_, unknown := errors.AsType[*UnknownRecordTypeError](err)
 			_, newer := errors.AsType[*UnsupportedVersionError](err)
-			if !malformed(err) && !unknown && !newer {
+			if !isMalformedError(err) && !unknown && !newer {
 				t.Fatalf("unnamed error %T: %v", err, err)
 			}
 			return

@@ -17,36 +17,40 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// asks is a group and transaction coordinator that never answers. It counts the callers that are
+// blockingCoordinator is a group and transaction coordinator that never answers. It counts the callers that are
 // blocked in it.
-type asks struct {
+type blockingCoordinator struct {
 	api.GroupCoordinator
 	waiting *atomic.Int32
 }
 
-func (a asks) wait(ctx context.Context) error {
+func (a blockingCoordinator) wait(ctx context.Context) error {
 	a.waiting.Add(1)
 	defer a.waiting.Add(-1)
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-func (a asks) CallShard(ctx context.Context, _ string, _ any) (any, error) { return nil, a.wait(ctx) }
-
-func (a asks) CallAllShards(ctx context.Context, _ func() any) ([]any, error) {
+func (a blockingCoordinator) CallShard(ctx context.Context, _ string, _ any) (any, error) {
 	return nil, a.wait(ctx)
 }
 
-func (a asks) FindCoordinator(ctx context.Context, _ string) (int32, error) { return 0, a.wait(ctx) }
+func (a blockingCoordinator) CallAllShards(ctx context.Context, _ func() any) ([]any, error) {
+	return nil, a.wait(ctx)
+}
 
-func (a asks) WriteTxnMarker(ctx context.Context, _ int32, _ coordinator.TxnMarker) error {
+func (a blockingCoordinator) FindCoordinator(ctx context.Context, _ string) (int32, error) {
+	return 0, a.wait(ctx)
+}
+
+func (a blockingCoordinator) WriteTxnMarker(ctx context.Context, _ int32, _ coordinator.TxnMarker) error {
 	return a.wait(ctx)
 }
-func (a asks) OffsetsTopicPartition(string) int32 { return 0 }
+func (a blockingCoordinator) OffsetsTopicPartition(string) int32 { return 0 }
 
-// waits counts the fetch watches and offset waiters of a node's partitions. It reads private
+// countWaiters counts the fetch watches and offset waiters of a node's partitions. It reads private
 // fields, because package replica does not export these numbers.
-func waits(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
+func countWaiters(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 	t.Helper()
 	for p := range env.Replicas.Partitions() {
 		v := reflect.ValueOf(p).Elem()
@@ -59,18 +63,18 @@ func waits(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 	return watches, offsets
 }
 
-// waiting is a node on which no wait ever ends. Its follower never fetches, and its coordinators and
+// stalledNode is a node on which no wait ever ends. Its follower never fetches, and its coordinators and
 // its controller never answer.
-type waiting struct {
+type stalledNode struct {
 	*api.HandlerEnv
 	id    [16]byte // The id of topic t.
 	asked atomic.Int32
 }
 
-func newWaiting(t *testing.T) *waiting {
-	n := &waiting{}
-	n.HandlerEnv, n.id = api.NewCopiedNode(t)
-	a := asks{waiting: &n.asked}
+func newStalledNode(t *testing.T) *stalledNode {
+	n := &stalledNode{}
+	n.HandlerEnv, n.id = api.NewNodeWithStalledFollower(t)
+	a := blockingCoordinator{waiting: &n.asked}
 	n.Groups, n.Transactions = a, a
 	n.Control = func(ctx context.Context, _ controller.ClientRequest) (kmsg.Response, error) { return nil, a.wait(ctx) }
 	n.AutoCreate = func(ctx context.Context, _ string, _ api.ControllerSender) error { return a.wait(ctx) }
@@ -81,10 +85,10 @@ func newWaiting(t *testing.T) *waiting {
 	return n
 }
 
-// count returns the numbers of fetch watches, of offset waiters, and of blocked calls to a
+// countBlocked returns the numbers of fetch watches, of offset waiters, and of blocked calls to a
 // coordinator or the controller.
-func (n *waiting) count(t *testing.T) [3]int {
-	watches, offsets := waits(t, n.HandlerEnv)
+func (n *stalledNode) countBlocked(t *testing.T) [3]int {
+	watches, offsets := countWaiters(t, n.HandlerEnv)
 	return [3]int{watches, offsets, int(n.asked.Load())}
 }
 
@@ -104,8 +108,8 @@ func fetchOf(version int16, id [16]byte, sessionID, epoch int32) *kmsg.FetchRequ
 	return req
 }
 
-// hour sets the timeout of a Produce request to one hour.
-func hour(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
+// withHourTimeout sets the timeout of a Produce request to one hour.
+func withHourTimeout(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 	req.TimeoutMillis = 3_600_000
 	return req
 }
@@ -113,79 +117,79 @@ func hour(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 // waitingRequests are requests that block. Each entry has the expected numbers of fetch watches, of
 // offset waiters, and of blocked calls to a coordinator or the controller.
 var waitingRequests = map[string]struct {
-	req   func(n *waiting) kmsg.Request
+	req   func(n *stalledNode) kmsg.Request
 	waits [3]int
 }{
-	"a fetch before there were sessions": {func(n *waiting) kmsg.Request { return fetchOf(6, n.id, 0, 0) }, [3]int{3, 0, 0}},
-	"a fetch without a session":          {func(n *waiting) kmsg.Request { return fetchOf(12, n.id, 0, -1) }, [3]int{3, 0, 0}},
-	"a fetch by id without a session":    {func(n *waiting) kmsg.Request { return fetchOf(13, n.id, 0, -1) }, [3]int{3, 0, 0}},
-	"the first fetch of a session":       {func(n *waiting) kmsg.Request { return fetchOf(13, n.id, 0, 0) }, [3]int{3, 0, 0}},
-	"a fetch of what is committed": {func(n *waiting) kmsg.Request {
+	"a fetch before there were sessions": {func(n *stalledNode) kmsg.Request { return fetchOf(6, n.id, 0, 0) }, [3]int{3, 0, 0}},
+	"a fetch without a session":          {func(n *stalledNode) kmsg.Request { return fetchOf(12, n.id, 0, -1) }, [3]int{3, 0, 0}},
+	"a fetch by id without a session":    {func(n *stalledNode) kmsg.Request { return fetchOf(13, n.id, 0, -1) }, [3]int{3, 0, 0}},
+	"the first fetch of a session":       {func(n *stalledNode) kmsg.Request { return fetchOf(13, n.id, 0, 0) }, [3]int{3, 0, 0}},
+	"a fetch of what is committed": {func(n *stalledNode) kmsg.Request {
 		req := fetchOf(12, n.id, 0, -1)
 		req.IsolationLevel = 1
 		return req
 	}, [3]int{3, 0, 0}},
-	"a follower's fetch": {func(n *waiting) kmsg.Request {
+	"a follower's fetch": {func(n *stalledNode) kmsg.Request {
 		req := fetchOf(17, n.id, 0, -1)
 		req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
 		return req
 	}, [3]int{3, 0, 0}},
-	"a produce":       {func(*waiting) kmsg.Request { return hour(produceOf(-1, "x")) }, [3]int{0, 1, 0}},
-	"a large produce": {func(*waiting) kmsg.Request { return hour(produceOf(-1, string(make([]byte, 600_000)))) }, [3]int{0, 1, 0}},
-	"a transactional produce": {func(*waiting) kmsg.Request {
+	"a produce":       {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, "x")) }, [3]int{0, 1, 0}},
+	"a large produce": {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, string(make([]byte, 600_000)))) }, [3]int{0, 1, 0}},
+	"a transactional produce": {func(*stalledNode) kmsg.Request {
 		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 		b := batch.NewBuilder(m)
 		b.Append(0, nil, []byte("x"))
-		req := hour(produceOf(-1, ""))
+		req := withHourTimeout(produceOf(-1, ""))
 		req.TransactionID, req.Topics[0].Partitions[0].Records = kmsg.StringPtr("id"), b.Build()
 		return req
 	}, [3]int{0, 0, 1}},
-	"DeleteRecords": {func(*waiting) kmsg.Request {
+	"DeleteRecords": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Version, req.TimeoutMillis = 2, 3_600_000
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 1, Offset: -1}}}}
 		return req
 	}, [3]int{0, 1, 0}},
-	"WriteTxnMarkers": {func(*waiting) kmsg.Request {
+	"WriteTxnMarkers": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrWriteTxnMarkersRequest()
 		req.Version = 1
 		req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{2}}}}}
 		return req
 	}, [3]int{0, 1, 0}},
-	"JoinGroup": {func(*waiting) kmsg.Request {
+	"JoinGroup": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis, req.ProtocolType = 5, "g", 10_000, 10_000, "consumer"
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 		return req
 	}, [3]int{0, 0, 1}},
-	"SyncGroup": {func(*waiting) kmsg.Request {
+	"SyncGroup": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.Generation, req.MemberID = 3, "g", 1, "m"
 		return req
 	}, [3]int{0, 0, 1}},
-	"ConsumerGroupHeartbeat": {func(*waiting) kmsg.Request {
+	"ConsumerGroupHeartbeat": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, "g", "m", 1
 		return req
 	}, [3]int{0, 0, 1}},
-	"InitProducerId": {func(*waiting) kmsg.Request {
+	"InitProducerId": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.ProducerID, req.ProducerEpoch = 4, -1, -1
 		return req
 	}, [3]int{0, 0, 1}},
-	"InitProducerId of a transactional id": {func(*waiting) kmsg.Request {
+	"InitProducerId of a transactional id": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.ProducerID, req.ProducerEpoch, req.TransactionalID, req.TransactionTimeoutMillis = 4, -1, -1, kmsg.StringPtr("id"), 1000
 		return req
 	}, [3]int{0, 0, 1}},
-	"CreateTopics": {func(*waiting) kmsg.Request {
+	"CreateTopics": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Version, req.TimeoutMillis = 7, 3_600_000
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 1, ReplicationFactor: 1}}
 		return req
 	}, [3]int{0, 0, 1}},
-	"Metadata that makes a topic": {func(*waiting) kmsg.Request {
+	"Metadata that makes a topic": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version, req.AllowAutoTopicCreation = 12, true
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("new")}}
@@ -199,19 +203,19 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 	for name, tc := range waitingRequests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := newWaiting(t)
-				nc, err := serve(t, n.HandlerEnv).Dial(t.Context(), "tcp", addr)
+				n := newStalledNode(t)
+				nc, err := startServer(t, n.HandlerEnv).Dial(t.Context(), "tcp", addr)
 				if err != nil {
 					t.Fatal(err)
 				}
-				go nc.Write(frame(1, tc.req(n)))
+				go nc.Write(encodeFrame(1, tc.req(n)))
 				synctest.Wait()
-				if got := n.count(t); got != tc.waits {
+				if got := n.countBlocked(t); got != tc.waits {
 					t.Fatalf("%v watches, waits for offsets and questions, want %v", got, tc.waits)
 				}
 				nc.Close()
 				synctest.Wait()
-				if got := n.count(t); got != [3]int{} {
+				if got := n.countBlocked(t); got != [3]int{} {
 					t.Errorf("the client has left, and there are %v watches, waits for offsets and questions", got)
 				}
 			})
@@ -219,16 +223,16 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 	}
 }
 
-// fetcher sends the requests of a fetch session. It opens a new connection for each request.
-type fetcher struct {
+// sessionFetcher sends the requests of a fetch session. It opens a new connection for each request.
+type sessionFetcher struct {
 	t *testing.T
-	n *waiting
+	n *stalledNode
 	*memnet.Network
 }
 
 // fetch fetches all partitions of topic t. If wait is false, it expects an immediate response. If
 // wait is true, it expects the request to block, and aborts it by closing the connection.
-func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
+func (f *sessionFetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	f.t.Helper()
 	nc, err := f.Dial(f.t.Context(), "tcp", addr)
 	if err != nil {
@@ -241,7 +245,7 @@ func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	answered := make(chan error, 1)
 	go func() {
-		nc.Write(frame(1, req))
+		nc.Write(encodeFrame(1, req))
 		b, err := protocol.ReadFrame(nc, 1<<20)
 		if err == nil {
 			err = resp.ReadFrom(b[5:]) // Skip the response header.
@@ -264,22 +268,22 @@ func (f *fetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 // closes during a fetch, so that the client can continue on another connection. The watches must be
 // removed when the session ends, even if the fetch that ends it is aborted too.
 func TestSessionOutlivesABrokenFetch(t *testing.T) {
-	for name, end := range map[string]func(f *fetcher, id int32){
-		"closed":   func(f *fetcher, id int32) { f.fetch(false, id, -1) },
-		"replaced": func(f *fetcher, id int32) { f.fetch(true, id, 0) },
+	for name, end := range map[string]func(f *sessionFetcher, id int32){
+		"closed":   func(f *sessionFetcher, id int32) { f.fetch(false, id, -1) },
+		"replaced": func(f *sessionFetcher, id int32) { f.fetch(true, id, 0) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newWaiting(t)
-			f := &fetcher{t, n, serve(t, n.HandlerEnv)}
+			n := newStalledNode(t)
+			f := &sessionFetcher{t, n, startServer(t, n.HandlerEnv)}
 			id := f.fetch(false, 0, 0).SessionID
 			for epoch := range int32(3) {
 				f.fetch(true, id, 1+epoch)
-				if got := n.count(t); id == 0 || got != [3]int{3, 0, 0} {
+				if got := n.countBlocked(t); id == 0 || got != [3]int{3, 0, 0} {
 					t.Errorf("session %d, broken off: %v watches, waits for offsets and questions", id, got)
 				}
 			}
 			end(f, id)
-			if got := n.count(t); got != [3]int{} {
+			if got := n.countBlocked(t); got != [3]int{} {
 				t.Errorf("%s: %v watches, waits for offsets and questions", name, got)
 			}
 		})

@@ -22,12 +22,12 @@ func TestRefusedAmongServed(t *testing.T) {
 		want    string
 	}{
 		"Metadata": {
-			creating("deny", "none", "no name/", "t", "deny2", "nocreate", "u", "new"),
+			autoCreateRequest("deny", "none", "no name/", "t", "deny2", "nocreate", "u", "new"),
 			[]string{"DESCRIBE TOPIC deny", "DESCRIBE TOPIC deny2", "CREATE TOPIC nocreate", "CREATE CLUSTER kafka-cluster"},
 			`t, u, none UNKNOWN_TOPIC_OR_PARTITION, no name/ INVALID_TOPIC_EXCEPTION, new, nocreate TOPIC_AUTHORIZATION_FAILED, deny TOPIC_AUTHORIZATION_FAILED, deny2 TOPIC_AUTHORIZATION_FAILED`,
 		},
 		"Metadata that makes nothing": {
-			metadataOf(12, "deny", "none", "t", "deny2", "u", "no name/"),
+			metadataRequest(12, "deny", "none", "t", "deny2", "u", "no name/"),
 			[]string{"DESCRIBE TOPIC deny", "DESCRIBE TOPIC deny2"},
 			`t, u, none UNKNOWN_TOPIC_OR_PARTITION, no name/ INVALID_TOPIC_EXCEPTION, deny TOPIC_AUTHORIZATION_FAILED, deny2 TOPIC_AUTHORIZATION_FAILED`,
 		},
@@ -39,7 +39,7 @@ func TestRefusedAmongServed(t *testing.T) {
 		"ListOffsets": {
 			// The broker does not deduplicate unauthorized topics, so each mention gets its own
 			// entry.
-			listing("deny 0 0", "t 1 0", "none 0", "deny 1", "deny2", "t 1", "empty", "u 0"),
+			listOffsetsRequestFor("deny 0 0", "t 1 0", "none 0", "deny 1", "deny2", "t 1", "empty", "u 0"),
 			[]string{"DESCRIBE TOPIC deny", "DESCRIBE TOPIC deny2"},
 			`t 1 INVALID_REQUEST 0, none 0 UNKNOWN_TOPIC_OR_PARTITION, u 0, deny 0 TOPIC_AUTHORIZATION_FAILED 0 TOPIC_AUTHORIZATION_FAILED, deny 1 TOPIC_AUTHORIZATION_FAILED, deny2`,
 		},
@@ -60,7 +60,7 @@ func TestRefusedAmongServed(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := rightsNode(t)
+			env := newStubbedEnv(t)
 			create := env.AutoCreate
 			env.AutoCreate = func(ctx context.Context, topic string, send ControllerSender) error {
 				switch topic {
@@ -71,19 +71,19 @@ func TestRefusedAmongServed(t *testing.T) {
 				}
 				return kerr.InvalidReplicationFactor
 			}
-			a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool { return !slices.Contains(tc.refused, right) }}
+			a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(right string) bool { return !slices.Contains(tc.refused, right) }}
 			env.Authorizer = authorizeFunc(a.authorize)
-			if diff := cmp.Diff(tc.want, inOrder(t, ask(t, env, tc.req))); diff != "" {
+			if diff := cmp.Diff(tc.want, formatEntries(t, ask(t, env, tc.req))); diff != "" {
 				t.Error(diff)
 			}
 		})
 	}
 }
 
-// inOrder lists the topics or groups of a response in their order, each with its error code.
-func inOrder(t *testing.T, resp kmsg.Response) string {
+// formatEntries lists the topics or groups of a response in their order, each with its error code.
+func formatEntries(t *testing.T, resp kmsg.Response) string {
 	var out []string
-	add := func(name string, errorCode int16) { out = append(out, name+coded(errorCode)) }
+	add := func(name string, errorCode int16) { out = append(out, name+errorSuffix(errorCode)) }
 	switch resp := resp.(type) {
 	case *kmsg.MetadataResponse:
 		for _, rt := range resp.Topics {
@@ -97,7 +97,7 @@ func inOrder(t *testing.T, resp kmsg.Response) string {
 		for _, rt := range resp.Topics {
 			name := rt.Topic
 			for _, p := range rt.Partitions {
-				name += fmt.Sprintf(" %d", p.Partition) + coded(p.ErrorCode)
+				name += fmt.Sprintf(" %d", p.Partition) + errorSuffix(p.ErrorCode)
 			}
 			add(name, 0)
 		}
@@ -119,30 +119,30 @@ func inOrder(t *testing.T, resp kmsg.Response) string {
 	return strings.Join(out, ", ")
 }
 
-func coded(errorCode int16) string {
+func errorSuffix(errorCode int16) string {
 	if errorCode == 0 {
 		return ""
 	}
 	return " " + kerr.TypedErrorForCode(errorCode).Message
 }
 
-func creating(topics ...string) *kmsg.MetadataRequest {
-	req := metadataOf(12, topics...)
+func autoCreateRequest(topics ...string) *kmsg.MetadataRequest {
+	req := metadataRequest(12, topics...)
 	req.AllowAutoTopicCreation = true
 	return req
 }
 
 func metadataByID(ids ...byte) *kmsg.MetadataRequest {
-	req := metadataOf(12)
+	req := metadataRequest(12)
 	for _, id := range ids {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{TopicID: [16]byte{id, 0xee}})
 	}
 	return req
 }
 
-// listing returns a ListOffsets request for the latest offsets. Each argument is a topic name
+// listOffsetsRequestFor returns a ListOffsets request for the latest offsets. Each argument is a topic name
 // followed by partition numbers, such as "t 0 1".
-func listing(topics ...string) *kmsg.ListOffsetsRequest {
+func listOffsetsRequestFor(topics ...string) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1
 	for _, topic := range topics {

@@ -46,7 +46,7 @@ func TestApiVersionsTellsTheTable(t *testing.T) {
 // the supported versions of ApiVersions. It covers case O01 in docs/reports/0004-cases.md.
 func TestApiVersionsFromTheFuture(t *testing.T) {
 	for _, version := range []int16{6, 99, 32767} {
-		call := callOf(kmsg.NewPtrApiVersionsRequest())
+		call := rawRequestOf(kmsg.NewPtrApiVersionsRequest())
 		call.Version, call.Body = version, []byte{0xff, 0xff, 0xff}
 		answer, err := new(HandlerEnv).Serve(t.Context(), call)
 		if err != nil {
@@ -54,7 +54,7 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 		}
 		// The size, correlation id 9, error code 35, and one API: key 18 with versions 0 to 5.
 		const want = "00000010 00000009 0023 00000001 0012 0000 0005"
-		if got := hex.EncodeToString(flatten(t, answer)); got != strings.ReplaceAll(want, " ", "") {
+		if got := hex.EncodeToString(responseBytes(t, answer)); got != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("version %d: %s, want %s", version, got, want)
 		}
 	}
@@ -81,13 +81,13 @@ func TestClientSoftware(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, tc.name, tc.version
-			call := callOf(req)
+			call := rawRequestOf(req)
 			answer, err := new(HandlerEnv).Serve(t.Context(), call)
 			if err != nil {
 				t.Fatal(err)
 			}
 			resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
-			readAnswer(t, answer, resp)
+			decodeResponse(t, answer, resp)
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}

@@ -11,16 +11,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
-// authorizer allows the permissions that grants accepts, and records every permission that was
+// recordingAuthorizer allows the permissions that grants accepts, and records every permission that was
 // checked.
-type authorizer struct {
+type recordingAuthorizer struct {
 	grants func(right string) bool
 
 	mu    sync.Mutex
 	asked map[string]bool
 }
 
-func (a *authorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+func (a *recordingAuthorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	right := strings.TrimSpace(fmt.Sprintf("%v %v %s", op, kind, name))
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -38,8 +38,8 @@ func (f authorizeFunc) Allows(a acl.AccessRequest, name string) bool {
 func (f authorizeFunc) AllowsAnyResource(a acl.AccessRequest) bool { return f.Allows(a, "") }
 func (authorizeFunc) LogDenial(acl.AccessRequest, string)          {}
 
-// deny returns an authorization function that denies every operation on one resource type, and allows
+// denyResourceType returns an authorization function that denies every operation on one resource type, and allows
 // everything else.
-func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
+func denyResourceType(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
 	return func(_ *Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
 }

@@ -20,12 +20,12 @@ var operationBits = map[string]map[string]int32{
 // that the client may perform. A client that may not describe the resource gets no operations.
 func TestAuthorizedOperations(t *testing.T) {
 	metadata := func(version int16) *kmsg.MetadataRequest {
-		req := metadataOf(version, "t")
+		req := metadataRequest(version, "t")
 		req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = version >= 8, version >= 8 && version <= 10
 		return req
 	}
 	missing := func() *kmsg.MetadataRequest {
-		req := metadataOf(12, "none")
+		req := metadataRequest(12, "none")
 		req.IncludeTopicAuthorizedOperations = true
 		return req
 	}
@@ -74,10 +74,10 @@ func TestAuthorizedOperations(t *testing.T) {
 		}, unasked},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := rightsNode(t)
+			env := newStubbedEnv(t)
 			env.AutoCreate = nil
 			told := func(grants func(right string) bool) int32 {
-				env.Authorizer = authorizeFunc((&authorizer{grants: grants, asked: map[string]bool{}}).authorize)
+				env.Authorizer = authorizeFunc((&recordingAuthorizer{grants: grants, asked: map[string]bool{}}).authorize)
 				return tc.bits(ask(t, env, tc.req()))
 			}
 			all := int32(0)
@@ -108,8 +108,8 @@ func TestAuthorizedOperations(t *testing.T) {
 // TestAuthorizedOperationsAreNotToldUnasked checks that a response has no authorized operations if
 // the client did not ask for them.
 func TestAuthorizedOperationsAreNotToldUnasked(t *testing.T) {
-	env := rightsNode(t)
-	plain := ask(t, env, metadataOf(8, "t")).(*kmsg.MetadataResponse)
+	env := newStubbedEnv(t)
+	plain := ask(t, env, metadataRequest(8, "t")).(*kmsg.MetadataResponse)
 	if plain.AuthorizedOperations != unasked || plain.Topics[0].AuthorizedOperations != unasked {
 		t.Errorf("Metadata: %d and %d", plain.AuthorizedOperations, plain.Topics[0].AuthorizedOperations)
 	}

@@ -21,8 +21,8 @@ import (
 
 const addr = "host1:9092" // The address in the node's broker registration.
 
-// serve starts a server for env on an in-memory network, and returns that network.
-func serve(t *testing.T, env *api.HandlerEnv) *memnet.Network {
+// startServer starts a server for env on an in-memory network, and returns that network.
+func startServer(t *testing.T, env *api.HandlerEnv) *memnet.Network {
 	t.Helper()
 	network := memnet.New()
 	s, err := server.New(server.Config{
@@ -52,7 +52,7 @@ func TestClient(t *testing.T) {
 		env, topic := api.NewNode(t)
 		env.ProducerID = api.NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).NextID
 		topic("t", 3)
-		network := serve(t, env)
+		network := startServer(t, env)
 		client, err := kgo.NewClient(
 			kgo.SeedBrokers(addr), kgo.Dialer(network.Dial), kgo.DefaultProduceTopic("t"),
 			kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -96,8 +96,8 @@ func TestClient(t *testing.T) {
 	})
 }
 
-// frame encodes a request with its size and header.
-func frame(correlation int32, req kmsg.Request) []byte {
+// encodeFrame encodes a request with its size and header.
+func encodeFrame(correlation int32, req kmsg.Request) []byte {
 	h := protocol.RequestHeader{Key: req.Key(), Version: req.GetVersion(), Correlation: correlation, ClientID: []byte("raw")}
 	b := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
 	b = req.AppendTo(b)
@@ -105,8 +105,8 @@ func frame(correlation int32, req kmsg.Request) []byte {
 	return b
 }
 
-// read decodes the next response from nc into resp, and returns its correlation id.
-func read(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
+// readResponse decodes the next response from nc into resp, and returns its correlation id.
+func readResponse(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
 	t.Helper()
 	b, err := protocol.ReadFrame(nc, 100<<20)
 	if err != nil {
@@ -137,7 +137,7 @@ func TestPipelinedProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
 		topic("t", 1)
-		nc, err := serve(t, env).Dial(t.Context(), "tcp", addr)
+		nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,14 +146,14 @@ func TestPipelinedProduce(t *testing.T) {
 		go func() {
 			var all []byte
 			for i := range int32(n) {
-				all = append(all, frame(i, produceOf(-1, fmt.Sprint(i)))...)
+				all = append(all, encodeFrame(i, produceOf(-1, fmt.Sprint(i)))...)
 			}
 			nc.Write(all)
 		}()
 		for i := range int32(n) {
 			resp := kmsg.NewPtrProduceResponse()
 			resp.Version = 9
-			if got := read(t, nc, resp); got != i {
+			if got := readResponse(t, nc, resp); got != i {
 				t.Fatalf("answer %d, want %d", got, i)
 			}
 			if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != int64(i) {
@@ -170,36 +170,36 @@ func TestNoAcksOverTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
 		topic("t", 1)
-		nc, err := serve(t, env).Dial(t.Context(), "tcp", addr)
+		nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer nc.Close()
 		metadata := kmsg.NewPtrMetadataRequest()
 		metadata.Version = 12
-		nc.Write(append(frame(1, produceOf(0, "a")), frame(2, metadata)...))
+		nc.Write(append(encodeFrame(1, produceOf(0, "a")), encodeFrame(2, metadata)...))
 		resp := kmsg.NewPtrMetadataResponse()
 		resp.Version = 12
-		if got := read(t, nc, resp); got != 2 {
+		if got := readResponse(t, nc, resp); got != 2 {
 			t.Errorf("answer %d", got)
 		}
-		nc.Write(frame(3, produceOf(-1, "b")))
+		nc.Write(encodeFrame(3, produceOf(-1, "b")))
 		second := kmsg.NewPtrProduceResponse()
 		second.Version = 9
-		read(t, nc, second)
+		readResponse(t, nc, second)
 		if base := second.Topics[0].Partitions[0].BaseOffset; base != 1 {
 			t.Errorf("the record behind it has offset %d", base)
 		}
 	})
 }
 
-// silent is a transaction coordinator that blocks until the caller's context ends.
-type silent struct {
+// blockingTxns is a transaction coordinator that blocks until the caller's context ends.
+type blockingTxns struct {
 	api.TxnCoordinator
 	asked, gone bool
 }
 
-func (s *silent) CallShard(ctx context.Context, _ string, _ any) (any, error) {
+func (s *blockingTxns) CallShard(ctx context.Context, _ string, _ any) (any, error) {
 	s.asked = true
 	<-ctx.Done()
 	s.gone = true
@@ -215,9 +215,9 @@ func TestLargeTransactionalProduceEndsWithItsClient(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				env, topic := api.NewNode(t)
 				topic("t", 1)
-				coordinator := &silent{}
+				coordinator := &blockingTxns{}
 				env.Transactions = coordinator
-				nc, err := serve(t, env).Dial(t.Context(), "tcp", addr)
+				nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -228,7 +228,7 @@ func TestLargeTransactionalProduceEndsWithItsClient(t *testing.T) {
 				req := produceOf(-1, "")
 				req.TransactionID = kmsg.StringPtr("txn")
 				req.Topics[0].Partitions[0].Records = b.Build()
-				go nc.Write(frame(1, req))
+				go nc.Write(encodeFrame(1, req))
 				synctest.Wait()
 				if !coordinator.asked || coordinator.gone {
 					t.Fatalf("the coordinator was asked: %v, and left: %v", coordinator.asked, coordinator.gone)

@@ -65,7 +65,7 @@ func TestDescribeQuorum(t *testing.T) {
 					}, nil
 				}}
 				resp := ask(t, env, tc.req).(*kmsg.DescribeQuorumResponse)
-				if diff := cmp.Diff(tc.want, shownAll(resp)); diff != "" {
+				if diff := cmp.Diff(tc.want, formatResponse(resp)); diff != "" {
 					t.Error(diff)
 				}
 			})
@@ -129,7 +129,7 @@ func TestPlacementRefused(t *testing.T) {
 		} {
 			t.Run(name+"/"+tc.what, func(t *testing.T) {
 				n := newNode(t, 1)
-				n.Authorizer = authorizeFunc(deny(tc.denied))
+				n.Authorizer = authorizeFunc(denyResourceType(tc.denied))
 				n.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 					if tc.control == nil {
 						t.Error("the controller was asked")

@@ -14,27 +14,27 @@ import (
 
 var writePage = flag.Bool("write-page", false, "write docs/compat.md")
 
-// advertised is an API with the range of versions that a broker advertises for it.
-type advertised struct {
+// advertisedAPI is an API with the range of versions that a broker advertises for it.
+type advertisedAPI struct {
 	key      int16
 	name     string
 	min, max int16
 }
 
-// kafkasAPIs returns the APIs that Apache Kafka 4.4.0 advertises. The list in testdata was recorded
+// readKafkaAPIs returns the APIs that Apache Kafka 4.4.0 advertises. The list in testdata was recorded
 // from a real broker.
-func kafkasAPIs(t *testing.T) []advertised {
+func readKafkaAPIs(t *testing.T) []advertisedAPI {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "kafka-4.4-apis.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []advertised
+	var all []advertisedAPI
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
-		var a advertised
+		var a advertisedAPI
 		if _, err := fmt.Sscan(line, &a.key, &a.name, &a.min, &a.max); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
@@ -48,7 +48,7 @@ func kafkasAPIs(t *testing.T) []advertised {
 
 // compatPage returns the text of docs/compat.md: the route table beside the versions that
 // Kafka advertises.
-func compatPage(kafka []advertised) []byte {
+func compatPage(kafka []advertisedAPI) []byte {
 	var served bytes.Buffer
 	serves := 0
 	for _, k := range kafka {
@@ -58,7 +58,7 @@ func compatPage(kafka []advertised) []byte {
 		}
 		serves++
 		fmt.Fprintf(&served, "| %d | %s | %d to %d | %d to %d | %s |\n",
-			k.key, k.name, k.min, k.max, r.advertisedMin, r.max, remark(k, r))
+			k.key, k.name, k.min, k.max, r.advertisedMin, r.max, compatRemark(k, r))
 	}
 	var page bytes.Buffer
 	fmt.Fprintf(&page, `# The APIs that are served
@@ -78,7 +78,7 @@ out of date; this command writes it:
 	return page.Bytes()
 }
 
-func remark(k advertised, r route) string {
+func compatRemark(k advertisedAPI, r route) string {
 	var all []string
 	if r.advertisedMin < r.min {
 		all = append(all, fmt.Sprintf("below %d closes the connection, as in Kafka", r.min))
@@ -100,7 +100,7 @@ func remark(k advertised, r route) string {
 
 // TestCompatPage fails if docs/compat.md does not show the route table.
 func TestCompatPage(t *testing.T) {
-	kafka := kafkasAPIs(t)
+	kafka := readKafkaAPIs(t)
 	name := filepath.Join("..", "..", "..", "docs", "compat.md")
 	want := compatPage(kafka)
 	if *writePage {
@@ -128,7 +128,7 @@ func TestCompatPage(t *testing.T) {
 // TestMaximaAreKafkas checks that each API has the same highest version as in Kafka 4.4.0, and that
 // its lowest advertised version is not above Kafka's.
 func TestMaximaAreKafkas(t *testing.T) {
-	for _, k := range kafkasAPIs(t) {
+	for _, k := range readKafkaAPIs(t) {
 		if r, ok := routes[k.key]; ok && (r.max != k.max || r.advertisedMin > k.min) {
 			t.Errorf("%s advertises %d to %d, Kafka 4.4.0 %d to %d", k.name, r.advertisedMin, r.max, k.min, k.max)
 		}

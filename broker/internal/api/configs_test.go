@@ -101,9 +101,9 @@ var alterCases = map[string]alterCase{
 	},
 }
 
-// alter sends all cases in one request, and returns the error of each resource as text. It sends
+// alterConfigsOf sends all cases in one request, and returns the error of each resource as text. It sends
 // AlterConfigs if older is true, and IncrementalAlterConfigs otherwise.
-func alter(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answers []string) {
+func alterConfigsOf(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answers []string) {
 	t.Helper()
 	value := func(o alterOp) *string {
 		if o.value == "<null>" {
@@ -121,7 +121,7 @@ func alter(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answe
 			req.Resources = append(req.Resources, r)
 		}
 		for _, r := range ask(t, env, req).(*kmsg.AlterConfigsResponse).Resources {
-			answers = append(answers, altered(r.ErrorCode, r.ErrorMessage))
+			answers = append(answers, formatAlterResult(r.ErrorCode, r.ErrorMessage))
 		}
 		return answers
 	}
@@ -134,13 +134,13 @@ func alter(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answe
 		req.Resources = append(req.Resources, r)
 	}
 	for _, r := range ask(t, env, req).(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		answers = append(answers, altered(r.ErrorCode, r.ErrorMessage))
+		answers = append(answers, formatAlterResult(r.ErrorCode, r.ErrorMessage))
 	}
 	return answers
 }
 
-func altered(errorCode int16, message *string) string {
-	s := coded(errorCode)
+func formatAlterResult(errorCode int16, message *string) string {
+	s := errorSuffix(errorCode)
 	if message != nil {
 		s += ` "` + *message + `"`
 	}
@@ -159,22 +159,22 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 			if older && tc.older != "" {
 				lacking, having = tc.older, tc.older
 			}
-			env := rightsNode(t)
+			env := newStubbedEnv(t)
 			control := env.Control
 			asked := false
 			env.Control = func(ctx context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 				asked = true
 				return control(ctx, rq)
 			}
-			if diff := cmp.Diff([]string{having}, alter(t, env, older, tc)); diff != "" || asked != (having == "") {
+			if diff := cmp.Diff([]string{having}, alterConfigsOf(t, env, older, tc)); diff != "" || asked != (having == "") {
 				t.Errorf("%s, older %t, with all rights, the controller was asked: %t: %s", name, older, asked, diff)
 			}
-			a := &authorizer{asked: map[string]bool{}, grants: func(string) bool { return false }}
+			a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(string) bool { return false }}
 			env.Authorizer = authorizeFunc(a.authorize)
 			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 				return nil, errors.New("the controller was asked")
 			}
-			if diff := cmp.Diff([]string{lacking}, alter(t, env, older, tc)); diff != "" {
+			if diff := cmp.Diff([]string{lacking}, alterConfigsOf(t, env, older, tc)); diff != "" {
 				t.Errorf("%s, older %t, without rights: %s", name, older, diff)
 			}
 		}
@@ -187,13 +187,13 @@ func TestAlterTwice(t *testing.T) {
 	const twice = `INVALID_REQUEST "Each resource must appear at most once."`
 	for _, older := range []bool{false, true} {
 		for _, kind := range []kmsg.ConfigResourceType{2, 4, 8, 16, 32, 77} {
-			env := rightsNode(t)
-			a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool { return right == "ALTER_CONFIGS TOPIC t" }}
+			env := newStubbedEnv(t)
+			a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(right string) bool { return right == "ALTER_CONFIGS TOPIC t" }}
 			env.Authorizer = authorizeFunc(a.authorize)
 			one := alterCase{kind: kind, name: "1"}
 			other := alterCase{kind: kind, name: "1", ops: []alterOp{{"a", 0, "<null>"}, {"a", 0, "1"}}}
 			want := []string{twice, "", twice, twice, `TOPIC_AUTHORIZATION_FAILED "Topic authorization failed."`}
-			got := alter(t, env, older, one, alterCase{kind: 2, name: "t"}, other, one, alterCase{kind: 2, name: "u"})
+			got := alterConfigsOf(t, env, older, one, alterCase{kind: 2, name: "t"}, other, one, alterCase{kind: 2, name: "u"})
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("kind %d, older %t: %s", kind, older, diff)
 			}
@@ -205,12 +205,12 @@ func TestAlterTwice(t *testing.T) {
 // type, and the errors for invalid resources.
 func TestDescribeConfigs(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
+	n.createTopic("t", 1, 1)
 	for _, c := range []record.ConfigRecord{
 		{ResourceType: 2, ResourceName: "t", Name: "retention.ms", Value: kmsg.StringPtr("60000")},
 		{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
 	} {
-		n.commit(&c)
+		n.commitMetadata(&c)
 	}
 	n.Layers = func(*controller.Image) config.LayeredSettings {
 		return config.LayeredSettings{
@@ -253,7 +253,7 @@ func TestDescribeConfigs(t *testing.T) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version, req.IncludeSynonyms = 4, tc.synonyms
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: tc.kind, ResourceName: tc.resource, ConfigNames: tc.names}}
-		if diff := cmp.Diff(tc.want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
+		if diff := cmp.Diff(tc.want, formatResponse(ask(t, n.HandlerEnv, req))); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -263,20 +263,20 @@ func TestDescribeConfigs(t *testing.T) {
 // request.
 func TestDescribeConfigsOfNoKind(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
+	n.createTopic("t", 1, 1)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Version = 4
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"}, {ResourceType: 3, ResourceName: "odd"}}
 	const why = `INVALID_REQUEST ErrorMessage:"This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details."`
 	want := `{Resources:[{` + why + ` ResourceType:TOPIC ResourceName:"t"} {` + why + ` ResourceType:UNKNOWN ResourceName:"odd"}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
+	if diff := cmp.Diff(want, formatResponse(ask(t, n.HandlerEnv, req))); diff != "" {
 		t.Error(diff)
 	}
 }
 
 // TestDocumentationOfConfigs checks that DescribeConfigs includes documentation only on request.
 func TestDocumentationOfConfigs(t *testing.T) {
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	for _, asked := range []bool{false, true} {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version, req.IncludeDocumentation = 4, asked
@@ -293,9 +293,9 @@ func TestDocumentationOfConfigs(t *testing.T) {
 // subscriptions are listed only if they have configs.
 func TestListConfigResources(t *testing.T) {
 	n := newNode(t, 2)
-	n.topic("b", 1, 1)
-	n.topic("a", 2, 1)
-	n.commit(
+	n.createTopic("b", 1, 1)
+	n.createTopic("a", 2, 1)
+	n.commitMetadata(
 		&record.RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 30, LogDirs: [][16]byte{{3}}, EndPoints: []record.Endpoint{{Name: "INTERNAL", Host: "h", Port: 1}}},
 		&record.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 11, Fenced: record.Fence},
 		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeTopic), ResourceName: "a", Name: "retention.ms", Value: kmsg.StringPtr("1")},
@@ -337,7 +337,7 @@ func TestListConfigResources(t *testing.T) {
 	if got, code := list(0); code != 0 || len(got) != 1 || got[0].Name != "m" {
 		t.Errorf("version 0: %v, error %d", got, code)
 	}
-	n.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeCluster))
+	n.Authorizer = authorizeFunc(denyResourceType(kmsg.ACLResourceTypeCluster))
 	if got, code := list(1); code != kerr.ClusterAuthorizationFailed.Code || got != nil {
 		t.Errorf("not allowed: %v, error %d", got, code)
 	}

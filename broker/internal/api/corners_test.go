@@ -22,12 +22,12 @@ import (
 // UNSUPPORTED_VERSION if the feature group.version is 0.
 func TestConsumerGroupsThatAreOff(t *testing.T) {
 	for level, want := range map[int16]int16{0: kerr.UnsupportedVersion.Code, 1: 0, 2: 0} {
-		env := rightsNode(t)
+		env := newStubbedEnv(t)
 		env.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: level}} }
-		if got := ask(t, env, rowNamed(t, "ConsumerGroupHeartbeat").req()).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; got != want {
+		if got := ask(t, env, authzCaseNamed(t, "ConsumerGroupHeartbeat").req()).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; got != want {
 			t.Errorf("heartbeat at level %d: %d, want %d", level, got, want)
 		}
-		groups := ask(t, env, rowNamed(t, "ConsumerGroupDescribe").req()).(*kmsg.ConsumerGroupDescribeResponse).Groups
+		groups := ask(t, env, authzCaseNamed(t, "ConsumerGroupDescribe").req()).(*kmsg.ConsumerGroupDescribeResponse).Groups
 		if len(groups) != 2 || groups[0].Group != "h" || groups[1].Group != "g" || groups[0].ErrorCode != want || groups[1].ErrorCode != want {
 			t.Errorf("describing at level %d: %+v, want %d", level, groups, want)
 		}
@@ -40,13 +40,13 @@ func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: [16]byte{77}}, {TopicID: [16]byte{78}}, {TopicID: [16]byte{78}}}
-	env := rightsNode(t)
-	if diff := cmp.Diff(`{Topics:[{TopicID:id77} {TopicID:id78} {TopicID:id78}]}`, shownAll(ask(t, env, req))); diff != "" {
+	env := newStubbedEnv(t)
+	if diff := cmp.Diff(`{Topics:[{TopicID:id77} {TopicID:id78} {TopicID:id78}]}`, formatResponse(ask(t, env, req))); diff != "" {
 		t.Error(diff)
 	}
-	env.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeCluster))
+	env.Authorizer = authorizeFunc(denyResourceType(kmsg.ACLResourceTypeCluster))
 	want := `{Topics:[{TopicID:id77 UNKNOWN_TOPIC_ID ErrorMessage:"This server does not host this topic ID."} {TopicID:id78} {TopicID:id78}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, env, req))); diff != "" {
+	if diff := cmp.Diff(want, formatResponse(ask(t, env, req))); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -60,37 +60,37 @@ func TestNamedTwiceIsRefused(t *testing.T) {
 	for _, name := range []string{"t", "u", "u"} {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: kmsg.StringPtr(name)})
 	}
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	env.Authorizer = authorizeFunc(func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
 	want := `{Topics:[{Topic:"t" TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."} {Topic:"u"} {Topic:"u"}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, env, req))); diff != "" {
+	if diff := cmp.Diff(want, formatResponse(ask(t, env, req))); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// otherReplicas is a ReplicaManager that always returns partition 0 of topic u.
-type otherReplicas struct{ ReplicaManager }
+// wrongTopicReplicas is a ReplicaManager that always returns partition 0 of topic u.
+type wrongTopicReplicas struct{ ReplicaManager }
 
-func (o otherReplicas) Partition(string, int32) (*replica.Partition, error) {
+func (o wrongTopicReplicas) Partition(string, int32) (*replica.Partition, error) {
 	return o.ReplicaManager.Partition("u", 0)
 }
 
 // TestTopicsMadeAgain checks that Fetch and Produce fail if the local replica has a different topic
 // id than the metadata image. This happens when a topic is deleted and created again.
 func TestTopicsMadeAgain(t *testing.T) {
-	env := rightsNode(t)
-	env.Replicas = otherReplicas{env.Replicas}
+	env := newStubbedEnv(t)
+	env.Replicas = wrongTopicReplicas{env.Replicas}
 	codes := func(resp kmsg.Response) [2]int16 {
 		topics := resp.(*kmsg.FetchResponse).Topics
 		return [2]int16{topics[0].Partitions[0].ErrorCode, topics[1].Partitions[0].ErrorCode}
 	}
-	if got, want := codes(ask(t, env, fetching2(12, -1))), [2]int16{kerr.NotLeaderForPartition.Code, 0}; got != want {
+	if got, want := codes(ask(t, env, fetchTwoTopics(12, -1))), [2]int16{kerr.NotLeaderForPartition.Code, 0}; got != want {
 		t.Errorf("Fetch by name: %d, want %d", got, want)
 	}
-	if got, want := codes(ask(t, env, fetching2(13, -1))), [2]int16{kerr.InconsistentTopicID.Code, 0}; got != want {
+	if got, want := codes(ask(t, env, fetchTwoTopics(13, -1))), [2]int16{kerr.InconsistentTopicID.Code, 0}; got != want {
 		t.Errorf("Fetch by id: %d, want %d", got, want)
 	}
-	produced := ask(t, env, producing2(nil, batch.DefaultHeaderFields(0, -1))).(*kmsg.ProduceResponse).Topics
+	produced := ask(t, env, produceTwoTopics(nil, batch.DefaultHeaderFields(0, -1))).(*kmsg.ProduceResponse).Topics
 	if got, want := [2]int16{produced[0].Partitions[0].ErrorCode, produced[1].Partitions[0].ErrorCode}, [2]int16{kerr.NotLeaderForPartition.Code, 0}; got != want {
 		t.Errorf("Produce: %d, want %d", got, want)
 	}
@@ -99,12 +99,12 @@ func TestTopicsMadeAgain(t *testing.T) {
 // TestListOffsetsCommitted checks that with read_committed, the latest offset is the first offset of
 // the open transaction.
 func TestListOffsetsCommitted(t *testing.T) {
-	env := rightsNode(t)
-	if got := ask(t, env, rowNamed(t, "Produce in a transaction").req()).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; got != 0 {
+	env := newStubbedEnv(t)
+	if got := ask(t, env, authzCaseNamed(t, "Produce in a transaction").req()).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; got != 0 {
 		t.Fatal(got)
 	}
 	for isolation, want := range map[int8]int64{0: 2, 1: 1} {
-		req := rowNamed(t, "ListOffsets").req().(*kmsg.ListOffsetsRequest)
+		req := authzCaseNamed(t, "ListOffsets").req().(*kmsg.ListOffsetsRequest)
 		req.IsolationLevel = isolation
 		if got := ask(t, env, req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset; got != want {
 			t.Errorf("isolation %d: %d, want %d", isolation, got, want)
@@ -115,12 +115,12 @@ func TestListOffsetsCommitted(t *testing.T) {
 // TestMarkersOfOldCoordinators checks that a transaction marker with an old coordinator epoch is
 // rejected, and that the other partitions of the request are not affected.
 func TestMarkersOfOldCoordinators(t *testing.T) {
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	for _, tc := range []struct {
 		epoch int32
 		want  int16
 	}{{5, 0}, {4, kerr.TransactionCoordinatorFenced.Code}, {5, 0}} {
-		req := markers().(*kmsg.WriteTxnMarkersRequest)
+		req := txnMarkersRequest().(*kmsg.WriteTxnMarkersRequest)
 		req.Markers = req.Markers[:1]
 		req.Markers[0].CoordinatorEpoch = tc.epoch
 		got := ask(t, env, req).(*kmsg.WriteTxnMarkersResponse).Markers[0].Topics
@@ -133,8 +133,8 @@ func TestMarkersOfOldCoordinators(t *testing.T) {
 // TestBadFilters checks that ListTransactions rejects an invalid pattern without calling the
 // coordinator.
 func TestBadFilters(t *testing.T) {
-	env := rightsNode(t)
-	env.Transactions = silentTxns{errors.New("the coordinator was asked")}
+	env := newStubbedEnv(t)
+	env.Transactions = unavailableTxns{errors.New("the coordinator was asked")}
 	req := kmsg.NewPtrListTransactionsRequest()
 	req.Version, req.TransactionalIDPattern = 2, kmsg.StringPtr("(")
 	if got := ask(t, env, req).(*kmsg.ListTransactionsResponse).ErrorCode; got != kerr.InvalidRegularExpression.Code {
@@ -142,23 +142,23 @@ func TestBadFilters(t *testing.T) {
 	}
 }
 
-// noting is a group coordinator that records the input of CallAllShards.
-type noting struct {
-	obligingGroups
+// recordingGroups is a group coordinator that records the input of CallAllShards.
+type recordingGroups struct {
+	stubGroups
 	got *any
 }
 
-func (n noting) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
+func (n recordingGroups) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
 	*n.got = newInput()
 	return nil, nil
 }
 
-type notingTxns struct {
-	obligingTxns
+type recordingTxns struct {
+	stubTxns
 	got *any
 }
 
-func (n notingTxns) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
+func (n recordingTxns) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
 	*n.got = newInput()
 	return nil, nil
 }
@@ -166,9 +166,9 @@ func (n notingTxns) CallAllShards(_ context.Context, newInput func() any) ([]any
 // TestWhatShardsAreAsked checks that ListGroups and ListTransactions pass their filters to the
 // coordinator shards. ListGroups must also pass the client id.
 func TestWhatShardsAreAsked(t *testing.T) {
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	var groups, txns any
-	env.Groups, env.Transactions = noting{got: &groups}, notingTxns{got: &txns}
+	env.Groups, env.Transactions = recordingGroups{got: &groups}, recordingTxns{got: &txns}
 	list := kmsg.NewPtrListGroupsRequest()
 	list.Version, list.StatesFilter = 5, []string{"Empty"}
 	ask(t, env, list)
@@ -179,7 +179,7 @@ func TestWhatShardsAreAsked(t *testing.T) {
 	listTxns.StateFilters = []string{"Ongoing", "Odd"}
 	resp := ask(t, env, listTxns).(*kmsg.ListTransactionsResponse)
 	want, _, _ := txn.NewListFilter(listTxns)
-	if rq, ok := txns.(txn.ListTransactionsRequest); !ok || shownFilter(rq.Filter) != shownFilter(want) {
+	if rq, ok := txns.(txn.ListTransactionsRequest); !ok || formatListFilter(rq.Filter) != formatListFilter(want) {
 		t.Errorf("ListTransactions asks %+v, want %+v", txns, want)
 	}
 	if diff := cmp.Diff([]string{"Odd"}, resp.UnknownStateFilters); diff != "" {
@@ -249,4 +249,4 @@ func TestRunsOfProducerIDs(t *testing.T) {
 	ids.block <- taken
 }
 
-func shownFilter(f txn.ListFilter) string { return fmt.Sprintf("%+v", f) }
+func formatListFilter(f txn.ListFilter) string { return fmt.Sprintf("%+v", f) }

@@ -22,9 +22,9 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// node1 is a broker without a network: request handlers and partitions on an in-memory file system.
+// testNode is a broker without a network: request handlers and partitions on an in-memory file system.
 // Other brokers exist only in its metadata.
-type node1 struct {
+type testNode struct {
 	*HandlerEnv
 	t       *testing.T
 	manager *replica.Manager
@@ -35,13 +35,13 @@ type node1 struct {
 }
 
 // newNode starts broker 1 in a cluster with the given number of registered brokers.
-func newNode(t *testing.T, brokers int) *node1 {
+func newNode(t *testing.T, brokers int) *testNode {
 	t.Helper()
 	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node1{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
+	n := &testNode{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
 	n.manager = replica.New(replica.Options{Store: store, NodeID: 1})
 	t.Cleanup(func() {
 		if err := n.manager.CloseUncleanly(); err != nil {
@@ -50,7 +50,7 @@ func newNode(t *testing.T, brokers int) *node1 {
 	})
 	n.HandlerEnv = &HandlerEnv{
 		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
-		Image: n.image, Replicas: n.manager, Transactions: newTxns(),
+		Image: n.image, Replicas: n.manager, Transactions: newMemTxnCoordinator(),
 		Settings: func() config.SettingValueGetter { return config.LayeredSettings{}.BrokerSettingGetter() },
 		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
 		Audit: func(_ *RawRequest, resp kmsg.Response) {
@@ -59,12 +59,12 @@ func newNode(t *testing.T, brokers int) *node1 {
 			}
 		},
 	}
-	n.commit(&record.FeatureLevelRecord{Name: record.FeatureMetadataVersion, FeatureLevel: int16(record.Level42IV1)})
+	n.commitMetadata(&record.FeatureLevelRecord{Name: record.FeatureMetadataVersion, FeatureLevel: int16(record.Level42IV1)})
 	if err := n.manager.LoadLogs(t.Context(), n.image(), n.topicConfig); err != nil {
 		t.Fatal(err)
 	}
 	for i := range brokers {
-		n.commit(&record.RegisterBrokerRecord{
+		n.commitMetadata(&record.RegisterBrokerRecord{
 			BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}},
 			EndPoints: []record.Endpoint{{Name: "PLAINTEXT", Host: fmt.Sprintf("host%d", i+1), Port: 9092}},
 		})
@@ -73,9 +73,9 @@ func newNode(t *testing.T, brokers int) *node1 {
 }
 
 // image returns the current metadata image. Handlers may call it while the test commits records.
-func (n *node1) image() *controller.Image { return n.current.Load() }
+func (n *testNode) image() *controller.Image { return n.current.Load() }
 
-func (n *node1) publish() {
+func (n *testNode) publishImage() {
 	im, ok := n.images.Image(n.offset, 1, 1)
 	if !ok {
 		n.t.Fatal("no image")
@@ -83,8 +83,8 @@ func (n *node1) publish() {
 	n.current.Store(im)
 }
 
-// commit replays metadata records, publishes the new image, and applies it to the partitions.
-func (n *node1) commit(records ...record.Record) {
+// commitMetadata replays metadata records, publishes the new image, and applies it to the partitions.
+func (n *testNode) commitMetadata(records ...record.Record) {
 	n.t.Helper()
 	for _, r := range records {
 		rec := coordinator.Record{Value: record.EncodeRecord(r, record.Level42IV1.RecordVersion(r))}
@@ -93,13 +93,13 @@ func (n *node1) commit(records ...record.Record) {
 		}
 		n.offset++
 	}
-	n.publish()
+	n.publishImage()
 	if err := n.manager.ApplyMetadataImage(n.image(), n.topicConfig); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *node1) topicConfig(topic string) replica.TopicConfig {
+func (n *testNode) topicConfig(topic string) replica.TopicConfig {
 	if cfg, ok := n.config[topic]; ok {
 		return cfg
 	}
@@ -109,9 +109,9 @@ func (n *node1) topicConfig(topic string) replica.TopicConfig {
 	}
 }
 
-// topic creates a topic and returns its id. Each partition has replicas on the given brokers
+// createTopic creates a topic and returns its id. Each partition has replicas on the given brokers
 // (default: broker 1), and the first of them is the leader.
-func (n *node1) topic(name string, id byte, partitions int, brokers ...int32) [16]byte {
+func (n *testNode) createTopic(name string, id byte, partitions int, brokers ...int32) [16]byte {
 	n.t.Helper()
 	if len(brokers) == 0 {
 		brokers = []int32{1}
@@ -124,11 +124,11 @@ func (n *node1) topic(name string, id byte, partitions int, brokers ...int32) [1
 			LeaderEpoch: 5, Directories: make([][16]byte, len(brokers)),
 		})
 	}
-	n.commit(records...)
+	n.commitMetadata(records...)
 	return uuid
 }
 
-func (n *node1) partition(topic string, p int32) *replica.Partition {
+func (n *testNode) partition(topic string, p int32) *replica.Partition {
 	n.t.Helper()
 	r, err := n.manager.Partition(topic, p)
 	if err != nil {
@@ -139,10 +139,10 @@ func (n *node1) partition(topic string, p int32) *replica.Partition {
 
 // batchOf returns a batch with one record for each value. All records have the key "k".
 func batchOf(values ...string) batch.Batch {
-	return recordsOf(batch.DefaultHeaderFields(0, -1), values...)
+	return batchWithHeader(batch.DefaultHeaderFields(0, -1), values...)
 }
 
-func recordsOf(m batch.HeaderFields, values ...string) batch.Batch {
+func batchWithHeader(m batch.HeaderFields, values ...string) batch.Batch {
 	b := batch.NewBuilder(m)
 	for _, v := range values {
 		b.Append(time.Now().UnixMilli(), []byte("k"), []byte(v))
@@ -165,8 +165,8 @@ func produceOf(version int16, acks int16, topic string, id [16]byte, batches ...
 	return req
 }
 
-// fill appends each value to a partition as a separate batch.
-func (n *node1) fill(topic string, p int32, values ...string) {
+// appendValues appends each value to a partition as a separate batch.
+func (n *testNode) appendValues(topic string, p int32, values ...string) {
 	n.t.Helper()
 	for _, v := range values {
 		if _, err := n.partition(topic, p).Produce(time.Now(), batchOf(v), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
@@ -175,8 +175,8 @@ func (n *node1) fill(topic string, p int32, values ...string) {
 	}
 }
 
-// valuesIn returns the records in the given batches, each as "offset:value".
-func valuesIn(t *testing.T, in []byte) (values []string) {
+// recordValues returns the records in the given batches, each as "offset:value".
+func recordValues(t *testing.T, in []byte) (values []string) {
 	t.Helper()
 	for len(in) > 0 {
 		b, rest, err := batch.ParseFirstBatch(in)

@@ -37,17 +37,17 @@ func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
 	}
 }
 
-// between serves a request as if it had arrived on a controller listener, and returns the response.
-func between(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
+// askController serves a request as if it had arrived on a controller listener, and returns the response.
+func askController(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
-	call := callOf(req)
+	call := rawRequestOf(req)
 	call.Conn.Controller = true
 	answer, err := env.Serve(t.Context(), call)
 	if err != nil {
 		t.Fatal(err)
 	}
 	resp := req.ResponseKind()
-	readAnswer(t, answer, resp)
+	decodeResponse(t, answer, resp)
 	return resp
 }
 
@@ -56,17 +56,17 @@ func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 	there := controllerNode(t, &active, &asker)
 	here := &HandlerEnv{Active: func() bool { return false }}
 	here.Forward = func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
-		return between(t, there, req).(*kmsg.EnvelopeResponse), nil
+		return askController(t, there, req).(*kmsg.EnvelopeResponse), nil
 	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()
-	call := callOf(req)
+	call := rawRequestOf(req)
 	call.Correlation, call.Conn.Principal = 4711, "User:alice"
 	call.Conn.Peer = &net.TCPAddr{IP: net.IPv4(10, 1, 2, 3), Port: 999}
 	answer, err := here.Serve(t.Context(), call)
 	if err != nil {
 		t.Fatal(err)
 	}
-	correlation, _, err := protocol.ReadResponseHeader(flatten(t, answer)[4:], req.Key(), req.Version)
+	correlation, _, err := protocol.ReadResponseHeader(responseBytes(t, answer)[4:], req.Key(), req.Version)
 	if err != nil || correlation != 4711 {
 		t.Errorf("correlation id %d, %v", correlation, err)
 	}
@@ -82,11 +82,11 @@ func TestEnvelopeFailsIfControllerResignsDuringRequest(t *testing.T) {
 	}
 	var got int16
 	here := &HandlerEnv{Forward: func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
-		resp := between(t, there, req).(*kmsg.EnvelopeResponse)
+		resp := askController(t, there, req).(*kmsg.EnvelopeResponse)
 		got = resp.ErrorCode
 		return resp, nil
 	}}
-	call := callOf(kmsg.NewPtrUpdateFeaturesRequest())
+	call := rawRequestOf(kmsg.NewPtrUpdateFeaturesRequest())
 	call.Conn.Principal = "User:alice"
 	if _, ok := here.forwardToController(t.Context(), call); ok || got != kerr.NotController.Code {
 		t.Errorf("the Envelope response has error code %d, want NOT_CONTROLLER", got)
@@ -120,7 +120,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 			env := controllerNode(t, &tt.active, &asker)
 			req := kmsg.NewPtrEnvelopeRequest()
 			req.RequestData, req.RequestPrincipal, req.ClientHostAddress = tt.request, tt.principal, tt.host
-			if got := between(t, env, req).(*kmsg.EnvelopeResponse).ErrorCode; got != tt.want.Code {
+			if got := askController(t, env, req).(*kmsg.EnvelopeResponse).ErrorCode; got != tt.want.Code {
 				t.Errorf("code %d, want %v", got, tt.want)
 			}
 		})
@@ -136,7 +136,7 @@ func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 	for key, r := range betweenNodes {
 		req := key.Request()
 		req.SetVersion(r.max)
-		if got := reflect.ValueOf(between(t, env, req)).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.ClusterAuthorizationFailed.Code) {
+		if got := reflect.ValueOf(askController(t, env, req)).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.ClusterAuthorizationFailed.Code) {
 			t.Errorf("%s: code %d, want CLUSTER_AUTHORIZATION_FAILED", key.Name(), got)
 		}
 	}
@@ -156,7 +156,7 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 			*kmsg.VoteRequest, *kmsg.BeginQuorumEpochRequest, *kmsg.EndQuorumEpochRequest, *kmsg.UpdateRaftVoterRequest:
 			continue // These requests do not go through HandlerEnv.Ask.
 		}
-		resp := between(t, env, req)
+		resp := askController(t, env, req)
 		if got := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.NotController.Code) {
 			t.Errorf("%s: code %d", key.Name(), got)
 		}
@@ -168,7 +168,7 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 // AuthHelper.computeDescribeClusterResponse.
 func TestDescribeClusterFitsTheListener(t *testing.T) {
 	n := newNode(t, 1)
-	n.commit(&record.RegisterControllerRecord{ControllerID: 2, EndPoints: []record.Endpoint{
+	n.commitMetadata(&record.RegisterControllerRecord{ControllerID: 2, EndPoints: []record.Endpoint{
 		{Name: "PLAINTEXT", Host: "h", Port: 9}, {Name: "OTHER", Host: "h", Port: 10},
 	}})
 	env := n.HandlerEnv
@@ -188,14 +188,14 @@ func TestDescribeClusterFitsTheListener(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.Version, req.EndpointType = 1, tt.asked
-			call := callOf(req)
+			call := rawRequestOf(req)
 			call.Conn.Controller = tt.controller
 			answer, err := env.Serve(t.Context(), call)
 			if err != nil {
 				t.Fatal(err)
 			}
 			resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-			readAnswer(t, answer, resp)
+			decodeResponse(t, answer, resp)
 			if got := kerr.ErrorForCode(resp.ErrorCode); !errors.Is(got, tt.want) && !(got == nil && tt.want == nil) {
 				t.Errorf("code %v, want %v", got, tt.want)
 			}

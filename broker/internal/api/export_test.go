@@ -9,15 +9,15 @@ func NewNode(t *testing.T) (env *HandlerEnv, topic func(name string, partitions 
 	made := byte(0)
 	return n.HandlerEnv, func(name string, partitions int) {
 		made++
-		n.topic(name, made, partitions)
+		n.createTopic(name, made, partitions)
 	}
 }
 
-// NewCopiedNode returns broker 1 of a cluster of two, and the id of topic t, which has three
+// NewNodeWithStalledFollower returns broker 1 of a cluster of two, and the id of topic t, which has three
 // partitions. Broker 2 is in their ISR but never fetches, so no record is ever committed.
-func NewCopiedNode(t *testing.T) (env *HandlerEnv, id [16]byte) {
+func NewNodeWithStalledFollower(t *testing.T) (env *HandlerEnv, id [16]byte) {
 	n := newNode(t, 2)
-	id = n.topic("t", 1, 3, 1, 2)
-	n.topic(consumerOffsets, 2, 1)
+	id = n.createTopic("t", 1, 3, 1, 2)
+	n.createTopic(consumerOffsets, 2, 1)
 	return n.HandlerEnv, id
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// want1 is a partition and the offset to fetch from.
-type want1 struct {
+// fetchAt is a partition and the offset to fetch from.
+type fetchAt struct {
 	partition int32
 	offset    int64
 }
 
 // fetchOf returns a consumer's Fetch request that uses no session.
-func fetchOf(version int16, topic string, id [16]byte, wants ...want1) *kmsg.FetchRequest {
+func fetchOf(version int16, topic string, id [16]byte, wants ...fetchAt) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, 500, 1, 50<<20, -1
 	t := kmsg.NewFetchRequestTopic()
@@ -41,14 +41,14 @@ func fetchOf(version int16, topic string, id [16]byte, wants ...want1) *kmsg.Fet
 	return req
 }
 
-func askFetch(t *testing.T, n *node1, req *kmsg.FetchRequest) *kmsg.FetchResponse {
+func askFetch(t *testing.T, n *testNode, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 	t.Helper()
 	return ask(t, n.HandlerEnv, req).(*kmsg.FetchResponse)
 }
 
-// told summarizes a Fetch response in one line for each partition. "0: 3:c 4:d" means that partition
+// summarizeFetch summarizes a Fetch response in one line for each partition. "0: 3:c 4:d" means that partition
 // 0 returned the values c and d at offsets 3 and 4. "0: error 6" means that it failed with code 6.
-func told(t *testing.T, resp *kmsg.FetchResponse) (lines []string) {
+func summarizeFetch(t *testing.T, resp *kmsg.FetchResponse) (lines []string) {
 	t.Helper()
 	if resp.ErrorCode != 0 {
 		lines = append(lines, fmt.Sprint("error ", resp.ErrorCode))
@@ -59,7 +59,7 @@ func told(t *testing.T, resp *kmsg.FetchResponse) (lines []string) {
 			if p.ErrorCode != 0 {
 				line += fmt.Sprint(" error ", p.ErrorCode)
 			}
-			for _, v := range valuesIn(t, p.RecordBatches) {
+			for _, v := range recordValues(t, p.RecordBatches) {
 				line += " " + v
 			}
 			lines = append(lines, line)
@@ -70,12 +70,12 @@ func told(t *testing.T, resp *kmsg.FetchResponse) (lines []string) {
 
 func TestFetchEveryVersion(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 2)
-	n.fill("t", 0, "a", "b", "c")
-	n.fill("t", 1, "d")
+	id := n.createTopic("t", 1, 2)
+	n.appendValues("t", 0, "a", "b", "c")
+	n.appendValues("t", 1, "d")
 	for v := int16(4); v <= 18; v++ {
-		resp := askFetch(t, n, fetchOf(v, "t", id, want1{0, 1}, want1{1, 0}))
-		if diff := cmp.Diff([]string{"0: 1:b 2:c", "1: 0:d"}, told(t, resp)); diff != "" {
+		resp := askFetch(t, n, fetchOf(v, "t", id, fetchAt{0, 1}, fetchAt{1, 0}))
+		if diff := cmp.Diff([]string{"0: 1:b 2:c", "1: 0:d"}, summarizeFetch(t, resp)); diff != "" {
 			t.Errorf("version %d: %s", v, diff)
 		}
 		p := resp.Topics[0].Partitions[0]
@@ -90,11 +90,11 @@ func TestFetchEveryVersion(t *testing.T) {
 func TestFetchErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		id := n.topic("t", 1, 2)
-		there := n.topic("elsewhere", 2, 1, 2)
-		n.fill("t", 0, "a", "b", "c")
+		id := n.createTopic("t", 1, 2)
+		there := n.createTopic("elsewhere", 2, 1, 2)
+		n.appendValues("t", 0, "a", "b", "c")
 		epoch := func(current int32) *kmsg.FetchRequest {
-			req := fetchOf(12, "t", id, want1{0, 0})
+			req := fetchOf(12, "t", id, fetchAt{0, 0})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = current
 			return req
 		}
@@ -103,29 +103,29 @@ func TestFetchErrors(t *testing.T) {
 			want []string
 			took time.Duration
 		}{
-			"at the end":               {fetchOf(12, "t", id, want1{0, 3}), []string{"0:"}, 500 * time.Millisecond},
-			"past the end":             {fetchOf(12, "t", id, want1{0, 4}), []string{"0: error 1"}, 0},
-			"before the start":         {fetchOf(12, "t", id, want1{0, -1}), []string{"0: error 1"}, 0},
-			"one is not there":         {fetchOf(12, "t", id, want1{0, 0}, want1{7, 0}), []string{"0: 0:a 1:b 2:c", "7: error 3"}, 0},
-			"none is there":            {fetchOf(12, "t", id, want1{7, 0}), []string{"7: error 3"}, 0},
-			"unknown topic":            {fetchOf(12, "nope", id, want1{0, 0}), []string{"0: error 3"}, 0},
-			"unknown topic id":         {fetchOf(13, "", [16]byte{7}, want1{0, 0}), []string{"0: error 100"}, 0},
-			"another broker's":         {fetchOf(12, "elsewhere", there, want1{0, 0}), []string{"0: error 6"}, 0},
+			"at the end":               {fetchOf(12, "t", id, fetchAt{0, 3}), []string{"0:"}, 500 * time.Millisecond},
+			"past the end":             {fetchOf(12, "t", id, fetchAt{0, 4}), []string{"0: error 1"}, 0},
+			"before the start":         {fetchOf(12, "t", id, fetchAt{0, -1}), []string{"0: error 1"}, 0},
+			"one is not there":         {fetchOf(12, "t", id, fetchAt{0, 0}, fetchAt{7, 0}), []string{"0: 0:a 1:b 2:c", "7: error 3"}, 0},
+			"none is there":            {fetchOf(12, "t", id, fetchAt{7, 0}), []string{"7: error 3"}, 0},
+			"unknown topic":            {fetchOf(12, "nope", id, fetchAt{0, 0}), []string{"0: error 3"}, 0},
+			"unknown topic id":         {fetchOf(13, "", [16]byte{7}, fetchAt{0, 0}), []string{"0: error 100"}, 0},
+			"another broker's":         {fetchOf(12, "elsewhere", there, fetchAt{0, 0}), []string{"0: error 6"}, 0},
 			"an older epoch":           {epoch(4), []string{"0: error 74"}, 0},
 			"a newer epoch":            {epoch(6), []string{"0: error 75"}, 0},
 			"the epoch":                {epoch(5), []string{"0: 0:a 1:b 2:c"}, 0},
 			"nothing is asked":         {fetchOf(12, "t", id), nil, 0},
-			"not there beside the end": {fetchOf(12, "t", id, want1{7, 0}, want1{0, 3}), []string{"7: error 3", "0:"}, 500 * time.Millisecond},
+			"not there beside the end": {fetchOf(12, "t", id, fetchAt{7, 0}, fetchAt{0, 3}), []string{"7: error 3", "0:"}, 500 * time.Millisecond},
 		} {
 			began := time.Now()
-			if diff := cmp.Diff(tc.want, told(t, askFetch(t, n, tc.req))); diff != "" {
+			if diff := cmp.Diff(tc.want, summarizeFetch(t, askFetch(t, n, tc.req))); diff != "" {
 				t.Errorf("%s: %s", name, diff)
 			}
 			if took := time.Since(began); took != tc.took {
 				t.Errorf("%s: answered after %v, want %v", name, took, tc.took)
 			}
 		}
-		resp := askFetch(t, n, fetchOf(12, "t", id, want1{0, 4}))
+		resp := askFetch(t, n, fetchOf(12, "t", id, fetchAt{0, 4}))
 		if p := resp.Topics[0].Partitions[0]; p.HighWatermark != -1 || p.LogStartOffset != -1 || p.LastStableOffset != -1 {
 			t.Errorf("out of range: %+v", p)
 		}
@@ -134,9 +134,9 @@ func TestFetchErrors(t *testing.T) {
 
 func TestFetchTellsWhoLeads(t *testing.T) {
 	n := newNode(t, 2)
-	id := n.topic("t", 1, 2, 2)
+	id := n.createTopic("t", 1, 2, 2)
 	for version, want := range map[int16]int32{15: -1, 16: 2} {
-		resp := askFetch(t, n, fetchOf(version, "", id, want1{0, 0}, want1{1, 0}))
+		resp := askFetch(t, n, fetchOf(version, "", id, fetchAt{0, 0}, fetchAt{1, 0}))
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != want {
 				t.Errorf("version %d: %+v", version, p)
@@ -152,7 +152,7 @@ func TestFetchTellsWhoLeads(t *testing.T) {
 // response, and that a client with a future epoch does not.
 func TestFetchTellsTheEpoch(t *testing.T) {
 	n := newNode(t, 2)
-	id := n.topic("t", 1, 1)
+	id := n.createTopic("t", 1, 1)
 	for _, tc := range []struct {
 		version int16
 		epoch   int32
@@ -163,7 +163,7 @@ func TestFetchTellsTheEpoch(t *testing.T) {
 		{16, 4, kerr.FencedLeaderEpoch.Code, 1},
 		{16, 6, kerr.UnknownLeaderEpoch.Code, -1},
 	} {
-		req := fetchOf(tc.version, "", id, want1{0, 0})
+		req := fetchOf(tc.version, "", id, fetchAt{0, 0})
 		req.Topics[0].Partitions[0].CurrentLeaderEpoch = tc.epoch
 		resp := askFetch(t, n, req)
 		p := resp.Topics[0].Partitions[0]
@@ -183,16 +183,16 @@ func TestFetchWaits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode(t, 1)
-				n.topic("t", 1, 2)
-				req := fetchOf(12, "t", [16]byte{}, want1{0, 0}, want1{1, 0})
+				n.createTopic("t", 1, 2)
+				req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}, fetchAt{1, 0})
 				req.MaxWaitMillis, req.SessionEpoch = 10_000, session
 				began := time.Now()
 				go func() {
 					time.Sleep(3 * time.Second)
-					n.fill("t", 1, "late")
+					n.appendValues("t", 1, "late")
 				}()
 				resp := askFetch(t, n, req)
-				if diff := cmp.Diff([]string{"0:", "1: 0:late"}, told(t, resp)); diff != "" || time.Since(began) != 3*time.Second {
+				if diff := cmp.Diff([]string{"0:", "1: 0:late"}, summarizeFetch(t, resp)); diff != "" || time.Since(began) != 3*time.Second {
 					t.Errorf("after %v: %s", time.Since(began), diff)
 				}
 			})
@@ -203,25 +203,25 @@ func TestFetchWaits(t *testing.T) {
 func TestFetchWaitsForEnough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
+		n.createTopic("t", 1, 1)
 		size := len(batchOf("x"))
-		req := fetchOf(12, "t", [16]byte{}, want1{0, 0})
+		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
 		req.MaxWaitMillis, req.MinBytes = 10_000, int32(3*size)
 		began := time.Now()
 		go func() {
 			for range 5 {
 				time.Sleep(time.Second)
-				n.fill("t", 0, "x")
+				n.appendValues("t", 0, "x")
 			}
 		}()
 		resp := askFetch(t, n, req)
-		if got := told(t, resp); time.Since(began) != 3*time.Second || len(got) != 1 || got[0] != "0: 0:x 1:x 2:x" {
+		if got := summarizeFetch(t, resp); time.Since(began) != 3*time.Second || len(got) != 1 || got[0] != "0: 0:x 1:x 2:x" {
 			t.Errorf("after %v: %v", time.Since(began), got)
 		}
 		// If MinBytes is never reached, the fetch ends after MaxWaitMillis.
 		req.Topics[0].Partitions[0].FetchOffset, req.MinBytes = 3, 1<<20
 		began = time.Now()
-		if got := told(t, askFetch(t, n, req)); time.Since(began) != 10*time.Second || len(got) != 1 || got[0] != "0: 3:x 4:x" {
+		if got := summarizeFetch(t, askFetch(t, n, req)); time.Since(began) != 10*time.Second || len(got) != 1 || got[0] != "0: 3:x 4:x" {
 			t.Errorf("after %v: %v", time.Since(began), got)
 		}
 	})
@@ -236,10 +236,10 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode(t, 1)
-				n.topic("t", 1, 1)
-				n.fill("t", 0, value, value, value, value)
+				n.createTopic("t", 1, 1)
+				n.appendValues("t", 0, value, value, value, value)
 				size := int32(len(batchOf(value)))
-				req := fetchOf(12, "t", [16]byte{}, want1{0, 0})
+				req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
 				req.MaxWaitMillis, req.MinBytes = 10_000, 2*size+size/2
 				req.Topics[0].Partitions[0].PartitionMaxBytes = 2*size + size/2
 				began := time.Now()
@@ -254,12 +254,12 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 
 func TestFetchLimits(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 3)
+	n.createTopic("t", 1, 3)
 	size := int32(len(batchOf("a")))
 	for p := range int32(3) {
-		n.fill("t", p, "a", "b", "c", "d")
+		n.appendValues("t", p, "a", "b", "c", "d")
 	}
-	all := []want1{{0, 0}, {1, 0}, {2, 0}}
+	all := []fetchAt{{0, 0}, {1, 0}, {2, 0}}
 	for name, tc := range map[string]struct {
 		maxBytes, partBytes int32
 		want                []string
@@ -277,14 +277,14 @@ func TestFetchLimits(t *testing.T) {
 			for i := range req.Topics[0].Partitions {
 				req.Topics[0].Partitions[i].PartitionMaxBytes = tc.partBytes
 			}
-			if diff := cmp.Diff(tc.want, told(t, askFetch(t, n, req))); diff != "" {
+			if diff := cmp.Diff(tc.want, summarizeFetch(t, askFetch(t, n, req))); diff != "" {
 				t.Error(diff)
 			}
 		})
 	}
 	t.Run("of the broker", func(t *testing.T) {
 		n.FetchMaxBytes = int(2 * size)
-		if diff := cmp.Diff([]string{"0: 0:a 1:b", "1:", "2:"}, told(t, askFetch(t, n, fetchOf(12, "t", [16]byte{}, all...)))); diff != "" {
+		if diff := cmp.Diff([]string{"0: 0:a 1:b", "1:", "2:"}, summarizeFetch(t, askFetch(t, n, fetchOf(12, "t", [16]byte{}, all...)))); diff != "" {
 			t.Error(diff)
 		}
 	})
@@ -293,8 +293,8 @@ func TestFetchLimits(t *testing.T) {
 func TestFetchEndsWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
-		call := callOf(fetchOf(12, "t", [16]byte{}, want1{0, 0}))
+		n.createTopic("t", 1, 1)
+		call := rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		time.AfterFunc(100*time.Millisecond, func() { cancel(gone) })
@@ -302,7 +302,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 		drain := make(chan struct{})
-		call = callOf(fetchOf(12, "t", [16]byte{}, want1{0, 0}))
+		call = rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
 		call.Conn.Draining = drain
 		time.AfterFunc(100*time.Millisecond, func() { close(drain) })
 		began := time.Now()
@@ -313,7 +313,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 		answer.Release()
 
 		wanted := make(chan struct{})
-		call = callOf(fetchOf(12, "t", [16]byte{}, want1{0, 0}))
+		call = rawRequestOf(fetchOf(12, "t", [16]byte{}, fetchAt{0, 0}))
 		call.Wanted = wanted
 		time.AfterFunc(100*time.Millisecond, func() { close(wanted) })
 		began = time.Now()
@@ -330,9 +330,9 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 // cases F05 and T01 in docs/reports/0004-cases.md.
 func TestFetchCommitted(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
-	n.topic("filler", 2, 1)
-	n.fill("filler", 0, "x")
+	n.createTopic("t", 1, 1)
+	n.createTopic("filler", 2, 1)
+	n.appendValues("filler", 0, "x")
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	p := n.partition("t", 0)
@@ -342,13 +342,13 @@ func TestFetchCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	appendTo(recordsOf(m, "open"), producer.Client)
-	n.fill("t", 0, "plain")
+	appendTo(batchWithHeader(m, "open"), producer.Client)
+	n.appendValues("t", 0, "plain")
 	fetch := func(isolation int8) (*kmsg.FetchResponseTopicPartition, string) {
-		req := fetchOf(12, "t", [16]byte{}, want1{0, 0})
+		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
 		req.IsolationLevel, req.MaxWaitMillis = isolation, 0
 		resp := askFetch(t, n, req)
-		return &resp.Topics[0].Partitions[0], told(t, resp)[0]
+		return &resp.Topics[0].Partitions[0], summarizeFetch(t, resp)[0]
 	}
 	if got, line := fetch(1); line != "0:" || got.LastStableOffset != 0 || got.HighWatermark != 2 || got.AbortedTransactions == nil {
 		t.Errorf("committed, open: %q %+v", line, got)
@@ -367,10 +367,10 @@ func TestFetchCommitted(t *testing.T) {
 		t.Errorf("uncommitted, aborted: %+v", got)
 	}
 	for offset, want := range map[int64]int{0: 1, 2: 1, 3: 0} {
-		req := fetchOf(12, "t", [16]byte{}, want1{0, offset})
+		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, offset})
 		req.IsolationLevel, req.MaxWaitMillis = 1, 0
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 0
-		filler := fetchOf(12, "filler", [16]byte{}, want1{0, 0})
+		filler := fetchOf(12, "filler", [16]byte{}, fetchAt{0, 0})
 		req.Topics = append(filler.Topics, req.Topics...)
 		resp := askFetch(t, n, req)
 		if got := resp.Topics[1].Partitions[0]; len(got.RecordBatches) != 0 || got.AbortedTransactions == nil || len(got.AbortedTransactions) != want {
@@ -383,16 +383,16 @@ func TestFetchCommitted(t *testing.T) {
 // advances the high watermark, and that it needs the CLUSTER_ACTION permission.
 func TestFetchOfFollowers(t *testing.T) {
 	n := newNode(t, 2)
-	id := n.topic("t", 1, 1, 1, 2)
-	n.fill("t", 0, "a", "b")
+	id := n.createTopic("t", 1, 1, 1, 2)
+	n.appendValues("t", 0, "a", "b")
 	follower := func(version int16, offset int64) *kmsg.FetchResponse {
-		req := fetchOf(version, "t", id, want1{0, offset})
+		req := fetchOf(version, "t", id, fetchAt{0, offset})
 		req.MaxWaitMillis, req.ReplicaID = 0, 2
 		req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
 		return askFetch(t, n, req)
 	}
 	for _, v := range []int16{12, 17} {
-		if diff := cmp.Diff([]string{"0: 0:a 1:b"}, told(t, follower(v, 0))); diff != "" {
+		if diff := cmp.Diff([]string{"0: 0:a 1:b"}, summarizeFetch(t, follower(v, 0))); diff != "" {
 			t.Errorf("version %d, past the high watermark: %s", v, diff)
 		}
 	}
@@ -406,16 +406,16 @@ func TestFetchOfFollowers(t *testing.T) {
 	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
 	})
-	if diff := cmp.Diff([]string{"0: error 29"}, told(t, follower(17, 2))); diff != "" {
+	if diff := cmp.Diff([]string{"0: error 29"}, summarizeFetch(t, follower(17, 2))); diff != "" {
 		t.Errorf("without the right: %s", diff)
 	}
 }
 
 func TestFetchDiverges(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
-	n.fill("t", 0, "a", "b")
-	req := fetchOf(12, "t", [16]byte{}, want1{0, 2})
+	n.createTopic("t", 1, 1)
+	n.appendValues("t", 0, "a", "b")
+	req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 2})
 	req.Topics[0].Partitions[0].LastFetchedEpoch = 4
 	p := askFetch(t, n, req).Topics[0].Partitions[0]
 	// The log has no records of epoch 4, so the logs diverge at the start of epoch 5.
@@ -426,13 +426,13 @@ func TestFetchDiverges(t *testing.T) {
 
 func TestFetchNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 1)
-	n.fill("t", 0, "secret")
+	id := n.createTopic("t", 1, 1)
+	n.appendValues("t", 0, "secret")
 	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationRead
 	})
 	for _, v := range []int16{12, 13} {
-		if diff := cmp.Diff([]string{"0: error 29"}, told(t, askFetch(t, n, fetchOf(v, "t", id, want1{0, 0})))); diff != "" {
+		if diff := cmp.Diff([]string{"0: error 29"}, summarizeFetch(t, askFetch(t, n, fetchOf(v, "t", id, fetchAt{0, 0})))); diff != "" {
 			t.Errorf("version %d: %s", v, diff)
 		}
 	}

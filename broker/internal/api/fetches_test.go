@@ -19,7 +19,7 @@ import (
 
 // sessionFetch returns a Fetch request for topic t with the given session id and epoch. The request
 // does not wait for records.
-func sessionFetch(id, epoch int32, wants ...want1) *kmsg.FetchRequest {
+func sessionFetch(id, epoch int32, wants ...fetchAt) *kmsg.FetchRequest {
 	req := fetchOf(12, "t", [16]byte{}, wants...)
 	req.SessionID, req.SessionEpoch, req.MaxWaitMillis = id, epoch, 0
 	return req
@@ -27,37 +27,37 @@ func sessionFetch(id, epoch int32, wants ...want1) *kmsg.FetchRequest {
 
 func TestFetchSession(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 3)
-	n.fill("t", 0, "a")
+	n.createTopic("t", 1, 3)
+	n.appendValues("t", 0, "a")
 	step := func(name string, req *kmsg.FetchRequest, want ...string) *kmsg.FetchResponse {
 		t.Helper()
 		resp := askFetch(t, n, req)
-		if diff := cmp.Diff(want, told(t, resp)); diff != "" {
+		if diff := cmp.Diff(want, summarizeFetch(t, resp)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 		return resp
 	}
-	first := step("full", sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0}), "0: 0:a", "1:", "2:")
+	first := step("full", sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0}, fetchAt{2, 0}), "0: 0:a", "1:", "2:")
 	id := first.SessionID
 	if id == 0 {
 		t.Fatal("no session was made")
 	}
-	step("only what has news", sessionFetch(id, 1, want1{0, 1}))
-	n.fill("t", 2, "b")
+	step("only what has news", sessionFetch(id, 1, fetchAt{0, 1}))
+	n.appendValues("t", 2, "b")
 	step("one has", sessionFetch(id, 2), "2: 0:b")
 	step("it is told again until the offset moves", sessionFetch(id, 3), "2: 0:b")
-	step("and not after", sessionFetch(id, 4, want1{2, 1}))
+	step("and not after", sessionFetch(id, 4, fetchAt{2, 1}))
 	step("a wrong epoch", sessionFetch(id, 9), "error 71")
 	step("a session that is not", sessionFetch(id+1, 5), "error 70")
-	n.fill("t", 0, "c")
+	n.appendValues("t", 0, "c")
 	forget := sessionFetch(id, 5)
 	forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: "t", Partitions: []int32{0}}}
 	step("forgotten", forget)
-	step("named again", sessionFetch(id, 6, want1{0, 1}), "0: 1:c")
+	step("named again", sessionFetch(id, 6, fetchAt{0, 1}), "0: 1:c")
 	ids := sessionFetch(id, 7)
 	ids.Version = 13
 	step("names and ids mixed", ids, "error 106")
-	end := step("the last", sessionFetch(id, -1, want1{0, 0}), "0: 0:a 1:c")
+	end := step("the last", sessionFetch(id, -1, fetchAt{0, 0}), "0: 0:a 1:c")
 	if end.SessionID != 0 {
 		t.Errorf("session %d after it was closed", end.SessionID)
 	}
@@ -73,13 +73,13 @@ func TestFetchSession(t *testing.T) {
 // gets UNKNOWN_TOPIC_ID.
 func TestFetchSessionKeepsTheName(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 2)
-	step := func(name string, session, epoch int32, want string, aborted bool, wants ...want1) int32 {
+	id := n.createTopic("t", 1, 2)
+	step := func(name string, session, epoch int32, want string, aborted bool, wants ...fetchAt) int32 {
 		t.Helper()
 		req := fetchOf(13, "", id, wants...)
 		req.SessionID, req.SessionEpoch, req.MaxWaitMillis, req.IsolationLevel = session, epoch, 0, 1
 		resp := askFetch(t, n, req)
-		if diff := cmp.Diff([]string{want}, told(t, resp)); diff != "" {
+		if diff := cmp.Diff([]string{want}, summarizeFetch(t, resp)); diff != "" {
 			t.Fatalf("%s: %s", name, diff)
 		}
 		if got := resp.Topics[0].Partitions[0].AbortedTransactions != nil; got != aborted {
@@ -87,16 +87,16 @@ func TestFetchSessionKeepsTheName(t *testing.T) {
 		}
 		return resp.SessionID
 	}
-	first := step("begun", 0, 0, "1:", true, want1{1, 0})
-	n.commit(&record.RemoveTopicRecord{TopicID: id})
+	first := step("begun", 0, 0, "1:", true, fetchAt{1, 0})
+	n.commitMetadata(&record.RemoveTopicRecord{TopicID: id})
 	step("deleted", first, 1, "1: error 3", true)
 	step("still", first, 2, "1: error 3", true)
-	second := step("begun after", 0, 0, "1: error 100", true, want1{1, 0})
-	other := n.topic("t", 2, 2)
+	second := step("begun after", 0, 0, "1: error 100", true, fetchAt{1, 0})
+	other := n.createTopic("t", 2, 2)
 	step("made again", first, 3, "1: error 103", false)
 	step("made again, and begun after", second, 1, "1: error 100", true)
-	n.commit(&record.RemoveTopicRecord{TopicID: other})
-	n.topic("t", 3, 1)
+	n.commitMetadata(&record.RemoveTopicRecord{TopicID: other})
+	n.createTopic("t", 3, 1)
 	step("made again with fewer partitions", first, 4, "1: error 3", true)
 }
 
@@ -105,22 +105,22 @@ func TestFetchSessionKeepsTheName(t *testing.T) {
 func TestFetchSessionWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 50)
-		var wants []want1
+		n.createTopic("t", 1, 50)
+		var wants []fetchAt
 		for p := range int32(50) {
-			wants = append(wants, want1{p, 0})
+			wants = append(wants, fetchAt{p, 0})
 		}
 		id := askFetch(t, n, sessionFetch(0, 0, wants...)).SessionID
 		for round := range int64(3) {
 			go func() {
 				time.Sleep(2 * time.Second)
-				n.fill("t", 17, "x")
+				n.appendValues("t", 17, "x")
 			}()
 			began := time.Now()
-			req := sessionFetch(id, int32(round)+1, want1{17, round})
+			req := sessionFetch(id, int32(round)+1, fetchAt{17, round})
 			req.MaxWaitMillis = 60_000
 			want := []string{fmt.Sprintf("17: %d:x", round)}
-			if diff := cmp.Diff(want, told(t, askFetch(t, n, req))); diff != "" || time.Since(began) != 2*time.Second {
+			if diff := cmp.Diff(want, summarizeFetch(t, askFetch(t, n, req))); diff != "" || time.Since(began) != 2*time.Second {
 				t.Errorf("round %d after %v: %s", round, time.Since(began), diff)
 			}
 		}
@@ -135,13 +135,13 @@ func TestFetchSessionOnTwoConnections(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode(t, 1)
-				n.topic("t", 1, 3)
-				id := askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0})).SessionID
+				n.createTopic("t", 1, 3)
+				id := askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0}, fetchAt{2, 0})).SessionID
 				for round := range int64(20) {
 					fetch := func(epoch int64, isolation int8, want ...string) {
-						req := sessionFetch(id, int32(epoch), want1{1, round}, want1{2, 0})
+						req := sessionFetch(id, int32(epoch), fetchAt{1, round}, fetchAt{2, 0})
 						req.IsolationLevel, req.MaxWaitMillis = isolation, 60_000
-						if diff := cmp.Diff(want, told(t, askFetch(t, n, req))); diff != "" {
+						if diff := cmp.Diff(want, summarizeFetch(t, askFetch(t, n, req))); diff != "" {
 							t.Errorf("round %d, epoch %d: %s", round, epoch, diff)
 						}
 					}
@@ -156,7 +156,7 @@ func TestFetchSessionOnTwoConnections(t *testing.T) {
 						}
 					})
 					synctest.Wait()
-					n.fill("t", 1, "x")
+					n.appendValues("t", 1, "x")
 					both.Wait()
 				}
 			})
@@ -169,13 +169,13 @@ func TestFetchSessionOnTwoConnections(t *testing.T) {
 func TestFetchSessionChangesIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 2)
-		id := askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0})).SessionID
-		time.AfterFunc(time.Second, func() { n.fill("t", 1, "x") })
+		n.createTopic("t", 1, 2)
+		id := askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0})).SessionID
+		time.AfterFunc(time.Second, func() { n.appendValues("t", 1, "x") })
 		req := sessionFetch(id, 1)
 		req.IsolationLevel, req.MaxWaitMillis = 1, 60_000
 		began := time.Now()
-		if diff := cmp.Diff([]string{"1: 0:x"}, told(t, askFetch(t, n, req))); diff != "" || time.Since(began) != time.Second {
+		if diff := cmp.Diff([]string{"1: 0:x"}, summarizeFetch(t, askFetch(t, n, req))); diff != "" || time.Since(began) != time.Second {
 			t.Errorf("after %v: %s", time.Since(began), diff)
 		}
 	})
@@ -186,22 +186,22 @@ func TestFetchSessionChangesIsolation(t *testing.T) {
 func TestFetchSessionUsedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 3)
-		id := askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0})).SessionID
+		n.createTopic("t", 1, 3)
+		id := askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0})).SessionID
 		for round := range int64(20) {
 			var all sync.WaitGroup
-			fetch := func(epoch int64, isolation int8, wants ...want1) {
+			fetch := func(epoch int64, isolation int8, wants ...fetchAt) {
 				req := sessionFetch(id, int32(epoch), wants...)
 				req.IsolationLevel, req.MaxWaitMillis = isolation, 1000
 				if resp := askFetch(t, n, req); resp.ErrorCode != 0 && resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code {
 					t.Errorf("round %d, epoch %d: error %d", round, epoch, resp.ErrorCode)
 				}
 			}
-			all.Go(func() { fetch(2*round+1, int8(round%2), want1{1, round}) })
+			all.Go(func() { fetch(2*round+1, int8(round%2), fetchAt{1, round}) })
 			synctest.Wait()
-			all.Go(func() { fetch(2*round+2, int8(round/2%2), want1{2, round}, want1{1, round}) })
-			all.Go(func() { n.fill("t", 1, "x") })
-			all.Go(func() { n.fill("t", 2, "x") })
+			all.Go(func() { fetch(2*round+2, int8(round/2%2), fetchAt{2, round}, fetchAt{1, round}) })
+			all.Go(func() { n.appendValues("t", 1, "x") })
+			all.Go(func() { n.appendValues("t", 2, "x") })
 			all.Wait()
 		}
 	})
@@ -211,12 +211,12 @@ func TestFetchSessionUsedAtOnce(t *testing.T) {
 // response has room for only one batch. It covers case F09 in docs/reports/0004-cases.md.
 func TestFetchSessionRotates(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 3)
+	n.createTopic("t", 1, 3)
 	size := int32(len(batchOf("a")))
 	for p := range int32(3) {
-		n.fill("t", p, "a", "b")
+		n.appendValues("t", p, "a", "b")
 	}
-	req := sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0})
+	req := sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0}, fetchAt{2, 0})
 	req.MaxBytes = size
 	id := askFetch(t, n, req).SessionID
 	served := map[int32]int{}
@@ -236,17 +236,17 @@ func TestFetchSessionRotates(t *testing.T) {
 
 // TestWatchesEndWithTheirSession checks that closing or evicting a fetch session removes its watches.
 func TestWatchesEndWithTheirSession(t *testing.T) {
-	for name, end := range map[string]func(n *node1, id int32){
-		"closed": func(n *node1, id int32) { askFetch(t, n, sessionFetch(id, -1, want1{0, 0})) },
-		"put out": func(n *node1, _ int32) {
-			askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0}, want1{2, 0})) // A larger session evicts the first one.
+	for name, end := range map[string]func(n *testNode, id int32){
+		"closed": func(n *testNode, id int32) { askFetch(t, n, sessionFetch(id, -1, fetchAt{0, 0})) },
+		"put out": func(n *testNode, _ int32) {
+			askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0}, fetchAt{2, 0})) // A larger session evicts the first one.
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNode(t, 1)
-			n.topic("t", 1, 3)
+			n.createTopic("t", 1, 3)
 			n.Fetches = NewFetchSessions(session.Config{Slots: 1}, rand.New(rand.NewPCG(1, 2)))
-			id := askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0})).SessionID
+			id := askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0})).SessionID
 			poll, err := n.Fetches.beginFetch(time.Now(), session.FetchRequest{SessionID: id, Epoch: 1}, replica.Uncommitted)
 			if err != nil {
 				t.Fatal(err)
@@ -274,7 +274,7 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 
 // followerFetch returns a Fetch request of follower 2 with the given session id and epoch. The
 // request waits for records.
-func followerFetch(topic [16]byte, id, epoch int32, wants ...want1) *kmsg.FetchRequest {
+func followerFetch(topic [16]byte, id, epoch int32, wants ...fetchAt) *kmsg.FetchRequest {
 	req := fetchOf(17, "", topic, wants...)
 	req.SessionID, req.SessionEpoch = id, epoch
 	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
@@ -287,10 +287,10 @@ func followerFetch(topic [16]byte, id, epoch int32, wants ...want1) *kmsg.FetchR
 func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		old, early := n.topic("old", 1, 1, 1, 2), [16]byte{2, 0xee}
-		id := askFetch(t, n, followerFetch(old, 0, 0, want1{0, 0})).SessionID
-		time.AfterFunc(100*time.Millisecond, func() { n.topic("early", 2, 1, 1, 2) })
-		if diff := cmp.Diff([]string{"0:"}, told(t, askFetch(t, n, followerFetch(early, id, 1, want1{0, 0})))); diff != "" {
+		old, early := n.createTopic("old", 1, 1, 1, 2), [16]byte{2, 0xee}
+		id := askFetch(t, n, followerFetch(old, 0, 0, fetchAt{0, 0})).SessionID
+		time.AfterFunc(100*time.Millisecond, func() { n.createTopic("early", 2, 1, 1, 2) })
+		if diff := cmp.Diff([]string{"0:"}, summarizeFetch(t, askFetch(t, n, followerFetch(early, id, 1, fetchAt{0, 0})))); diff != "" {
 			t.Fatal(diff)
 		}
 		askFetch(t, n, followerFetch(early, id, 2))
@@ -306,14 +306,14 @@ func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 func TestIdleFollowerOutsideISRIsRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		topic := n.topic("t", 1, 1, 1, 2)
-		n.fill("t", 0, "a")
-		id := askFetch(t, n, followerFetch(topic, 0, 0, want1{0, 1})).SessionID
+		topic := n.createTopic("t", 1, 1, 1, 2)
+		n.appendValues("t", 0, "a")
+		id := askFetch(t, n, followerFetch(topic, 0, 0, fetchAt{0, 1})).SessionID
 		askFetch(t, n, followerFetch(topic, id, 1))
-		askFetch(t, n, followerFetch(topic, 0, -1, want1{0, 0})) // The cancelled fetch.
+		askFetch(t, n, followerFetch(topic, 0, -1, fetchAt{0, 0})) // The cancelled fetch.
 		shrink := record.NewPartitionChangeRecord(topic, 0)
 		shrink.ISR = []int32{1}
-		time.AfterFunc(100*time.Millisecond, func() { n.commit(shrink) })
+		time.AfterFunc(100*time.Millisecond, func() { n.commitMetadata(shrink) })
 		askFetch(t, n, followerFetch(topic, id, 2))
 		req := followerFetch(topic, id, 3)
 		req.ReplicaState.Epoch = 12

@@ -11,20 +11,22 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// memSpan is a FileRange whose bytes are in memory.
-type memSpan []byte
+// memFileRange is a FileRange whose bytes are in memory.
+type memFileRange []byte
 
-func (s memSpan) Len() int { return len(s) }
-func (s memSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s memFileRange) Len() int { return len(s) }
+func (s memFileRange) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	return append(dst, s), true
 }
 
-func (s memSpan) ReadAt(p []byte, off int64) (int, error) { return bytes.NewReader(s).ReadAt(p, off) }
-func (s memSpan) File() (uintptr, int64, bool)            { return 0, 0, false }
+func (s memFileRange) ReadAt(p []byte, off int64) (int, error) {
+	return bytes.NewReader(s).ReadAt(p, off)
+}
+func (s memFileRange) File() (uintptr, int64, bool) { return 0, 0, false }
 
-// drawFetched generates a random fetch result of one partition, and returns it both as this package's
+// drawFetchResult generates a random fetch result of one partition, and returns it both as this package's
 // type and as kmsg's type.
-func drawFetched(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicPartition) {
+func drawFetchResult(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicPartition) {
 	p := newFetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
 	k := kmsg.NewFetchResponseTopicPartition()
 	k.Partition, k.ErrorCode = p.index, p.code
@@ -54,7 +56,7 @@ func drawFetched(t *rapid.T) (fetchPartitionResult, kmsg.FetchResponseTopicParti
 	}
 	if rapid.Bool().Draw(t, "records") {
 		k.RecordBatches = rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(t, "bytes")
-		p.records = memSpan(k.RecordBatches)
+		p.records = memFileRange(k.RecordBatches)
 	}
 	return p, k
 }
@@ -76,7 +78,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 			topic := kmsg.NewFetchResponseTopic()
 			topic.Topic, topic.TopicID = string(rune('a'+i%2)), [16]byte{byte(i % 2), 9} // A topic may appear more than once.
 			for range rapid.IntRange(1, 3).Draw(t, "partitions") {
-				p, k := drawFetched(t)
+				p, k := drawFetchResult(t)
 				p.topic = topicNameOrID{topic.Topic, topic.TopicID}
 				f.parts = append(f.parts, p)
 				topic.Partitions = append(topic.Partitions, k)
@@ -94,7 +96,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		var got []byte
 		for _, p := range insertFileRanges(encoded, cuts) {
 			if p.Span != nil {
-				got = append(got, p.Span.(memSpan)...)
+				got = append(got, p.Span.(memFileRange)...)
 			} else {
 				got = append(got, p.Bytes...)
 			}

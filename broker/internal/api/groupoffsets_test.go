@@ -46,11 +46,11 @@ func TestCommitsOfWhatIsThere(t *testing.T) {
 		}
 		plain.Topics, inTxn.Topics = []kmsg.OffsetCommitRequestTopic{pt}, []kmsg.TxnOffsetCommitRequestTopic{tt}
 		for kind, req := range map[string]kmsg.Request{"plain": plain, "in a transaction": inTxn} {
-			env := rightsNode(t)
+			env := newStubbedEnv(t)
 			if !tc.asked {
-				env.Groups = silentGroups{err: errors.New("the group was asked")}
+				env.Groups = unavailableGroups{err: errors.New("the group was asked")}
 			}
-			if diff := cmp.Diff(tc.want, shownAll(ask(t, env, req))); diff != "" {
+			if diff := cmp.Diff(tc.want, formatResponse(ask(t, env, req))); diff != "" {
 				t.Errorf("%s, %s: %s", name, kind, diff)
 			}
 		}
@@ -66,14 +66,14 @@ func TestOffsetFetchOfTopicsWithoutID(t *testing.T) {
 	g.Group = "g"
 	req.Groups = append(req.Groups, g)
 	want := `{Groups:[{Group:"g" Topics:[{TopicID:id1 Partitions:[{Offset:5}]} {TopicID:id2 Partitions:[{Offset:5}]}]}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, rightsNode(t), req))); diff != "" {
+	if diff := cmp.Diff(want, formatResponse(ask(t, newStubbedEnv(t), req))); diff != "" {
 		t.Error(diff)
 	}
 	n := newNode(t, 1)
-	n.topic("u", 2, 1)
-	n.Groups = obligingGroups{} // It still has offsets of t, which does not exist here.
+	n.createTopic("u", 2, 1)
+	n.Groups = stubGroups{} // It still has offsets of t, which does not exist here.
 	want = `{Groups:[{Group:"g" Topics:[{TopicID:id2 Partitions:[{Offset:5}]}]}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
+	if diff := cmp.Diff(want, formatResponse(ask(t, n.HandlerEnv, req))); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -82,7 +82,7 @@ func TestOffsetFetchOfTopicsWithoutID(t *testing.T) {
 // means all topics.
 func TestOffsetFetchOfNoTopics(t *testing.T) {
 	for version := int16(2); version < 8; version++ {
-		if got := shownAll(ask(t, rightsNode(t), oldFetching(version, []kmsg.OffsetFetchRequestTopic{}))); got != "{}" {
+		if got := formatResponse(ask(t, newStubbedEnv(t), oldOffsetFetchRequest(version, []kmsg.OffsetFetchRequestTopic{}))); got != "{}" {
 			t.Errorf("version %d: %s", version, got)
 		}
 	}
@@ -90,7 +90,7 @@ func TestOffsetFetchOfNoTopics(t *testing.T) {
 
 // failingGroups is a group coordinator whose CallShard fails with err.
 type failingGroups struct {
-	groupsOf
+	minimalGroups
 	err error
 }
 
@@ -101,7 +101,7 @@ func (g failingGroups) CallShard(context.Context, string, any) (any, error) { re
 // docs/reports/0004-cases.md.
 func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 2)
+	id := n.createTopic("t", 1, 2)
 	for err, want := range map[error]*kerr.Error{
 		coordinator.ErrLoading:        kerr.CoordinatorLoadInProgress,
 		coordinator.ErrNotCoordinator: kerr.NotCoordinator,
@@ -142,11 +142,11 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 	}
 }
 
-// knowingGroups is a group coordinator for OffsetFetch. It knows only the member "m", and returns
+// offsetFetchGroups is a group coordinator for OffsetFetch. It knows only the member "m", and returns
 // offset 5 for every partition.
-type knowingGroups struct{ groupsOf }
+type offsetFetchGroups struct{ minimalGroups }
 
-func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
+func (offsetFetchGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
 	req := in.(group.ClientRequest).Body.(*kmsg.OffsetFetchRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	out := kmsg.NewOffsetFetchResponseGroup()
@@ -173,8 +173,8 @@ func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error)
 // last.
 func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 1)
-	n.Groups = knowingGroups{}
+	id := n.createTopic("t", 1, 1)
+	n.Groups = offsetFetchGroups{}
 	missing := [16]byte{9}
 	for name, tc := range map[string]struct {
 		member string
@@ -205,11 +205,11 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 	}
 }
 
-// deletingGroups is a group coordinator that accepts every OffsetDelete request, except for the
+// offsetDeleteGroups is a group coordinator that accepts every OffsetDelete request, except for the
 // unknown group "none".
-type deletingGroups struct{ groupsOf }
+type offsetDeleteGroups struct{ minimalGroups }
 
-func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
+func (offsetDeleteGroups) CallShard(_ context.Context, name string, in any) (any, error) {
 	req := in.(group.ClientRequest).Body.(*kmsg.OffsetDeleteRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if name == "none" {
@@ -230,8 +230,8 @@ func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, er
 // coordinator answered for its partitions. An unknown group gets only a top-level error.
 func TestOffsetDelete(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 2)
-	n.Groups = deletingGroups{}
+	n.createTopic("t", 1, 2)
+	n.Groups = offsetDeleteGroups{}
 	type topic = kmsg.OffsetDeleteRequestTopic
 	of := func(name string, partitions ...int32) topic {
 		rt := topic{Topic: name}
@@ -289,7 +289,7 @@ func TestManyTopicsAreMergedInTime(t *testing.T) {
 		plain.Topics = append(plain.Topics, kmsg.OffsetCommitRequestTopic{Topic: name, Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)})
 		remove.Topics = append(remove.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name, Partitions: make([]kmsg.OffsetDeleteRequestTopicPartition, 1)})
 	}
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	if got := len(ask(t, env, commit).(*kmsg.TxnOffsetCommitResponse).Topics); got != topics {
 		t.Errorf("TxnOffsetCommit answers %d topics", got)
 	}

@@ -16,11 +16,11 @@ import (
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
 	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
-	n.commit(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
-	id := n.topic("t", 1, 2, 1, 2)
-	n.topic("u", 2, 1)
-	n.commit(&record.ConfigRecord{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("9")})
-	call := callOf(kmsg.NewPtrHeartbeatRequest())
+	n.commitMetadata(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
+	id := n.createTopic("t", 1, 2, 1, 2)
+	n.createTopic("u", 2, 1)
+	n.commitMetadata(&record.ConfigRecord{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("9")})
+	call := rawRequestOf(kmsg.NewPtrHeartbeatRequest())
 	rq := n.newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest())
 	if rq.ClientID != "test-client" || rq.ClientHost != "/" || rq.Visible != nil {
 		t.Errorf("%+v", rq)

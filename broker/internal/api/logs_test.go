@@ -14,13 +14,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// listed is the result of ListOffsets for one partition.
-type listed struct {
+// offsetResult is the result of ListOffsets for one partition.
+type offsetResult struct {
 	Code              int16
 	Offset, Timestamp int64
 }
 
-func askOffset(t *testing.T, n *node1, version int16, topic string, timestamp int64) listed {
+func askOffset(t *testing.T, n *testNode, version int16, topic string, timestamp int64) offsetResult {
 	t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = version, -1
@@ -28,16 +28,16 @@ func askOffset(t *testing.T, n *node1, version int16, topic string, timestamp in
 	p.Timestamp, p.CurrentLeaderEpoch = timestamp, -1
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	got := ask(t, n.HandlerEnv, req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
-	return listed{got.ErrorCode, got.Offset, got.Timestamp}
+	return offsetResult{got.ErrorCode, got.Offset, got.Timestamp}
 }
 
 // TestListOffsets checks lookups by time and by each special timestamp, and their errors. It covers
 // cases F11, F13 and F17 in docs/reports/0004-cases.md.
 func TestListOffsets(t *testing.T) {
 	n := newNode(t, 2)
-	n.topic("t", 1, 1)
-	n.topic("empty", 2, 1)
-	n.topic("elsewhere", 3, 1, 2)
+	n.createTopic("t", 1, 1)
+	n.createTopic("empty", 2, 1)
+	n.createTopic("elsewhere", 3, 1, 2)
 	now := time.Now().UnixMilli()
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	for _, ago := range []int64{300, 100, 200} {
@@ -46,18 +46,18 @@ func TestListOffsets(t *testing.T) {
 	if _, err := n.partition("t", 0).Produce(time.Now(), b.Build(), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
 		t.Fatal(err)
 	}
-	unsupported := listed{kerr.UnsupportedVersion.Code, -1, -1}
-	none := listed{0, -1, -1}
+	unsupported := offsetResult{kerr.UnsupportedVersion.Code, -1, -1}
+	none := offsetResult{0, -1, -1}
 	for name, tc := range map[string]struct {
 		version   int16
 		topic     string
 		timestamp int64
-		want      listed
+		want      offsetResult
 	}{
-		"latest":                   {11, "t", -1, listed{0, 3, -1}},
-		"earliest":                 {11, "t", -2, listed{0, 0, -1}},
-		"newest timestamp":         {11, "t", -3, listed{0, 0, now - 700}},
-		"earliest local":           {11, "t", -4, listed{0, 0, -1}},
+		"latest":                   {11, "t", -1, offsetResult{0, 3, -1}},
+		"earliest":                 {11, "t", -2, offsetResult{0, 0, -1}},
+		"newest timestamp":         {11, "t", -3, offsetResult{0, 0, now - 700}},
+		"earliest local":           {11, "t", -4, offsetResult{0, 0, -1}},
 		"latest tiered":            {11, "t", -5, none},
 		"earliest pending":         {11, "t", -6, none},
 		"no such constant":         {11, "t", -7, unsupported},
@@ -65,13 +65,13 @@ func TestListOffsets(t *testing.T) {
 		"local, too old a client":  {7, "t", -4, unsupported},
 		"tiered, too old a client": {8, "t", -5, unsupported},
 		"pending, too old":         {10, "t", -6, unsupported},
-		"latest in version 1":      {1, "t", -1, listed{0, 3, -1}},
-		"a time between":           {11, "t", now - 750, listed{0, 0, now - 700}},
+		"latest in version 1":      {1, "t", -1, offsetResult{0, 3, -1}},
+		"a time between":           {11, "t", now - 750, offsetResult{0, 0, now - 700}},
 		"a time past all":          {11, "t", now + 1, none},
 		"a time of nothing":        {11, "empty", now, none},
-		"the end of nothing":       {11, "empty", -1, listed{0, 0, -1}},
-		"an unknown topic":         {11, "nope", -1, listed{kerr.UnknownTopicOrPartition.Code, -1, -1}},
-		"another broker's":         {11, "elsewhere", -1, listed{kerr.NotLeaderForPartition.Code, -1, -1}},
+		"the end of nothing":       {11, "empty", -1, offsetResult{0, 0, -1}},
+		"an unknown topic":         {11, "nope", -1, offsetResult{kerr.UnknownTopicOrPartition.Code, -1, -1}},
+		"another broker's":         {11, "elsewhere", -1, offsetResult{kerr.NotLeaderForPartition.Code, -1, -1}},
 	} {
 		if got := askOffset(t, n, tc.version, tc.topic, tc.timestamp); got != tc.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
@@ -83,7 +83,7 @@ func TestListOffsets(t *testing.T) {
 // Each topic and partition must appear once in the response.
 func TestListOffsetsTwice(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 3)
+	n.createTopic("t", 1, 3)
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1
 	for _, named := range [][]int32{{0, 1, 0}, {}, {2, 0}} {
@@ -118,8 +118,8 @@ func TestListOffsetsTwice(t *testing.T) {
 // docs/reports/0004-cases.md.
 func TestOffsetForLeaderEpoch(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
-	n.fill("t", 0, "a", "b")
+	n.createTopic("t", 1, 1)
+	n.appendValues("t", 0, "a", "b")
 	for version := int16(1); version <= 4; version++ { // The response of version 0 has no epoch.
 		for name, tc := range map[string]struct {
 			current, epoch int32
@@ -154,13 +154,13 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 // docs/reports/0004-cases.md.
 func TestDeleteRecords(t *testing.T) {
 	n := newNode(t, 2)
-	id := n.topic("t", 1, 1)
-	n.topic(consumerOffsets, 2, 1)
+	id := n.createTopic("t", 1, 1)
+	n.createTopic(consumerOffsets, 2, 1)
 	compacted := n.topicConfig("")
 	compacted.Log.Delete, compacted.Log.Compact = false, true
 	n.config["compacted"] = compacted
-	n.topic("compacted", 3, 1)
-	n.fill("t", 0, "a", "b", "c")
+	n.createTopic("compacted", 3, 1)
+	n.appendValues("t", 0, "a", "b", "c")
 	for _, tc := range []struct {
 		topic  string
 		offset int64
@@ -185,12 +185,12 @@ func TestDeleteRecords(t *testing.T) {
 			t.Errorf("%s %d: %+v", tc.topic, tc.offset, got)
 		}
 	}
-	req := fetchOf(12, "t", id, want1{0, 3})
+	req := fetchOf(12, "t", id, fetchAt{0, 3})
 	req.MaxWaitMillis = 0
 	if p := askFetch(t, n, req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LogStartOffset != 3 {
 		t.Errorf("fetch at the new start: %+v", p)
 	}
-	if got := askProduce(t, n, produceOf(9, -1, "t", id, batchOf("d"))); got[0] != (produced{0, 3}) {
+	if got := askProduce(t, n, produceOf(9, -1, "t", id, batchOf("d"))); got[0] != (produceOutcome{0, 3}) {
 		t.Errorf("produce after all was deleted: %+v", got)
 	}
 }
@@ -199,9 +199,9 @@ func TestDeleteRecords(t *testing.T) {
 // once. Each topic and partition must appear once in the response.
 func TestDeleteRecordsTwice(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 2)
-	n.topic("u", 2, 1)
-	n.fill("t", 0, "a", "b", "c", "d")
+	n.createTopic("t", 1, 2)
+	n.createTopic("u", 2, 1)
+	n.appendValues("t", 0, "a", "b", "c", "d")
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.Version, req.TimeoutMillis = 2, 1000
 	for _, t := range []struct {
@@ -229,9 +229,9 @@ func TestDeleteRecordsTwice(t *testing.T) {
 func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		id := n.topic("t", 1, 1, 1, 2)
-		n.fill("t", 0, "a")
-		follow := fetchOf(17, "", id, want1{0, 1})
+		id := n.createTopic("t", 1, 1, 1, 2)
+		n.appendValues("t", 0, "a")
+		follow := fetchOf(17, "", id, fetchAt{0, 1})
 		follow.MaxWaitMillis, follow.ReplicaState.ID, follow.ReplicaState.Epoch = 0, 2, 11
 		askFetch(t, n, follow)
 		req := kmsg.NewPtrDeleteRecordsRequest()
@@ -252,8 +252,8 @@ func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 // docs/reports/0004-cases.md.
 func TestDescribeProducers(t *testing.T) {
 	n := newNode(t, 2)
-	n.topic("t", 1, 1)
-	n.topic("elsewhere", 2, 1, 2)
+	n.createTopic("t", 1, 1)
+	n.createTopic("elsewhere", 2, 1, 2)
 	describe := func(topic string) kmsg.DescribeProducersResponseTopicPartition {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
@@ -264,7 +264,7 @@ func TestDescribeProducers(t *testing.T) {
 	}
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, 2, 0
-	askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x", "y")))
+	askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x", "y")))
 	got := describe("t").ActiveProducers
 	if len(got) != 1 || got[0].ProducerID != 77 || got[0].ProducerEpoch != 2 || got[0].LastSequence != 1 || got[0].LastTimestamp <= 0 || got[0].CurrentTxnStartOffset != -1 || got[0].CoordinatorEpoch != -1 {
 		t.Errorf("%+v", got)
@@ -282,9 +282,9 @@ func TestDescribeProducers(t *testing.T) {
 
 func TestDescribeLogDirs(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("b", 1, 2)
-	n.topic("a", 2, 1)
-	n.fill("b", 1, "x")
+	n.createTopic("b", 1, 2)
+	n.createTopic("a", 2, 1)
+	n.appendValues("b", 1, "x")
 	for version := int16(0); version <= 4; version++ {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Version = version

@@ -15,7 +15,7 @@ func TestRequestsWithOverlongStringsAreRejected(t *testing.T) {
 			&kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &id},
 			&kmsg.JoinGroupRequest{Version: 9, Protocols: []kmsg.JoinGroupRequestProtocol{{Name: id, Metadata: []byte(id + id)}}},
 		} {
-			if _, err := decodeRequest(callOf(req)); (err != nil) != wantRejected {
+			if _, err := decodeRequest(rawRequestOf(req)); (err != nil) != wantRejected {
 				t.Errorf("%T with a string of %d bytes: got error %v", req, length, err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func toldTopics(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got []string) {
+func askTopicSummaries(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got []string) {
 	t.Helper()
 	for _, topic := range ask(t, env, req).(*kmsg.MetadataResponse).Topics {
 		name := "null"
@@ -50,11 +50,11 @@ func TestMetadataOfTopics(t *testing.T) {
 		"neither, beside an id": {12, []kmsg.MetadataRequestTopic{{}, id(1)}, []string{`"t" id1: 0, 1 partitions`}},
 		"an id too early":       {11, []kmsg.MetadataRequestTopic{both, name("u")}, []string{`"t" id2: 42, 0 partitions`, `"u" id0: 42, 0 partitions`}},
 	} {
-		req := metadataOf(tc.version)
+		req := metadataRequest(tc.version)
 		req.Topics, req.AllowAutoTopicCreation = tc.topics, false
-		env := rightsNode(t)
+		env := newStubbedEnv(t)
 		env.AutoCreate = nil
-		if diff := cmp.Diff(tc.want, toldTopics(t, env, req)); diff != "" {
+		if diff := cmp.Diff(tc.want, askTopicSummaries(t, env, req)); diff != "" {
 			t.Errorf("%s: %s", what, diff)
 		}
 	}
@@ -63,10 +63,10 @@ func TestMetadataOfTopics(t *testing.T) {
 // TestMetadataCreates checks that a missing topic is created only if both the client and the broker
 // allow it, and that the response reports the result.
 func TestMetadataCreates(t *testing.T) {
-	makes := func(n *node1, err error) func(context.Context, string, ControllerSender) error {
+	makes := func(n *testNode, err error) func(context.Context, string, ControllerSender) error {
 		return func(_ context.Context, topic string, _ ControllerSender) error {
 			if err == nil {
-				n.topic(topic, 9, 2)
+				n.createTopic(topic, 9, 2)
 			}
 			return err
 		}
@@ -89,9 +89,9 @@ func TestMetadataCreates(t *testing.T) {
 		if tc.create {
 			n.AutoCreate = makes(n, tc.err)
 		}
-		req := metadataOf(tc.version, "new")
+		req := metadataRequest(tc.version, "new")
 		req.AllowAutoTopicCreation = tc.allowed
-		if diff := cmp.Diff([]string{tc.want}, toldTopics(t, n.HandlerEnv, req)); diff != "" {
+		if diff := cmp.Diff([]string{tc.want}, askTopicSummaries(t, n.HandlerEnv, req)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -105,7 +105,7 @@ func TestMetadataNotesWhoIsMisled(t *testing.T) {
 	n.Reached = func(string) bool { return true }
 	var hosts []string
 	n.Misled = func(_ *Conn, host string) { hosts = append(hosts, host) }
-	call := callOf(metadataOf(12))
+	call := rawRequestOf(metadataRequest(12))
 	call.Conn.Local, call.Conn.Peer = at("127.0.0.1:9092"), at("10.0.0.9:1")
 	answer, err := n.Serve(t.Context(), call)
 	if err != nil {
@@ -121,8 +121,8 @@ func TestMetadataNotesWhoIsMisled(t *testing.T) {
 // cursor fails every requested topic. It covers case O17 in docs/reports/0004-cases.md.
 func TestDescribeTopicPartitions(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("a", 1, 3)
-	n.topic("c", 2, 2)
+	n.createTopic("a", 1, 3)
+	n.createTopic("c", 2, 2)
 	type place struct {
 		topic     string
 		partition int32

@@ -20,17 +20,17 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// otherNode returns broker 1 of this cluster:
+// newMixedClusterNode returns broker 1 of this cluster:
 //   - Broker 2 is fenced.
 //   - Broker 3 lacks the PLAINTEXT listener, which the test's clients use.
 //   - Broker 4 is healthy.
 //   - Broker 5 is not registered.
 //
 // Broker N leads the topic "ofN", which has replicas on all five brokers.
-func otherNode(t *testing.T) *node1 {
+func newMixedClusterNode(t *testing.T) *testNode {
 	n := newNode(t, 1)
 	for id, listener := range map[int32]string{2: "PLAINTEXT", 3: "INTERNAL", 4: "PLAINTEXT"} {
-		n.commit(&record.RegisterBrokerRecord{
+		n.commitMetadata(&record.RegisterBrokerRecord{
 			BrokerID: id, BrokerEpoch: int64(20 + id), LogDirs: [][16]byte{{byte(id)}}, Fenced: id == 2, Rack: kmsg.StringPtr(fmt.Sprint("rack", id)),
 			EndPoints: []record.Endpoint{{Name: "OTHER", Host: "nowhere", Port: 1}, {Name: listener, Host: fmt.Sprint("host", id), Port: 9092}},
 		})
@@ -43,7 +43,7 @@ func otherNode(t *testing.T) *node1 {
 				replicas = append(replicas, other+1)
 			}
 		}
-		n.topic(fmt.Sprint("of", leader), byte(leader), 1, replicas...)
+		n.createTopic(fmt.Sprint("of", leader), byte(leader), 1, replicas...)
 	}
 	return n
 }
@@ -52,9 +52,9 @@ func otherNode(t *testing.T) *node1 {
 // client's listener, or is not registered. A fenced leader is reported as the leader, as in Kafka's
 // KRaftMetadataCache.java, although the controller never leaves a fenced broker as a leader.
 func TestLeadersThatAreNotReached(t *testing.T) {
-	n := otherNode(t)
+	n := newMixedClusterNode(t)
 	for version, listener := range map[int16]*kerr.Error{5: kerr.LeaderNotAvailable, 6: kerr.ListenerNotFound, 12: kerr.ListenerNotFound} {
-		resp := ask(t, n.HandlerEnv, metadataOf(version, "of1", "of2", "of3", "of4", "of5")).(*kmsg.MetadataResponse)
+		resp := ask(t, n.HandlerEnv, metadataRequest(version, "of1", "of2", "of3", "of4", "of5")).(*kmsg.MetadataResponse)
 		var brokers []int32
 		for _, b := range resp.Brokers {
 			brokers = append(brokers, b.NodeID)
@@ -97,13 +97,13 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 // TestMetadataOfVersion0 checks that Metadata version 0 lists only the replicas that the client can
 // reach, and reports REPLICA_NOT_AVAILABLE if it omits any.
 func TestMetadataOfVersion0(t *testing.T) {
-	n := otherNode(t)
-	n.topic("all", 8, 1, 4, 1)
-	n.commit(&record.TopicRecord{Name: "parted", TopicID: [16]byte{9}}, &record.PartitionRecord{
+	n := newMixedClusterNode(t)
+	n.createTopic("all", 8, 1, 4, 1)
+	n.commitMetadata(&record.TopicRecord{Name: "parted", TopicID: [16]byte{9}}, &record.PartitionRecord{
 		TopicID: [16]byte{9}, Replicas: []int32{1, 3, 4}, ISR: []int32{4, 1}, Leader: 4, LeaderEpoch: 1, Directories: make([][16]byte, 3),
 	})
 	var got []string
-	for _, topic := range ask(t, n.HandlerEnv, metadataOf(0, "of1", "of3", "of5", "all", "parted")).(*kmsg.MetadataResponse).Topics {
+	for _, topic := range ask(t, n.HandlerEnv, metadataRequest(0, "of1", "of3", "of5", "all", "parted")).(*kmsg.MetadataResponse).Topics {
 		p := topic.Partitions[0]
 		got = append(got, fmt.Sprintf("%s: %d %d %d %d", *topic.Topic, p.Leader, p.ErrorCode, p.Replicas, p.ISR))
 	}
@@ -111,7 +111,7 @@ func TestMetadataOfVersion0(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if again := ask(t, n.HandlerEnv, metadataOf(12, "of1")).(*kmsg.MetadataResponse).Topics[0].Partitions[0]; len(again.Replicas) != 5 {
+	if again := ask(t, n.HandlerEnv, metadataRequest(12, "of1")).(*kmsg.MetadataResponse).Topics[0].Partitions[0]; len(again.Replicas) != 5 {
 		t.Errorf("the image has changed: %+v", again)
 	}
 }
@@ -119,7 +119,7 @@ func TestMetadataOfVersion0(t *testing.T) {
 // TestFencedBrokers checks that DescribeCluster lists fenced brokers only on request, and that it
 // rejects wrong endpoint types.
 func TestFencedBrokers(t *testing.T) {
-	n := otherNode(t)
+	n := newMixedClusterNode(t)
 	for asked, want := range map[bool]string{false: "1 4", true: "1 2 fenced 4"} {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.IncludeFencedBrokers = 2, asked
@@ -139,7 +139,7 @@ func TestFencedBrokers(t *testing.T) {
 		req.Version, req.EndpointType = 1, kind
 		resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeClusterResponse)
 		if resp.ErrorCode != want.Code || resp.ErrorMessage == nil || len(resp.Brokers) != 0 || resp.ControllerID != -1 {
-			t.Errorf("endpoints of kind %d: %s", kind, shownAll(resp))
+			t.Errorf("endpoints of kind %d: %s", kind, formatResponse(resp))
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestFencedBrokers(t *testing.T) {
 // TestContact checks which broker is reported to clients as the controller. It is this broker if it
 // has the client's listener, otherwise another broker that has it, otherwise -1.
 func TestContact(t *testing.T) {
-	n := otherNode(t)
+	n := newMixedClusterNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
 		if got := n.controllerIDForClients(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
@@ -156,18 +156,18 @@ func TestContact(t *testing.T) {
 	}
 }
 
-// coordinatedBy reports a fixed node as the coordinator of every group.
-type coordinatedBy struct {
-	groupsOf
+// fixedCoordinator reports a fixed node as the coordinator of every group.
+type fixedCoordinator struct {
+	minimalGroups
 	node int32
 }
 
-func (c coordinatedBy) FindCoordinator(context.Context, string) (int32, error) { return c.node, nil }
+func (c fixedCoordinator) FindCoordinator(context.Context, string) (int32, error) { return c.node, nil }
 
 func TestCoordinatorsThatAreNotReached(t *testing.T) {
-	n := otherNode(t)
+	n := newMixedClusterNode(t)
 	for node, want := range map[int32]int16{1: 0, 4: 0, 2: kerr.CoordinatorNotAvailable.Code, 3: kerr.CoordinatorNotAvailable.Code, 5: kerr.CoordinatorNotAvailable.Code} {
-		n.Groups = coordinatedBy{node: node}
+		n.Groups = fixedCoordinator{node: node}
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorKey = 3, "g"
 		resp := ask(t, n.HandlerEnv, req).(*kmsg.FindCoordinatorResponse)
@@ -176,7 +176,7 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 			host = fmt.Sprint("host", node)
 		}
 		if resp.ErrorCode != want || resp.Host != host {
-			t.Errorf("node %d: %s", node, shownAll(resp))
+			t.Errorf("node %d: %s", node, formatResponse(resp))
 		}
 	}
 	req := kmsg.NewPtrFindCoordinatorRequest()
@@ -189,8 +189,8 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 // TestLeaderHints checks the leader hint of each partition. The response must have the address of
 // each reachable leader exactly once.
 func TestLeaderHints(t *testing.T) {
-	n := otherNode(t)
-	v := n.newPartitionLookup(callOf(kmsg.NewPtrMetadataRequest()))
+	n := newMixedClusterNode(t)
+	v := n.newPartitionLookup(rawRequestOf(kmsg.NewPtrMetadataRequest()))
 	var nodes []brokerAddress
 	for topic, want := range map[string]leaderHint{"of4": {4, 5}, "of2": {2, 5}, "of3": {3, 5}, "of5": {5, 5}, "none": noLeader} {
 		var hint leaderHint
@@ -211,7 +211,7 @@ func TestLeaderHints(t *testing.T) {
 // TestReached checks that a broker without a configured advertised address advertises the address
 // that the client connected to. The addresses of other brokers must not change.
 func TestReached(t *testing.T) {
-	n := otherNode(t)
+	n := newMixedClusterNode(t)
 	n.Reached = func(listener string) bool { return listener == "PLAINTEXT" }
 	local := net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.7:1234"))
 	for name, tc := range map[string]struct {
@@ -305,9 +305,9 @@ func TestPartitionsThatAreNotHere(t *testing.T) {
 		"WriteTxnMarkers by a broker": {kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition},
 	} {
 		for err, want := range map[error]*kerr.Error{elsewhere: tc.elsewhere, offline: tc.offline} {
-			env := rightsNode(t)
+			env := newStubbedEnv(t)
 			env.Replicas = brokenReplicas{err: err}
-			got := shownAll(ask(t, env, rowNamed(t, name).req()))
+			got := formatResponse(ask(t, env, authzCaseNamed(t, name).req()))
 			if !strings.Contains(got, `Topic:"t" Partitions:[{`+want.Message) && !strings.Contains(got, `Topic:"t" Partitions:[{LowWatermark:-1 `+want.Message) &&
 				!strings.Contains(got, `Topic:"t" Partitions:[{Partition:1 UNKNOWN_TOPIC_OR_PARTITION} {`+want.Message) {
 				t.Errorf("%s when %v: %s, want %v", name, err, got, want)
@@ -315,17 +315,17 @@ func TestPartitionsThatAreNotHere(t *testing.T) {
 		}
 	}
 	for version := int16(4); version <= 7; version++ {
-		env := rightsNode(t)
+		env := newStubbedEnv(t)
 		env.Replicas = brokenReplicas{err: offline}
 		want := kerr.KafkaStorageError.Code
 		if version <= 5 {
 			want = kerr.NotLeaderForPartition.Code
 		}
-		if got := ask(t, env, fetching2(version, -1)).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode; got != want {
+		if got := ask(t, env, fetchTwoTopics(version, -1)).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode; got != want {
 			t.Errorf("Fetch version %d: %d, want %d", version, got, want)
 		}
 	}
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	env.Replicas = brokenReplicas{err: &logstore.LogFailedError{}}
 	dirs := ask(t, env, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs
 	if len(dirs) != 1 || dirs[0].ErrorCode != kerr.KafkaStorageError.Code || dirs[0].Dir != "/data" || len(dirs[0].Topics) != 0 {

@@ -18,18 +18,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// produced is the error code and base offset of one partition in a Produce response.
-type produced struct {
+// produceOutcome is the error code and base offset of one partition in a Produce response.
+type produceOutcome struct {
 	Code int16
 	Base int64
 }
 
-func askProduce(t *testing.T, n *node1, req *kmsg.ProduceRequest) []produced {
+func askProduce(t *testing.T, n *testNode, req *kmsg.ProduceRequest) []produceOutcome {
 	t.Helper()
-	var all []produced
+	var all []produceOutcome
 	for _, topic := range ask(t, n.HandlerEnv, req).(*kmsg.ProduceResponse).Topics {
 		for _, p := range topic.Partitions {
-			all = append(all, produced{p.ErrorCode, p.BaseOffset})
+			all = append(all, produceOutcome{p.ErrorCode, p.BaseOffset})
 		}
 	}
 	return all
@@ -37,11 +37,11 @@ func askProduce(t *testing.T, n *node1, req *kmsg.ProduceRequest) []produced {
 
 func TestProduceEveryVersion(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 2)
+	id := n.createTopic("t", 1, 2)
 	for v := int16(3); v <= 13; v++ {
 		base := int64(v-3) * 2
 		req := produceOf(v, -1, "t", id, batchOf("a", "b"), batchOf("c", "d"))
-		if diff := cmp.Diff([]produced{{0, base}, {0, base}}, askProduce(t, n, req)); diff != "" {
+		if diff := cmp.Diff([]produceOutcome{{0, base}, {0, base}}, askProduce(t, n, req)); diff != "" {
 			t.Errorf("version %d: %s", v, diff)
 		}
 	}
@@ -49,15 +49,15 @@ func TestProduceEveryVersion(t *testing.T) {
 
 func TestProduceFailsByPartition(t *testing.T) {
 	n := newNode(t, 2)
-	id := n.topic("t", 1, 6)
-	n.topic("elsewhere", 2, 1, 2)
-	n.topic(consumerOffsets, 3, 1)
+	id := n.createTopic("t", 1, 6)
+	n.createTopic("elsewhere", 2, 1, 2)
+	n.createTopic(consumerOffsets, 3, 1)
 	n.config["compacted"] = func() replica.TopicConfig {
 		c := n.topicConfig("")
 		c.Rules.Compacted = true
 		return c
 	}()
-	n.topic("compacted", 4, 1)
+	n.createTopic("compacted", 4, 1)
 	corrupt := batchOf("x")
 	corrupt[len(corrupt)-1] ^= 1
 	control := batchOf("x")
@@ -65,30 +65,30 @@ func TestProduceFailsByPartition(t *testing.T) {
 	control.UpdateCRC()
 	keyless := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	keyless.Append(time.Now().UnixMilli(), nil, []byte("v"))
-	large := recordsOf(batch.DefaultHeaderFields(0, -1), strings.Repeat("x", 2<<20))
+	large := batchWithHeader(batch.DefaultHeaderFields(0, -1), strings.Repeat("x", 2<<20))
 	zstd := batch.DefaultHeaderFields(0, -1)
 	zstd.Codec = codec.Zstd
 
 	for name, tc := range map[string]struct {
 		req  *kmsg.ProduceRequest
-		want []produced
+		want []produceOutcome
 	}{
-		"one of three is corrupt": {produceOf(9, -1, "t", id, batchOf("a"), corrupt, batchOf("b")), []produced{{0, 0}, {kerr.CorruptMessage.Code, -1}, {0, 0}}},
-		"an unknown topic":        {produceOf(9, 1, "nope", id, batchOf("a")), []produced{{kerr.UnknownTopicOrPartition.Code, -1}}},
-		"an unknown topic id":     {produceOf(13, 1, "", [16]byte{9}, batchOf("a")), []produced{{kerr.UnknownTopicID.Code, -1}}},
-		"another broker's":        {produceOf(9, 1, "elsewhere", id, batchOf("a")), []produced{{kerr.NotLeaderForPartition.Code, -1}}},
-		"control batch":           {produceOf(9, 1, "t", id, control), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"no batch at all":         {produceOf(9, 1, "t", id, nil), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"two batches":             {produceOf(9, 1, "t", id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"too large":               {produceOf(9, 1, "t", id, large), []produced{{kerr.MessageTooLarge.Code, -1}}},
-		"acks of two":             {produceOf(9, 2, "t", id, batchOf("a")), []produced{{kerr.InvalidRequiredAcks.Code, -1}}},
-		"an internal topic":       {produceOf(9, 1, consumerOffsets, id, batchOf("a")), []produced{{kerr.InvalidTopicException.Code, -1}}},
-		"no key where compacted":  {produceOf(9, 1, "compacted", id, keyless.Build()), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"zstd, and acks of two":   {produceOf(6, 2, "t", id, recordsOf(zstd, "a")), []produced{{kerr.UnsupportedCompressionType.Code, -1}}},
-		"two, and acks of two":    {produceOf(9, 2, "t", id, append(batchOf("a"), batchOf("b")...), batchOf("a")), []produced{{kerr.InvalidRecord.Code, -1}, {kerr.InvalidRequiredAcks.Code, -1}}},
-		"two, internal topic":     {produceOf(9, 1, consumerOffsets, id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"two, another broker's":   {produceOf(9, 1, "elsewhere", id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"zstd before version 7":   {produceOf(6, 1, "t", id, recordsOf(zstd, "a")), []produced{{kerr.UnsupportedCompressionType.Code, -1}}},
+		"one of three is corrupt": {produceOf(9, -1, "t", id, batchOf("a"), corrupt, batchOf("b")), []produceOutcome{{0, 0}, {kerr.CorruptMessage.Code, -1}, {0, 0}}},
+		"an unknown topic":        {produceOf(9, 1, "nope", id, batchOf("a")), []produceOutcome{{kerr.UnknownTopicOrPartition.Code, -1}}},
+		"an unknown topic id":     {produceOf(13, 1, "", [16]byte{9}, batchOf("a")), []produceOutcome{{kerr.UnknownTopicID.Code, -1}}},
+		"another broker's":        {produceOf(9, 1, "elsewhere", id, batchOf("a")), []produceOutcome{{kerr.NotLeaderForPartition.Code, -1}}},
+		"control batch":           {produceOf(9, 1, "t", id, control), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"no batch at all":         {produceOf(9, 1, "t", id, nil), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"two batches":             {produceOf(9, 1, "t", id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"too large":               {produceOf(9, 1, "t", id, large), []produceOutcome{{kerr.MessageTooLarge.Code, -1}}},
+		"acks of two":             {produceOf(9, 2, "t", id, batchOf("a")), []produceOutcome{{kerr.InvalidRequiredAcks.Code, -1}}},
+		"an internal topic":       {produceOf(9, 1, consumerOffsets, id, batchOf("a")), []produceOutcome{{kerr.InvalidTopicException.Code, -1}}},
+		"no key where compacted":  {produceOf(9, 1, "compacted", id, keyless.Build()), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"zstd, and acks of two":   {produceOf(6, 2, "t", id, batchWithHeader(zstd, "a")), []produceOutcome{{kerr.UnsupportedCompressionType.Code, -1}}},
+		"two, and acks of two":    {produceOf(9, 2, "t", id, append(batchOf("a"), batchOf("b")...), batchOf("a")), []produceOutcome{{kerr.InvalidRecord.Code, -1}, {kerr.InvalidRequiredAcks.Code, -1}}},
+		"two, internal topic":     {produceOf(9, 1, consumerOffsets, id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"two, another broker's":   {produceOf(9, 1, "elsewhere", id, append(batchOf("a"), batchOf("b")...)), []produceOutcome{{kerr.InvalidRecord.Code, -1}}},
+		"zstd before version 7":   {produceOf(6, 1, "t", id, batchWithHeader(zstd, "a")), []produceOutcome{{kerr.UnsupportedCompressionType.Code, -1}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n.t = t
@@ -100,7 +100,7 @@ func TestProduceFailsByPartition(t *testing.T) {
 	t.Run("an unknown partition", func(t *testing.T) {
 		req := produceOf(9, 1, "t", id, batchOf("a"))
 		req.Topics[0].Partitions[0].Partition = 6
-		if diff := cmp.Diff([]produced{{kerr.UnknownTopicOrPartition.Code, -1}}, askProduce(t, n, req)); diff != "" {
+		if diff := cmp.Diff([]produceOutcome{{kerr.UnknownTopicOrPartition.Code, -1}}, askProduce(t, n, req)); diff != "" {
 			t.Error(diff)
 		}
 	})
@@ -120,7 +120,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	cfg := n.topicConfig("")
 	cfg.Rules.Compacted = true
 	n.config["t"] = cfg
-	n.topic("t", 1, 1)
+	n.createTopic("t", 1, 1)
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	now := time.Now().UnixMilli()
 	b.Append(now, nil, []byte("0"))
@@ -136,7 +136,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 
 func TestProduceTellsWhoLeads(t *testing.T) {
 	n := newNode(t, 2)
-	n.topic("t", 1, 2, 2)
+	n.createTopic("t", 1, 2, 2)
 	for version, want := range map[int16]int32{9: -1, 10: 2} {
 		resp := ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
 		for _, p := range resp.Topics[0].Partitions {
@@ -155,25 +155,25 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 // cases P07 and P09 in docs/reports/0004-cases.md.
 func TestIdempotentProduce(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
-	send := func(epoch int16, sequence int32) produced {
+	n.createTopic("t", 1, 1)
+	send := func(epoch int16, sequence int32) produceOutcome {
 		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, epoch, sequence
-		return askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x")))[0]
+		return askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x")))[0]
 	}
 	for i := range int32(7) {
-		if got := send(0, i); got != (produced{0, int64(i)}) {
+		if got := send(0, i); got != (produceOutcome{0, int64(i)}) {
 			t.Fatalf("sequence %d: %+v", i, got)
 		}
 	}
 	for name, tc := range map[string]struct {
 		sequence int32
-		want     produced
+		want     produceOutcome
 	}{
-		"the last again":       {6, produced{0, 6}},
-		"the fifth last again": {2, produced{0, 2}},
-		"the sixth last again": {1, produced{kerr.OutOfOrderSequenceNumber.Code, -1}},
-		"a gap":                {9, produced{kerr.OutOfOrderSequenceNumber.Code, -1}},
+		"the last again":       {6, produceOutcome{0, 6}},
+		"the fifth last again": {2, produceOutcome{0, 2}},
+		"the sixth last again": {1, produceOutcome{kerr.OutOfOrderSequenceNumber.Code, -1}},
+		"a gap":                {9, produceOutcome{kerr.OutOfOrderSequenceNumber.Code, -1}},
 	} {
 		if got := send(0, tc.sequence); got != tc.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
@@ -182,7 +182,7 @@ func TestIdempotentProduce(t *testing.T) {
 	if end := n.partition("t", 0).LogEndOffset(); end != 7 {
 		t.Errorf("log ends at %d", end)
 	}
-	if got := send(3, 0); got != (produced{0, 7}) {
+	if got := send(3, 0); got != (produceOutcome{0, 7}) {
 		t.Errorf("a new epoch: %+v", got)
 	}
 	if got := send(0, 7); got.Code != kerr.InvalidProducerEpoch.Code {
@@ -192,11 +192,11 @@ func TestIdempotentProduce(t *testing.T) {
 
 func TestTransactionalProduceNeedsAnId(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 2)
+	n.createTopic("t", 1, 2)
 	txn := func(pid int64) batch.Batch {
 		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = pid, 0, 0, true
-		return recordsOf(m, "x")
+		return batchWithHeader(m, "x")
 	}
 	for name, tc := range map[string]struct {
 		id      *string
@@ -223,10 +223,10 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 // broker does not check whether such a batch is transactional.
 func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 2)
+	n.createTopic("t", 1, 2)
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-	whole := recordsOf(m, "x")
+	whole := batchWithHeader(m, "x")
 	for _, id := range []*string{nil, kmsg.StringPtr("txn")} {
 		req := produceOf(9, -1, "t", [16]byte{}, whole[:len(whole)-3], batchOf("plain"))
 		req.TransactionID = id
@@ -238,7 +238,7 @@ func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 
 func TestProduceNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 1)
+	id := n.createTopic("t", 1, 1)
 	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 		return !(op == kmsg.ACLOperationWrite && kind == kmsg.ACLResourceTypeTopic && (name == "t" || name == "nope"))
 	})
@@ -260,15 +260,15 @@ func TestProduceNeedsTheRight(t *testing.T) {
 // and that it closes the connection on an error. It covers case P01 in docs/reports/0004-cases.md.
 func TestProduceWithoutAcks(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 1)
-	answer, err := n.Serve(t.Context(), callOf(produceOf(9, 0, "t", id, batchOf("a"))))
+	id := n.createTopic("t", 1, 1)
+	answer, err := n.Serve(t.Context(), rawRequestOf(produceOf(9, 0, "t", id, batchOf("a"))))
 	if err != nil || !answer.None || answer.Close || len(answer.Parts) != 0 {
 		t.Errorf("%+v, %v", answer, err)
 	}
 	if end := n.partition("t", 0).LogEndOffset(); end != 1 {
 		t.Errorf("log ends at %d", end)
 	}
-	answer, err = n.Serve(t.Context(), callOf(produceOf(9, 0, "nope", id, batchOf("a"))))
+	answer, err = n.Serve(t.Context(), rawRequestOf(produceOf(9, 0, "nope", id, batchOf("a"))))
 	if err != nil || !answer.None || !answer.Close {
 		t.Errorf("an error: %+v, %v", answer, err)
 	}
@@ -279,13 +279,13 @@ func TestProduceWithoutAcks(t *testing.T) {
 func TestProduceWaitsForReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
-		id := n.topic("t", 1, 2, 1, 2)
+		id := n.createTopic("t", 1, 2, 1, 2)
 		began := time.Now()
-		if got := askProduce(t, n, produceOf(9, 1, "t", id, batchOf("a"))); got[0] != (produced{0, 0}) || time.Since(began) != 0 {
+		if got := askProduce(t, n, produceOf(9, 1, "t", id, batchOf("a"))); got[0] != (produceOutcome{0, 0}) || time.Since(began) != 0 {
 			t.Errorf("acks=1: %+v after %v", got, time.Since(began))
 		}
 		got := askProduce(t, n, produceOf(9, -1, "t", id, batchOf("b"), batchOf("c")))
-		want := []produced{{kerr.RequestTimedOut.Code, 1}, {kerr.RequestTimedOut.Code, 0}}
+		want := []produceOutcome{{kerr.RequestTimedOut.Code, 1}, {kerr.RequestTimedOut.Code, 0}}
 		if diff := cmp.Diff(want, got); diff != "" || time.Since(began) != time.Second {
 			t.Errorf("acks=all after %v: %s", time.Since(began), diff)
 		}
@@ -297,8 +297,8 @@ func TestProduceWaitsForReplicas(t *testing.T) {
 
 func TestProduceRefusesMalformedRequests(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 1)
-	call := callOf(produceOf(9, -1, "t", id, batchOf("a")))
+	id := n.createTopic("t", 1, 1)
+	call := rawRequestOf(produceOf(9, -1, "t", id, batchOf("a")))
 	for i := range call.Body {
 		cut := *call
 		cut.Body = call.Body[:i]
@@ -313,11 +313,11 @@ func TestProduceRefusesMalformedRequests(t *testing.T) {
 
 func TestProduceReservesForManyPartitions(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
+	n.createTopic("t", 1, 1)
 	refused := errors.New("no memory")
 	for parts, want := range map[int]error{100: nil, 5000: refused} {
 		req := produceOf(9, -1, "nope", [16]byte{}, make([]batch.Batch, parts)...)
-		call := callOf(req)
+		call := rawRequestOf(req)
 		call.Reserve = func(int64) error { return refused }
 		if _, err := n.Serve(t.Context(), call); !errors.Is(err, want) {
 			t.Errorf("%d partitions: %v", parts, err)
@@ -330,7 +330,7 @@ func TestProduceReservesForManyPartitions(t *testing.T) {
 // a message only if individual records are invalid.
 func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
+	n.createTopic("t", 1, 1)
 	control := batchOf("x")
 	control[22] |= 1 << 5
 	control.UpdateCRC()
@@ -347,7 +347,7 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 		"two batches":       {append(batchOf("a"), batchOf("b")...), kerr.InvalidRecord.Code, -1, false},
 		"half a batch":      {batchOf("a")[:40], kerr.InvalidRecord.Code, -1, false},
 		"a control batch":   {control, kerr.InvalidRecord.Code, 0, false},
-		"a negative number": {recordsOf(m, "x"), kerr.InvalidRecord.Code, 0, false},
+		"a negative number": {batchWithHeader(m, "x"), kerr.InvalidRecord.Code, 0, false},
 		"a record to come":  {future.Build(), kerr.InvalidTimestamp.Code, 0, true},
 		"bytes behind it":   {append(batchOf("a"), 1, 2, 3), 0, 0, false},
 	} {
@@ -358,28 +358,28 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	}
 }
 
-// askArriving serves a Produce request whose body is streamed to the handler, and returns the results
+// askStreamedProduce serves a Produce request whose body is streamed to the handler, and returns the results
 // of the first topic.
-func askArriving(t *testing.T, n *node1, req *kmsg.ProduceRequest, body []byte) ([]produced, error) {
+func askStreamedProduce(t *testing.T, n *testNode, req *kmsg.ProduceRequest, body []byte) ([]produceOutcome, error) {
 	t.Helper()
-	call := callOf(req)
-	call.Body, call.Stream = nil, arriving(body)
+	call := rawRequestOf(req)
+	call.Body, call.Stream = nil, streamBody(body)
 	answer, err := n.Serve(t.Context(), call)
 	if err != nil {
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
-	readAnswer(t, answer, resp)
-	var all []produced
+	decodeResponse(t, answer, resp)
+	var all []produceOutcome
 	for _, p := range resp.Topics[0].Partitions {
-		all = append(all, produced{p.ErrorCode, p.BaseOffset})
+		all = append(all, produceOutcome{p.ErrorCode, p.BaseOffset})
 	}
 	return all, nil
 }
 
 func TestProduceWhileItArrives(t *testing.T) {
 	n := newNode(t, 1)
-	id := n.topic("t", 1, 3)
+	id := n.createTopic("t", 1, 3)
 	ends := func() (ends [3]int64) {
 		for i := range ends {
 			ends[i] = n.partition("t", int32(i)).LogEndOffset()
@@ -388,26 +388,26 @@ func TestProduceWhileItArrives(t *testing.T) {
 	}
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-	txn := recordsOf(m, "x")
+	txn := batchWithHeader(m, "x")
 	none := kerr.TransactionalIDAuthorizationFailed.Code
 	for _, tc := range []struct {
 		name string
 		req  *kmsg.ProduceRequest
 		cut  int // The number of bytes missing from the end of the request.
-		want []produced
+		want []produceOutcome
 		fail bool
 		ends [3]int64
 	}{
-		{"all of it", produceOf(9, -1, "t", id, batchOf("a"), batchOf("b"), batchOf("c")), 0, []produced{{0, 0}, {0, 0}, {0, 0}}, false, [3]int64{1, 1, 1}},
-		{"by id", produceOf(13, -1, "", id, batchOf("a"), nil, batchOf("c")), 0, []produced{{0, 1}, {87, -1}, {0, 1}}, false, [3]int64{2, 1, 2}},
-		{"before version 9", produceOf(8, -1, "t", id, batchOf("a"), batchOf("b")), 0, []produced{{0, 2}, {0, 1}}, false, [3]int64{3, 2, 2}},
+		{"all of it", produceOf(9, -1, "t", id, batchOf("a"), batchOf("b"), batchOf("c")), 0, []produceOutcome{{0, 0}, {0, 0}, {0, 0}}, false, [3]int64{1, 1, 1}},
+		{"by id", produceOf(13, -1, "", id, batchOf("a"), nil, batchOf("c")), 0, []produceOutcome{{0, 1}, {87, -1}, {0, 1}}, false, [3]int64{2, 1, 2}},
+		{"before version 9", produceOf(8, -1, "t", id, batchOf("a"), batchOf("b")), 0, []produceOutcome{{0, 2}, {0, 1}}, false, [3]int64{3, 2, 2}},
 		{"the last is cut", produceOf(9, -1, "t", id, batchOf("a"), batchOf("b"), batchOf("c")), 10, nil, true, [3]int64{4, 3, 2}},
-		{"transactional without an id", produceOf(9, -1, "t", id, batchOf("a"), txn, batchOf("c")), 0, []produced{{0, 4}, {none, -1}, {none, -1}}, false, [3]int64{5, 3, 2}},
-		{"transactional, no such id", withTxn(produceOf(9, -1, "t", id, txn, batchOf("b"), txn)), 0, []produced{{49, -1}, {0, 3}, {49, -1}}, false, [3]int64{5, 4, 2}},
-		{"transactional, and it is cut", withTxn(produceOf(8, -1, "t", id, batchOf("a"), batchOf("b"), txn)), 10, nil, true, [3]int64{5, 4, 2}},
+		{"transactional without an id", produceOf(9, -1, "t", id, batchOf("a"), txn, batchOf("c")), 0, []produceOutcome{{0, 4}, {none, -1}, {none, -1}}, false, [3]int64{5, 3, 2}},
+		{"transactional, no such id", withTxnID(produceOf(9, -1, "t", id, txn, batchOf("b"), txn)), 0, []produceOutcome{{49, -1}, {0, 3}, {49, -1}}, false, [3]int64{5, 4, 2}},
+		{"transactional, and it is cut", withTxnID(produceOf(8, -1, "t", id, batchOf("a"), batchOf("b"), txn)), 10, nil, true, [3]int64{5, 4, 2}},
 	} {
 		body := tc.req.AppendTo(nil)
-		got, err := askArriving(t, n, tc.req, body[:len(body)-tc.cut])
+		got, err := askStreamedProduce(t, n, tc.req, body[:len(body)-tc.cut])
 		if diff := cmp.Diff(tc.want, got); diff != "" || (err != nil) != tc.fail {
 			t.Errorf("%s: %v %s", tc.name, err, diff)
 		}
@@ -417,7 +417,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 	}
 }
 
-func withTxn(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
+func withTxnID(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 	req.TransactionID = kmsg.StringPtr("txn")
 	return req
 }
@@ -427,8 +427,8 @@ func withTxn(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 // individual records include a message and record errors.
 func TestRefusedBatch(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 1)
-	n.fill("t", 0, "a", "b", "c")
+	n.createTopic("t", 1, 1)
+	n.appendValues("t", 0, "a", "b", "c")
 	p := n.partition("t", 0)
 	if _, err := p.DeleteRecords(t.Context(), 2); err != nil {
 		t.Fatal(err)
@@ -473,22 +473,22 @@ func TestProduceTellsWhereItIs(t *testing.T) {
 	cfg := n.topicConfig("t")
 	cfg.Rules.LogAppendTime = true
 	n.config["t"] = cfg
-	n.topic("t", 1, 1)
-	n.fill("t", 0, "a", "b")
+	n.createTopic("t", 1, 1)
+	n.appendValues("t", 0, "a", "b")
 	if _, err := n.partition("t", 0).DeleteRecords(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	before := time.Now().UnixMilli()
-	resp := shownProduce(t, n, 9)
+	resp := produceOneRecord(t, n, 9)
 	if resp.BaseOffset != 2 || resp.LogStartOffset != 1 || resp.LogAppendTime < before || resp.LogAppendTime > time.Now().UnixMilli() {
 		t.Errorf("%+v", resp)
 	}
-	if old := shownProduce(t, n, 4); old.LogStartOffset != -1 || old.BaseOffset != 3 {
+	if old := produceOneRecord(t, n, 4); old.LogStartOffset != -1 || old.BaseOffset != 3 {
 		t.Errorf("version 4 has no start of the log: %+v", old)
 	}
 }
 
-func shownProduce(t *testing.T, n *node1, version int16) kmsg.ProduceResponseTopicPartition {
+func produceOneRecord(t *testing.T, n *testNode, version int16) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
 	return ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }

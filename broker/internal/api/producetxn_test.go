@@ -19,7 +19,7 @@ import (
 // busyTxns is a transaction coordinator that answers its first calls with the error codes in codes,
 // and later calls with success. It records the time and the request of each call.
 type busyTxns struct {
-	obligingTxns
+	stubTxns
 	began time.Time
 	codes []int16
 	asked []time.Duration
@@ -39,14 +39,14 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 	return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
-func settingsOf(values map[string]string) func() config.SettingValueGetter {
+func staticSettings(values map[string]string) func() config.SettingValueGetter {
 	return func() config.SettingValueGetter { return config.LayeredSettings{Static: values}.BrokerSettingGetter() }
 }
 
-func inTransaction(version int16) *kmsg.ProduceRequest {
+func txnProduceRequest(version int16) *kmsg.ProduceRequest {
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
-	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, recordsOf(m, "x"))
+	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, batchWithHeader(m, "x"))
 	req.TransactionID = kmsg.StringPtr("id")
 	return req
 }
@@ -86,11 +86,11 @@ func TestProduceAsksAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode(t, 1)
-				n.topic("t", 1, 1)
+				n.createTopic("t", 1, 1)
 				coordinator := &busyTxns{began: time.Now(), codes: tc.codes}
 				n.Transactions = coordinator
-				n.Settings = settingsOf(tc.settings)
-				if got := askProduce(t, n, inTransaction(tc.version)); got[0].Code != tc.want {
+				n.Settings = staticSettings(tc.settings)
+				if got := askProduce(t, n, txnProduceRequest(tc.version)); got[0].Code != tc.want {
 					t.Errorf("%+v, want %d", got[0], tc.want)
 				}
 				if !slices.Equal(coordinator.asked, tc.asked) {
@@ -106,12 +106,12 @@ func TestProduceAsksAgain(t *testing.T) {
 func TestProduceStopsAskingWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
+		n.createTopic("t", 1, 1)
 		n.Transactions = &busyTxns{began: time.Now(), codes: slices.Repeat([]int16{kerr.ConcurrentTransactions.Code}, 9)}
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if _, err := n.Serve(ctx, callOf(inTransaction(12))); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := n.Serve(ctx, rawRequestOf(txnProduceRequest(12))); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(began); took != 50*time.Millisecond {
@@ -138,11 +138,11 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, 1)
-			n.topic("t", 1, 2)
+			n.createTopic("t", 1, 2)
 			coordinator := &busyTxns{}
-			n.Transactions, n.Settings = coordinator, settingsOf(tc.settings)
-			req := inTransaction(tc.version)
-			second := inTransaction(tc.version).Topics[0].Partitions[0]
+			n.Transactions, n.Settings = coordinator, staticSettings(tc.settings)
+			req := txnProduceRequest(tc.version)
+			second := txnProduceRequest(tc.version).Topics[0].Partitions[0]
 			second.Partition = 1
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, second)
 			if got := askProduce(t, n, req); got[0].Code != 0 || got[1].Code != 0 {
@@ -158,10 +158,10 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 					t.Errorf("asked %+v", add)
 				}
 			}
-			next := inTransaction(tc.version)
+			next := txnProduceRequest(tc.version)
 			m := batch.DefaultHeaderFields(0, -1)
 			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 1, true
-			next.Topics[0].Partitions[0].Records = recordsOf(m, "y")
+			next.Topics[0].Partitions[0].Records = batchWithHeader(m, "y")
 			if got := askProduce(t, n, next); got[0].Code != 0 || got[0].Base != 1 || len(coordinator.adds) != tc.asked {
 				t.Errorf("within the transaction: %+v, asked %d times", got, len(coordinator.adds))
 			}
@@ -173,14 +173,14 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 // request with two producers.
 func TestProduceOfTwoEpochs(t *testing.T) {
 	n := newNode(t, 1)
-	n.topic("t", 1, 2)
+	n.createTopic("t", 1, 2)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
 	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
 	newer := m
 	newer.ProducerEpoch = 4
-	req := produceOf(11, -1, "t", [16]byte{}, recordsOf(m, "x"), recordsOf(newer, "y"))
+	req := produceOf(11, -1, "t", [16]byte{}, batchWithHeader(m, "x"), batchWithHeader(newer, "y"))
 	req.TransactionID = kmsg.StringPtr("id")
 	for i, got := range askProduce(t, n, req) {
 		if got.Code != kerr.InvalidProducerIDMapping.Code {
@@ -196,14 +196,14 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 // internal topics or unknown topics to a transaction.
 func TestProduceEntersOnlyWhatIsHere(t *testing.T) {
 	n := newNode(t, 2)
-	n.topic("elsewhere", 1, 1, 2)
-	n.topic(consumerOffsets, 2, 1)
+	n.createTopic("elsewhere", 1, 1, 2)
+	n.createTopic(consumerOffsets, 2, 1)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
 	for topic, want := range map[string]*kerr.Error{
 		"elsewhere": kerr.NotLeaderForPartition, consumerOffsets: kerr.InvalidTopicException, "none": kerr.UnknownTopicOrPartition,
 	} {
-		req := inTransaction(9)
+		req := txnProduceRequest(9)
 		req.Topics[0].Topic = topic
 		if got := askProduce(t, n, req); got[0].Code != want.Code {
 			t.Errorf("%s: %+v, want %v", topic, got, want)
@@ -223,10 +223,10 @@ func TestTxnOffsetCommitThatDoesNotEnter(t *testing.T) {
 		4: {kerr.TransactionAbortable, kerr.TransactionAbortable},
 		5: {kerr.ProducerFenced, kerr.InvalidProducerEpoch},
 	} {
-		env := rightsNode(t)
+		env := newStubbedEnv(t)
 		coordinator := &busyTxns{codes: []int16{tc.from.Code}}
-		env.Transactions, env.Groups = coordinator, silentGroups{err: errors.New("the group was asked")}
-		req := rowNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
+		env.Transactions, env.Groups = coordinator, unavailableGroups{err: errors.New("the group was asked")}
+		req := authzCaseNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
 		req.Version, req.Topics = version, req.Topics[:1]
 		req.Topics[0].Partitions = req.Topics[0].Partitions[:1]
 		if got := ask(t, env, req).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode; got != tc.want.Code {
@@ -236,15 +236,15 @@ func TestTxnOffsetCommitThatDoesNotEnter(t *testing.T) {
 			t.Errorf("version %d verifies only: %v", version, verify)
 		}
 	}
-	env := rightsNode(t)
-	req := rowNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
+	env := newStubbedEnv(t)
+	req := authzCaseNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
 	req.Group = ""
 	if got := ask(t, env, req).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[1].ErrorCode; got != kerr.InvalidGroupID.Code {
 		t.Errorf("a group without a name: %d", got)
 	}
-	req = rowNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
+	req = authzCaseNamed(t, "TxnOffsetCommit").req().(*kmsg.TxnOffsetCommitRequest)
 	req.Topics = req.Topics[2:]
-	env.Transactions = silentTxns{errors.New("the coordinator was asked")}
+	env.Transactions = unavailableTxns{errors.New("the coordinator was asked")}
 	for _, p := range ask(t, env, req).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions {
 		if p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			t.Errorf("nothing that is there: %+v", p)
@@ -260,14 +260,14 @@ func TestFencedOfOldVersions(t *testing.T) {
 		if version < 2 {
 			want = kerr.InvalidProducerEpoch.Code
 		}
-		env := rightsNode(t)
+		env := newStubbedEnv(t)
 		env.Transactions = &busyTxns{codes: []int16{kerr.ProducerFenced.Code, kerr.ProducerFenced.Code}}
-		offsets := rowNamed(t, "AddOffsetsToTxn").req()
+		offsets := authzCaseNamed(t, "AddOffsetsToTxn").req()
 		offsets.SetVersion(version)
 		if got := ask(t, env, offsets).(*kmsg.AddOffsetsToTxnResponse).ErrorCode; got != want {
 			t.Errorf("AddOffsetsToTxn version %d: %d, want %d", version, got, want)
 		}
-		partitions := rowNamed(t, "AddPartitionsToTxn").req()
+		partitions := authzCaseNamed(t, "AddPartitionsToTxn").req()
 		partitions.SetVersion(version)
 		if got := ask(t, env, partitions).(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode; got != want {
 			t.Errorf("AddPartitionsToTxn version %d: %d, want %d", version, got, want)

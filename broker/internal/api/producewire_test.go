@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// drawProduce generates a random Produce request.
-func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
+// drawProduceRequest generates a random Produce request.
+func drawProduceRequest(t *rapid.T) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = rapid.Int16Range(3, 13).Draw(t, "version")
 	req.Acks = rapid.Int16Range(-1, 1).Draw(t, "acks")
@@ -75,14 +75,14 @@ func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, err
 // kmsg has encoded, both from memory and from a stream.
 func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		req := drawProduce(t)
+		req := drawProduceRequest(t)
 		body := req.AppendTo(nil)
 		topics, _, err := validateProduceEncoding(body, req.Version, nil)
 		if err != nil || topics != len(req.Topics) {
 			t.Fatalf("scanned %d topics, %v", topics, err)
 		}
 		m := inMemoryRequestBody(body)
-		for name, in := range map[string]RequestBodyStream{"in memory": &m, "arriving": arriving(body)} {
+		for name, in := range map[string]RequestBodyStream{"in memory": &m, "arriving": streamBody(body)} {
 			got, err := readProduce(in, req.Version)
 			if err != nil || in.RemainingFrameBytes() != 0 {
 				t.Fatalf("%s: %d bytes left, %v", name, in.RemainingFrameBytes(), err)
@@ -94,8 +94,8 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 	})
 }
 
-// arriving returns body as the stream of a connection that delivers one byte for each read.
-func arriving(body []byte) RequestBodyStream {
+// streamBody returns body as the stream of a connection that delivers one byte for each read.
+func streamBody(body []byte) RequestBodyStream {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(10+len(body)))
 	frame = append(frame, make([]byte, 10)...) // A header with API key 0, which is Produce.
 	r := protocol.NewFrameReader(iotest.OneByteReader(bytes.NewReader(append(frame, body...))), new(protocol.BufferPool), nil)
@@ -113,7 +113,7 @@ func arriving(body []byte) RequestBodyStream {
 // same bytes as kmsg.
 func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		req := drawProduce(t)
+		req := drawProduceRequest(t)
 		want := kmsg.NewPtrProduceResponse()
 		want.Version = req.Version
 		want.ThrottleMillis = rapid.Int32().Draw(t, "throttle")
@@ -124,14 +124,14 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 			q.topics = append(q.topics, produceRequestTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
 				p := producePartitionResult{part.Partition, newProduceErrorResult(0)}
-				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))
+				rt.Partitions = append(rt.Partitions, drawProduceResult(t, req.Version, &p))
 				q.parts = append(q.parts, p)
 			}
 			want.Topics = append(want.Topics, rt)
 		}
 		nodes := drawNodes(t)
 		if req.Version >= 10 {
-			want.Brokers = brokersOfProduce(nodes)
+			want.Brokers = toProduceBrokers(nodes)
 		}
 		if got, want := q.appendResponseBody(nil, want.ThrottleMillis, nodes), want.AppendTo(nil); !bytes.Equal(got, want) {
 			t.Fatalf("version %d:\n got %x\nwant %x", req.Version, got, want)
@@ -139,8 +139,8 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 	})
 }
 
-// drawResult fills p with a random result, and returns the same result as kmsg's type.
-func drawResult(t *rapid.T, version int16, p *producePartitionResult) kmsg.ProduceResponseTopicPartition {
+// drawProduceResult fills p with a random result, and returns the same result as kmsg's type.
+func drawProduceResult(t *rapid.T, version int16, p *producePartitionResult) kmsg.ProduceResponseTopicPartition {
 	p.code = rapid.SampledFrom([]int16{0, 3, 6, 87}).Draw(t, "code")
 	p.baseOffset = rapid.Int64().Draw(t, "base")
 	p.appendTimeMs = rapid.Int64().Draw(t, "append time")
@@ -180,7 +180,7 @@ func drawNodes(t *rapid.T) (nodes []brokerAddress) {
 	return nodes
 }
 
-func brokersOfProduce(nodes []brokerAddress) (brokers []kmsg.ProduceResponseBroker) {
+func toProduceBrokers(nodes []brokerAddress) (brokers []kmsg.ProduceResponseBroker) {
 	for _, n := range nodes {
 		b := kmsg.NewProduceResponseBroker()
 		b.NodeID, b.Host, b.Port, b.Rack = n.id, n.host, n.port, n.rack
@@ -224,15 +224,15 @@ func FuzzProduceReader(f *testing.F) {
 		case err == nil && kmsgErr != nil:
 			t.Fatalf("took what kmsg refuses: %v", kmsgErr)
 		case err != nil: // The reader may be stricter: kmsg reads some negative lengths as null.
-		case !bytes.Equal(got.AppendTo(nil), req.AppendTo(nil)) && !tagged(req):
+		case !bytes.Equal(got.AppendTo(nil), req.AppendTo(nil)) && !hasUnknownTags(req):
 			t.Fatalf("read %x of %x", got.AppendTo(nil), req.AppendTo(nil))
 		}
 	})
 }
 
-// tagged reports whether a request has unknown tagged fields. The handler's reader drops them, but
+// hasUnknownTags reports whether a request has unknown tagged fields. The handler's reader drops them, but
 // kmsg keeps them.
-func tagged(req *kmsg.ProduceRequest) bool {
+func hasUnknownTags(req *kmsg.ProduceRequest) bool {
 	n := req.UnknownTags.Len()
 	for _, t := range req.Topics {
 		n += t.UnknownTags.Len()

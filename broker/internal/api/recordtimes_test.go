@@ -23,14 +23,14 @@ func TestOnlyBrokersGetRecordTimes(t *testing.T) {
 		"too many queries":  {"CLUSTER_ACTION", queryBytes * 2001, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &authorizer{grants: func(right string) bool { return strings.HasPrefix(right, tc.right) }, asked: map[string]bool{}}
-			env := rightsNode(t)
+			a := &recordingAuthorizer{grants: func(right string) bool { return strings.HasPrefix(right, tc.right) }, asked: map[string]bool{}}
+			env := newStubbedEnv(t)
 			env.Authorizer = authorizeFunc(a.authorize)
 			req := &kmsg.ListOffsetsRequest{Version: 6, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
 				Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}},
 			}}}
 			req.UnknownTags.Set(tag, make([]byte, tc.fieldBytes))
-			resp := serveAndDecode(t, env, callOf(req)).(*kmsg.ListOffsetsResponse)
+			resp := serveAndDecode(t, env, rawRequestOf(req)).(*kmsg.ListOffsetsResponse)
 			if (resp.Topics[0].Partitions[0].ErrorCode == 0) != tc.wantOffset || (resp.UnknownTags.Len() > 0) != tc.wantTag {
 				t.Errorf("got %+v, want an offset: %v, and timestamps: %v", resp, tc.wantOffset, tc.wantTag)
 			}

@@ -45,11 +45,11 @@ func TestTooManyElements(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, 1)
 			tc.fill(tc.fits)
-			if _, err := n.Serve(t.Context(), callOf(tc.request)); err != nil {
+			if _, err := n.Serve(t.Context(), rawRequestOf(tc.request)); err != nil {
 				t.Errorf("%d: %v", tc.fits, err)
 			}
 			tc.fill(tc.fits + 1)
-			if _, err := n.Serve(t.Context(), callOf(tc.request)); !isErrorOfType[*decodeError](err) {
+			if _, err := n.Serve(t.Context(), rawRequestOf(tc.request)); !isErrorOfType[*decodeError](err) {
 				t.Errorf("%d: %v, want a decodeError", tc.fits+1, err)
 			}
 		})
@@ -80,13 +80,13 @@ func TestCharge(t *testing.T) {
 	}
 }
 
-// tellingGroups is a group coordinator that returns very large responses.
-type tellingGroups struct{ obligingGroups }
+// hugeResponseGroups is a group coordinator that returns very large responses.
+type hugeResponseGroups struct{ stubGroups }
 
 var muchToTell = strings.Repeat("x", chargeStep)
 
-func (g tellingGroups) CallShard(ctx context.Context, name string, in any) (any, error) {
-	out, err := g.obligingGroups.CallShard(ctx, name, in)
+func (g hugeResponseGroups) CallShard(ctx context.Context, name string, in any) (any, error) {
+	out, err := g.stubGroups.CallShard(ctx, name, in)
 	switch resp := out.(type) {
 	case *kmsg.DescribeGroupsResponse:
 		resp.Groups[0].State = muchToTell
@@ -110,22 +110,22 @@ func TestAnswersAreCharged(t *testing.T) {
 	resources.Version = 1
 	refused := errors.New("no memory")
 	for name, req := range map[string]kmsg.Request{
-		"DescribeGroups":      rowNamed(t, "DescribeGroups").req(),
-		"OffsetFetch":         rowNamed(t, "OffsetFetch").req(),
+		"DescribeGroups":      authzCaseNamed(t, "DescribeGroups").req(),
+		"OffsetFetch":         authzCaseNamed(t, "OffsetFetch").req(),
 		"DescribeConfigs":     configs,
 		"DescribeProducers":   producers,
 		"ListConfigResources": resources,
 	} {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
-		n.Groups = tellingGroups{}
+		n.createTopic("t", 1, 1)
+		n.Groups = hugeResponseGroups{}
 		n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 		if name == "ListConfigResources" {
 			for i := range 40 {
-				n.topic(fmt.Sprintf("%0200d", i), byte(i+2), 1)
+				n.createTopic(fmt.Sprintf("%0200d", i), byte(i+2), 1)
 			}
 		}
-		call := callOf(req)
+		call := rawRequestOf(req)
 		call.charged = chargeStep / 2 // The response itself must add the rest of a chargeStep.
 		if name == "ListConfigResources" {
 			call.charged = chargeStep - 10_000

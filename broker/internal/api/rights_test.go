@@ -21,15 +21,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// rightsRow is one request with its expected responses for different sets of permissions. A
+// authzCase is one request with its expected responses for different sets of permissions. A
 // permission is written as "READ TOPIC t", and a set separates its permissions with "; ".
-type rightsRow struct {
+type authzCase struct {
 	name string
 	req  func() kmsg.Request
 	// suffice lists sets of permissions. Each set alone is enough to get the response in served.
 	suffice []string
 	served  string
-	without []lacking
+	without []deniedCase
 	// operations is true if the response has the authorized operations of topics. TestRights ignores
 	// that field, because TestAuthorizedOperations checks it.
 	operations bool
@@ -38,23 +38,23 @@ type rightsRow struct {
 	noAuthorizer string // The response of a broker without an authorizer, if it differs from served.
 }
 
-func (r rightsRow) newCall() *RawRequest {
-	call := callOf(r.req())
+func (r authzCase) newCall() *RawRequest {
+	call := rawRequestOf(r.req())
 	if r.principal != "" {
 		call.Conn.Principal = r.principal
 	}
 	return call
 }
 
-// lacking is the expected response for a client that has every permission except those in rights.
-type lacking struct{ rights, want string }
+// deniedCase is the expected response for a client that has every permission except those in rights.
+type deniedCase struct{ rights, want string }
 
 // rightsTable covers every route, and every permission that its handler checks. The expected
 // responses follow Kafka's classes KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager.
 var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfShareSessions, rightsOfShareGroups, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
-// rightsIn splits a list of permissions that are separated by "; ".
-func rightsIn(list string) []string {
+// splitPermissions splits a list of permissions that are separated by "; ".
+func splitPermissions(list string) []string {
 	if list == "" {
 		return nil
 	}
@@ -72,12 +72,12 @@ func TestRights(t *testing.T) {
 			asked := map[string]bool{}
 			check := func(t *testing.T, want string, grants func(right string) bool) map[string]bool {
 				t.Helper()
-				a := &authorizer{grants: grants, asked: map[string]bool{}}
-				env := rightsNode(t)
+				a := &recordingAuthorizer{grants: grants, asked: map[string]bool{}}
+				env := newStubbedEnv(t)
 				if grants != nil {
 					env.Authorizer = authorizeFunc(a.authorize)
 				}
-				got := shownAll(serveAndDecode(t, env, row.newCall()))
+				got := formatResponse(serveAndDecode(t, env, row.newCall()))
 				if row.operations {
 					got = operationsTold.ReplaceAllString(got, "")
 				}
@@ -96,7 +96,7 @@ func TestRights(t *testing.T) {
 			t.Run("all", func(t *testing.T) { check(t, row.served, func(string) bool { return true }) })
 			known, refused := map[string]bool{}, map[string]bool{}
 			for _, set := range row.suffice {
-				rights := rightsIn(set)
+				rights := splitPermissions(set)
 				t.Run("only "+set, func(t *testing.T) {
 					check(t, row.served, func(right string) bool { return slices.Contains(rights, right) })
 				})
@@ -105,7 +105,7 @@ func TestRights(t *testing.T) {
 				}
 			}
 			for _, l := range row.without {
-				rights := rightsIn(l.rights)
+				rights := splitPermissions(l.rights)
 				t.Run("without "+l.rights, func(t *testing.T) {
 					got := check(t, l.want, func(right string) bool { return !slices.Contains(rights, right) })
 					for _, right := range rights {
@@ -151,18 +151,18 @@ func TestEveryRouteIsInTheTableOfRights(t *testing.T) {
 	}
 }
 
-// shownAll formats a response as text. It omits the fields that have their default values.
-func shownAll(resp kmsg.Response) string {
-	return tell(reflect.ValueOf(resp).Elem())
+// formatResponse formats a response as text. It omits the fields that have their default values.
+func formatResponse(resp kmsg.Response) string {
+	return formatValue(reflect.ValueOf(resp).Elem())
 }
 
-func tell(v reflect.Value) string {
+func formatValue(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if v.IsNil() {
 			return "null"
 		}
-		return tell(v.Elem())
+		return formatValue(v.Elem())
 	case reflect.String:
 		return fmt.Sprintf("%q", v.String())
 	case reflect.Array: // A UUID.
@@ -173,16 +173,16 @@ func tell(v reflect.Value) string {
 		}
 		var parts []string
 		for i := range v.Len() {
-			parts = append(parts, tell(v.Index(i)))
+			parts = append(parts, formatValue(v.Index(i)))
 		}
 		return "[" + strings.Join(parts, " ") + "]"
 	case reflect.Struct:
-		return "{" + strings.Join(tellFields(v), " ") + "}"
+		return "{" + strings.Join(formatFields(v), " ") + "}"
 	}
 	return fmt.Sprint(v.Interface())
 }
 
-func tellFields(v reflect.Value) (fields []string) {
+func formatFields(v reflect.Value) (fields []string) {
 	usual := reflect.New(v.Type())
 	if d, ok := usual.Interface().(interface{ Default() }); ok {
 		d.Default()
@@ -194,14 +194,14 @@ func tellFields(v reflect.Value) (fields []string) {
 		case name == "ErrorCode" && v.Field(i).Int() != 0:
 			fields = append(fields, kerr.TypedErrorForCode(int16(v.Field(i).Int())).Message)
 		case !reflect.DeepEqual(v.Field(i).Interface(), usual.Elem().Field(i).Interface()):
-			fields = append(fields, name+":"+tell(v.Field(i)))
+			fields = append(fields, name+":"+formatValue(v.Field(i)))
 		}
 	}
 	return fields
 }
 
 // rightsOfCluster has the authorization cases of requests about the whole cluster.
-var rightsOfCluster = []rightsRow{
+var rightsOfCluster = []authzCase{
 	{
 		name: "ApiVersions", // Needs no permission.
 		req: func() kmsg.Request {
@@ -211,46 +211,46 @@ var rightsOfCluster = []rightsRow{
 		},
 		served: `{INVALID_REQUEST}`,
 	},
-	ofCluster("DescribeQuorum", "DESCRIBE", func() kmsg.Request {
+	clusterAuthzCase("DescribeQuorum", "DESCRIBE", func() kmsg.Request {
 		req := kmsg.NewPtrDescribeQuorumRequest()
 		req.Version = 2
 		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 		return req
 	}, `{ErrorMessage:"" Topics:[{Topic:"__cluster_metadata" Partitions:[{ErrorMessage:"" LeaderID:1 LeaderEpoch:3 HighWatermark:9}]}]}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}`),
-	ofCluster("UpdateFeatures", "ALTER", func() kmsg.Request {
+	clusterAuthzCase("UpdateFeatures", "ALTER", func() kmsg.Request {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
 		req.Version = 1
 		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: groupFeature, MaxVersionLevel: 1}}
 		return req
 	}, `{}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}`),
-	ofCluster("UnregisterBroker", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("UnregisterController", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterControllerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("AlterReplicaLogDirs", "ALTER", func() kmsg.Request {
+	clusterAuthzCase("UnregisterBroker", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	clusterAuthzCase("UnregisterController", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterControllerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	clusterAuthzCase("AlterReplicaLogDirs", "ALTER", func() kmsg.Request {
 		topics := []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: "t", Partitions: []int32{0}}}
 		return &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/other", Topics: topics}}}
 	}, `{Topics:[{Topic:"t" Partitions:[{LOG_DIR_NOT_FOUND}]}]}`, `{Topics:[{Topic:"t" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]}`),
-	ofCluster("AddRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("RemoveRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("ElectLeaders", "ALTER", func() kmsg.Request { return electing(2) }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
-	ofCluster("ElectLeaders version 0", "ALTER", func() kmsg.Request { return electing(0) }, `{}`, `{Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
-	ofCluster("AlterPartitionReassignments", "ALTER", func() kmsg.Request {
+	clusterAuthzCase("AddRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	clusterAuthzCase("RemoveRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	clusterAuthzCase("ElectLeaders", "ALTER", func() kmsg.Request { return electLeadersRequest(2) }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
+	clusterAuthzCase("ElectLeaders version 0", "ALTER", func() kmsg.Request { return electLeadersRequest(0) }, `{}`, `{Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
+	clusterAuthzCase("AlterPartitionReassignments", "ALTER", func() kmsg.Request {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 			Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: 1, Replicas: []int32{1}}},
 		}}
 		return req
 	}, `{}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
-	ofCluster("ListPartitionReassignments", "DESCRIBE", func() kmsg.Request {
+	clusterAuthzCase("ListPartitionReassignments", "DESCRIBE", func() kmsg.Request {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: "t", Partitions: []int32{1}}}
 		return req
 	}, `{}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." Topics:[{Topic:"t" Partitions:[{Partition:1}]}]}`),
-	ofCluster("ListConfigResources", "DESCRIBE_CONFIGS", func() kmsg.Request {
+	clusterAuthzCase("ListConfigResources", "DESCRIBE_CONFIGS", func() kmsg.Request {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.Version, req.ResourceTypes = 1, []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker)}
 		return req
 	}, `{ConfigResources:[{Name:"1" Type:4} {Name:"2" Type:4} {Name:"__consumer_offsets" Type:2} {Name:"r" Type:2} {Name:"t" Type:2} {Name:"u" Type:2}]}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("WriteTxnMarkers by a broker", "CLUSTER_ACTION", markers, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{} {Partition:1 UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{}]}]}]}`, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{CLUSTER_AUTHORIZATION_FAILED} {Partition:1 CLUSTER_AUTHORIZATION_FAILED}]} {Topic:"__consumer_offsets" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]}]}`, "ALTER"),
+	clusterAuthzCase("WriteTxnMarkers by a broker", "CLUSTER_ACTION", txnMarkersRequest, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{} {Partition:1 UNKNOWN_TOPIC_OR_PARTITION}]} {Topic:"__consumer_offsets" Partitions:[{}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{}]}]}]}`, `{Markers:[{ProducerID:7 Topics:[{Topic:"t" Partitions:[{CLUSTER_AUTHORIZATION_FAILED} {Partition:1 CLUSTER_AUTHORIZATION_FAILED}]} {Topic:"__consumer_offsets" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]} {ProducerID:8 Topics:[{Topic:"u" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]}]}`, "ALTER"),
 	{
 		name: "DescribeCluster", // TestAuthorizedOperations covers its permission checks.
 		req: func() kmsg.Request {
@@ -262,10 +262,10 @@ var rightsOfCluster = []rightsRow{
 	},
 }
 
-// ofCluster returns the row of a request that needs the operation op on the cluster. Any operation in
+// clusterAuthzCase returns the row of a request that needs the operation op on the cluster. Any operation in
 // the last argument is sufficient too.
-func ofCluster(name, op string, req func() kmsg.Request, served, refused string, or ...string) rightsRow {
-	row := rightsRow{name: name, req: req, served: served}
+func clusterAuthzCase(name, op string, req func() kmsg.Request, served, refused string, or ...string) authzCase {
+	row := authzCase{name: name, req: req, served: served}
 	all := ""
 	for _, op := range append([]string{op}, or...) {
 		right := op + " CLUSTER " + clusterName
@@ -275,18 +275,18 @@ func ofCluster(name, op string, req func() kmsg.Request, served, refused string,
 		}
 		all += right
 	}
-	row.without = []lacking{{all, refused}}
+	row.without = []deniedCase{{all, refused}}
 	return row
 }
 
-func electing(version int16) kmsg.Request {
+func electLeadersRequest(version int16) kmsg.Request {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Version = version
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{1, 5}}, {Topic: "u", Partitions: []int32{6}}}
 	return req
 }
 
-func markers() kmsg.Request {
+func txnMarkersRequest() kmsg.Request {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 1
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{
@@ -297,7 +297,7 @@ func markers() kmsg.Request {
 }
 
 // rightsOfConfigs has the authorization cases of the config APIs.
-var rightsOfConfigs = []rightsRow{
+var rightsOfConfigs = []authzCase{
 	{
 		name:    "DescribeConfigs",
 		suffice: []string{"DESCRIBE_CONFIGS TOPIC t; DESCRIBE_CONFIGS GROUP g; DESCRIBE_CONFIGS CLUSTER kafka-cluster"},
@@ -310,7 +310,7 @@ var rightsOfConfigs = []rightsRow{
 			return req
 		},
 		served: `{Resources:[{ErrorMessage:"" ResourceType:GROUP_CONFIG ResourceName:"g"} {ErrorMessage:"" ResourceType:TOPIC ResourceName:"t"} {ErrorMessage:"" ResourceType:BROKER ResourceName:"1"} {ErrorMessage:"" ResourceType:CLIENT_METRICS ResourceName:"c"} {ErrorMessage:"" ResourceType:BROKER_LOGGER ResourceName:"1"} {ErrorMessage:"" ResourceType:BROKER}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DESCRIBE_CONFIGS TOPIC t", `{Resources:[{ErrorMessage:"" ResourceType:GROUP_CONFIG ResourceName:"g"} {ErrorMessage:"" ResourceType:BROKER ResourceName:"1"} {ErrorMessage:"" ResourceType:CLIENT_METRICS ResourceName:"c"} {ErrorMessage:"" ResourceType:BROKER_LOGGER ResourceName:"1"} {ErrorMessage:"" ResourceType:BROKER} {TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"}]}`},
 			{"DESCRIBE_CONFIGS GROUP g", `{Resources:[{ErrorMessage:"" ResourceType:TOPIC ResourceName:"t"} {ErrorMessage:"" ResourceType:BROKER ResourceName:"1"} {ErrorMessage:"" ResourceType:CLIENT_METRICS ResourceName:"c"} {ErrorMessage:"" ResourceType:BROKER_LOGGER ResourceName:"1"} {ErrorMessage:"" ResourceType:BROKER} {GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed." ResourceType:GROUP_CONFIG ResourceName:"g"}]}`},
 			{"DESCRIBE_CONFIGS CLUSTER kafka-cluster", `{Resources:[{ErrorMessage:"" ResourceType:GROUP_CONFIG ResourceName:"g"} {ErrorMessage:"" ResourceType:TOPIC ResourceName:"t"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:BROKER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:CLIENT_METRICS ResourceName:"c"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:BROKER_LOGGER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:BROKER}]}`},
@@ -328,7 +328,7 @@ var rightsOfConfigs = []rightsRow{
 			return req
 		},
 		served: `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 8" ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"ALTER_CONFIGS TOPIC t", `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 8" ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`},
 			{"ALTER_CONFIGS GROUP g", `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed." ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 8" ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`},
 			{"ALTER_CONFIGS CLUSTER kafka-cluster", `{Resources:[{CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"2"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 8" ResourceType:BROKER_LOGGER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER}]}`},
@@ -346,7 +346,7 @@ var rightsOfConfigs = []rightsRow{
 			return req
 		},
 		served: `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"This broker's loggers have no levels of their own." ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"ALTER_CONFIGS TOPIC t", `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"This broker's loggers have no levels of their own." ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`},
 			{"ALTER_CONFIGS GROUP g", `{Resources:[{INVALID_REQUEST ErrorMessage:"Unexpected broker id, expected 1, but received 2" ResourceType:BROKER ResourceName:"2"} {INVALID_REQUEST ErrorMessage:"Node id must be an integer, but it is: x" ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed." ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {ResourceType:BROKER ResourceName:"1"} {ResourceType:CLIENT_METRICS ResourceName:"c"} {INVALID_REQUEST ErrorMessage:"This broker's loggers have no levels of their own." ResourceType:BROKER_LOGGER ResourceName:"1"} {ResourceType:BROKER}]}`},
 			{"ALTER_CONFIGS CLUSTER kafka-cluster", `{Resources:[{CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"2"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"x"} {INVALID_REQUEST ErrorMessage:"Unknown resource type 3" ResourceType:UNKNOWN ResourceName:"odd"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {INVALID_REQUEST ErrorMessage:"Each resource must appear at most once." ResourceType:TOPIC ResourceName:"twice"} {ResourceType:GROUP_CONFIG ResourceName:"g"} {ResourceType:TOPIC ResourceName:"t"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed." ResourceType:CLIENT_METRICS ResourceName:"c"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER_LOGGER ResourceName:"1"} {CLUSTER_AUTHORIZATION_FAILED ResourceType:BROKER}]}`},
@@ -361,7 +361,7 @@ var rightsOfConfigs = []rightsRow{
 			return req
 		},
 		served:  `{Resources:[{ResourceType:TOPIC ResourceName:"t"}]}`,
-		without: []lacking{{"ALTER_CONFIGS TOPIC t", `{Resources:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"}]}`}},
+		without: []deniedCase{{"ALTER_CONFIGS TOPIC t", `{Resources:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed." ResourceType:TOPIC ResourceName:"t"}]}`}},
 	},
 }
 
@@ -385,21 +385,21 @@ var alteredResources = append([]configResource{
 	{kmsg.ConfigResourceTypeTopic, "twice"},
 }, someResources...)
 
-// rightsNode returns broker 1 of a cluster of two. Topics t and u have one record each, and topic r
+// newStubbedEnv returns broker 1 of a cluster of two. Topics t and u have one record each, and topic r
 // has a follower on broker 2. The coordinators and the controller are stubs that accept every
 // request.
-func rightsNode(t *testing.T) *HandlerEnv {
+func newStubbedEnv(t *testing.T) *HandlerEnv {
 	n := newNode(t, 2)
-	n.topic("t", 1, 1)
-	n.topic("u", 2, 1)
-	n.topic("r", 3, 1, 1, 2)
-	n.topic(consumerOffsets, 4, 1)
-	n.commit(securityRecords...)
+	n.createTopic("t", 1, 1)
+	n.createTopic("u", 2, 1)
+	n.createTopic("r", 3, 1, 1, 2)
+	n.createTopic(consumerOffsets, 4, 1)
+	n.commitMetadata(securityRecords...)
 	n.Telemetry = telemetry.NewReceiver(telemetry.Config{MaxBytes: 100, Image: n.Image, Logger: n.Logger})
 	n.TokenSecret = "secret"
-	n.fill("t", 0, "x")
-	n.fill("u", 0, "y")
-	n.Groups, n.Transactions, n.Control = obligingGroups{}, obligingTxns{}, obligingControl
+	n.appendValues("t", 0, "x")
+	n.appendValues("u", 0, "y")
+	n.Groups, n.Transactions, n.Control = stubGroups{}, stubTxns{}, stubController
 	n.ProducerID = func(context.Context) (int64, error) { return 1000, nil }
 	n.Quorum = func(context.Context) (QuorumState, error) {
 		return QuorumState{LeaderID: 1, Epoch: 3, HighWatermark: 9}, nil
@@ -410,28 +410,28 @@ func rightsNode(t *testing.T) *HandlerEnv {
 		return Features{Finalized: map[string]int16{groupFeature: 1, "share.version": 1, "streams.version": 1}}
 	}
 	n.AutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
-		n.topic(topic, 9, 1)
+		n.createTopic(topic, 9, 1)
 		return nil
 	}
-	n.ShareState = newObligingShareState(n.HandlerEnv)
+	n.ShareState = newStubShareState(n.HandlerEnv)
 	n.openShareSession()
 	return n.HandlerEnv
 }
 
-// obligingGroups is a group coordinator that accepts every request. It lists the groups g and h.
-type obligingGroups struct{}
+// stubGroups is a group coordinator that accepts every request. It lists the groups g and h.
+type stubGroups struct{}
 
-func (obligingGroups) CallAllShards(context.Context, func() any) ([]any, error) {
+func (stubGroups) CallAllShards(context.Context, func() any) ([]any, error) {
 	return []any{&kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: "h"}, {Group: "g"}}}}, nil
 }
 
-func (obligingGroups) OffsetsTopicPartition(string) int32 { return 0 }
+func (stubGroups) OffsetsTopicPartition(string) int32 { return 0 }
 
-func (obligingGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error { return nil }
+func (stubGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error { return nil }
 
-func (obligingGroups) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
+func (stubGroups) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
 
-func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
+func (stubGroups) CallShard(_ context.Context, name string, in any) (any, error) {
 	if reply := answerShareGroupInput(in); reply != nil {
 		return reply, nil
 	}
@@ -474,12 +474,12 @@ func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, er
 		resp.Groups = append(resp.Groups, g)
 		return resp, nil
 	}
-	return offsetsOf(rq.Body), nil
+	return stubOffsetResponse(rq.Body), nil
 }
 
-// offsetsOf returns a successful response to a request that commits, deletes or fetches offsets.
+// stubOffsetResponse returns a successful response to a request that commits, deletes or fetches offsets.
 // Every fetched offset is 5.
-func offsetsOf(body kmsg.Request) kmsg.Response {
+func stubOffsetResponse(body kmsg.Request) kmsg.Response {
 	switch req := body.(type) {
 	case *kmsg.OffsetCommitRequest:
 		resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -526,17 +526,17 @@ func offsetsOf(body kmsg.Request) kmsg.Response {
 	panic(fmt.Sprintf("no answer to %T", body))
 }
 
-// obligingTxns is a transaction coordinator that accepts every request. It lists the transactional
+// stubTxns is a transaction coordinator that accepts every request. It lists the transactional
 // ids a and b.
-type obligingTxns struct{}
+type stubTxns struct{}
 
-func (obligingTxns) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
+func (stubTxns) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
 
-func (obligingTxns) CallAllShards(context.Context, func() any) ([]any, error) {
+func (stubTxns) CallAllShards(context.Context, func() any) ([]any, error) {
 	return []any{[]kmsg.ListTransactionsResponseTransactionState{{TransactionalID: "b"}, {TransactionalID: "a"}}}, nil
 }
 
-func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error) {
+func (stubTxns) CallShard(_ context.Context, id string, in any) (any, error) {
 	if add, ok := in.(txn.AddPartitionsRequest); ok {
 		return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
 	}
@@ -557,8 +557,8 @@ func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error)
 	panic(fmt.Sprintf("no answer to %T", in))
 }
 
-// obligingControl is a controller that accepts every request.
-func obligingControl(_ context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
+// stubController is a controller that accepts every request.
+func stubController(_ context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 	switch req := rq.Body.(type) {
 	case *kmsg.CreateTopicsRequest:
 		resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)

@@ -9,7 +9,7 @@ import (
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// securityRecords are the ACLs, users, quotas and delegation tokens that rightsNode creates.
+// securityRecords are the ACLs, users, quotas and delegation tokens that newStubbedEnv creates.
 var securityRecords = []record.Record{
 	&record.AccessControlEntryRecord{ResourceType: 2, ResourceName: "t", PatternType: 4, Principal: "User:a", Host: "*", Operation: 3, PermissionType: 3},
 	&record.UserScramCredentialRecord{Name: "a", Mechanism: 2, Iterations: 4096},
@@ -24,10 +24,10 @@ const (
 	tokenFailureFields = `IssueTimestamp:-1 ExpiryTimestamp:-1 MaxTimestamp:-1 HMAC:0 bytes`
 )
 
-// fixedRequest returns a function that always returns req, for use as rightsRow.req.
+// fixedRequest returns a function that always returns req, for use as authzCase.req.
 func fixedRequest(req kmsg.Request) func() kmsg.Request { return func() kmsg.Request { return req } }
 
-func (r rightsRow) ifNoAuthorizer(response string) rightsRow {
+func (r authzCase) ifNoAuthorizer(response string) authzCase {
 	r.noAuthorizer = response
 	return r
 }
@@ -39,38 +39,38 @@ var (
 
 // rightsOfSecurity has the authorization cases of the APIs for SASL, ACLs, users, quotas and
 // delegation tokens.
-var rightsOfSecurity = []rightsRow{
+var rightsOfSecurity = []authzCase{
 	{name: "SaslHandshake without SASL", req: fixedRequest(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}), served: `{ILLEGAL_SASL_STATE}`},
 	{
 		name: "SaslAuthenticate without SASL", req: fixedRequest(&kmsg.SASLAuthenticateRequest{Version: 2}),
 		served: `{ILLEGAL_SASL_STATE ErrorMessage:"SaslAuthenticate request received after successful authentication" SASLAuthBytes:0 bytes}`,
 	},
-	ofCluster("DescribeAcls", "DESCRIBE",
+	clusterAuthzCase("DescribeAcls", "DESCRIBE",
 		fixedRequest(&kmsg.DescribeACLsRequest{
 			Version: 3, ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
 		}),
 		`{ErrorMessage:"" Resources:[{ResourceType:TOPIC ResourceName:"t" ResourcePatternType:PREFIXED ACLs:[{Principal:"User:a" Host:"*" Operation:READ PermissionType:ALLOW}]}]}`,
 		`{`+clusterRefusal+`}`).ifNoAuthorizer(`{SECURITY_DISABLED ErrorMessage:"No Authorizer is configured on the broker"}`),
-	ofCluster("CreateAcls", "ALTER", fixedRequest(&kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{}}}),
+	clusterAuthzCase("CreateAcls", "ALTER", fixedRequest(&kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{}}}),
 		`{}`, `{Results:[{`+clusterRefusal+`}]}`).ifNoAuthorizer(aclsDisabled),
-	ofCluster("DeleteAcls", "ALTER", fixedRequest(&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{}}}),
+	clusterAuthzCase("DeleteAcls", "ALTER", fixedRequest(&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{}}}),
 		`{}`, `{Results:[{`+clusterRefusal+`}]}`).ifNoAuthorizer(aclsDisabled),
-	ofCluster("DescribeUserScramCredentials", "DESCRIBE", fixedRequest(&kmsg.DescribeUserSCRAMCredentialsRequest{}),
+	clusterAuthzCase("DescribeUserScramCredentials", "DESCRIBE", fixedRequest(&kmsg.DescribeUserSCRAMCredentialsRequest{}),
 		`{Results:[{User:"a" CredentialInfos:[{Mechanism:2 Iterations:4096}]}]}`, `{`+clusterRefusal+`}`),
-	ofCluster("AlterUserScramCredentials", "ALTER", fixedRequest(&kmsg.AlterUserSCRAMCredentialsRequest{
+	clusterAuthzCase("AlterUserScramCredentials", "ALTER", fixedRequest(&kmsg.AlterUserSCRAMCredentialsRequest{
 		Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "a"}}, Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "a"}},
 	}), `{}`, `{Results:[{User:"a" `+clusterRefusal+`}]}`),
-	ofCluster("DescribeClientQuotas", "DESCRIBE_CONFIGS", fixedRequest(&kmsg.DescribeClientQuotasRequest{Version: 1}),
+	clusterAuthzCase("DescribeClientQuotas", "DESCRIBE_CONFIGS", fixedRequest(&kmsg.DescribeClientQuotasRequest{Version: 1}),
 		`{ErrorMessage:"" Entries:[{Entity:[{Type:"user"}] Values:[{Key:"producer_byte_rate" Value:5}]}]}`, `{`+clusterRefusal+`}`),
-	ofCluster("AlterClientQuotas", "ALTER_CONFIGS", fixedRequest(&kmsg.AlterClientQuotasRequest{
+	clusterAuthzCase("AlterClientQuotas", "ALTER_CONFIGS", fixedRequest(&kmsg.AlterClientQuotasRequest{
 		Version: 1, Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user"}}}},
 	}), `{}`, `{Entries:[{`+clusterRefusal+` Entity:[{Type:"user"}]}]}`),
 	{name: "CreateDelegationToken", principal: "User:a", req: createTokenForA, served: `{HMAC:0 bytes}`},
 	{
 		name: "CreateDelegationToken for another user", principal: "User:b", req: createTokenForA, served: `{HMAC:0 bytes}`,
 		suffice: []string{"CREATE_TOKENS USER User:a"},
-		without: []lacking{{
+		without: []deniedCase{{
 			"CREATE_TOKENS USER User:a",
 			`{DELEGATION_TOKEN_AUTHORIZATION_FAILED PrincipalType:"User" PrincipalName:"a" TokenRequesterPrincipalType:"User" TokenRequesterPrincipalName:"b" ` + tokenFailureFields + `}`,
 		}},
@@ -81,17 +81,17 @@ var rightsOfSecurity = []rightsRow{
 	{
 		name: "DescribeDelegationToken of another user", principal: "User:b", req: describeAllTokens, served: tokenOfA,
 		suffice: []string{"DESCRIBE DELEGATION_TOKEN id", "DESCRIBE_TOKENS USER User:a"},
-		without: []lacking{{"DESCRIBE DELEGATION_TOKEN id; DESCRIBE_TOKENS USER User:a", `{}`}},
+		without: []deniedCase{{"DESCRIBE DELEGATION_TOKEN id; DESCRIBE_TOKENS USER User:a", `{}`}},
 	},
 }
 
 func TestTokenRequestsNeedARealLogin(t *testing.T) {
-	env := rightsNode(t)
+	env := newStubbedEnv(t)
 	for _, name := range []string{"CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"} {
 		for principal, byToken := range map[string]bool{"User:ANONYMOUS": false, "User:a": true} {
-			call := rowNamed(t, name).newCall()
+			call := authzCaseNamed(t, name).newCall()
 			call.Conn.Principal, call.Conn.ByToken = principal, byToken
-			if got := shownAll(serveAndDecode(t, env, call)); !strings.HasPrefix(got, "{DELEGATION_TOKEN_REQUEST_NOT_ALLOWED") {
+			if got := formatResponse(serveAndDecode(t, env, call)); !strings.HasPrefix(got, "{DELEGATION_TOKEN_REQUEST_NOT_ALLOWED") {
 				t.Errorf("%s of %s, by token %v: %s", name, principal, byToken, got)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // rightsOfShareSessions has the authorization cases of ShareFetch and ShareAcknowledge.
-var rightsOfShareSessions = []rightsRow{
+var rightsOfShareSessions = []authzCase{
 	{
 		name: "ShareFetch", suffice: []string{"READ GROUP g; READ TOPIC t"},
 		req: func() kmsg.Request {
@@ -21,7 +21,7 @@ var rightsOfShareSessions = []rightsRow{
 			}
 		},
 		served: `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{Records:70 bytes AcquiredRecords:[{DeliveryCount:1}]}]}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
 			{"READ TOPIC t", `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{TOPIC_AUTHORIZATION_FAILED Records:0 bytes}]}]}`},
 		},
@@ -35,7 +35,7 @@ var rightsOfShareSessions = []rightsRow{
 			}
 		},
 		served: `{}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
 			{"READ TOPIC t", `{Topics:[{TopicID:id1 Partitions:[{TOPIC_AUTHORIZATION_FAILED}]}]}`},
 		},
@@ -43,7 +43,7 @@ var rightsOfShareSessions = []rightsRow{
 }
 
 // openShareSession opens a session for the member m of the group g.
-func (n *node1) openShareSession() {
+func (n *testNode) openShareSession() {
 	n.SharePartitions = share.NewManager(share.Config{
 		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	})

@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// newObligingShareState returns a share state client for which each partition starts at offset 0 and
+// newStubShareState returns a share state client for which each partition starts at offset 0 and
 // has a lag of 1.
-func newObligingShareState(env *HandlerEnv) *sharestate.Client {
+func newStubShareState(env *HandlerEnv) *sharestate.Client {
 	return sharestate.NewClient(sharestate.Options{
-		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
+		NodeID: 1, Logger: env.Logger, Shares: stubGroups{}, Groups: stubGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
 		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
 	})
 }
@@ -50,14 +50,14 @@ func answerShareGroupInput(in any) any {
 }
 
 // rightsOfShareGroups has the authorization cases of the APIs for share groups and their state.
-var rightsOfShareGroups = []rightsRow{
+var rightsOfShareGroups = []authzCase{
 	{
 		name: "ShareGroupHeartbeat", suffice: []string{"READ GROUP g; DESCRIBE TOPIC t"},
 		req: func() kmsg.Request {
 			return &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
 		},
 		served: `{}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
 			{"DESCRIBE TOPIC t", `{TOPIC_AUTHORIZATION_FAILED}`},
 		},
@@ -68,7 +68,7 @@ var rightsOfShareGroups = []rightsRow{
 			return &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{"g"}}
 		},
 		served: `{Groups:[{Members:[{Assignment:{TopicPartitions:[{Topic:"t"}]}}]}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DESCRIBE GROUP g", `{Groups:[{GROUP_AUTHORIZATION_FAILED GroupID:"g"}]}`},
 			{"DESCRIBE TOPIC t", `{Groups:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"The group has described topic(s) that the client is not authorized to describe." GroupID:"g"}]}`},
 		},
@@ -81,7 +81,7 @@ var rightsOfShareGroups = []rightsRow{
 			}}}
 		},
 		served: `{Groups:[{GroupID:"g" Topics:[{Topic:"t" TopicID:id1 Partitions:[{Lag:1}]}]}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DESCRIBE GROUP g", `{Groups:[{GroupID:"g" GROUP_AUTHORIZATION_FAILED}]}`},
 			{"DESCRIBE TOPIC t", `{Groups:[{GroupID:"g" Topics:[{Topic:"t" Partitions:[{StartOffset:-1 TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}]}]}`},
 		},
@@ -92,7 +92,7 @@ var rightsOfShareGroups = []rightsRow{
 			return &kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}}
 		},
 		served: `{Groups:[{GroupID:"g" Topics:[{Topic:"t" TopicID:id1 Partitions:[{Lag:1}]}]}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DESCRIBE GROUP g", `{Groups:[{GroupID:"g" GROUP_AUTHORIZATION_FAILED}]}`},
 			{"DESCRIBE TOPIC t", `{Groups:[{GroupID:"g"}]}`},
 		},
@@ -105,7 +105,7 @@ var rightsOfShareGroups = []rightsRow{
 			}}}
 		},
 		served: `{Topics:[{}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed."}`},
 			{"READ TOPIC t", `{Topics:[{Topic:"t" Partitions:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}]}`},
 		},
@@ -116,33 +116,33 @@ var rightsOfShareGroups = []rightsRow{
 			return &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}}
 		},
 		served: `{Topics:[{}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DELETE GROUP g", `{GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed."}`},
 			{"READ TOPIC t", `{Topics:[{Topic:"t" TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}`},
 		},
 	},
-	ofCluster("FindCoordinator of a share partition", "CLUSTER_ACTION", func() kmsg.Request {
+	clusterAuthzCase("FindCoordinator of a share partition", "CLUSTER_ACTION", func() kmsg.Request {
 		return &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: coordinatorOfShareStates, CoordinatorKeys: []string{"g:AQAAAAAAAAAAAAAAAAAAAA:0"}}
 	}, `{Coordinators:[{Key:"g:AQAAAAAAAAAAAAAAAAAAAA:0" NodeID:1 Host:"host1" Port:9092 ErrorMessage:""}]}`,
 		`{Coordinators:[{Key:"g:AQAAAAAAAAAAAAAAAAAAAA:0" NodeID:-1 Port:-1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}`),
-	shareStateRights(&kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+	shareStateAuthzCase(&kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
 		Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{}},
 	}}}),
-	shareStateRights(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
+	shareStateAuthzCase(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 		Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{}},
 	}}}),
-	shareStateRights(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+	shareStateAuthzCase(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
 		Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{}},
 	}}}),
-	shareStateRights(&kmsg.DeleteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+	shareStateAuthzCase(&kmsg.DeleteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
 		Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
 	}}}),
-	shareStateRights(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+	shareStateAuthzCase(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
 		Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
 	}}}),
 }
 
-func shareStateRights(req kmsg.Request) rightsRow {
-	return ofCluster(kmsg.NameForKey(req.Key()), "CLUSTER_ACTION", func() kmsg.Request { return req }, `{Topics:[{Partitions:[{}]}]}`,
+func shareStateAuthzCase(req kmsg.Request) authzCase {
+	return clusterAuthzCase(kmsg.NameForKey(req.Key()), "CLUSTER_ACTION", func() kmsg.Request { return req }, `{Topics:[{Partitions:[{}]}]}`,
 		`{Topics:[{Partitions:[{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`)
 }

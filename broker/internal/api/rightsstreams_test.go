@@ -27,7 +27,7 @@ func fillStreamsResponse(resp kmsg.Response) any {
 
 const streamsTopicDenied = `{Groups:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"The described group uses topics that the client is not authorized to describe." Group:"g"}]}`
 
-var rightsOfStreamsGroups = []rightsRow{
+var rightsOfStreamsGroups = []authzCase{
 	{
 		name: "StreamsGroupHeartbeat",
 		suffice: []string{
@@ -40,7 +40,7 @@ var rightsOfStreamsGroups = []rightsRow{
 			}}
 		},
 		served: `{Status:[{StatusCode:3 StatusDetail:"missing"}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED Status:[]}`},
 			{"DESCRIBE TOPIC t", `{TOPIC_AUTHORIZATION_FAILED Status:[]}`},
 			{"DESCRIBE TOPIC u", `{TOPIC_AUTHORIZATION_FAILED Status:[]}`},
@@ -51,7 +51,7 @@ var rightsOfStreamsGroups = []rightsRow{
 		name: "StreamsGroupDescribe", suffice: []string{"DESCRIBE GROUP g; DESCRIBE TOPIC t; DESCRIBE TOPIC u"},
 		req:    func() kmsg.Request { return &kmsg.StreamsGroupDescribeRequest{Version: 1, Groups: []string{"g"}} },
 		served: `{Groups:[{Group:"g" Topology:{Subtopologies:[{SourceTopics:["t"] StateChangelogTopics:[{Topic:"u"}]}]}}]}`,
-		without: []lacking{
+		without: []deniedCase{
 			{"DESCRIBE GROUP g", `{Groups:[{GROUP_AUTHORIZATION_FAILED Group:"g"}]}`},
 			{"DESCRIBE TOPIC t", streamsTopicDenied},
 			{"DESCRIBE TOPIC u", streamsTopicDenied},
@@ -61,6 +61,6 @@ var rightsOfStreamsGroups = []rightsRow{
 		name: "StreamsGroupTopologyDescriptionUpdate", suffice: []string{"READ GROUP g"},
 		req:     func() kmsg.Request { return &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{Group: "g"} },
 		served:  `{}`,
-		without: []lacking{{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`}},
+		without: []deniedCase{{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`}},
 	},
 }

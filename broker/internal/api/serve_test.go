@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// callOf encodes req as a RawRequest from an anonymous client on a PLAINTEXT listener.
-func callOf(req kmsg.Request) *RawRequest {
+// rawRequestOf encodes req as a RawRequest from an anonymous client on a PLAINTEXT listener.
+func rawRequestOf(req kmsg.Request) *RawRequest {
 	id := "test-client"
 	return &RawRequest{
 		Key: req.Key(), Version: req.GetVersion(), Correlation: 9, ClientID: &id,
@@ -30,7 +30,7 @@ func callOf(req kmsg.Request) *RawRequest {
 // ask serves the request and decodes the response as a client would.
 func ask(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
-	return serveAndDecode(t, env, callOf(req))
+	return serveAndDecode(t, env, rawRequestOf(req))
 }
 
 func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Response {
@@ -41,15 +41,15 @@ func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Respon
 	}
 	resp := kmsg.ResponseForKey(call.Key)
 	resp.SetVersion(call.Version)
-	readAnswer(t, answer, resp)
+	decodeResponse(t, answer, resp)
 	return resp
 }
 
-// readAnswer checks the size and the header of an encoded response, and decodes its body into resp.
+// decodeResponse checks the size and the header of an encoded response, and decodes its body into resp.
 // The caller must have set the version of resp.
-func readAnswer(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
+func decodeResponse(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	t.Helper()
-	frame := flatten(t, answer)
+	frame := responseBytes(t, answer)
 	if size := int(binary.BigEndian.Uint32(frame)); size != len(frame)-4 {
 		t.Fatalf("frame says %d bytes and has %d", size, len(frame)-4)
 	}
@@ -66,8 +66,8 @@ func readAnswer(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	}
 }
 
-// flatten returns the bytes that the server would send for a response.
-func flatten(t *testing.T, answer EncodedResponse) []byte {
+// responseBytes returns the bytes that the server would send for a response.
+func responseBytes(t *testing.T, answer EncodedResponse) []byte {
 	t.Helper()
 	var frame []byte
 	for _, p := range answer.Parts {
@@ -94,7 +94,7 @@ func TestServeRefuses(t *testing.T) {
 		"a body that ends too early": {func(c *RawRequest) { c.Version, c.Body = 3, []byte{5} }, "malformed ApiVersions request, version 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			call := callOf(kmsg.NewPtrApiVersionsRequest())
+			call := rawRequestOf(kmsg.NewPtrApiVersionsRequest())
 			tc.change(call)
 			_, err := new(HandlerEnv).Serve(t.Context(), call)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -120,7 +120,7 @@ func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version = 5
 	req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "a", MemberAssignment: []byte("to a")}}
-	call := callOf(req)
+	call := rawRequestOf(req)
 	if _, err := r.serve(t.Context(), new(HandlerEnv), call); err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +140,7 @@ func TestThrottleTimeMutesTheConnection(t *testing.T) {
 	for _, version := range []int16{5, 9} { // Before version 6, clients do not wait by themselves (KIP-219).
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = version
-		answer, err := r.serve(t.Context(), new(HandlerEnv), callOf(req))
+		answer, err := r.serve(t.Context(), new(HandlerEnv), rawRequestOf(req))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestThrottleTimeMutesTheConnection(t *testing.T) {
 }
 
 func TestLoginComesFirst(t *testing.T) {
-	call := callOf(kmsg.NewPtrMetadataRequest())
+	call := rawRequestOf(kmsg.NewPtrMetadataRequest())
 	call.Conn.Authenticated, call.Conn.Listener, call.Conn.Protocol = false, "EXTERNAL", "SASL_SSL"
 	call.Key, call.Version = int16(kmsg.ApiVersions), 0
 	if _, err := new(HandlerEnv).Serve(t.Context(), call); err != nil {

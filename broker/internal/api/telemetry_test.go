@@ -13,7 +13,7 @@ import (
 )
 
 // rightsOfTelemetry has the authorization cases of the telemetry APIs. As in Kafka, they need no ACL.
-var rightsOfTelemetry = []rightsRow{
+var rightsOfTelemetry = []authzCase{
 	{
 		name: "GetTelemetrySubscriptions", req: fixedRequest(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}}),
 		served: `{ClientInstanceID:id7 SubscriptionID:-741909538 AcceptedCompressionTypes:[4 3 1 2] PushIntervalMillis:300000 TelemetryMaxBytes:100 DeltaTemporality:true}`,
@@ -22,7 +22,7 @@ var rightsOfTelemetry = []rightsRow{
 }
 
 func TestTelemetryIsAdvertisedOnlyWithAReceiver(t *testing.T) {
-	for want, env := range map[bool]*HandlerEnv{false: new(HandlerEnv), true: rightsNode(t)} {
+	for want, env := range map[bool]*HandlerEnv{false: new(HandlerEnv), true: newStubbedEnv(t)} {
 		for _, key := range []kmsg.Key{kmsg.GetTelemetrySubscriptions, kmsg.PushTelemetry} {
 			got := slices.ContainsFunc(askAPIVersions(t, env, 3).ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 			if got != want {
@@ -36,11 +36,11 @@ func TestTelemetryFollowsSubscriptions(t *testing.T) {
 	n := newNode(t, 1)
 	n.Telemetry = telemetry.NewReceiver(telemetry.Config{Image: n.Image, Logger: slog.New(slog.DiscardHandler)})
 	set := func(key string, value *string) {
-		n.commit(&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics), ResourceName: "s", Name: key, Value: value})
+		n.commitMetadata(&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics), ResourceName: "s", Name: key, Value: value})
 	}
 	expect := func(code int16, metrics ...string) {
 		t.Helper()
-		call := callOf(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}})
+		call := rawRequestOf(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}})
 		if got := serveAndDecode(t, n.HandlerEnv, call).(*kmsg.GetTelemetrySubscriptionsResponse); got.ErrorCode != code || !slices.Equal(got.RequestedMetrics, metrics) {
 			t.Errorf("got %+v, want error %d and %q", got, code, metrics)
 		}
@@ -48,7 +48,7 @@ func TestTelemetryFollowsSubscriptions(t *testing.T) {
 	expect(0)
 	set("metrics", new("a"))
 	expect(0, "a")
-	n.topic("unrelated", 1, 1)
+	n.createTopic("unrelated", 1, 1)
 	expect(kerr.ThrottlingQuotaExceeded.Code)
 	set("match", new("client_id=(?!only Java compiles this).*"))
 	expect(0)

@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// txns is an in-memory transaction coordinator with one shard. It collects the shard's requests to
+// memTxnCoordinator is an in-memory transaction coordinator with one shard. It collects the shard's requests to
 // write markers, but does not write them.
-type txns struct {
+type memTxnCoordinator struct {
 	mu      sync.Mutex
 	machine *coordtest.ShardSimulator
 	owed    []txn.WriteMarkersRequest
@@ -26,8 +26,8 @@ type txns struct {
 	err     error // If not nil, every call fails with this error.
 }
 
-func newTxns() *txns {
-	x := &txns{nextID: 1000}
+func newMemTxnCoordinator() *memTxnCoordinator {
+	x := &memTxnCoordinator{nextID: 1000}
 	x.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return txn.New(txn.DefaultConfig()) }, 1)
 	x.machine.OnEvent = func(e coordtest.SimulationEvent) {
 		switch m := e.Send.(type) {
@@ -40,7 +40,7 @@ func newTxns() *txns {
 	return x
 }
 
-func (x *txns) CallShard(_ context.Context, _ string, in any) (any, error) {
+func (x *memTxnCoordinator) CallShard(_ context.Context, _ string, in any) (any, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.err != nil {
@@ -57,12 +57,12 @@ func (x *txns) CallShard(_ context.Context, _ string, in any) (any, error) {
 	return r.Body, r.Err
 }
 
-func (x *txns) CallAllShards(ctx context.Context, newInput func() any) ([]any, error) {
+func (x *memTxnCoordinator) CallAllShards(ctx context.Context, newInput func() any) ([]any, error) {
 	out, err := x.CallShard(ctx, "", newInput())
 	return []any{out}, err
 }
 
-func (x *txns) FindCoordinator(context.Context, string) (int32, error) { return 1, x.err }
+func (x *memTxnCoordinator) FindCoordinator(context.Context, string) (int32, error) { return 1, x.err }
 
 func TestInitProducerID(t *testing.T) {
 	blocks := 0
@@ -73,7 +73,7 @@ func TestInitProducerID(t *testing.T) {
 		}
 		return int64(blocks) * 1000, 2, nil
 	})
-	env := &HandlerEnv{ProducerID: ids.NextID, Transactions: newTxns()}
+	env := &HandlerEnv{ProducerID: ids.NextID, Transactions: newMemTxnCoordinator()}
 	for i, want := range []struct {
 		id   int64
 		code int16
@@ -115,10 +115,10 @@ func TestInitProducerID(t *testing.T) {
 	}
 }
 
-// groupsOf is a group coordinator that implements only OffsetsTopicPartition.
-type groupsOf struct{ GroupCoordinator }
+// minimalGroups is a group coordinator that implements only OffsetsTopicPartition.
+type minimalGroups struct{ GroupCoordinator }
 
-func (groupsOf) OffsetsTopicPartition(string) int32 { return 0 }
+func (minimalGroups) OffsetsTopicPartition(string) int32 { return 0 }
 
 // TestProduceWithoutCoordinator checks that a transactional Produce gets NOT_ENOUGH_REPLICAS if the
 // coordinator cannot verify its partition. Clients retry at once on that code.
@@ -129,11 +129,11 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 		coordinator.ErrUnavailable:    kerr.NotEnoughReplicas,
 	} {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
-		n.Transactions = &txns{err: err}
+		n.createTopic("t", 1, 1)
+		n.Transactions = &memTxnCoordinator{err: err}
 		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-		req := produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x"))
+		req := produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x"))
 		req.TransactionID = kmsg.StringPtr("id")
 		if got := askProduce(t, n, req); got[0].Code != want.Code {
 			t.Errorf("when %v: %+v, want %v", err, got[0], want)
@@ -152,8 +152,8 @@ func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 		coordinator.ErrUnavailable:    {kerr.CoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
 	} {
 		n := newNode(t, 1)
-		n.topic("t", 1, 1)
-		n.topic(consumerOffsets, 2, 1)
+		n.createTopic("t", 1, 1)
+		n.createTopic(consumerOffsets, 2, 1)
 		n.Groups = failingGroups{err: err}
 		init := kmsg.NewPtrInitProducerIDRequest()
 		init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = kmsg.StringPtr("id"), 1000, -1, -1

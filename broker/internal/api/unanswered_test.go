@@ -13,26 +13,28 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// silentGroups is a group coordinator whose calls fail with err.
-type silentGroups struct {
-	groupsOf
+// unavailableGroups is a group coordinator whose calls fail with err.
+type unavailableGroups struct {
+	minimalGroups
 	err error
 }
 
-func (g silentGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
+func (g unavailableGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
 
-func (g silentGroups) CallAllShards(context.Context, func() any) ([]any, error) { return nil, g.err }
-func (g silentGroups) FindCoordinator(context.Context, string) (int32, error)   { return 0, g.err }
-func (g silentGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error {
+func (g unavailableGroups) CallAllShards(context.Context, func() any) ([]any, error) {
+	return nil, g.err
+}
+func (g unavailableGroups) FindCoordinator(context.Context, string) (int32, error) { return 0, g.err }
+func (g unavailableGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error {
 	return g.err
 }
 
-// silentTxns is a transaction coordinator whose calls fail with err.
-type silentTxns struct{ err error }
+// unavailableTxns is a transaction coordinator whose calls fail with err.
+type unavailableTxns struct{ err error }
 
-func (x silentTxns) CallShard(context.Context, string, any) (any, error)      { return nil, x.err }
-func (x silentTxns) CallAllShards(context.Context, func() any) ([]any, error) { return nil, x.err }
-func (x silentTxns) FindCoordinator(context.Context, string) (int32, error)   { return 0, x.err }
+func (x unavailableTxns) CallShard(context.Context, string, any) (any, error)      { return nil, x.err }
+func (x unavailableTxns) CallAllShards(context.Context, func() any) ([]any, error) { return nil, x.err }
+func (x unavailableTxns) FindCoordinator(context.Context, string) (int32, error)   { return 0, x.err }
 
 // unanswered has the expected responses to requests of rightsTable when the coordinator fails. CODE
 // is a placeholder for the error code. The parts of a request that need no coordinator get their
@@ -68,7 +70,7 @@ var unanswered = map[string]string{
 	"OffsetDelete":                              `{CODE}`,
 }
 
-func rowNamed(t *testing.T, name string) rightsRow {
+func authzCaseNamed(t *testing.T, name string) authzCase {
 	t.Helper()
 	for _, row := range rightsTable {
 		if row.name == name {
@@ -76,7 +78,7 @@ func rowNamed(t *testing.T, name string) rightsRow {
 		}
 	}
 	t.Fatalf("no row %q", name)
-	return rightsRow{}
+	return authzCase{}
 }
 
 // TestNoCoordinator checks the responses when the coordinator is loading, is on another broker, or is
@@ -89,13 +91,13 @@ func TestNoCoordinator(t *testing.T) {
 	} {
 		for name, want := range unanswered {
 			t.Run(name, func(t *testing.T) {
-				env := rightsNode(t)
-				env.Groups, env.Transactions = silentGroups{err: err}, silentTxns{err}
+				env := newStubbedEnv(t)
+				env.Groups, env.Transactions = unavailableGroups{err: err}, unavailableTxns{err}
 				want := strings.ReplaceAll(want, "CODE", code)
 				if name == "Heartbeat" && errors.Is(err, coordinator.ErrLoading) {
 					want = "{}" // The member gets a full session timeout after the group is loaded.
 				}
-				if diff := cmp.Diff(want, shownAll(serveAndDecode(t, env, rowNamed(t, name).newCall()))); diff != "" {
+				if diff := cmp.Diff(want, formatResponse(serveAndDecode(t, env, authzCaseNamed(t, name).newCall()))); diff != "" {
 					t.Errorf("when %v: %s", err, diff)
 				}
 			})
@@ -118,13 +120,13 @@ func TestClientIsGone(t *testing.T) {
 	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
-			env := rightsNode(t)
-			env.Groups, env.Transactions = silentGroups{err: context.Canceled}, silentTxns{context.Canceled}
+			env := newStubbedEnv(t)
+			env.Groups, env.Transactions = unavailableGroups{err: context.Canceled}, unavailableTxns{context.Canceled}
 			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, context.Canceled }
 			env.ProducerID = func(context.Context) (int64, error) { return 0, context.Canceled }
-			env.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeUnknown)) // Changes of ACLs need an authorizer.
+			env.Authorizer = authorizeFunc(denyResourceType(kmsg.ACLResourceTypeUnknown)) // Changes of ACLs need an authorizer.
 			cancel()
-			if _, err := env.Serve(ctx, rowNamed(t, name).newCall()); !errors.Is(err, context.Canceled) {
+			if _, err := env.Serve(ctx, authzCaseNamed(t, name).newCall()); !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -165,15 +167,15 @@ func TestNoController(t *testing.T) {
 	} {
 		for name, want := range uncontrolled {
 			t.Run(name, func(t *testing.T) {
-				env := rightsNode(t)
+				env := newStubbedEnv(t)
 				env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, err }
 				// Topics u and b are not authorized. They must keep their authorization errors.
-				a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool {
+				a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(right string) bool {
 					return !strings.HasSuffix(right, " u") && !strings.HasSuffix(right, " b") && right != "CREATE CLUSTER "+clusterName && right != "DELETE CLUSTER "+clusterName
 				}}
 				env.Authorizer = authorizeFunc(a.authorize)
 				want := strings.NewReplacer("CODE", told[0], "TEXT", told[1]).Replace(want)
-				if diff := cmp.Diff(want, shownAll(serveAndDecode(t, env, rowNamed(t, name).newCall()))); diff != "" {
+				if diff := cmp.Diff(want, formatResponse(serveAndDecode(t, env, authzCaseNamed(t, name).newCall()))); diff != "" {
 					t.Errorf("when %v: %s", err, diff)
 				}
 			})

@@ -121,10 +121,10 @@ func TestServeAtTheBounds(t *testing.T) {
 		for version, served := range map[int16]bool{r.min - 1: false, r.min: true, r.max: true, r.max + 1: false} {
 			req := kmsg.RequestForKey(key)
 			req.SetVersion(min(max(version, 0), r.max))
-			call := callOf(req)
+			call := rawRequestOf(req)
 			call.Version = version
 			call.Body = nil // An empty body is enough, because only the version check matters.
-			_, err := rightsNode(t).Serve(t.Context(), call)
+			_, err := newStubbedEnv(t).Serve(t.Context(), call)
 			refused := isErrorOfType[*UnsupportedAPIError](err)
 			if key == int16(kmsg.ApiVersions) {
 				served, refused = true, err != nil && refused

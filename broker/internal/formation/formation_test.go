@@ -8,12 +8,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-func node(id int32) UnformattedController {
+func testController(id int32) UnformattedController {
 	return UnformattedController{ID: id, Directory: [16]byte{1, byte(id)}, Host: "host", Port: uint16(9000 + id)}
 }
 
 func TestDecide(t *testing.T) {
-	one, two, three := node(1), node(2), node(3)
+	one, two, three := testController(1), testController(2), testController(3)
 	wiped := two
 	wiped.Directory = [16]byte{9}
 	servers := []string{"a", "b", "c"}
@@ -58,7 +58,7 @@ func TestFoundersAgree(t *testing.T) {
 		nodes := map[string]UnformattedController{}
 		var servers []string
 		for i := range n {
-			nodes[string(rune('a'+i))] = node(int32(i))
+			nodes[string(rune('a'+i))] = testController(int32(i))
 			servers = append(servers, string(rune('a'+i)))
 		}
 		clusters, heard, up := map[string]string{}, map[string]map[string]ClusterIDProbeResponse{}, map[string]bool{}

@@ -31,7 +31,7 @@ import (
 
 // To send all requests, which takes long, run:
 //
-//	go test -run Worst ./broker/internal/hostile -hostile.worst=100000 -v -timeout 1h
+//	go test -run Worst ./broker/internal/hostile -hostile.pickHugeRequests=100000 -v -timeout 1h
 var (
 	worstCount = flag.Int("hostile.worst", 12, "requests in TestWorstArrays; there are some hundreds")
 	worstMatch = flag.String("hostile.only", "", "only the requests whose description contains this")
@@ -49,13 +49,13 @@ const dirVariable = "MOLDAU_HOSTILE_DIR"
 // process, because memory can be measured only for a whole process.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(dirVariable); dir != "" {
-		serve(dir)
+		runBroker(dir)
 		return
 	}
 	os.Exit(m.Run())
 }
 
-func serve(dir string) {
+func runBroker(dir string) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	b, err := broker.New(broker.Config{Dir: dir, Listen: "127.0.0.1:0"})
@@ -78,15 +78,15 @@ func TestWorstArrays(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP worst arrays: reads /proc")
 	}
-	addr, pid := start(t)
-	bombs := worst(addr, t)
-	w := watch(t, addr, pid)
+	addr, pid := startBrokerProcess(t)
+	bombs := pickHugeRequests(addr, t)
+	w := startMonitor(t, addr, pid)
 	defer w.stop()
-	base := anonymous(t, pid)
+	base := anonymousRSS(t, pid)
 	for _, b := range bombs {
 		w.reset()
 		began := time.Now()
-		answered, err := throw(addr, b)
+		answered, err := sendHugeRequest(addr, b)
 		took := time.Since(began)
 		grown := w.most.Load() - base
 		t.Logf("%6d KiB, %5d ms, slowest other %4d ms, answer %9d bytes (%v): %v",
@@ -101,13 +101,13 @@ func TestWorstArrays(t *testing.T) {
 	}
 }
 
-// worst returns a sample of requests with huge arrays, for the APIs that the broker serves. The flags
-// hostile.worst and hostile.only control the sample.
-func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
+// pickHugeRequests returns a sample of requests with huge arrays, for the APIs that the broker serves. The flags
+// hostile.pickHugeRequests and hostile.only control the sample.
+func pickHugeRequests(addr string, t *testing.T) []hostile.HugeArrayRequest {
 	rng := rand.New(rand.NewPCG(5, 6))
 	f := hostile.NewRequestGenerator(rng, []string{"t"}, []string{"g"})
 	var all []hostile.HugeArrayRequest
-	for _, k := range served(t, addr) {
+	for _, k := range servedAPIs(t, addr) {
 		limit := budgetBytes/2/protocol.DecodeFactor - 64 // The broker rejects a larger frame without decoding it.
 		if k.ApiKey == int16(kmsg.Produce) {
 			limit, k.MinVersion = protocol.DefaultProduceBytes-64, max(k.MinVersion, 3)
@@ -125,8 +125,8 @@ func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
 	return all[:min(*worstCount, len(all))]
 }
 
-// start runs a broker in a child process until the test ends.
-func start(t *testing.T) (addr string, pid int) {
+// startBrokerProcess runs a broker in a child process until the test ends.
+func startBrokerProcess(t *testing.T) (addr string, pid int) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), dirVariable+"="+t.TempDir())
 	cmd.Stderr = os.Stderr
@@ -150,13 +150,13 @@ func start(t *testing.T) (addr string, pid int) {
 	return strings.TrimSpace(line), cmd.Process.Pid
 }
 
-func served(t *testing.T, addr string) []kmsg.ApiVersionsResponseApiKey {
+func servedAPIs(t *testing.T, addr string) []kmsg.ApiVersionsResponseApiKey {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	wire, err := ask(c)
+	wire, err := askAPIVersions(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,8 +169,8 @@ func served(t *testing.T, addr string) []kmsg.ApiVersionsResponseApiKey {
 	return resp.ApiKeys
 }
 
-// ask sends an ApiVersions request and returns the response frame.
-func ask(c net.Conn) ([]byte, error) {
+// askAPIVersions sends an ApiVersions request and returns the response frame.
+func askAPIVersions(c net.Conn) ([]byte, error) {
 	q := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "x", ClientSoftwareVersion: "1"}, 1)
 	if _, err := c.Write(q); err != nil {
 		return nil, err
@@ -178,9 +178,9 @@ func ask(c net.Conn) ([]byte, error) {
 	return protocol.ReadFrame(c, 1<<20)
 }
 
-// throw sends a request with a huge array on a new connection. It discards the response and returns
+// sendHugeRequest sends a request with a huge array on a new connection. It discards the response and returns
 // its size in bytes.
-func throw(addr string, b hostile.HugeArrayRequest) (answered int64, err error) {
+func sendHugeRequest(addr string, b hostile.HugeArrayRequest) (answered int64, err error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return 0, err
@@ -208,17 +208,17 @@ func throw(addr string, b hostile.HugeArrayRequest) (answered int64, err error) 
 	return io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(size[:])))
 }
 
-// watcher records a broker's peak memory and its slowest response to ApiVersions, which it sends
+// brokerMonitor records a broker's peak memory and its slowest response to ApiVersions, which it sends
 // every 5 ms.
-type watcher struct {
+type brokerMonitor struct {
 	most    atomic.Int64 // Peak anonymous memory, in bytes.
 	slowest atomic.Int64 // Longest response time, in microseconds.
 	ended   chan error
 	done    chan struct{}
 }
 
-func watch(t *testing.T, addr string, pid int) *watcher {
-	w := &watcher{ended: make(chan error, 1), done: make(chan struct{})}
+func startMonitor(t *testing.T, addr string, pid int) *brokerMonitor {
+	w := &brokerMonitor{ended: make(chan error, 1), done: make(chan struct{})}
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -236,35 +236,35 @@ func watch(t *testing.T, addr string, pid int) *watcher {
 			}
 			began := time.Now()
 			c.SetDeadline(began.Add(30 * time.Second))
-			if _, err := ask(c); err != nil {
+			if _, err := askAPIVersions(c); err != nil {
 				w.ended <- err
 				return
 			}
-			raise(&w.slowest, time.Since(began).Microseconds())
-			raise(&w.most, anonymous(t, pid))
+			storeMax(&w.slowest, time.Since(began).Microseconds())
+			storeMax(&w.most, anonymousRSS(t, pid))
 		}
 	}()
 	return w
 }
 
-func raise(to *atomic.Int64, n int64) {
+func storeMax(to *atomic.Int64, n int64) {
 	for was := to.Load(); n > was && !to.CompareAndSwap(was, n); was = to.Load() {
 	}
 }
 
-func (w *watcher) reset() {
+func (w *brokerMonitor) reset() {
 	w.most.Store(0)
 	w.slowest.Store(0)
 }
 
 // stop ends the measurements and waits for the last one. Call it while the broker still runs.
-func (w *watcher) stop() {
+func (w *brokerMonitor) stop() {
 	close(w.done)
 	<-w.ended
 }
 
 // err returns the error that ended the monitoring connection, or nil if there was none.
-func (w *watcher) err() error {
+func (w *brokerMonitor) err() error {
 	select {
 	case err := <-w.ended:
 		return err
@@ -273,8 +273,8 @@ func (w *watcher) err() error {
 	}
 }
 
-// anonymous returns the anonymous resident memory (RssAnon) of a process, in bytes.
-func anonymous(t *testing.T, pid int) int64 {
+// anonymousRSS returns the anonymous resident memory (RssAnon) of a process, in bytes.
+func anonymousRSS(t *testing.T, pid int) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		t.Error(err)

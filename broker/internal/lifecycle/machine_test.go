@@ -13,31 +13,31 @@ import (
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// life drives a StateMachine with a fake clock, and keeps the effects of its last step.
-type life struct {
+// harness drives a StateMachine with a fake clock, and keeps the effects of its last step.
+type harness struct {
 	*testing.T
 	m   *StateMachine
 	now time.Time
 	out Effects
 }
 
-func newLife(t *testing.T) *life {
+func newHarness(t *testing.T) *harness {
 	reg := kmsg.NewPtrBrokerRegistrationRequest()
 	reg.BrokerID, reg.ClusterID = 3, "cluster-a"
-	return &life{T: t, now: start, m: New(Config{
+	return &harness{T: t, now: start, m: New(Config{
 		Registration: reg, PreviousEpoch: 7,
 		HeartbeatInterval: 2 * time.Second, RegistrationTimeout: time.Minute, ShutdownTimeout: 30 * time.Second,
 	})}
 }
 
-func (l *life) step(ev Event) Effects {
+func (l *harness) step(ev Event) Effects {
 	l.Helper()
 	l.out = l.m.Step(l.now, ev)
 	return l.out
 }
 
 // tick advances the clock to the wake-up time that the state machine requested, and sends a Tick.
-func (l *life) tick() Effects {
+func (l *harness) tick() Effects {
 	l.Helper()
 	if l.out.Wake.IsZero() {
 		l.Fatal("the machine waits for an answer and wants no tick")
@@ -46,7 +46,7 @@ func (l *life) tick() Effects {
 	return l.step(Tick{})
 }
 
-func (l *life) registration() *kmsg.BrokerRegistrationRequest {
+func (l *harness) expectRegistration() *kmsg.BrokerRegistrationRequest {
 	l.Helper()
 	req, ok := l.out.Request.(*kmsg.BrokerRegistrationRequest)
 	if !ok {
@@ -55,7 +55,7 @@ func (l *life) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-func (l *life) heartbeat() *kmsg.BrokerHeartbeatRequest {
+func (l *harness) expectHeartbeat() *kmsg.BrokerHeartbeatRequest {
 	l.Helper()
 	req, ok := l.out.Request.(*kmsg.BrokerHeartbeatRequest)
 	if !ok {
@@ -64,70 +64,70 @@ func (l *life) heartbeat() *kmsg.BrokerHeartbeatRequest {
 	return req
 }
 
-func (l *life) state(want BrokerState) {
+func (l *harness) expectState(want BrokerState) {
 	l.Helper()
 	if got := l.m.State(); got != want {
 		l.Fatalf("state %v, want %v", got, want)
 	}
 }
 
-func registered(epoch int64) ResponseReceived {
+func registrationAccepted(epoch int64) ResponseReceived {
 	return ResponseReceived{&kmsg.BrokerRegistrationResponse{BrokerEpoch: epoch}}
 }
 
-func refused(err *kerr.Error) ResponseReceived {
+func registrationRejected(err *kerr.Error) ResponseReceived {
 	return ResponseReceived{&kmsg.BrokerRegistrationResponse{ErrorCode: err.Code, BrokerEpoch: -1}}
 }
 
-// run takes the broker through registration and recovery to the state Running.
-func (l *life) run() {
+// startBroker takes the broker through registration and recovery to the state Running.
+func (l *harness) startBroker() {
 	l.Helper()
 	l.step(Tick{})
-	l.registration()
-	l.step(registered(40))
-	l.heartbeat()
+	l.expectRegistration()
+	l.step(registrationAccepted(40))
+	l.expectHeartbeat()
 	l.step(MetadataApplied{Offset: 40})
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
-	l.heartbeat()
+	l.expectHeartbeat()
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
-	l.state(Recovery)
+	l.expectState(Recovery)
 	l.step(LogsLoaded{})
-	l.heartbeat()
+	l.expectHeartbeat()
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}})
-	l.state(Running)
+	l.expectState(Running)
 }
 
 func TestStartWaitsForNoTimer(t *testing.T) {
-	l := newLife(t)
-	l.run()
+	l := newHarness(t)
+	l.startBroker()
 	if l.now != start {
 		t.Errorf("the start took %v although the controller answered at once", l.now.Sub(start))
 	}
 }
 
 func TestHeartbeatSaysWhatTheBrokerServes(t *testing.T) {
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
-	if got := l.registration().PreviousBrokerEpoch; got != 7 {
+	if got := l.expectRegistration().PreviousBrokerEpoch; got != 7 {
 		t.Errorf("previous broker epoch %d, want 7", got)
 	}
-	l.step(registered(40))
-	if req := l.heartbeat(); req.BrokerEpoch != 40 || req.CurrentMetadataOffset != -1 || !req.WantFence || req.WantShutdown {
+	l.step(registrationAccepted(40))
+	if req := l.expectHeartbeat(); req.BrokerEpoch != 40 || req.CurrentMetadataOffset != -1 || !req.WantFence || req.WantShutdown {
 		t.Errorf("first heartbeat %+v", req)
 	}
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
 	l.step(MetadataApplied{Offset: 55})
-	if req := l.heartbeat(); req.CurrentMetadataOffset != 55 || !req.WantFence {
+	if req := l.expectHeartbeat(); req.CurrentMetadataOffset != 55 || !req.WantFence {
 		t.Errorf("heartbeat after metadata was applied %+v", req)
 	}
 }
 
 func TestUnfencedOnlyAfterLogsAreLoaded(t *testing.T) {
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
-	l.step(registered(40))
+	l.step(registrationAccepted(40))
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
-	l.state(Recovery)
+	l.expectState(Recovery)
 	for range 5 {
 		if !l.tick().Request.(*kmsg.BrokerHeartbeatRequest).WantFence {
 			t.Fatal("the broker asks to be unfenced before it has loaded its logs")
@@ -135,42 +135,42 @@ func TestUnfencedOnlyAfterLogsAreLoaded(t *testing.T) {
 		l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
 	}
 	l.step(LogsLoaded{})
-	if l.heartbeat().WantFence {
+	if l.expectHeartbeat().WantFence {
 		t.Error("the broker still wants to be fenced")
 	}
 }
 
 func TestDuplicateRegistrationIsTriedAgain(t *testing.T) {
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
-	if l.step(refused(kerr.DuplicateBrokerRegistration)); l.out.Warning == nil || l.out.Failure != nil {
+	if l.step(registrationRejected(kerr.DuplicateBrokerRegistration)); l.out.Warning == nil || l.out.Failure != nil {
 		t.Fatalf("warning %v, failure %v", l.out.Warning, l.out.Failure)
 	}
 	for range 4 { // The old session of a killed broker takes 9 s to end.
 		l.tick()
-		l.registration()
-		if l.step(refused(kerr.DuplicateBrokerRegistration)); l.out.Warning != nil {
+		l.expectRegistration()
+		if l.step(registrationRejected(kerr.DuplicateBrokerRegistration)); l.out.Warning != nil {
 			t.Error("the same warning twice")
 		}
 	}
 	l.tick()
-	l.registration()
-	l.step(registered(90))
-	if l.heartbeat().BrokerEpoch != 90 {
+	l.expectRegistration()
+	l.step(registrationAccepted(90))
+	if l.expectHeartbeat().BrokerEpoch != 90 {
 		t.Error("not registered after the old session ended")
 	}
 }
 
 func TestForeignClusterEndsTheBroker(t *testing.T) {
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
-	if l.step(refused(kerr.InconsistentClusterID)); l.out.Failure == nil || !strings.Contains(l.out.Failure.Error(), "cluster-a") {
+	if l.step(registrationRejected(kerr.InconsistentClusterID)); l.out.Failure == nil || !strings.Contains(l.out.Failure.Error(), "cluster-a") {
 		t.Errorf("failure %v does not name the cluster", l.out.Failure)
 	}
 }
 
 func TestRegistrationHasATimeLimit(t *testing.T) {
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
 	for l.out.Failure == nil {
 		if l.out.Request != nil {
@@ -188,13 +188,13 @@ func TestRegistrationHasATimeLimit(t *testing.T) {
 // own controller. A starting broker must fail with that error. A running broker must only warn.
 func TestHopelessStartEnds(t *testing.T) {
 	full := errors.New("no space left on device")
-	l := newLife(t)
+	l := newHarness(t)
 	l.step(Tick{})
 	if l.step(RequestFailed{full, true}); !errors.Is(l.out.Failure, full) {
 		t.Errorf("failure %v", l.out.Failure)
 	}
-	l = newLife(t)
-	l.run()
+	l = newHarness(t)
+	l.startBroker()
 	l.tick()
 	if l.step(RequestFailed{full, true}); l.out.Failure != nil || l.out.Warning == nil {
 		t.Errorf("failure %v, warning %v", l.out.Failure, l.out.Warning)
@@ -202,15 +202,15 @@ func TestHopelessStartEnds(t *testing.T) {
 }
 
 func TestUnregisteredBrokerRegistersAgain(t *testing.T) {
-	l := newLife(t)
-	l.run()
+	l := newHarness(t)
+	l.startBroker()
 	l.tick()
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{ErrorCode: kerr.StaleBrokerEpoch.Code}})
-	if got := l.registration().PreviousBrokerEpoch; got != 40 {
+	if got := l.expectRegistration().PreviousBrokerEpoch; got != 40 {
 		t.Errorf("previous epoch %d, want 40: this process still has all of its records", got)
 	}
-	l.step(registered(99))
-	if req := l.heartbeat(); req.BrokerEpoch != 99 || req.WantFence {
+	l.step(registrationAccepted(99))
+	if req := l.expectHeartbeat(); req.BrokerEpoch != 99 || req.WantFence {
 		t.Errorf("heartbeat after the second registration %+v", req)
 	}
 }
@@ -226,14 +226,14 @@ func TestControlledShutdown(t *testing.T) {
 	}
 	for name, a := range answers {
 		t.Run(name, func(t *testing.T) {
-			l := newLife(t)
-			l.run()
+			l := newHarness(t)
+			l.startBroker()
 			for l.step(StopRequested{}); l.m.State() != Left; {
 				if l.out.Request == nil {
 					l.tick()
 					continue
 				}
-				if !l.heartbeat().WantShutdown {
+				if !l.expectHeartbeat().WantShutdown {
 					t.Fatal("the heartbeat does not ask for the shutdown")
 				}
 				l.step(a.event)
@@ -248,30 +248,30 @@ func TestControlledShutdown(t *testing.T) {
 // TestBusyControllerHasTime checks that a controlled shutdown does not time out while the controller
 // still answers heartbeats. The controller may need long to move many leaderships.
 func TestBusyControllerHasTime(t *testing.T) {
-	l := newLife(t)
-	l.run()
+	l := newHarness(t)
+	l.startBroker()
 	l.step(StopRequested{})
 	for l.now.Sub(start) < time.Hour {
 		l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{}})
-		l.state(Leaving)
+		l.expectState(Leaving)
 		l.tick()
 	}
 	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}})
-	l.state(Left)
+	l.expectState(Left)
 }
 
 func TestLastBrokerLeavesAtOnce(t *testing.T) {
-	l := newLife(t)
-	l.run()
+	l := newHarness(t)
+	l.startBroker()
 	l.step(StopRequested{Alone: true})
-	l.state(Left)
+	l.expectState(Left)
 }
 
 // TestProperties sends random events and checks three invariants. At most one request is in flight.
 // The state never goes back. Until the broker has left or failed, it waits for a response or a tick.
 func TestProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		l := newLife(t)
+		l := newHarness(t)
 		inFlight, last := false, Starting
 		check := func() {
 			if l.out.Request != nil {
@@ -319,13 +319,13 @@ func TestProperties(t *testing.T) {
 }
 
 func TestAwaitedOffsetIsReportedAtOnce(t *testing.T) {
-	l := newLife(t)
-	l.run()
+	l := newHarness(t)
+	l.startBroker()
 	if l.step(MetadataApplied{Offset: 50}).Request != nil {
 		t.Fatal("a heartbeat for an offset that no broker waits for")
 	}
 	l.step(MetadataApplied{Offset: 60, Awaited: true})
-	if got := l.heartbeat().CurrentMetadataOffset; got != 60 {
+	if got := l.expectHeartbeat().CurrentMetadataOffset; got != 60 {
 		t.Errorf("the heartbeat has offset %d, want 60", got)
 	}
 }

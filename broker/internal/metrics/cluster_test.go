@@ -77,7 +77,7 @@ func (c *cluster) startStoppedNodes() {
 			continue
 		}
 		b, err := broker.New(cfg)
-		c.check(err)
+		c.requireNoError(err)
 		ctx, stop := context.WithCancelCause(context.Background())
 		ended := make(chan struct{})
 		go func() {
@@ -103,7 +103,7 @@ func (c *cluster) kill(id int32) {
 	delete(c.running, int(id))
 }
 
-func (c *cluster) check(err error) {
+func (c *cluster) requireNoError(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
@@ -119,7 +119,7 @@ func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 	}
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dial), kgo.DisableClientMetrics(),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(10*time.Millisecond))...)
-	c.check(err)
+	c.requireNoError(err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -127,7 +127,7 @@ func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 func (c *cluster) createTopic(name string, partitions int32, replicas int16, settings map[string]*string) {
 	c.t.Helper()
 	_, err := c.admin.CreateTopic(c.t.Context(), partitions, replicas, settings, name)
-	c.check(err)
+	c.requireNoError(err)
 	if len(c.configs) > 1 {
 		time.Sleep(time.Second) // Under synctest, all nodes learn of the topic during this sleep.
 	}
@@ -140,24 +140,24 @@ func (c *cluster) produce(cl *kgo.Client, topic string, partitions int32) {
 	for p := range partitions {
 		records = append(records, &kgo.Record{Topic: topic, Partition: p, Value: []byte("value")})
 	}
-	c.check(cl.ProduceSync(c.t.Context(), records...).FirstErr())
+	c.requireNoError(cl.ProduceSync(c.t.Context(), records...).FirstErr())
 }
 
-// commit commits the same offset for each partition from 0 to partitions-1.
-func (c *cluster) commit(group, topic string, partitions int32, offset int64) {
+// commitOffsets commits the same offset for each partition from 0 to partitions-1.
+func (c *cluster) commitOffsets(group, topic string, partitions int32, offset int64) {
 	c.t.Helper()
 	var offsets kadm.Offsets
 	for p := range partitions {
 		offsets.AddOffset(topic, p, offset, -1)
 	}
-	c.check(c.admin.CommitAllOffsets(c.t.Context(), group, offsets))
+	c.requireNoError(c.admin.CommitAllOffsets(c.t.Context(), group, offsets))
 }
 
 func (c *cluster) download(to io.Writer, node int, page string) int64 {
 	c.t.Helper()
 	web := &http.Client{Transport: &http.Transport{DialContext: c.net.Dial, DisableKeepAlives: true, DisableCompression: true}}
 	resp, err := web.Get(fmt.Sprintf("http://node-%d:9464%s", node, page))
-	c.check(err)
+	c.requireNoError(err)
 	defer resp.Body.Close()
 	size, err := io.Copy(to, resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -179,10 +179,10 @@ func (c *cluster) scrape(page string) samples {
 		c.download(&text, node, page)
 		parser := expfmt.NewTextParser(model.LegacyValidation)
 		families, err := parser.TextToMetricFamilies(strings.NewReader(text.String()))
-		c.check(err)
+		c.requireNoError(err)
 		for _, f := range families {
 			vector, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, f)
-			c.check(err)
+			c.requireNoError(err)
 			for _, s := range vector {
 				id, name := s.Metric.Fingerprint(), string(s.Metric[model.MetricNameLabel])
 				if other, ok := reporters[id]; ok && (other == node || page == exporterPage) {

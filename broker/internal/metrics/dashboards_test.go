@@ -36,23 +36,23 @@ func startBusyCluster(t *testing.T) *cluster {
 			{Key: "producer_byte_rate", Value: 1e9}, {Key: "consumer_byte_rate", Value: 1e9}, {Key: "request_percentage", Value: 1000},
 		},
 	}})
-	c.check(err)
+	c.requireNoError(err)
 	c.createTopic("orders", 3, 3, nil)
 	if _, err := c.admin.CreateTopic(t.Context(), 1, 1, nil, "orders"); err == nil {
 		t.Fatal("a topic was created twice")
 	}
 	c.produceTransaction("orders", 3)
-	c.check(c.newClient(kgo.ConsumeTopics("orders")).PollFetches(t.Context()).Err())
-	c.commit("billing", "orders", 3, 0)
+	c.requireNoError(c.newClient(kgo.ConsumeTopics("orders")).PollFetches(t.Context()).Err())
+	c.commitOffsets("billing", "orders", 3, 0)
 	time.Sleep(time.Second)
 	return c
 }
 
 func (c *cluster) produceTransaction(topic string, partitions int32) {
 	producer := c.newClient(kgo.TransactionalID("producer"))
-	c.check(producer.BeginTransaction())
+	c.requireNoError(producer.BeginTransaction())
 	c.produce(producer, topic, partitions)
-	c.check(producer.EndTransaction(c.t.Context(), kgo.TryCommit))
+	c.requireNoError(producer.EndTransaction(c.t.Context(), kgo.TryCommit))
 }
 
 var readFromProc = regexp.MustCompile(`^process_|_linux_|^moldau_node_(disk|anonymous)`)

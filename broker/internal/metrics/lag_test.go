@@ -46,7 +46,7 @@ func (r *lagReader) readToEnd(c *cluster) {
 			if record.Topic == "orders" {
 				r.timestamps[record.Partition] = append(r.timestamps[record.Partition], record.Timestamp)
 			} else if key.ReadFrom(record.Key) == nil && key.Version <= 1 {
-				c.check(value.ReadFrom(record.Value))
+				c.requireNoError(value.ReadFrom(record.Value))
 				r.committed[groupPartition{key.Group, key.Partition}] = value.Offset
 			}
 		}
@@ -63,7 +63,7 @@ func TestLagEqualsIndependentReaders(t *testing.T) {
 		c.createTopic("orders", partitions, 1, nil)
 		members := map[string]*kgo.Client{}
 		for _, group := range []string{"a", "b", "c"} {
-			c.commit(group, "orders", partitions, 0)
+			c.commitOffsets(group, "orders", partitions, 0)
 			opts := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit()}
 			if group == "c" {
 				opts = append(opts, kgo.ServerSideBalancer())
@@ -79,7 +79,7 @@ func TestLagEqualsIndependentReaders(t *testing.T) {
 			c.produce(c.client, "orders", partitions)
 			c.produce(c.client, "orders", 1+random.Int32N(partitions))
 			for _, member := range members {
-				c.check(member.CommitRecords(t.Context(), member.PollRecords(t.Context(), 1+random.IntN(partitions)).Records()...))
+				c.requireNoError(member.CommitRecords(t.Context(), member.PollRecords(t.Context(), 1+random.IntN(partitions)).Records()...))
 			}
 			reader.readToEnd(c)
 			if len(reader.committed) != len(members)*partitions {
@@ -95,7 +95,7 @@ func TestLagEqualsIndependentReaders(t *testing.T) {
 
 func (r *lagReader) compareWithAPIAndMetrics(c *cluster) {
 	ends, err := c.admin.ListEndOffsets(c.t.Context(), "orders")
-	c.check(err)
+	c.requireNoError(err)
 	fetched := c.admin.FetchManyOffsets(c.t.Context(), "a", "b", "c")
 	exporter, own := map[string]float64{}, map[string]float64{}
 	for at, offset := range r.committed {
@@ -128,10 +128,10 @@ func TestLagAtTheEdgesOfALog(t *testing.T) {
 		c.produce(c.client, "orders", 1)
 		time.Sleep(time.Minute)
 		oldestKept := &kgo.Record{Topic: "orders"}
-		c.check(c.client.ProduceSync(t.Context(), oldestKept).FirstErr())
+		c.requireNoError(c.client.ProduceSync(t.Context(), oldestKept).FirstErr())
 		c.produceTransaction("orders", 1) // Writes a record at offset 2 and a commit marker at offset 3.
 		_, err := c.admin.DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 1}}.Offsets())
-		c.check(err)
+		c.requireNoError(err)
 		want := map[string]float64{}
 		for group, tc := range map[string]struct {
 			offset           int64
@@ -143,7 +143,7 @@ func TestLagAtTheEdgesOfALog(t *testing.T) {
 			"beyond the end":       {9, 0, 0},
 			"without an offset":    {-1, noSeries, noSeries},
 		} {
-			c.commit(group, "orders", 1, tc.offset)
+			c.commitOffsets(group, "orders", 1, tc.offset)
 			want[fmt.Sprintf("moldau_group_lag_records{group=%q}", group)] = tc.records
 			want[fmt.Sprintf("moldau_group_lag_seconds{group=%q}", group)] = tc.seconds
 		}
@@ -151,7 +151,7 @@ func TestLagAtTheEdgesOfALog(t *testing.T) {
 		c.expectSums(ownPage, want)
 
 		_, err = c.admin.DeleteTopic(t.Context(), "orders")
-		c.check(err)
+		c.requireNoError(err)
 		c.expectSums(exporterPage, map[string]float64{"kafka_consumergroup_current_offset": noSeries})
 	})
 }
@@ -167,8 +167,8 @@ func TestShareGroupLagLeavesOutFinishedRecords(t *testing.T) {
 		c.admin.FindGroupCoordinators(t.Context(), "workers")
 		time.Sleep(time.Second) // The coordinator loads its new topic. The client would not retry the reset.
 		resp, err := reset.RequestWith(t.Context(), c.client)
-		c.check(err)
-		c.check(kerr.ErrorForCode(resp.ErrorCode))
+		c.requireNoError(err)
+		c.requireNoError(kerr.ErrorForCode(resp.ErrorCode))
 		for range recordsEach {
 			c.produce(c.client, "jobs", partitions)
 			time.Sleep(time.Second)
@@ -185,7 +185,7 @@ func TestShareGroupLagLeavesOutFinishedRecords(t *testing.T) {
 				unfinished = r.Timestamp
 			}
 		}
-		c.check(worker.FlushAcks(t.Context()))
+		c.requireNoError(worker.FlushAcks(t.Context()))
 		c.expectSums(ownPage, map[string]float64{
 			`moldau_group_groups{type="share"}`: 1, "moldau_group_members": 1, "moldau_group_lag_records": 2,
 			"moldau_group_lag_seconds": float64(time.Now().UnixMilli()-unfinished.UnixMilli()) / 1000,
@@ -200,7 +200,7 @@ func TestHostileGroupNamesKeepPagesValid(t *testing.T) {
 		c.produce(c.client, "orders", 1)
 		long := strings.Repeat("é", 5000)
 		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", instrument.SanitizeLabelValue("\xfe"), long + "a", long + "b"} {
-			c.commit(group, "orders", 1, 0)
+			c.commitOffsets(group, "orders", 1, 0)
 		}
 		for page, name := range map[string]string{ownPage: "moldau_group_lag_records", exporterPage: "kafka_consumergroup_lag"} {
 			if series := c.scrape(page)[name]; len(series) != 6 || len(series.String()) > 2000 {

@@ -50,7 +50,7 @@ func TestSumsOverNodesCountTrafficOnce(t *testing.T) {
 
 		consumer.Close()
 		_, err := c.admin.DeleteTopic(t.Context(), "orders")
-		c.check(err)
+		c.requireNoError(err)
 		time.Sleep(2 * time.Second)
 		c.expectSums(confluentPage, map[string]float64{"kafka_server_brokertopicmetrics_bytesinpersec": noSeries, shopConnections: noSeries})
 		c.expectSums(ownPage, map[string]float64{"moldau_replica_produced_bytes_total": bytes})
@@ -63,7 +63,7 @@ func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 		c.createTopic("single", 3, 1, nil)
 		c.createTopic("triple", 3, 3, map[string]*string{"min.insync.replicas": new("3")})
 		c.produce(c.client, "single", 3)
-		c.commit("billing", "single", 3, 0)
+		c.commitOffsets("billing", "single", 3, 0)
 		time.Sleep(time.Second)
 		coordinator := c.admin.FindGroupCoordinators(t.Context(), "billing")["billing"].NodeID
 		c.kill(2 + (coordinator-1)%3) // Kill a broker other than the coordinator.
@@ -103,7 +103,7 @@ func startLargeNode(t testing.TB, partitions int) *cluster {
 		topic := fmt.Sprint("orders-", i)
 		c.createTopic(topic, perTopic, 1, nil)
 		c.produce(c.client, topic, perTopic)
-		c.commit("billing", topic, perTopic, 0)
+		c.commitOffsets("billing", topic, perTopic, 0)
 	}
 	c.expectSums(ownPage, map[string]float64{"moldau_group_lag_records": float64(partitions)})
 	return c

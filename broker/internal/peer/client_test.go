@@ -21,9 +21,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// node is a fake server that answers requests with the function answer. If that function returns nil,
+// fakeServer is a fake server that answers requests with the function answer. If that function returns nil,
 // the server closes the connection.
-type node struct {
+type fakeServer struct {
 	t       *testing.T
 	answer  func(req kmsg.Request) kmsg.Response
 	highest map[int16]int16 // The highest supported version, by API key.
@@ -34,7 +34,7 @@ type node struct {
 }
 
 // serve listens at an address until the test ends.
-func (n *node) serve(network *memnet.Network, address string) {
+func (n *fakeServer) serve(network *memnet.Network, address string) {
 	n.t.Helper()
 	l, err := network.Listen("tcp", address)
 	if err != nil {
@@ -50,12 +50,12 @@ func (n *node) serve(network *memnet.Network, address string) {
 			n.mu.Lock()
 			n.conns++
 			n.mu.Unlock()
-			go n.talk(c)
+			go n.serveConn(c)
 		}
 	}()
 }
 
-func (n *node) talk(c net.Conn) {
+func (n *fakeServer) serveConn(c net.Conn) {
 	defer c.Close()
 	for {
 		var size [4]byte
@@ -89,7 +89,7 @@ func (n *node) talk(c net.Conn) {
 	}
 }
 
-func (n *node) respond(h protocol.RequestHeader, body []byte) kmsg.Response {
+func (n *fakeServer) respond(h protocol.RequestHeader, body []byte) kmsg.Response {
 	if h.Key == int16(kmsg.ApiVersions) {
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.Version = min(h.Version, n.highest[h.Key])
@@ -115,7 +115,7 @@ func (n *node) respond(h protocol.RequestHeader, body []byte) kmsg.Response {
 	return n.answer(req)
 }
 
-func (n *node) versionsSeen() (out []int16) {
+func (n *fakeServer) versionsSeen() (out []int16) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, r := range n.requests {
@@ -126,19 +126,19 @@ func (n *node) versionsSeen() (out []int16) {
 
 var at = Endpoint{Listener: "CONTROLLER", Host: "one", Port: 9093}
 
-// newest returns the highest versions that the fake server supports by default. Those of Vote and
+// newestVersions returns the highest versions that the fake server supports by default. Those of Vote and
 // ApiVersions are the same as in Kafka 4.2.
-func newest() map[int16]int16 {
+func newestVersions() map[int16]int16 {
 	return map[int16]int16{int16(kmsg.ApiVersions): 4, int16(kmsg.Vote): 2, int16(kmsg.BrokerHeartbeat): 1}
 }
 
-func vote(version int16) *kmsg.VoteRequest {
+func voteRequest(version int16) *kmsg.VoteRequest {
 	req := kmsg.NewPtrVoteRequest()
 	req.Version, req.VoterID = version, 3
 	return req
 }
 
-func granted(kmsg.Request) kmsg.Response {
+func grantVote(kmsg.Request) kmsg.Response {
 	resp := kmsg.NewPtrVoteResponse()
 	resp.Topics = []kmsg.VoteResponseTopic{{Topic: "t", Partitions: []kmsg.VoteResponseTopicPartition{{LeaderEpoch: 5, VoteGranted: true}}}}
 	return resp
@@ -152,9 +152,9 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 		ask     int16
 		want    int16 // -1 means that an *UnsupportedVersionError is expected.
 	}{
-		"both newest":                {newest(), false, 0, 2, 2},
+		"both newest":                {newestVersions(), false, 0, 2, 2},
 		"the node is older":          {map[int16]int16{18: 4, 52: 1}, false, 0, 2, 1},
-		"the node is newer":          {newest(), false, 0, 0, 0},
+		"the node is newer":          {newestVersions(), false, 0, 0, 0},
 		"ApiVersions is older too":   {map[int16]int16{18: 2, 52: 1}, false, 0, 2, 1},
 		"too old for the request":    {map[int16]int16{18: 4, 52: 1}, false, 2, 2, -1},
 		"the API is not served":      {map[int16]int16{18: 4}, false, 0, 2, -1},
@@ -163,11 +163,11 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := memnet.New()
-				n := &node{t: t, answer: granted, highest: tc.highest}
+				n := &fakeServer{t: t, answer: grantVote, highest: tc.highest}
 				n.serve(network, "one:9093")
 				c := NewClient(Options{Dial: network.Dial, ClientID: "7", FixedVersions: tc.fixed}, at)
 				defer c.Close()
-				req := vote(tc.ask)
+				req := voteRequest(tc.ask)
 				resp, err := c.DoWithMinVersion(t.Context(), req, tc.oldest)
 				if tc.want < 0 {
 					if _, ok := errors.AsType[*UnsupportedVersionError](err); !ok {
@@ -194,14 +194,14 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 func TestOneConnectionUntilItBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		n := &node{t: t, answer: granted, highest: newest()}
+		n := &fakeServer{t: t, answer: grantVote, highest: newestVersions()}
 		n.serve(network, "one:9093")
 		c := NewClient(Options{Dial: network.Dial, ClientID: "7"}, at)
 		defer c.Close()
 		var wg sync.WaitGroup
 		for range 5 {
 			wg.Go(func() {
-				if _, err := c.Do(t.Context(), vote(2)); err != nil {
+				if _, err := c.Do(t.Context(), voteRequest(2)); err != nil {
 					t.Error(err)
 				}
 			})
@@ -211,11 +211,11 @@ func TestOneConnectionUntilItBreaks(t *testing.T) {
 			t.Errorf("%d connections for five requests", n.conns)
 		}
 		network.ResetConnsTo("one:9093")
-		_, err := c.Do(t.Context(), vote(2))
+		_, err := c.Do(t.Context(), voteRequest(2))
 		if e, ok := errors.AsType[*ConnectionError](err); !ok || !errors.Is(err, syscall.EPIPE) || !e.Unsent {
 			t.Errorf("after a cut: %v", err)
 		}
-		if _, err := c.Do(t.Context(), vote(2)); err != nil || n.conns != 2 {
+		if _, err := c.Do(t.Context(), voteRequest(2)); err != nil || n.conns != 2 {
 			t.Errorf("%v with %d connections", err, n.conns)
 		}
 	})
@@ -233,7 +233,7 @@ func TestUnreachableNodeIsTriedWithBackoff(t *testing.T) {
 		defer c.Close()
 		began := time.Now()
 		for range 10 {
-			_, err := c.Do(t.Context(), vote(2))
+			_, err := c.Do(t.Context(), voteRequest(2))
 			if e, ok := errors.AsType[*ConnectionError](err); !ok || !e.Unsent || !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Fatalf("nobody listens: %v", err)
 			}
@@ -242,9 +242,9 @@ func TestUnreachableNodeIsTriedWithBackoff(t *testing.T) {
 		if took := time.Since(began); took < 2600*time.Millisecond || took > 3900*time.Millisecond || dials != 10 {
 			t.Errorf("ten attempts took %v, %d of them dialled", took, dials)
 		}
-		n := &node{t: t, answer: granted, highest: newest()}
+		n := &fakeServer{t: t, answer: grantVote, highest: newestVersions()}
 		n.serve(network, "one:9093")
-		if _, err := c.Do(t.Context(), vote(2)); err != nil {
+		if _, err := c.Do(t.Context(), voteRequest(2)); err != nil {
 			t.Errorf("once the node is there: %v", err)
 		}
 	})
@@ -254,19 +254,19 @@ func TestTimeLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		silent := true
-		n := &node{t: t, highest: newest()}
+		n := &fakeServer{t: t, highest: newestVersions()}
 		n.answer = func(req kmsg.Request) kmsg.Response {
 			if silent {
 				time.Sleep(time.Hour)
 			}
-			return granted(req)
+			return grantVote(req)
 		}
 		n.serve(network, "one:9093")
 		c := NewClient(Options{Dial: network.Dial, ClientID: "7", RequestTimeout: 2 * time.Second}, at)
 		defer c.Close()
 
 		began := time.Now()
-		_, err := c.Do(t.Context(), vote(2))
+		_, err := c.Do(t.Context(), voteRequest(2))
 		if e, ok := errors.AsType[*ConnectionError](err); !ok || e.Unsent || time.Since(began) != 2*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
@@ -276,16 +276,16 @@ func TestTimeLimits(t *testing.T) {
 		defer cancel()
 		first := make(chan error)
 		go func() {
-			_, err := c.Do(t.Context(), vote(2))
+			_, err := c.Do(t.Context(), voteRequest(2))
 			first <- err
 		}()
 		synctest.Wait()
-		if _, err := c.Do(ctx, vote(2)); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
+		if _, err := c.Do(ctx, voteRequest(2)); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
 			t.Errorf("a request that waits for its turn, after %v: %v", time.Since(began), err)
 		}
 		<-first
 		silent = false
-		if _, err := c.Do(t.Context(), vote(2)); err != nil {
+		if _, err := c.Do(t.Context(), voteRequest(2)); err != nil {
 			t.Errorf("a late response was taken for the next: %v", err)
 		}
 		time.Sleep(time.Hour) // Let the fake server's sleeping goroutines finish.
@@ -295,7 +295,7 @@ func TestTimeLimits(t *testing.T) {
 func TestCloseEndsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		n := &node{t: t, highest: newest(), answer: func(kmsg.Request) kmsg.Response {
+		n := &fakeServer{t: t, highest: newestVersions(), answer: func(kmsg.Request) kmsg.Response {
 			time.Sleep(time.Minute)
 			return nil
 		}}
@@ -304,7 +304,7 @@ func TestCloseEndsRequests(t *testing.T) {
 		done := make(chan error)
 		for range 2 {
 			go func() {
-				_, err := c.Do(t.Context(), vote(2))
+				_, err := c.Do(t.Context(), voteRequest(2))
 				done <- err
 			}()
 		}
@@ -316,7 +316,7 @@ func TestCloseEndsRequests(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if _, err := c.Do(t.Context(), vote(2)); !errors.Is(err, ErrClosed) || time.Since(began) > 0 {
+		if _, err := c.Do(t.Context(), voteRequest(2)); !errors.Is(err, ErrClosed) || time.Since(began) > 0 {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 		time.Sleep(time.Minute)
@@ -351,7 +351,7 @@ func TestAnswersOfOthers(t *testing.T) {
 				}()
 				c := NewClient(Options{Dial: network.Dial, ClientID: "7"}, at)
 				defer c.Close()
-				_, err = c.Do(t.Context(), vote(2))
+				_, err = c.Do(t.Context(), voteRequest(2))
 				if _, ok := errors.AsType[*ConnectionError](err); !ok {
 					t.Errorf("%v, want a *ConnectionError", err)
 				}

@@ -21,7 +21,7 @@ func TestControllerIsFollowed(t *testing.T) {
 		active.Store("")
 		known.Store("")
 		for _, name := range []string{"one", "two"} {
-			n := &node{t: t, highest: newest(), answer: func(kmsg.Request) kmsg.Response {
+			n := &fakeServer{t: t, highest: newestVersions(), answer: func(kmsg.Request) kmsg.Response {
 				resp := kmsg.NewPtrBrokerHeartbeatResponse()
 				if active.Load() != name {
 					resp.ErrorCode = kerr.NotController.Code

@@ -63,7 +63,7 @@ func (c *cluster) start(ids ...int32) {
 			}
 			c.disks[id] = disk
 		}
-		c.nodes[id] = start(c.t, disk, append([]func(*Options){func(o *Options) {
+		c.nodes[id] = startNode(c.t, disk, append([]func(*Options){func(o *Options) {
 			o.Quorum.Replica = kraft.ReplicaKey{ID: id, DirectoryID: [16]byte{15: byte(100 + id)}}
 			o.Quorum.Controller = id <= 3
 			o.Quorum.Listener = listenerName
@@ -92,8 +92,8 @@ func (c *cluster) kill(id int32) {
 	n.stop()
 }
 
-// cutOff disconnects a node from all other nodes until the test sets c.alone to 0.
-func (c *cluster) cutOff(id int32) {
+// isolate disconnects a node from all other nodes until the test sets c.alone to 0.
+func (c *cluster) isolate(id int32) {
 	c.alone.Store(id)
 	for other := range c.nodes {
 		c.network.ResetConnsTo(host(other) + ":9093")
@@ -121,13 +121,13 @@ func (c *cluster) serve(n *node, address string) {
 			if err != nil {
 				return
 			}
-			go answer(ctx, conn, n.Node)
+			go serveConn(ctx, conn, n.Node)
 		}
 	}()
 }
 
-// answer serves the requests of one connection, like the broker's server.
-func answer(ctx context.Context, conn net.Conn, n *Node) {
+// serveConn serves the requests of one connection, like the broker's server.
+func serveConn(ctx context.Context, conn net.Conn, n *Node) {
 	defer conn.Close()
 	for {
 		var size [4]byte
@@ -168,9 +168,9 @@ func answer(ctx context.Context, conn net.Conn, n *Node) {
 	}
 }
 
-// leader waits until a running node is the leader, and returns its controller log. If several nodes
+// waitForLeader waits until a running node is the leader, and returns its controller log. If several nodes
 // claim to lead, it picks the one with the highest epoch.
-func (c *cluster) leader() *controllerLog {
+func (c *cluster) waitForLeader() *controllerLog {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		var newest *LeaderHandle
@@ -191,18 +191,18 @@ func (c *cluster) leader() *controllerLog {
 	return nil
 }
 
-// agree waits until all running nodes have committed the leader's whole log. It then checks that each
+// expectCommitted waits until all running nodes have committed the leader's whole log. It then checks that each
 // node reads the feature levels in want.
-func (c *cluster) agree(want ...int) {
+func (c *cluster) expectCommitted(want ...int) {
 	c.t.Helper()
-	c.agreeOn(slices.Collect(maps.Keys(c.nodes)), want...)
+	c.expectCommittedOn(slices.Collect(maps.Keys(c.nodes)), want...)
 }
 
-// agreeOn waits until the given nodes have committed the leader's whole log. It then checks that each
+// expectCommittedOn waits until the given nodes have committed the leader's whole log. It then checks that each
 // of them reads the feature levels in want.
-func (c *cluster) agreeOn(ids []int32, want ...int) {
+func (c *cluster) expectCommittedOn(ids []int32, want ...int) {
 	c.t.Helper()
-	to := c.leader().LogEndOffset()
+	to := c.waitForLeader().LogEndOffset()
 	for _, id := range ids {
 		n := c.nodes[id]
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
@@ -211,7 +211,7 @@ func (c *cluster) agreeOn(ids []int32, want ...int) {
 		if err != nil {
 			c.t.Fatalf("node %d has committed up to %d, the leader is at %d: %v", id, st.Committed, to, err)
 		}
-		if diff := cmp.Diff(want, n.levels(c.t)); diff != "" {
+		if diff := cmp.Diff(want, n.committedLevels(c.t)); diff != "" {
 			c.t.Errorf("node %d: %s", id, diff)
 		}
 	}
@@ -226,13 +226,13 @@ func TestThreeVotersAndAnObserver(t *testing.T) {
 			t.Fatalf("one of three voters alone: %+v", st)
 		}
 		c.start(4, 3)
-		c.leader().append(t, 1, 2)
+		c.waitForLeader().commitLevels(t, 1, 2)
 		c.start(2)
-		c.agree(1, 2)
+		c.expectCommitted(1, 2)
 
 		for _, n := range c.nodes {
 			st := n.Status()
-			if st.LeaderID != c.leader().node.opts.Quorum.Replica.ID || st.Leader.Host != host(st.LeaderID) {
+			if st.LeaderID != c.waitForLeader().node.opts.Quorum.Replica.ID || st.Leader.Host != host(st.LeaderID) {
 				t.Errorf("a node takes %d at %v for the leader", st.LeaderID, st.Leader)
 			}
 		}
@@ -245,11 +245,11 @@ func TestLeadersDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.start(1, 2, 3, 4)
-		c.agree() // A voter that has missed the first election can vote only after it has caught up.
+		c.expectCommitted() // A voter that has missed the first election can vote only after it has caught up.
 		var want []int
 		for i := range 6 {
-			l := c.leader()
-			l.append(t, i)
+			l := c.waitForLeader()
+			l.commitLevels(t, i)
 			want = append(want, i)
 			// The test does not wait for the commit, so this record may be lost.
 			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}}); err != nil {
@@ -257,12 +257,12 @@ func TestLeadersDie(t *testing.T) {
 			}
 			dead := l.node.opts.Quorum.Replica.ID
 			c.kill(dead)
-			if next := c.leader(); next.Epoch() <= l.Epoch() {
+			if next := c.waitForLeader(); next.Epoch() <= l.Epoch() {
 				t.Errorf("epoch %d after %d", next.Epoch(), l.Epoch())
 			}
 			c.start(dead)
 		}
-		c.agree(want...)
+		c.expectCommitted(want...)
 	})
 }
 
@@ -272,29 +272,29 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.start(1, 2, 3)
-		old := c.leader()
-		old.append(t, 1)
-		c.agree(1)
+		old := c.waitForLeader()
+		old.commitLevels(t, 1)
+		c.expectCommitted(1)
 		id, committed := old.node.opts.Quorum.Replica.ID, old.LogEndOffset()
-		c.cutOff(id)
+		c.isolate(id)
 		for range 3 {
-			if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); err != nil {
+			if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		cut := c.nodes[id]
 		delete(c.nodes, id)
-		c.leader().append(t, 2)
-		if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); err != nil && !errors.Is(err, coordinator.ErrNotCoordinator) {
+		c.waitForLeader().commitLevels(t, 2)
+		if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); err != nil && !errors.Is(err, coordinator.ErrNotCoordinator) {
 			t.Errorf("append by the old leader: %v", err)
 		}
 		c.alone.Store(0)
 		c.nodes[id] = cut
-		c.agree(1, 2)
+		c.expectCommitted(1, 2)
 		if got := old.CommittedOffset(); got != committed {
 			t.Errorf("the old leader takes its records below %d for committed, want %d", got, committed)
 		}
-		if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); !errors.Is(err, coordinator.ErrNotCoordinator) {
+		if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); !errors.Is(err, coordinator.ErrNotCoordinator) {
 			t.Errorf("append by the old leader after another's epoch: %v", err)
 		}
 	})
@@ -306,21 +306,21 @@ func TestSnapshotIsFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(o *Options) { o.RetentionBytes = 0 })
 		c.start(1, 2, 3, 4)
-		c.leader().append(t, 1)
-		c.agree(1)
-		r := &seen{reader: c.nodes[4].NewCommittedLogReader()}
+		c.waitForLeader().commitLevels(t, 1)
+		c.expectCommitted(1)
+		r := &levelReader{reader: c.nodes[4].NewCommittedLogReader()}
 		for !slices.Equal(r.levels, []int{1}) {
 			r.next(t)
 		}
 
-		c.cutOff(4)
-		l := c.leader()
-		l.append(t, 2)
+		c.isolate(4)
+		l := c.waitForLeader()
+		l.commitLevels(t, 2)
 		large := make([][]byte, 0, 1000) // Too large for one FetchSnapshot response.
 		for i := range 1000 {
 			large = append(large, metadata.EncodeRecord(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
 		}
-		large = append(large, feature(3).Value)
+		large = append(large, featureRecord(3).Value)
 		if err := l.node.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), slices.Values(large)); err != nil {
 			t.Fatal(err)
 		}
@@ -328,10 +328,10 @@ func TestSnapshotIsFetched(t *testing.T) {
 		if start == 0 {
 			t.Fatal("the log still goes back to its beginning")
 		}
-		l.append(t, 4)
+		l.commitLevels(t, 4)
 		c.alone.Store(0)
 		c.start(5) // Node 5 starts with an empty log.
-		c.agreeOn([]int32{4, 5}, 3, 4)
+		c.expectCommittedOn([]int32{4, 5}, 3, 4)
 		for _, id := range []int32{4, 5} {
 			if got := c.nodes[id].log.StartOffset(); got != start {
 				t.Errorf("the log of node %d begins at %d, the leader's at %d", id, got, start)
@@ -346,8 +346,8 @@ func TestSnapshotIsFetched(t *testing.T) {
 }
 
 func TestStrangersAreRefused(t *testing.T) {
-	n := start(t, formatted(t))
-	n.leader(t)
+	n := startNode(t, newFormattedFS(t))
+	n.waitForLeader(t)
 	other := "another cluster"
 	vote := kmsg.NewPtrVoteRequest()
 	vote.Version, vote.ClusterID = 2, &other

@@ -19,11 +19,11 @@ import (
 // fields, and encode to the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){
-		"topic-record.hex":     againRecord,
-		"partition-record.hex": againRecord,
-		"leader-change.hex":    againControl,
-		"snapshot-header.hex":  againControl,
-		"quorum-state.hex":     againState,
+		"topic-record.hex":     roundTripRecord,
+		"partition-record.hex": roundTripRecord,
+		"leader-change.hex":    roundTripControl,
+		"snapshot-header.hex":  roundTripControl,
+		"quorum-state.hex":     roundTripState,
 	} {
 		golden := formattest.ReadGoldenFile(t, name)
 		in, want := golden.Bytes(), golden.FieldNamesAndValues()
@@ -44,7 +44,7 @@ func TestFormatPage(t *testing.T) {
 
 func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-func againRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func roundTripRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	r, version, err := metadata.DecodeRecordAndVersion(in)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func againRecord(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return metadata.EncodeRecord(r, version), nil
 }
 
-func againControl(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func roundTripControl(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	typ, ok := batch.ParseControlType(in)
 	if !ok {
 		return nil, fmt.Errorf("no key")
@@ -109,7 +109,7 @@ func againControl(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	return slices.Concat(metadata.EncodeControlKey(typ), metadata.EncodeControlRecord(r)), nil
 }
 
-func againState(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
+func roundTripState(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {
 	s, err := decodeElectionState(in)
 	n.Add("leaderId", s.LeaderID)
 	n.Add("leaderEpoch", s.Epoch)

@@ -36,8 +36,8 @@ func soleVoter() *metadata.VotersRecord {
 	return &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1, DirectoryID: directory, MaxKRaftVersion: 1}}}
 }
 
-// formatted returns a file system with the metadata directory of a new cluster that has one voter.
-func formatted(t *testing.T) *vfs.MemFS {
+// newFormattedFS returns a file system with the metadata directory of a new cluster that has one voter.
+func newFormattedFS(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	m := vfs.NewMemFS()
 	if err := errors.Join(m.MkdirAll(dataDir, 0o755), m.SyncDir("/"), WriteBootstrapSnapshot(m, metaDir, soleVoter(), nil, 1)); err != nil {
@@ -54,17 +54,17 @@ type node struct {
 	stop  func()
 }
 
-// start runs a node on the metadata log in fsys, until the test ends or calls stop.
-func start(t *testing.T, fsys vfs.FS, change ...func(*Options)) *node {
+// startNode runs a node on the metadata log in fsys, until the test ends or calls stop.
+func startNode(t *testing.T, fsys vfs.FS, change ...func(*Options)) *node {
 	t.Helper()
-	n, err := tryStart(t, fsys, change...)
+	n, err := tryStartNode(t, fsys, change...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return n
 }
 
-func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error) {
+func tryStartNode(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error) {
 	t.Helper()
 	store, err := logstore.Open(logstore.Options{Dir: dataDir, FS: fsys})
 	if err != nil {
@@ -106,8 +106,8 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 	return out, nil
 }
 
-// leader waits until the node is the leader, and returns its controller log.
-func (n *node) leader(t *testing.T) *controllerLog {
+// waitForLeader waits until the node is the leader, and returns its controller log.
+func (n *node) waitForLeader(t *testing.T) *controllerLog {
 	t.Helper()
 	l, err := n.WaitForLeadership(t.Context())
 	if err != nil {
@@ -116,12 +116,12 @@ func (n *node) leader(t *testing.T) *controllerLog {
 	return l.NewControllerLog(0).(*controllerLog)
 }
 
-// append appends one FeatureLevelRecord for each level, and waits until the records are committed.
-func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
+// commitLevels appends one FeatureLevelRecord for each level, and waits until the records are committed.
+func (l *controllerLog) commitLevels(t *testing.T, levels ...int) (base int64) {
 	t.Helper()
 	var recs []coordinator.Record
 	for _, level := range levels {
-		recs = append(recs, feature(level))
+		recs = append(recs, featureRecord(level))
 	}
 	base, err := l.Append(time.Now(), recs)
 	if err == nil {
@@ -133,18 +133,18 @@ func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 	return base
 }
 
-func feature(level int) coordinator.Record {
+func featureRecord(level int) coordinator.Record {
 	return coordinator.Record{Value: metadata.EncodeRecord(&metadata.FeatureLevelRecord{Name: "f", FeatureLevel: int16(level)}, 0)}
 }
 
-// seen collects the feature levels that a CommittedLogReader has read since its last reset.
-type seen struct {
+// levelReader collects the feature levels that a CommittedLogReader has read since its last reset.
+type levelReader struct {
 	reader *CommittedLogReader
 	levels []int
 	resets int
 }
 
-func (s *seen) next(t *testing.T) Status {
+func (s *levelReader) next(t *testing.T) Status {
 	t.Helper()
 	st, err := s.reader.Next(t.Context(), func() { s.levels = nil; s.resets++ }, func(b batch.Batch) error {
 		if b.IsControl() {
@@ -169,10 +169,10 @@ func (s *seen) next(t *testing.T) Status {
 	return st
 }
 
-// levels reads the node's committed log, and returns the feature levels in it.
-func (n *node) levels(t *testing.T) []int {
+// committedLevels reads the node's committed log, and returns the feature levels in it.
+func (n *node) committedLevels(t *testing.T) []int {
 	t.Helper()
-	s := &seen{reader: n.NewCommittedLogReader()}
+	s := &levelReader{reader: n.NewCommittedLogReader()}
 	for {
 		if st := s.next(t); st.Committed >= n.Status().Committed {
 			return s.levels
@@ -181,15 +181,15 @@ func (n *node) levels(t *testing.T) []int {
 }
 
 func TestCommittedRecordsSurvive(t *testing.T) {
-	mem := formatted(t)
-	n := start(t, mem)
-	l := n.leader(t)
+	mem := newFormattedFS(t)
+	n := startNode(t, mem)
+	l := n.waitForLeader(t)
 	if l.Epoch() != 1 {
 		t.Errorf("first epoch %d, want 1", l.Epoch())
 	}
 	moved := make(chan struct{}, 9)
 	l.OnCommit(func() { moved <- struct{}{} })
-	base := l.append(t, 1, 2)
+	base := l.commitLevels(t, 1, 2)
 	if l.LogEndOffset() != base+2 || l.CommittedOffset() != base+2 {
 		t.Errorf("end %d, committed %d, want %d", l.LogEndOffset(), l.CommittedOffset(), base+2)
 	}
@@ -198,12 +198,12 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 
 	for _, mode := range vfs.CrashModes() {
 		after := mem.SimulateCrash(rand.New(rand.NewPCG(1, uint64(mode))), mode)
-		m := start(t, after)
+		m := startNode(t, after)
 		// A restarted leader must start a new epoch, because it may have lost records of the old one.
-		if l := m.leader(t); l.Epoch() != 2 {
+		if l := m.waitForLeader(t); l.Epoch() != 2 {
 			t.Errorf("mode %v: epoch %d after a restart, want 2", mode, l.Epoch())
 		}
-		if diff := cmp.Diff([]int{1, 2}, m.levels(t)); diff != "" {
+		if diff := cmp.Diff([]int{1, 2}, m.committedLevels(t)); diff != "" {
 			t.Errorf("mode %v: %s", mode, diff)
 		}
 		m.stop()
@@ -213,8 +213,8 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 // TestAppendsShareASync checks that records are committed only after a sync, and that all appends
 // made during one sync share the next sync.
 func TestAppendsShareASync(t *testing.T) {
-	fs := vfs.NewFaultFS(formatted(t))
-	l := start(t, fs).leader(t)
+	fs := vfs.NewFaultFS(newFormattedFS(t))
+	l := startNode(t, fs).waitForLeader(t)
 	held := make(chan struct{})
 	var syncs atomic.Int32
 	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
@@ -225,7 +225,7 @@ func TestAppendsShareASync(t *testing.T) {
 	})
 	before := l.CommittedOffset()
 	for i := range 20 {
-		if _, err := l.Append(time.Now(), []coordinator.Record{feature(i)}); err != nil {
+		if _, err := l.Append(time.Now(), []coordinator.Record{featureRecord(i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -233,7 +233,7 @@ func TestAppendsShareASync(t *testing.T) {
 		t.Errorf("end %d, committed %d before the sync, want %d and %d", l.LogEndOffset(), l.CommittedOffset(), before+20, before)
 	}
 	close(held)
-	l.append(t, 20)
+	l.commitLevels(t, 20)
 	if n := syncs.Load(); n > 3 {
 		t.Errorf("%d syncs for 21 appends, 20 of them during the first", n)
 	}
@@ -243,12 +243,12 @@ func TestAppendsShareASync(t *testing.T) {
 // Kafka. The first leader copies the voters from the bootstrap snapshot into the log. Later leaders
 // do not.
 func TestElectionRecords(t *testing.T) {
-	mem := formatted(t)
-	first := start(t, mem)
-	first.leader(t)
+	mem := newFormattedFS(t)
+	first := startNode(t, mem)
+	first.waitForLeader(t)
 	first.stop()
-	second := start(t, mem)
-	second.leader(t)
+	second := startNode(t, mem)
+	second.waitForLeader(t)
 	var got []string
 	for b, err := range second.log.Batches(0, second.log.EndPosition().Offset) {
 		if err != nil {
@@ -275,7 +275,7 @@ func TestElectionRecords(t *testing.T) {
 }
 
 func TestTooLargeIsRefused(t *testing.T) {
-	l := start(t, formatted(t)).leader(t)
+	l := startNode(t, newFormattedFS(t)).waitForLeader(t)
 	before := l.LogEndOffset()
 	_, err := l.Append(time.UnixMilli(1), make([]coordinator.Record, maxRecords+1))
 	if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok {
@@ -289,18 +289,18 @@ func TestTooLargeIsRefused(t *testing.T) {
 // TestFullDiskRefuses checks that appends are rejected while the disk is full, and succeed again when
 // there is space.
 func TestFullDiskRefuses(t *testing.T) {
-	fs := vfs.NewFaultFS(formatted(t))
-	l := start(t, fs).leader(t)
-	l.append(t, 7)
+	fs := vfs.NewFaultFS(newFormattedFS(t))
+	l := startNode(t, fs).waitForLeader(t)
+	l.commitLevels(t, 7)
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
 	before := l.LogEndOffset()
 	for range 2 {
-		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{feature(8)})
+		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{featureRecord(8)})
 		if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("%v, want a refusal for the full disk", err)
 		}
 	}
-	if base := l.append(t, 9); base != before {
+	if base := l.commitLevels(t, 9); base != before {
 		t.Errorf("appended at %d; want it at %d", base, before)
 	}
 }
@@ -310,7 +310,7 @@ func TestFullDiskRefuses(t *testing.T) {
 func TestFailedLogEndsTheLoop(t *testing.T) {
 	for name, op := range map[string]vfs.Op{"write": vfs.OpWrite, "sync": vfs.OpSync} {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewFaultFS(formatted(t))
+			fs := vfs.NewFaultFS(newFormattedFS(t))
 			store, err := logstore.Open(logstore.Options{Dir: dataDir, FS: fs})
 			if err != nil {
 				t.Fatal(err)
@@ -331,7 +331,7 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 				t.Fatal(err)
 			}
 			fs.AddRule(vfs.FaultRule{Op: op, Path: "*.log", Err: syscall.EIO})
-			if _, err := l.NewControllerLog(0).Append(time.UnixMilli(1), []coordinator.Record{feature(7)}); (err == nil) != (name == "sync") {
+			if _, err := l.NewControllerLog(0).Append(time.UnixMilli(1), []coordinator.Record{featureRecord(7)}); (err == nil) != (name == "sync") {
 				t.Errorf("append: %v", err)
 			}
 			if err := <-done; !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), metaDir) {
@@ -345,13 +345,13 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 // that a node can restart from a snapshot without a log.
 func TestSnapshotAndLostPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := formatted(t)
-		n := start(t, mem)
-		l := n.leader(t)
-		l.append(t, 0, 1)
-		l.append(t, 2)
+		mem := newFormattedFS(t)
+		n := startNode(t, mem)
+		l := n.waitForLeader(t)
+		l.commitLevels(t, 0, 1)
+		l.commitLevels(t, 2)
 		at := l.CommittedOffset()
-		state := func() iter.Seq[[]byte] { return slices.Values([][]byte{feature(42).Value}) }
+		state := func() iter.Seq[[]byte] { return slices.Values([][]byte{featureRecord(42).Value}) }
 		if err := n.TakeSnapshot(t.Context(), at-2, time.Now(), state()); err == nil {
 			t.Error("a snapshot was written that ends inside a batch")
 		}
@@ -361,8 +361,8 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 		if err := n.TakeSnapshot(t.Context(), at, time.Now().Add(8*24*time.Hour), state()); err != nil {
 			t.Fatal(err)
 		}
-		l.append(t, 43)
-		if got := n.levels(t); !slices.Equal(got, []int{42, 43}) {
+		l.commitLevels(t, 43)
+		if got := n.committedLevels(t); !slices.Equal(got, []int{42, 43}) {
 			t.Errorf("read %v, want the snapshot and what follows", got)
 		}
 		ids, err := listSnapshots(mem, metaDir)
@@ -371,9 +371,9 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 		}
 		n.stop()
 
-		m := start(t, mem)
-		m.leader(t)
-		if got := m.levels(t); !slices.Equal(got, []int{42, 43}) {
+		m := startNode(t, mem)
+		m.waitForLeader(t)
+		if got := m.committedLevels(t); !slices.Equal(got, []int{42, 43}) {
 			t.Errorf("read after a restart %v", got)
 		}
 		if got := m.Status().Voters; len(got) != 1 || got[0].DirectoryID != directory {
@@ -393,12 +393,12 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 				}
 			}
 		}
-		k := start(t, mem)
-		l = k.leader(t)
-		if got := k.levels(t); !slices.Equal(got, []int{42}) {
+		k := startNode(t, mem)
+		l = k.waitForLeader(t)
+		if got := k.committedLevels(t); !slices.Equal(got, []int{42}) {
 			t.Errorf("read without the log %v", got)
 		}
-		if base := l.append(t, 1); base <= at {
+		if base := l.commitLevels(t, 1); base <= at {
 			t.Errorf("appended at %d; the snapshot ends at %d", base, at)
 		}
 	})
@@ -424,13 +424,13 @@ func TestRetention(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				mem := formatted(t)
-				n := start(t, mem, func(o *Options) { o.RetentionBytes, o.RetentionAge = tc.bytes, tc.age })
-				l := n.leader(t)
+				mem := newFormattedFS(t)
+				n := startNode(t, mem, func(o *Options) { o.RetentionBytes, o.RetentionAge = tc.bytes, tc.age })
+				l := n.waitForLeader(t)
 				for i := range 2 {
-					l.append(t, i)
+					l.commitLevels(t, i)
 					time.Sleep(time.Minute)
-					state := slices.Values([][]byte{feature(i).Value})
+					state := slices.Values([][]byte{featureRecord(i).Value})
 					if err := n.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), state); err != nil {
 						t.Fatal(err)
 					}
@@ -446,13 +446,13 @@ func TestRetention(t *testing.T) {
 
 func TestUnusableDirectories(t *testing.T) {
 	t.Run("not formatted", func(t *testing.T) {
-		_, err := tryStart(t, vfs.NewMemFS())
+		_, err := tryStartNode(t, vfs.NewMemFS())
 		if _, ok := errors.AsType[*UnrecoverableLogError](err); !ok {
 			t.Errorf("%v, want a *LostError", err)
 		}
 	})
 	t.Run("snapshot without its footer", func(t *testing.T) {
-		mem := formatted(t)
+		mem := newFormattedFS(t)
 		path := filepath.Join(metaDir, snapshotFileName(bootstrapID))
 		whole, err := vfs.ReadFile(mem, path)
 		if err != nil {
@@ -465,7 +465,7 @@ func TestUnusableDirectories(t *testing.T) {
 		if err := vfs.WriteFileAtomic(mem, path, first); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tryStart(t, mem); err == nil {
+		if _, err := tryStartNode(t, mem); err == nil {
 			t.Error("it was opened")
 		}
 	})
@@ -476,15 +476,15 @@ func TestUnusableDirectories(t *testing.T) {
 		if err := WriteBootstrapSnapshot(mem, metaDir, other, nil, 1); err != nil {
 			t.Fatal(err)
 		}
-		_, err := tryStart(t, mem)
+		_, err := tryStartNode(t, mem)
 		if _, ok := errors.AsType[*LogOwnerMismatchError](err); !ok {
 			t.Errorf("%v, want a *ForeignLogError", err)
 		}
 	})
 }
 
-// controlsOf returns the types of the records in a control batch, or nil for a data batch.
-func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
+// controlRecordTypes returns the types of the records in a control batch, or nil for a data batch.
+func controlRecordTypes(t *testing.T, b batch.Batch) (types []int16) {
 	t.Helper()
 	if !b.IsControl() {
 		return nil
@@ -508,8 +508,8 @@ func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
 // the controller has seen. The broker relies on this: after the controller replies, it reads Status
 // to learn which offset it must apply.
 func TestStatusIsNotBehindTheController(t *testing.T) {
-	n := start(t, formatted(t))
-	l := n.leader(t)
+	n := startNode(t, newFormattedFS(t))
+	l := n.waitForLeader(t)
 	var seen, published int64
 	if err := n.runOnEventLoop(t.Context(), func() {
 		// Pretend that the last commit is not published yet, and stop halfway through publishStatus.

@@ -10,10 +10,10 @@ import (
 
 // TestSnapshotFooter checks that decodeSnapshot rejects a snapshot with anything after its footer.
 func TestSnapshotFooter(t *testing.T) {
-	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
+	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{featureRecord(1).Value})}
 	whole := c.encode(1)
 	data := batch.NewBuilder(batch.DefaultHeaderFields(9, 0))
-	data.Append(1, nil, feature(2).Value)
+	data.Append(1, nil, featureRecord(2).Value)
 	for name, tc := range map[string]struct {
 		more []byte
 		ok   bool
@@ -43,7 +43,7 @@ func TestSnapshotFooter(t *testing.T) {
 // FuzzDecodeSnapshot checks that decodeSnapshot accepts only complete snapshots that end with a
 // footer. It repairs the checksums of the input first.
 func FuzzDecodeSnapshot(f *testing.F) {
-	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
+	c := snapshotToWrite{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{featureRecord(1).Value})}
 	f.Add(c.encode(1))
 	f.Add([]byte(buildControlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooterRecord{}, &metadata.KRaftVersionRecord{KRaftVersion: 1})))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -62,7 +62,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			return
 		}
 		last := all[len(all)-1]
-		if got := controlsOf(t, last); len(got) == 0 || got[len(got)-1] != metadata.ControlSnapshotFooter {
+		if got := controlRecordTypes(t, last); len(got) == 0 || got[len(got)-1] != metadata.ControlSnapshotFooter {
 			t.Fatalf("a snapshot that ends with the controls %v", got)
 		}
 		data := 0

@@ -18,9 +18,9 @@ var (
 	alice       = ClientIdentity{User: "alice", ID: "app"}
 )
 
-// quotaOf returns a quota record for an entity such as "user=a client-id". An entity type without
+// quotaRecord returns a quota record for an entity such as "user=a client-id". An entity type without
 // "=name" stands for the default entity of that type.
-func quotaOf(entity, name string, value float64) *metadata.ClientQuotaRecord {
+func quotaRecord(entity, name string, value float64) *metadata.ClientQuotaRecord {
 	r := &metadata.ClientQuotaRecord{Name: name, Value: value}
 	for i, part := range strings.Fields(entity) {
 		kind, entityName, named := strings.Cut(part, "=")
@@ -32,7 +32,7 @@ func quotaOf(entity, name string, value float64) *metadata.ClientQuotaRecord {
 	return r
 }
 
-func managerWith(w SamplingWindow, quotas ...*metadata.ClientQuotaRecord) *Manager {
+func newTestManager(w SamplingWindow, quotas ...*metadata.ClientQuotaRecord) *Manager {
 	m := NewManager(w, w)
 	m.SetQuotas(slices.Values(quotas))
 	return m
@@ -56,9 +56,9 @@ func TestPrecedenceAndSharing(t *testing.T) {
 		{"user=alice client-id", ClientIdentity{}},
 		{"user=alice client-id=app", ClientIdentity{}},
 	} {
-		quotas = append(quotas, quotaOf(level.entity, metadata.QuotaConsumerBytes, float64(i+1)))
+		quotas = append(quotas, quotaRecord(level.entity, metadata.QuotaConsumerBytes, float64(i+1)))
 		for _, other := range []ClientIdentity{sameUser, sameID} {
-			m, want := managerWith(kafkaWindow, quotas...), 10*(i+1)
+			m, want := newTestManager(kafkaWindow, quotas...), 10*(i+1)
 			m.RecordUsage(testStart, metadata.QuotaProducerBytes, alice, 5)
 			m.RecordUsage(testStart, metadata.QuotaConsumerBytes, other, 1)
 			if other == level.sharedWith {
@@ -85,7 +85,7 @@ func TestThrottleTime(t *testing.T) {
 		"usage leaves the window":           {1500, 11 * time.Second, 0},
 		"the time fits into a response":     {1e18, 0, math.MaxInt32 * time.Millisecond},
 	} {
-		m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaProducerBytes, 100))
+		m := newTestManager(kafkaWindow, quotaRecord("user", metadata.QuotaProducerBytes, 100))
 		m.RecordUsage(testStart, metadata.QuotaProducerBytes, alice, tc.amount)
 		if got := m.RecordUsage(testStart.Add(tc.later), metadata.QuotaProducerBytes, alice, 0); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
@@ -94,10 +94,10 @@ func TestThrottleTime(t *testing.T) {
 }
 
 func TestUsageOutlivesChangesOfQuotas(t *testing.T) {
-	m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaConsumerBytes, 100))
+	m := newTestManager(kafkaWindow, quotaRecord("user", metadata.QuotaConsumerBytes, 100))
 	m.RecordUsage(testStart, metadata.QuotaConsumerBytes, alice, 1500)
 	for limit, want := range map[float64]int{100: 0, 200: 500, math.MaxInt64: math.MaxInt32} {
-		m.SetQuotas(slices.Values([]*metadata.ClientQuotaRecord{quotaOf("user=alice", metadata.QuotaConsumerBytes, limit)}))
+		m.SetQuotas(slices.Values([]*metadata.ClientQuotaRecord{quotaRecord("user=alice", metadata.QuotaConsumerBytes, limit)}))
 		if got := m.RemainingFetchBytes(testStart, alice); got != want {
 			t.Errorf("quota %v: %d bytes are left, want %d", limit, got, want)
 		}
@@ -110,7 +110,7 @@ func TestUsageOutlivesChangesOfQuotas(t *testing.T) {
 
 func TestRequestTime(t *testing.T) {
 	for busy, want := range map[time.Duration]time.Duration{5 * time.Second: 0, 5250 * time.Millisecond: 500 * time.Millisecond, time.Hour: time.Second} {
-		m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaRequestPercent, 50))
+		m := newTestManager(kafkaWindow, quotaRecord("user", metadata.QuotaRequestPercent, 50))
 		if got := m.RecordRequestTime(testStart, alice, busy); got != want {
 			t.Errorf("busy for %v: throttled for %v, want %v", busy, got, want)
 		}
@@ -120,7 +120,7 @@ func TestRequestTime(t *testing.T) {
 // TestMutations checks the token bucket that limits partition mutations (KIP-599). The bucket holds
 // 22 tokens and gains 2 tokens a second.
 func TestMutations(t *testing.T) {
-	m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaMutations, 2))
+	m := newTestManager(kafkaWindow, quotaRecord("user", metadata.QuotaMutations, 2))
 	for _, step := range []struct {
 		name       string
 		at         time.Duration
@@ -150,20 +150,20 @@ func TestConnections(t *testing.T) {
 		}
 		return n
 	}
-	m := managerWith(kafkaWindow, quotaOf("ip", metadata.QuotaConnections, 1), quotaOf("ip=0:0:0:0:0:0:0:1", metadata.QuotaConnections, 2))
+	m := newTestManager(kafkaWindow, quotaRecord("ip", metadata.QuotaConnections, 1), quotaRecord("ip=0:0:0:0:0:0:0:1", metadata.QuotaConnections, 2))
 	for ip, want := range map[string]int{"10.0.0.1": 10, "10.0.0.2": 10, "::1": 20} {
 		if got := countAccepted(m, ip, 0); got != want {
 			t.Errorf("%s: %d connections at once, want %d", ip, got, want)
 		}
 	}
-	m = managerWith(SamplingWindow{Samples: 1, Period: time.Second}, quotaOf("ip", metadata.QuotaConnections, 100))
+	m = newTestManager(SamplingWindow{Samples: 1, Period: time.Second}, quotaRecord("ip", metadata.QuotaConnections, 100))
 	if got := countAccepted(m, "::1", 100*time.Millisecond); got < 50 {
 		t.Errorf("with quota.window.num=1, %d of 100 connections pass at a tenth of the quota", got)
 	}
 }
 
 func TestAccountsAreBounded(t *testing.T) {
-	m := managerWith(kafkaWindow, quotaOf("user client-id", metadata.QuotaProducerBytes, 1))
+	m := newTestManager(kafkaWindow, quotaRecord("user client-id", metadata.QuotaProducerBytes, 1))
 	var throttle time.Duration
 	for i := range maxAccounts + 20 {
 		throttle = m.RecordUsage(testStart, metadata.QuotaProducerBytes, ClientIdentity{"mallory", strconv.Itoa(i)}, 1)

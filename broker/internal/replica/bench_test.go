@@ -13,15 +13,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// onDisk returns a leader partition whose log is in a temporary directory on the real disk.
-func onDisk(b *testing.B) *Partition {
+// newDiskPartition returns a leader partition whose log is in a temporary directory on the real disk.
+func newDiskPartition(b *testing.B) *Partition {
 	s, err := logstore.Open(logstore.Options{Dir: b.TempDir(), Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
 		b.Fatal(err)
 	}
 	m := New(Options{Store: s, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
-	a := &metadataImageApplier{m: m, now: time.Now(), cfg: func(string) TopicConfig { return defaults() }, configs: map[string]*TopicConfig{}}
+	a := &metadataImageApplier{m: m, now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
 	p, err := m.Partition("t", 0)
 	if err != nil {
@@ -30,7 +30,7 @@ func onDisk(b *testing.B) *Partition {
 	return p
 }
 
-func sized(bytesTotal, records int) batch.Batch {
+func batchOfSize(bytesTotal, records int) batch.Batch {
 	bl := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	value := bytes.Repeat([]byte{'x'}, (bytesTotal-batch.HeaderLen)/records-8)
 	for range records {
@@ -42,8 +42,8 @@ func sized(bytesTotal, records int) batch.Batch {
 func BenchmarkProduce(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
-			p := onDisk(b)
-			in := sized(size, size>>10)
+			p := newDiskPartition(b)
+			in := batchOfSize(size, size>>10)
 			b.SetBytes(int64(len(in)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -65,8 +65,8 @@ func BenchmarkProduce(b *testing.B) {
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
-			p := onDisk(b)
-			in := sized(size, size>>10)
+			p := newDiskPartition(b)
+			in := batchOfSize(size, size>>10)
 			b.SetBytes(int64(len(in)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -81,8 +81,8 @@ func BenchmarkAppend(b *testing.B) {
 func BenchmarkRead(b *testing.B) {
 	for _, size := range []int{64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
-			p := onDisk(b)
-			in := sized(16<<10, 16)
+			p := newDiskPartition(b)
+			in := batchOfSize(16<<10, 16)
 			for range 1000 {
 				if _, err := p.Append(time.Now(), in, AppendOptions{}); err != nil {
 					b.Fatal(err)
@@ -106,8 +106,8 @@ func BenchmarkRead(b *testing.B) {
 // BenchmarkReadNothing measures a fetch at the end of the log, which is what a consumer of an idle
 // partition sends.
 func BenchmarkReadNothing(b *testing.B) {
-	p := onDisk(b)
-	a, err := p.Append(time.Now(), sized(1<<10, 1), AppendOptions{})
+	p := newDiskPartition(b)
+	a, err := p.Append(time.Now(), batchOfSize(1<<10, 1), AppendOptions{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	began := time.Now()
-	a := &metadataImageApplier{m: m, now: began, cfg: func(string) TopicConfig { return defaults() }, configs: map[string]*TopicConfig{}}
+	a := &metadataImageApplier{m: m, now: began, cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(t)
 	took := time.Since(began)
 	runtime.GC()

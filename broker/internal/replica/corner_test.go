@@ -16,7 +16,7 @@ import (
 // TestRecordsOfALaterEpochAreCutOff checks that a follower drops fetched batches whose leader epoch
 // is later than the epoch of its fetch request.
 func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
-	a, b := values("a"), values("b")
+	a, b := batchOf("a"), batchOf("b")
 	a.SetLeaderEpoch(3)
 	b.SetLeaderEpoch(4)
 	both := slices.Concat([]byte(a), []byte(b))
@@ -42,7 +42,7 @@ func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 // TestFetchReadAgainDoesNotCount checks that the follower's last fetch time does not change when a
 // delayed fetch reads the partition again.
 func TestFetchReadAgainDoesNotCount(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		read := func(again bool) time.Time {
 			_, err := p.Read(time.Now(), ReadRequest{
@@ -65,8 +65,8 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 // TestMarkedThenWoken checks that new records wake a fetch waiter, even if an earlier change has
 // already marked the partition as changed without waking the waiter.
 func TestMarkedThenWoken(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a")
 	w := NewFetchWaiter()
@@ -80,7 +80,7 @@ func TestMarkedThenWoken(t *testing.T) {
 	default:
 	}
 	mustProduce(t, p, "b")
-	if woken, tags := heard(w); !woken || len(tags) != 1 {
+	if woken, tags := drainWaiter(w); !woken || len(tags) != 1 {
 		t.Errorf("woken %v, changed %v", woken, tags)
 	}
 }
@@ -88,12 +88,12 @@ func TestMarkedThenWoken(t *testing.T) {
 // TestAnswerBeforeContext checks that DeleteRecords returns a result that is already available, even
 // if the caller's context is canceled.
 func TestAnswerBeforeContext(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	for i := range int64(50) {
 		mustProduce(t, p, "a")
-		if low, err := p.DeleteRecords(expired(t), i+1); err != nil || low != i+1 {
+		if low, err := p.DeleteRecords(canceledContext(t), i+1); err != nil || low != i+1 {
 			t.Fatal(low, err)
 		}
 	}
@@ -102,13 +102,13 @@ func TestAnswerBeforeContext(t *testing.T) {
 // TestMissedImage checks that the broker creates and deletes the right partitions if it skips some
 // metadata images.
 func TestMissedImage(t *testing.T) {
-	h := one(t)
-	h.c.create()
-	h.c.commitTo(nil, topic("u", id2, []int32{1}, []int32{1})...)
-	_ = h.image() // Build an image that the replica manager never applies.
-	h.c.commitTo(nil, &metadata.RemoveTopicRecord{TopicID: id1})
-	_ = h.image()
-	h.c.commit(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
+	h := newSingleBroker(t)
+	h.c.createTopic()
+	h.c.commitMetadataTo(nil, topicRecords("u", id2, []int32{1}, []int32{1})...)
+	_ = h.buildImage() // Build an image that the replica manager never applies.
+	h.c.commitMetadataTo(nil, &metadata.RemoveTopicRecord{TopicID: id1})
+	_ = h.buildImage()
+	h.c.commitMetadata(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
 	if _, err := h.m.Partition("u", 0); err != nil {
 		t.Error(err)
 	}
@@ -120,21 +120,21 @@ func TestMissedImage(t *testing.T) {
 // TestAfterTheEnd checks that a deleted partition ignores events that arrive late, such as a fetch
 // response or a config change.
 func TestAfterTheEnd(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		f := c.homes[1].partition()
 		ask, _, ok := f.NextFetchRequest(time.Now())
 		if !ok {
 			t.Fatal("nothing to fetch")
 		}
-		c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
+		c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
 		if _, _, ok := f.NextFetchRequest(time.Now()); ok {
 			t.Error("fetches on")
 		}
 		before := f.LeaderAndISR()
-		cfg := defaults()
+		cfg := defaultTopicConfig()
 		f.setConfig(time.Now(), &cfg)
 		f.handleBackgroundLogChanges(time.Now())
-		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.LogEndOffset() != 0 {
+		if f.OnFetchResponse(time.Now(), okFetchResponse(ask, 0), batchOf("x")) || f.LogEndOffset() != 0 {
 			t.Error("takes records")
 		}
 		if f.LeaderAndISR() != before {
@@ -146,15 +146,15 @@ func TestAfterTheEnd(t *testing.T) {
 // TestDamagedResponse checks that a follower does not append a corrupt batch, and fetches it again
 // after a backoff.
 func TestDamagedResponse(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "x")
 		f := b.partition()
 		ask, _, _ := f.NextFetchRequest(time.Now())
-		bad := values("x")
+		bad := batchOf("x")
 		bad.SetLeaderEpoch(0)
 		bad[len(bad)-1] ^= 1
-		f.OnFetchResponse(time.Now(), fetchedOK(ask, 1), bad)
+		f.OnFetchResponse(time.Now(), okFetchResponse(ask, 1), bad)
 		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.LogEndOffset() != 0 {
 			t.Errorf("fetches at once, log ends at %d", f.LogEndOffset())
 		}
@@ -162,7 +162,7 @@ func TestDamagedResponse(t *testing.T) {
 			t.Errorf("log: %s", b.log.String())
 		}
 		time.Sleep(time.Second)
-		pump(t, a, b)
+		replicateOnce(t, a, b)
 		if f.LogEndOffset() != 1 || f.Err() != nil {
 			t.Errorf("log ends at %d, %v", f.LogEndOffset(), f.Err())
 		}
@@ -172,7 +172,7 @@ func TestDamagedResponse(t *testing.T) {
 func TestRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.create()
+		c.createTopic()
 		h := c.homes[0]
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})

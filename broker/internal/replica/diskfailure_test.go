@@ -14,17 +14,17 @@ import (
 func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.create()
+		c.createTopic()
 		leader, follower := c.homes[0], c.homes[1]
 		mustProduce(t, leader.partition(), "x")
 		follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
-		pump(t, leader, follower)
+		replicateOnce(t, leader, follower)
 		_, retry, ok := follower.partition().NextFetchRequest(time.Now())
 		if ok || retry.IsZero() {
 			t.Fatalf("fetches at once: %v, again at %v; want a pause", ok, retry)
 		}
 		time.Sleep(time.Until(retry))
-		pump(t, leader, follower)
+		replicateOnce(t, leader, follower)
 		if end := follower.partition().LogEndOffset(); end != 1 || follower.cannotLead != nil {
 			t.Errorf("the log ends at %d and CannotLead got %v; want 1 and no call", end, follower.cannotLead)
 		}
@@ -45,12 +45,12 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 2)
-			c.commit(topic("t", id1, []int32{1, 2}, tc.isr)...)
+			c.commitMetadata(topicRecords("t", id1, []int32{1, 2}, tc.isr)...)
 			h := c.homes[0]
 			mustProduce(t, h.partition(), "x")
 			h.fault.AddRule(vfs.FaultRule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
 			p := h.partition()
-			_, err := p.Produce(time.Now(), values("y"), ProduceOptions{Acks: AcksLeader})
+			_, err := p.Produce(time.Now(), batchOf("y"), ProduceOptions{Acks: AcksLeader})
 			if err = errors.Join(err, p.flush(time.Now())); !errors.Is(err, tc.err) {
 				t.Fatalf("writing ended with %v, want %v", err, tc.err)
 			}
@@ -63,15 +63,15 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 
 func TestOfflineReplicaIsElected(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	leader, follower := c.homes[0], c.homes[1]
 	mustProduce(t, leader.partition(), "x")
-	pump(t, leader, follower)
+	replicateOnce(t, leader, follower)
 	follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
 	if err := follower.partition().flush(time.Now()); err == nil || follower.cannotLead != nil {
 		t.Fatalf("the sync ended with %v and CannotLead got %v; want an error and no call", err, follower.cannotLead)
 	}
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	if !errors.Is(follower.cannotLead, syscall.EIO) {
 		t.Errorf("CannotLead got %v, want the error of the sync", follower.cannotLead)
 	}

@@ -18,20 +18,20 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// flushing returns a single broker and the partition of its topic, which has flush.messages=1.
-func flushing(t testing.TB) (*home, *Partition) {
-	h := one(t)
-	cfg := defaults()
+// newFlushingBroker returns a single broker and the partition of its topic, which has flush.messages=1.
+func newFlushingBroker(t testing.TB) (*testBroker, *Partition) {
+	h := newSingleBroker(t)
+	cfg := defaultTopicConfig()
 	cfg.Log.FlushMessages = 1
 	h.cfg["t"] = cfg
-	h.c.create()
+	h.c.createTopic()
 	return h, h.partition()
 }
 
 // TestFlushBeforeCommit checks that with flush.messages=1 the high watermark passes a record only
 // after the record is synced. Acknowledged records must survive a power loss.
 func TestFlushBeforeCommit(t *testing.T) {
-	h, p := flushing(t)
+	h, p := newFlushingBroker(t)
 	var seen []int64
 	h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
 		if strings.HasSuffix(e.Path, ".log") {
@@ -39,7 +39,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 		}
 	})
 	for i := range 3 {
-		a, err := p.Produce(time.Now(), values(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
+		a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
 		if err != nil || p.HighWatermark() != a.Last+1 {
 			t.Fatalf("high watermark %d after %+v, %v", p.HighWatermark(), a, err)
 		}
@@ -69,7 +69,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 
 // TestFlushIsShared checks that producers that append during a sync share the next sync.
 func TestFlushIsShared(t *testing.T) {
-	h, p := flushing(t)
+	h, p := newFlushingBroker(t)
 	mustProduce(t, p, "makes the files")
 	var syncs atomic.Int32
 	entered, release := make(chan struct{}, 100), make(chan struct{})
@@ -83,7 +83,7 @@ func TestFlushIsShared(t *testing.T) {
 	var all sync.WaitGroup
 	produce := func(i int) {
 		all.Go(func() {
-			if _, err := p.Produce(time.Now(), values(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll}); err != nil {
+			if _, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -107,17 +107,17 @@ func TestFlushIsShared(t *testing.T) {
 }
 
 func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
-	h, p := flushing(t)
+	h, p := newFlushingBroker(t)
 	mustProduce(t, p, "good")
 	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, nil)
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
 	var off *OfflineError
-	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
+	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
 		t.Fatal(err)
 	}
 	// A second sync would succeed, but the partition must stay offline.
-	if _, err := p.Produce(time.Now(), values("y"), ProduceOptions{}); !errors.As(err, &off) {
+	if _, err := p.Produce(time.Now(), batchOf("y"), ProduceOptions{}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	if _, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
@@ -137,17 +137,17 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 }
 
 func TestFullDiskRefusesAndGoesOn(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a")
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
 	var refused *logstore.StorageError
-	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{}); !errors.As(err, &refused) {
+	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{}); !errors.As(err, &refused) {
 		t.Fatal(err)
 	}
 	mustProduce(t, p, "b")
-	if got := contents(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
 		t.Errorf("log holds %q", got)
 	}
 }
@@ -155,7 +155,7 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 // TestApplyWaitsForNoSync checks that a replica becomes the leader without waiting for a sync of its
 // log. Its high watermark advances only after the sync.
 func TestApplyWaitsForNoSync(t *testing.T) {
-	h, p := flushing(t)
+	h, p := newFlushingBroker(t)
 	mustProduce(t, p, "a")
 	if err := h.m.CloseUncleanly(); err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 			<-release
 		}
 	})
-	h.open()
+	h.openLogs()
 	p = h.partition()
 	if v := p.LeaderAndISR(); v.Role != state.Leader || p.HighWatermark() != 0 {
 		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.HighWatermark())

@@ -33,13 +33,13 @@ type cluster struct {
 	t      testing.TB
 	offset int64
 	log    []coordinator.Record
-	homes  []*home
+	homes  []*testBroker
 	// failing is true if the test expects ApplyMetadataImage to fail.
 	failing bool
 }
 
-// home is one broker of a test cluster, with its in-memory disk and its replica manager.
-type home struct {
+// testBroker is one broker of a test cluster, with its in-memory disk and its replica manager.
+type testBroker struct {
 	c          *cluster
 	node       int32
 	mem        *vfs.MemFS
@@ -58,14 +58,14 @@ type home struct {
 func newCluster(t testing.TB, n int) *cluster {
 	c := &cluster{t: t}
 	for i := range n {
-		h := &home{c: c, node: int32(i + 1), mem: vfs.NewMemFS(), cfg: map[string]TopicConfig{}}
+		h := &testBroker{c: c, node: int32(i + 1), mem: vfs.NewMemFS(), cfg: map[string]TopicConfig{}}
 		h.fault = vfs.NewFaultFS(h.mem)
 		h.start()
 		c.homes = append(c.homes, h)
 	}
-	c.commit(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
+	c.commitMetadata(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
 	for i := range n {
-		c.commit(&metadata.RegisterBrokerRecord{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}}})
+		c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}}})
 	}
 	t.Cleanup(func() {
 		for _, h := range c.homes {
@@ -77,28 +77,28 @@ func newCluster(t testing.TB, n int) *cluster {
 	return c
 }
 
-func one(t testing.TB) *home { return newCluster(t, 1).homes[0] }
+func newSingleBroker(t testing.TB) *testBroker { return newCluster(t, 1).homes[0] }
 
 // start opens the broker's log store and applies the controller's metadata log. It then waits until
 // the logs of the new leaders are synced.
-func (h *home) start() {
+func (h *testBroker) start() {
 	h.c.t.Helper()
-	h.open()
+	h.openLogs()
 	if err := h.m.WaitForBackgroundFlushes(context.Background()); err != nil {
 		h.c.t.Fatal(err)
 	}
 }
 
-func (h *home) open() {
+func (h *testBroker) openLogs() {
 	h.c.t.Helper()
-	if err := h.tryOpen(); err != nil {
+	if err := h.tryOpenLogs(); err != nil {
 		h.c.t.Fatal(err)
 	}
 }
 
-// tryOpen opens the broker's log store and applies the controller's metadata log. It returns the
+// tryOpenLogs opens the broker's log store and applies the controller's metadata log. It returns the
 // errors of partitions that cannot be opened.
-func (h *home) tryOpen() error {
+func (h *testBroker) tryOpenLogs() error {
 	t := h.c.t
 	t.Helper()
 	var err error
@@ -124,14 +124,14 @@ func (h *home) tryOpen() error {
 			t.Fatal(err)
 		}
 	}
-	im := h.image()
+	im := h.buildImage()
 	if err := h.m.LoadLogs(context.Background(), im, h.topicConfig); err != nil {
 		t.Fatal(err)
 	}
 	return h.m.ApplyMetadataImage(im, h.topicConfig)
 }
 
-func (h *home) image() *controller.Image {
+func (h *testBroker) buildImage() *controller.Image {
 	im, ok := h.images.Image(int64(len(h.c.log)), 1, 1)
 	if !ok {
 		h.c.t.Fatal("no image")
@@ -139,11 +139,11 @@ func (h *home) image() *controller.Image {
 	return im
 }
 
-// commit appends records to the metadata log, and applies the new image on every broker.
-func (c *cluster) commit(recs ...metadata.Record) { c.commitTo(c.homes, recs...) }
+// commitMetadata appends records to the metadata log, and applies the new image on every broker.
+func (c *cluster) commitMetadata(recs ...metadata.Record) { c.commitMetadataTo(c.homes, recs...) }
 
-// commitTo appends records to the metadata log, but applies the new image only on the given brokers.
-func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
+// commitMetadataTo appends records to the metadata log, but applies the new image only on the given brokers.
+func (c *cluster) commitMetadataTo(homes []*testBroker, recs ...metadata.Record) {
 	c.t.Helper()
 	for _, r := range recs {
 		rec := coordinator.Record{Value: metadata.EncodeRecord(r, metadata.Level42IV1.RecordVersion(r))}
@@ -155,53 +155,53 @@ func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
 		c.log = append(c.log, rec)
 	}
 	for _, h := range homes {
-		if err := h.m.ApplyMetadataImage(h.image(), h.topicConfig); (err != nil) != c.failing {
+		if err := h.m.ApplyMetadataImage(h.buildImage(), h.topicConfig); (err != nil) != c.failing {
 			c.t.Fatal(err)
 		}
 	}
 }
 
-func defaults() TopicConfig {
+func defaultTopicConfig() TopicConfig {
 	return TopicConfig{
 		Log:   logstore.Config{Delete: true},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
 	}
 }
 
-func (h *home) topicConfig(topic string) TopicConfig {
+func (h *testBroker) topicConfig(topic string) TopicConfig {
 	if cfg, ok := h.cfg[topic]; ok {
 		return cfg
 	}
-	return defaults()
+	return defaultTopicConfig()
 }
 
-// topic returns the metadata records that create a topic with one partition. The first member of isr
+// topicRecords returns the metadata records that create a topic with one partition. The first member of isr
 // is the leader.
-func topic(name string, id [16]byte, replicas, isr []int32) []metadata.Record {
+func topicRecords(name string, id [16]byte, replicas, isr []int32) []metadata.Record {
 	return []metadata.Record{
 		&metadata.TopicRecord{Name: name, TopicID: id},
-		partitionOf(id, 0, replicas, isr, 0),
+		partitionRecord(id, 0, replicas, isr, 0),
 	}
 }
 
-func partitionOf(id [16]byte, n int32, replicas, isr []int32, epoch int32) *metadata.PartitionRecord {
+func partitionRecord(id [16]byte, n int32, replicas, isr []int32, epoch int32) *metadata.PartitionRecord {
 	return &metadata.PartitionRecord{
 		TopicID: id, PartitionID: n, Replicas: replicas, ISR: isr, Leader: isr[0],
 		LeaderEpoch: epoch, PartitionEpoch: epoch, Directories: make([][16]byte, len(replicas)),
 	}
 }
 
-// create creates the topic "t" with one partition. Every broker has a replica, and the first broker
+// createTopic creates the topic "t" with one partition. Every broker has a replica, and the first broker
 // is the leader.
-func (c *cluster) create() {
+func (c *cluster) createTopic() {
 	var all []int32
 	for _, h := range c.homes {
 		all = append(all, h.node)
 	}
-	c.commit(topic("t", id1, all, all)...)
+	c.commitMetadata(topicRecords("t", id1, all, all)...)
 }
 
-func (h *home) partition() *Partition {
+func (h *testBroker) partition() *Partition {
 	h.c.t.Helper()
 	p, err := h.m.Partition("t", 0)
 	if err != nil {
@@ -210,10 +210,10 @@ func (h *home) partition() *Partition {
 	return p
 }
 
-// values returns a batch with one record for each value.
-func values(vs ...string) batch.Batch { return valuesAt(time.Now(), vs...) }
+// batchOf returns a batch with one record for each value.
+func batchOf(vs ...string) batch.Batch { return batchAtTime(time.Now(), vs...) }
 
-func valuesAt(at time.Time, vs ...string) batch.Batch {
+func batchAtTime(at time.Time, vs ...string) batch.Batch {
 	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	for _, v := range vs {
 		b.Append(at.UnixMilli(), []byte("k"), []byte(v))
@@ -223,26 +223,26 @@ func valuesAt(at time.Time, vs ...string) batch.Batch {
 
 func mustProduce(t testing.TB, p *Partition, vs ...string) AppendResult {
 	t.Helper()
-	a, err := p.Produce(time.Now(), values(vs...), ProduceOptions{Acks: AcksLeader})
+	a, err := p.Produce(time.Now(), batchOf(vs...), ProduceOptions{Acks: AcksLeader})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-// contents returns the record values that a consumer reads when it starts at the given offset. The
+// readValues returns the record values that a consumer reads when it starts at the given offset. The
 // values are separated by spaces.
-func contents(t testing.TB, p *Partition, from int64, iso IsolationLevel) string {
+func readValues(t testing.TB, p *Partition, from int64, iso IsolationLevel) string {
 	t.Helper()
 	r, err := p.Read(time.Now(), ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return valuesIn(t, bytesOf(t, r))
+	return joinRecordValues(t, takeRecordBytes(t, r))
 }
 
-// bytesOf returns a copy of the record bytes in r, and releases r.Span.
-func bytesOf(t testing.TB, r ReadResult) []byte {
+// takeRecordBytes returns a copy of the record bytes in r, and releases r.Span.
+func takeRecordBytes(t testing.TB, r ReadResult) []byte {
 	t.Helper()
 	buf := make([]byte, r.Span.Len())
 	if err := r.Span.CopyTo(buf); err != nil {
@@ -252,7 +252,7 @@ func bytesOf(t testing.TB, r ReadResult) []byte {
 	return buf
 }
 
-func batchesIn(t testing.TB, in []byte) (all []batch.Batch) {
+func parseBatches(t testing.TB, in []byte) (all []batch.Batch) {
 	t.Helper()
 	for len(in) > 0 {
 		b, rest, err := batch.ParseFirstBatch(in)
@@ -264,7 +264,7 @@ func batchesIn(t testing.TB, in []byte) (all []batch.Batch) {
 	return all
 }
 
-func valuesIn(t testing.TB, in []byte) string {
+func joinRecordValues(t testing.TB, in []byte) string {
 	t.Helper()
 	var out []string
 	for len(in) > 0 {
@@ -285,9 +285,9 @@ func valuesIn(t testing.TB, in []byte) string {
 	return strings.Join(out, " ")
 }
 
-// pump makes the follower on broker f send one fetch to the leader on broker l, and handle the
+// replicateOnce makes the follower on broker f send one fetch to the leader on broker l, and handle the
 // response. It does nothing if the follower is not ready to fetch.
-func pump(t testing.TB, l, f *home) {
+func replicateOnce(t testing.TB, l, f *testBroker) {
 	t.Helper()
 	follower := f.partition()
 	now := time.Now()
@@ -314,17 +314,17 @@ func pump(t testing.TB, l, f *home) {
 		return
 	}
 	got.Diverging, got.HighWatermark, got.LogStart = r.Diverging, r.HighWatermark, r.LogStart
-	follower.OnFetchResponse(now, got, bytesOf(t, r))
+	follower.OnFetchResponse(now, got, takeRecordBytes(t, r))
 }
 
-// fetchedOK returns the event for a successful fetch response that contains records. hw is the
+// okFetchResponse returns the event for a successful fetch response that contains records. hw is the
 // leader's high watermark.
-func fetchedOK(ask state.FetchRequest, hw int64) state.FetchResponseReceived {
+func okFetchResponse(ask state.FetchRequest, hw int64) state.FetchResponseReceived {
 	return state.FetchResponseReceived{Request: ask, HighWatermark: hw, Records: true}
 }
 
-// transactional returns a transactional batch with the given producer id and base sequence.
-func transactional(pid int64, seq int32, vs ...string) batch.Batch {
+// txnBatch returns a transactional batch with the given producer id and base sequence.
+func txnBatch(pid int64, seq int32, vs ...string) batch.Batch {
 	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence, meta.Transactional = pid, 0, seq, true
 	b := batch.NewBuilder(meta)

@@ -21,34 +21,34 @@ import (
 )
 
 func TestTopicComesAndGoes(t *testing.T) {
-	h := one(t)
+	h := newSingleBroker(t)
 	var unknown *UnknownPartitionError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Fatal(err)
 	}
-	h.c.create()
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a", "b")
-	if got := contents(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
 		t.Errorf("reads %q", got)
 	}
 	if _, err := h.m.Partition("t", 1); !errors.As(err, &unknown) {
 		t.Error("partition 1:", err)
 	}
 	// Add a partition, delete the topic, and then create a new topic with the same name.
-	h.c.commit(partitionOf(id1, 1, []int32{1}, []int32{1}, 0))
+	h.c.commitMetadata(partitionRecord(id1, 1, []int32{1}, []int32{1}, 0))
 	if _, err := h.m.Partition("t", 1); err != nil {
 		t.Error(err)
 	}
-	h.c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
+	h.c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error(err)
 	}
 	var lost *NotLeaderError
-	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{}); !errors.As(err, &lost) {
+	if _, err := p.Produce(time.Now(), batchOf("x"), ProduceOptions{}); !errors.As(err, &lost) {
 		t.Error("produce to a deleted partition:", err)
 	}
-	h.c.commit(topic("t", id2, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(topicRecords("t", id2, []int32{1}, []int32{1})...)
 	if fresh := h.partition(); fresh.LogEndOffset() != 0 || fresh.TopicID() != id2 {
 		t.Error("the new topic has the old one's records")
 	}
@@ -56,25 +56,25 @@ func TestTopicComesAndGoes(t *testing.T) {
 		"t-0 epoch 0 leads true", "t-1 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-1 epoch 0 leads false gone",
 		"t-0 epoch 0 leads true",
 	}
-	wantLed(t, h, want...)
+	wantLeadershipChanges(t, h, want...)
 }
 
 // TestTopicReplacedUnseen checks that the broker drops the old log if a topic is deleted and created
 // again between two metadata images.
 func TestTopicReplacedUnseen(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	mustProduce(t, h.partition(), "old")
-	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
-	h.c.commit(recs...)
-	if got := contents(t, h.partition(), 0, Uncommitted); got != "" {
+	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topicRecords("t", id2, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(recs...)
+	if got := readValues(t, h.partition(), 0, Uncommitted); got != "" {
 		t.Errorf("reads %q of the topic before", got)
 	}
-	wantLed(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-0 epoch 0 leads true")
+	wantLeadershipChanges(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false gone", "t-0 epoch 0 leads true")
 }
 
-// wantLed checks which leadership changes the broker's Leadership callback has received.
-func wantLed(t *testing.T, h *home, want ...string) {
+// wantLeadershipChanges checks which leadership changes the broker's Leadership callback has received.
+func wantLeadershipChanges(t *testing.T, h *testBroker, want ...string) {
 	t.Helper()
 	if !slices.Equal(h.led, want) {
 		t.Errorf("leadership: %q, want %q", h.led, want)
@@ -85,33 +85,33 @@ func wantLed(t *testing.T, h *home, want ...string) {
 // leader. The broker also skips a metadata image, so it must apply the next image in full.
 func TestGoneIsTold(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: 2, ISR: []int32{1, 2}})
-	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
-	c.commitTo(nil, recs...)
+	c.createTopic()
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: 2, ISR: []int32{1, 2}})
+	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topicRecords("t", id2, []int32{1}, []int32{1})...)
+	c.commitMetadataTo(nil, recs...)
 	h := c.homes[0]
-	h.image() // Build an image that the replica manager never applies.
-	c.commit(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
-	wantLed(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false", "t-0 epoch 1 leads false gone", "t-0 epoch 0 leads true")
+	h.buildImage() // Build an image that the replica manager never applies.
+	c.commitMetadata(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
+	wantLeadershipChanges(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false", "t-0 epoch 1 leads false gone", "t-0 epoch 0 leads true")
 }
 
 func TestRestartKeepsWhatIsAssigned(t *testing.T) {
-	h := one(t)
-	h.c.create()
-	h.c.commit(topic("gone", id2, []int32{1}, []int32{1})...)
+	h := newSingleBroker(t)
+	h.c.createTopic()
+	h.c.commitMetadata(topicRecords("gone", id2, []int32{1}, []int32{1})...)
 	mustProduce(t, h.partition(), "a", "b")
 	if err := h.m.Close(7); err != nil {
 		t.Fatal(err)
 	}
 	// The second topic is deleted while the broker is down.
 	rm := &metadata.RemoveTopicRecord{TopicID: id2}
-	h.c.commitTo(nil, rm)
+	h.c.commitMetadataTo(nil, rm)
 	h.start()
 	if epoch, clean := h.store.WasCleanShutdown(); epoch != 7 || !clean {
 		t.Error("clean shutdown:", epoch, clean)
 	}
 	p := h.partition()
-	if got := contents(t, p, 0, Uncommitted); got != "a b" {
+	if got := readValues(t, p, 0, Uncommitted); got != "a b" {
 		t.Errorf("reads %q", got)
 	}
 	if _, err := h.m.Partition("gone", 0); err == nil {
@@ -124,9 +124,9 @@ func TestRestartKeepsWhatIsAssigned(t *testing.T) {
 
 func TestReassignedAway(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	none := int32(2)
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([][16]byte, 1)})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([][16]byte, 1)})
 	if _, err := c.homes[0].m.Partition("t", 0); err == nil {
 		t.Error("still here")
 	}
@@ -140,22 +140,22 @@ func TestReassignedAway(t *testing.T) {
 
 func TestSettingsApplyLive(t *testing.T) {
 	c := newCluster(t, 2)
-	c.commit(topic("t", id1, []int32{1, 2}, []int32{1})...)
+	c.commitMetadata(topicRecords("t", id1, []int32{1, 2}, []int32{1})...)
 	h := c.homes[0]
 	p := h.partition()
-	if _, err := p.Produce(time.Now(), values("a"), ProduceOptions{Acks: AcksAll}); err != nil {
+	if _, err := p.Produce(time.Now(), batchOf("a"), ProduceOptions{Acks: AcksAll}); err != nil {
 		t.Fatal(err)
 	}
-	cfg := defaults()
+	cfg := defaultTopicConfig()
 	cfg.MinISR, cfg.Log.RetentionBytes = 2, 12345
 	h.cfg["t"] = cfg
 	value := "2"
-	c.commit(&metadata.ConfigRecord{ResourceType: 2, ResourceName: "t", Name: config.MinInsyncReplicas, Value: &value})
+	c.commitMetadata(&metadata.ConfigRecord{ResourceType: 2, ResourceName: "t", Name: config.MinInsyncReplicas, Value: &value})
 	var few *NotEnoughReplicasError
-	if _, err := p.Produce(time.Now(), values("b"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &few) || few.Appended {
+	if _, err := p.Produce(time.Now(), batchOf("b"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &few) || few.Appended {
 		t.Error("acks=all below the minimum:", err)
 	}
-	if _, err := p.Produce(time.Now(), values("b"), ProduceOptions{Acks: AcksLeader}); err != nil {
+	if _, err := p.Produce(time.Now(), batchOf("b"), ProduceOptions{Acks: AcksLeader}); err != nil {
 		t.Error("acks=1 below the minimum:", err)
 	}
 	if got := p.log.Config().RetentionBytes; got != 12345 {
@@ -163,8 +163,8 @@ func TestSettingsApplyLive(t *testing.T) {
 	}
 	// A change of the default broker config reloads the config of every topic.
 	delete(h.cfg, "t")
-	c.commit(&metadata.ConfigRecord{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
-	if _, err := p.Produce(time.Now(), values("c"), ProduceOptions{Acks: AcksAll}); err != nil {
+	c.commitMetadata(&metadata.ConfigRecord{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
+	if _, err := p.Produce(time.Now(), batchOf("c"), ProduceOptions{Acks: AcksAll}); err != nil {
 		t.Error("the minimum is still 2:", err)
 	}
 }
@@ -172,17 +172,17 @@ func TestSettingsApplyLive(t *testing.T) {
 // TestLogThatCannotBeOpened checks that a partition goes offline if the store has a log of an older
 // topic with the same name, and cannot delete that log.
 func TestLogThatCannotBeOpened(t *testing.T) {
-	h := one(t)
-	old, err := h.store.CreateLog("t", 0, id2, defaults().Log)
+	h := newSingleBroker(t)
+	old, err := h.store.CreateLog("t", 0, id2, defaultTopicConfig().Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := old.Append(time.Now(), values("x"), 0, producer.Client); err != nil {
+	if _, err := old.Append(time.Now(), batchOf("x"), 0, producer.Client); err != nil {
 		t.Fatal(err)
 	}
 	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("broken disk"), Times: 1})
 	h.c.failing = true
-	h.c.create()
+	h.c.createTopic()
 	var off *OfflineError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &off) {
 		t.Fatal("not offline:", err)
@@ -191,30 +191,30 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 		t.Errorf("log: %s", h.log.String())
 	}
 	h.m.refreshPartitionsAndMetrics(time.Now())
-	if got := gauge(t, h.m.opt.Metrics.Offline); got != 1 {
+	if got := gaugeValue(t, h.m.opt.Metrics.Offline); got != 1 {
 		t.Error("offline:", got)
 	}
 	// Delete the topic and create a new one with the same name. The earlier failure must not affect
 	// the new topic.
 	h.c.failing = false
-	h.c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
+	h.c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
 	var unknown *UnknownPartitionError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error("after the topic went:", err)
 	}
-	h.c.commit(topic("t", [16]byte{4}, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(topicRecords("t", [16]byte{4}, []int32{1}, []int32{1})...)
 	if _, err := h.m.Partition("t", 0); err != nil {
 		t.Error("a new topic of that name:", err)
 	}
 	// Other topics still work.
 	h.c.failing = false
-	h.c.commit(topic("u", [16]byte{3}, []int32{1}, []int32{1})...)
+	h.c.commitMetadata(topicRecords("u", [16]byte{3}, []int32{1}, []int32{1})...)
 	if _, err := h.m.Partition("u", 0); err != nil {
 		t.Error(err)
 	}
 }
 
-func gauge(t *testing.T, g prometheus.Metric) float64 {
+func gaugeValue(t *testing.T, g prometheus.Metric) float64 {
 	t.Helper()
 	var out dto.Metric
 	if err := g.Write(&out); err != nil {
@@ -263,18 +263,18 @@ func TestMetrics(t *testing.T) {
 	if problems, err := promlint.NewWithMetricFamilies(all).Lint(); err != nil || len(problems) > 0 {
 		t.Error(err, problems)
 	}
-	h := one(t)
+	h := newSingleBroker(t)
 	h.m.opt.Metrics = m
-	h.c.create()
+	h.c.createTopic()
 	h.m.refreshPartitionsAndMetrics(time.Now())
-	if got := gauge(t, m.Leaders); got != 1 {
+	if got := gaugeValue(t, m.Leaders); got != 1 {
 		t.Error("leaders:", got)
 	}
 }
 
 func BenchmarkLookup(b *testing.B) {
-	h := one(b)
-	h.c.create()
+	h := newSingleBroker(b)
+	h.c.createTopic()
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := h.m.Partition("t", 0); err != nil {
@@ -287,8 +287,8 @@ func BenchmarkLookup(b *testing.B) {
 // last one. If a newer image lacks a topic whose deletion the broker never saw, the broker must keep
 // the log as a stray directory.
 func TestMetadataWithoutTopic(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	mustProduce(t, h.partition(), "a")
 	image := func(offset int64) *controller.Image {
 		im, ok := controller.NewImageBuilder("cluster", nil).Image(offset, 1, 1)
@@ -301,7 +301,7 @@ func TestMetadataWithoutTopic(t *testing.T) {
 	if err := h.m.ApplyMetadataImage(image(1), h.topicConfig); !errors.As(err, &old) {
 		t.Errorf("an older image: %v", err)
 	}
-	if got := contents(t, h.partition(), 0, Uncommitted); got != "a" {
+	if got := readValues(t, h.partition(), 0, Uncommitted); got != "a" {
 		t.Errorf("the log holds %q", got)
 	}
 	if err := h.m.ApplyMetadataImage(image(1000), h.topicConfig); err != nil {

@@ -13,17 +13,17 @@ import (
 
 func TestListOffset(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	p := c.homes[0].partition()
 	at := func(ms int64) time.Time { return time.UnixMilli(1_700_000_000_000 + ms) }
-	for _, b := range []batch.Batch{valuesAt(at(10), "a"), valuesAt(at(30), "b"), valuesAt(at(20), "c")} {
+	for _, b := range []batch.Batch{batchAtTime(at(10), "a"), batchAtTime(at(30), "b"), batchAtTime(at(20), "c")} {
 		if _, err := p.Append(at(30), b, AppendOptions{Origin: producer.Client}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	pump(t, c.homes[0], c.homes[1])
-	pump(t, c.homes[0], c.homes[1])
-	if _, err := p.Append(at(40), valuesAt(at(40), "not committed"), AppendOptions{Origin: producer.Client}); err != nil {
+	replicateOnce(t, c.homes[0], c.homes[1])
+	replicateOnce(t, c.homes[0], c.homes[1])
+	if _, err := p.Append(at(40), batchAtTime(at(40), "not committed"), AppendOptions{Origin: producer.Client}); err != nil {
 		t.Fatal(err)
 	}
 	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
@@ -58,11 +58,11 @@ func TestListOffset(t *testing.T) {
 // until its high watermark reaches the start of its leader epoch.
 func TestListOffsetAfterAnElection(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	a, b := c.homes[0], c.homes[1]
 	mustProduce(t, a.partition(), "x")
-	pump(t, a, b) // b gets the record, but does not learn that it is committed.
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+	replicateOnce(t, a, b) // b gets the record, but does not learn that it is committed.
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	p := b.partition()
 	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	var not *OffsetNotAvailableError
@@ -82,20 +82,20 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	if _, err := p.Read(time.Now(), ReadRequest{Offset: 1, CurrentEpoch: -1, LastFetchedEpoch: -1}); err != nil {
 		t.Error("read above the watermark:", err)
 	}
-	pump(t, b, a)
-	pump(t, b, a)
+	replicateOnce(t, b, a)
+	replicateOnce(t, b, a)
 	if got, err := p.ListOffset(Latest, client); err != nil || got.Offset != 1 {
 		t.Error("when the watermark has come:", got, err)
 	}
 }
 
 func TestDeleteRecords(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		p := a.partition()
 		mustProduce(t, p, "a", "b", "c")
-		pump(t, a, b)
-		pump(t, a, b)
+		replicateOnce(t, a, b)
+		replicateOnce(t, a, b)
 		mustProduce(t, p, "not committed")
 		var out *OffsetError
 		for _, offset := range []int64{4, -2} {
@@ -115,8 +115,8 @@ func TestDeleteRecords(t *testing.T) {
 		if p.LogStartOffset() != 3 || len(low) != 0 {
 			t.Fatalf("log start %d, answered %d", p.LogStartOffset(), len(low))
 		}
-		pump(t, a, b)
-		pump(t, a, b)
+		replicateOnce(t, a, b)
+		replicateOnce(t, a, b)
 		if got := <-low; got != 3 || b.partition().LogStartOffset() != 3 {
 			t.Errorf("low watermark %d, follower's start %d", got, b.partition().LogStartOffset())
 		}
@@ -124,7 +124,7 @@ func TestDeleteRecords(t *testing.T) {
 		if _, err := b.partition().DeleteRecords(t.Context(), 0); !errors.As(err, &lost) {
 			t.Error(err)
 		}
-		compacted := defaults()
+		compacted := defaultTopicConfig()
 		compacted.Log.Compact, compacted.Log.Delete = true, false
 		p.setConfig(time.Now(), &compacted)
 		var policy *PolicyViolationError

@@ -20,10 +20,10 @@ import (
 )
 
 func TestProduceToASingleReplica(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
-	a, err := p.Produce(time.Now(), values("a", "b"), ProduceOptions{Acks: AcksAll})
+	a, err := p.Produce(time.Now(), batchOf("a", "b"), ProduceOptions{Acks: AcksAll})
 	if diff := cmp.Diff(AppendResult{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
 		t.Fatal(err, diff)
 	}
@@ -39,8 +39,8 @@ func TestProduceToASingleReplica(t *testing.T) {
 }
 
 func TestProduceDuplicate(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence = 7, 0, 0
@@ -59,7 +59,7 @@ func TestProduceDuplicate(t *testing.T) {
 	if err != nil || !a.Duplicate || a.Base != 1 || a.AppendTimeMs != first.MaxTimestamp() {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if got := contents(t, p, 0, Uncommitted); got != "before once" {
+	if got := readValues(t, p, 0, Uncommitted); got != "before once" {
 		t.Errorf("log holds %q", got)
 	}
 	if entries := p.ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
@@ -68,18 +68,18 @@ func TestProduceDuplicate(t *testing.T) {
 }
 
 func TestProduceIsAdmitted(t *testing.T) {
-	h := one(t)
-	cfg := defaults()
+	h := newSingleBroker(t)
+	cfg := defaultTopicConfig()
 	cfg.Rules.LogAppendTime = true
 	h.cfg["t"] = cfg
-	h.c.create()
+	h.c.createTopic()
 	p := h.partition()
 	now := time.UnixMilli(1_700_000_000_123)
-	a, err := p.Produce(now, valuesAt(now.Add(-time.Hour), "a"), ProduceOptions{})
+	a, err := p.Produce(now, batchAtTime(now.Add(-time.Hour), "a"), ProduceOptions{})
 	if err != nil || a.AppendTimeMs != now.UnixMilli() {
 		t.Errorf("%+v, %v", a, err)
 	}
-	bad := values("x")
+	bad := batchOf("x")
 	bad[len(bad)-1] ^= 1
 	var corrupt *batch.CorruptError
 	if _, err := p.Produce(now, bad, ProduceOptions{}); !errors.As(err, &corrupt) {
@@ -91,7 +91,7 @@ func TestProduceIsAdmitted(t *testing.T) {
 // batch.
 func TestNotLeaderComesBeforeABadBatch(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	p := c.homes[1].partition()
 	var lost *NotLeaderError
 	if _, err := p.Produce(time.Now(), []byte("rubbish"), ProduceOptions{}); !errors.As(err, &lost) || lost.Leader != 1 {
@@ -99,18 +99,18 @@ func TestNotLeaderComesBeforeABadBatch(t *testing.T) {
 	}
 }
 
-// replicated runs f in a synctest bubble, with a partition that is replicated on two brokers. The
+// runWithTwoBrokers runs f in a synctest bubble, with a partition that is replicated on two brokers. The
 // first broker is the leader.
-func replicated(t *testing.T, f func(t *testing.T, c *cluster)) {
+func runWithTwoBrokers(t *testing.T, f func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.create()
+		c.createTopic()
 		f(t, c)
 	})
 }
 
 func TestWaitCommitted(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 3)
@@ -125,12 +125,12 @@ func TestWaitCommitted(t *testing.T) {
 		if err := <-errs; !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal("nobody has it yet:", err)
 		}
-		pump(t, c.homes[0], c.homes[1]) // The follower gets the record.
+		replicateOnce(t, c.homes[0], c.homes[1]) // The follower gets the record.
 		synctest.Wait()
 		if len(errs) != 0 {
 			t.Fatal("answered before the follower has it:", <-errs)
 		}
-		pump(t, c.homes[0], c.homes[1]) // The next fetch confirms it to the leader.
+		replicateOnce(t, c.homes[0], c.homes[1]) // The next fetch confirms it to the leader.
 		if err := <-errs; err != nil {
 			t.Error(err)
 		}
@@ -141,13 +141,13 @@ func TestWaitCommitted(t *testing.T) {
 }
 
 func TestWaitersHearOfLostLeadership(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 1)
 		go func() { errs <- p.WaitUntilCommitted(t.Context(), a) }()
 		synctest.Wait()
-		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		var lost *NotLeaderError
 		if err := <-errs; !errors.As(err, &lost) || lost.Leader != 2 || lost.Epoch != 1 {
 			t.Error(err)
@@ -162,15 +162,15 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 // leader has replaced, even if the broker is the leader again. Such a late wait is possible, because
 // a Produce request waits for its partitions one after the other.
 func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "cut off")
-		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		mustProduce(t, c.homes[1].partition(), "replacement")
 		for range 4 {
-			pump(t, c.homes[1], c.homes[0])
+			replicateOnce(t, c.homes[1], c.homes[0])
 		}
-		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
 		if p.HighWatermark() <= a.Last {
 			t.Fatal("the replacement is not committed")
 		}
@@ -184,7 +184,7 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 // TestManyWaiters checks that each of many concurrent calls of WaitUntilCommitted ends, either with
 // the commit or with its timeout.
 func TestManyWaiters(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		var ok, late atomic.Int32
 		var all sync.WaitGroup
@@ -193,7 +193,7 @@ func TestManyWaiters(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+i%7)*time.Second)
 				defer cancel()
 				time.Sleep(time.Duration(i) * 10 * time.Millisecond)
-				a, err := p.Produce(time.Now(), values(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
+				a, err := p.Produce(time.Now(), batchOf(fmt.Sprint(i)), ProduceOptions{Acks: AcksAll})
 				if err != nil {
 					t.Error(err)
 				}
@@ -208,8 +208,8 @@ func TestManyWaiters(t *testing.T) {
 			})
 		}
 		time.Sleep(3500 * time.Millisecond)
-		pump(t, c.homes[0], c.homes[1])
-		pump(t, c.homes[0], c.homes[1])
+		replicateOnce(t, c.homes[0], c.homes[1])
+		replicateOnce(t, c.homes[0], c.homes[1])
 		all.Wait()
 		if ok.Load() == 0 || late.Load() == 0 || ok.Load()+late.Load() != 50 {
 			t.Errorf("%d committed, %d late", ok.Load(), late.Load())
@@ -218,20 +218,20 @@ func TestManyWaiters(t *testing.T) {
 }
 
 func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		l, f := c.homes[0], c.homes[1]
 		mustProduce(t, l.partition(), "a")
-		pump(t, l, f)
-		if got := contents(t, f.partition(), 0, Uncommitted); got != "" {
+		replicateOnce(t, l, f)
+		if got := readValues(t, f.partition(), 0, Uncommitted); got != "" {
 			t.Errorf("follower shows %q", got)
 		}
-		if got := contents(t, f.partition(), 0, LogEnd); got != "a" {
+		if got := readValues(t, f.partition(), 0, LogEnd); got != "a" {
 			t.Errorf("follower holds %q", got)
 		}
-		pump(t, l, f)
+		replicateOnce(t, l, f)
 		mustProduce(t, l.partition(), "b")
-		pump(t, l, f)
-		if got := contents(t, f.partition(), 0, Uncommitted); got != "a" {
+		replicateOnce(t, l, f)
+		if got := readValues(t, f.partition(), 0, Uncommitted); got != "a" {
 			t.Errorf("follower shows %q", got)
 		}
 		var lost *NotLeaderError
@@ -245,39 +245,39 @@ func TestFollowerSeesOnlyWhatIsCommitted(t *testing.T) {
 // TestOldLeaderCutsWhatNobodyElseHas checks log truncation (KIP-101) on real logs. After an election,
 // the old leader must drop the records that it had not replicated.
 func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "both")
-		pump(t, a, b)
-		pump(t, a, b)
+		replicateOnce(t, a, b)
+		replicateOnce(t, a, b)
 		mustProduce(t, a.partition(), "lost1", "lost2")
-		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		mustProduce(t, b.partition(), "new")
 		for range 3 {
-			pump(t, b, a)
+			replicateOnce(t, b, a)
 		}
 		for _, h := range c.homes {
-			if got := contents(t, h.partition(), 0, LogEnd); got != "both new" {
+			if got := readValues(t, h.partition(), 0, LogEnd); got != "both new" {
 				t.Errorf("broker %d holds %q", h.node, got)
 			}
 		}
-		if got := contents(t, b.partition(), 0, Uncommitted); got != "both new" {
+		if got := readValues(t, b.partition(), 0, Uncommitted); got != "both new" {
 			t.Errorf("committed: %q", got)
 		}
 	})
 }
 
 func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
-		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+		c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 		mustProduce(t, a.partition(), "gone")
 		mustProduce(t, a.partition(), "in the middle", "kept")
-		if _, err := a.partition().DeleteRecords(expired(t), 2); !errors.Is(err, context.Canceled) {
+		if _, err := a.partition().DeleteRecords(canceledContext(t), 2); !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
 		for range 4 {
-			pump(t, a, b)
+			replicateOnce(t, a, b)
 			time.Sleep(2 * time.Second)
 		}
 		if got := b.partition(); got.LogStartOffset() != 2 || got.LogEndOffset() != 3 {
@@ -286,14 +286,14 @@ func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
 	})
 }
 
-func expired(t *testing.T) context.Context {
+func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
 }
 
 func TestISRIsProposed(t *testing.T) {
-	replicated(t, func(t *testing.T, c *cluster) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
 		p := a.partition()
 		mustProduce(t, p, "x")
@@ -307,8 +307,8 @@ func TestISRIsProposed(t *testing.T) {
 		if got := p.HighWatermark(); got != 1 {
 			t.Error("high watermark after the shrinking:", got)
 		}
-		pump(t, a, b)
-		pump(t, a, b)
+		replicateOnce(t, a, b)
+		replicateOnce(t, a, b)
 		if len(a.asked) != 2 || len(a.asked[1].ISR) != 2 {
 			t.Errorf("the follower is back: %+v", a.asked)
 		}
@@ -320,12 +320,12 @@ func TestISRIsProposed(t *testing.T) {
 
 func TestReadErrors(t *testing.T) {
 	c := newCluster(t, 2)
-	c.commit(topic("t", id1, []int32{1, 2}, []int32{1})...)
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}})
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
+	c.commitMetadata(topicRecords("t", id1, []int32{1, 2}, []int32{1})...)
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 	p := c.homes[0].partition() // The leader epoch is now 2.
 	mustProduce(t, p, "a", "b")
-	if _, err := p.DeleteRecords(expired(t), 1); err == nil {
+	if _, err := p.DeleteRecords(canceledContext(t), 1); err == nil {
 		t.Fatal("the other broker has deleted nothing")
 	}
 	for name, tc := range map[string]struct {
@@ -353,11 +353,11 @@ func TestReadErrors(t *testing.T) {
 }
 
 func TestReadTellsOfDivergence(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a", "b")
-	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Begins leader epoch 1.
+	h.c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Begins leader epoch 1.
 	mustProduce(t, p, "c")
 	r, err := p.Read(time.Now(), ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
 	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEndOffset{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
@@ -375,8 +375,8 @@ func TestReadTellsOfDivergence(t *testing.T) {
 }
 
 func TestReadLimits(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, strings.Repeat("x", 1000))
 	mustProduce(t, p, "y")
@@ -396,7 +396,7 @@ func TestReadLimits(t *testing.T) {
 			if err != nil || r.HasReadableRecords != tc.more || r.HighWatermark != 2 || r.End != 2 {
 				t.Fatalf("%+v, %v", r, err)
 			}
-			if got := valuesIn(t, bytesOf(t, r)); got != tc.want || (got == "") != (r.Span.Len() == 0) {
+			if got := joinRecordValues(t, takeRecordBytes(t, r)); got != tc.want || (got == "") != (r.Span.Len() == 0) {
 				t.Errorf("read %q, %d bytes", got, r.Span.Len())
 			}
 		})
@@ -404,15 +404,15 @@ func TestReadLimits(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "plain")
-	if _, err := p.Produce(time.Now(), transactional(5, 0, "undone"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "undone"), ProduceOptions{Guard: producer.Trusted}); err != nil {
 		t.Fatal(err)
 	}
 	mustProduce(t, p, "after")
-	if got := contents(t, p, 0, Committed); got != "plain" {
+	if got := readValues(t, p, 0, Committed); got != "plain" {
 		t.Errorf("with an open transaction: %q", got)
 	}
 	if p.LastStableOffset() != 1 || p.HighWatermark() != 3 {
@@ -423,7 +423,7 @@ func TestTransactions(t *testing.T) {
 	if err != nil || len(r.Aborted) != 1 || r.Aborted[0].ProducerID != 5 || r.Aborted[0].First != 1 {
 		t.Errorf("aborted %+v, %v", r.Aborted, err)
 	}
-	if got := valuesIn(t, bytesOf(t, r)); got != "plain undone after" {
+	if got := joinRecordValues(t, takeRecordBytes(t, r)); got != "plain undone after" {
 		t.Errorf("read %q", got)
 	}
 	r, err = p.Read(time.Now(), ReadRequest{Offset: 4, CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: Committed})

@@ -27,13 +27,13 @@ func TestRetentionDuringCommittedRead(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := one(t)
-			cfg := defaults()
+			h := newSingleBroker(t)
+			cfg := defaultTopicConfig()
 			cfg.Log.RetentionAge = time.Hour
 			h.cfg["t"] = cfg
-			h.c.create()
+			h.c.createTopic()
 			p := h.partition()
-			if _, err := p.Produce(time.Now(), transactional(7, 0, "aborted"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+			if _, err := p.Produce(time.Now(), txnBatch(7, 0, "aborted"), ProduceOptions{Guard: producer.Trusted}); err != nil {
 				t.Fatal(err)
 			}
 			endTxn(t, p, 7, false)

@@ -12,15 +12,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func recordsOf(keys ...string) (out []coordinator.Record) {
+func coordinatorRecords(keys ...string) (out []coordinator.Record) {
 	for _, k := range keys {
 		out = append(out, coordinator.Record{Key: []byte(k), Value: []byte(strings.ToUpper(k))})
 	}
 	return out
 }
 
-// replayed replays the log of a coordinator shard, and returns the record values separated by spaces.
-func replayed(t *testing.T, l coordinator.Log) string {
+// replayValues replays the log of a coordinator shard, and returns the record values separated by spaces.
+func replayValues(t *testing.T, l coordinator.Log) string {
 	t.Helper()
 	var all []byte
 	err := l.Replay(t.Context(), func(b batch.Batch) error {
@@ -30,18 +30,18 @@ func replayed(t *testing.T, l coordinator.Log) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return valuesIn(t, all)
+	return joinRecordValues(t, all)
 }
 
 func TestShardLog(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	l := p.AsCoordinatorLog(0)
 	calls := 0
 	l.OnCommit(func() { calls++ })
 	now := time.UnixMilli(1_700_000_000_000)
-	if base, err := l.Append(now, recordsOf("a", "b")); err != nil || base != 0 {
+	if base, err := l.Append(now, coordinatorRecords("a", "b")); err != nil || base != 0 {
 		t.Fatal(base, err)
 	}
 	if base, err := l.Append(now, []coordinator.Record{{Key: []byte("a")}}); err != nil || base != 2 {
@@ -50,7 +50,7 @@ func TestShardLog(t *testing.T) {
 	if l.LogEndOffset() != 3 || l.CommittedOffset() != 3 || calls != 2 {
 		t.Errorf("end %d, committed %d, %d calls", l.LogEndOffset(), l.CommittedOffset(), calls)
 	}
-	if got := replayed(t, l); got != "A B " {
+	if got := replayValues(t, l); got != "A B " {
 		t.Errorf("replayed %q", got)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -65,26 +65,26 @@ func TestShardLog(t *testing.T) {
 }
 
 func TestShardLogBelongsToItsEpoch(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	old := p.AsCoordinatorLog(0)
 	old.OnCommit(func() { t.Error("the election before hears of commits") })
-	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
+	h.c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
 	fresh := p.AsCoordinatorLog(1)
 	calls := 0
 	fresh.OnCommit(func() { calls++ })
 	old.OnCommit(nil) // This late call must not remove the callback of the new epoch.
-	if _, err := old.Append(time.Now(), recordsOf("x")); !errors.Is(err, coordinator.ErrNotCoordinator) {
+	if _, err := old.Append(time.Now(), coordinatorRecords("x")); !errors.Is(err, coordinator.ErrNotCoordinator) {
 		t.Error("append of the epoch before:", err)
 	}
-	if _, err := fresh.Append(time.Now(), recordsOf("y")); err != nil || calls != 1 {
+	if _, err := fresh.Append(time.Now(), coordinatorRecords("y")); err != nil || calls != 1 {
 		t.Error(err, calls)
 	}
 	if old.CommittedOffset() != 0 || fresh.CommittedOffset() != 1 {
 		t.Errorf("committed: %d for the old epoch and %d for the new one, want 0 and 1", old.CommittedOffset(), fresh.CommittedOffset())
 	}
-	if got := replayed(t, fresh); got != "Y" {
+	if got := replayValues(t, fresh); got != "Y" {
 		t.Errorf("log holds %q", got)
 	}
 }
@@ -92,23 +92,23 @@ func TestShardLogBelongsToItsEpoch(t *testing.T) {
 func TestShardLogRefuses(t *testing.T) {
 	c := newCluster(t, 2)
 	h := c.homes[0]
-	cfg := defaults()
+	cfg := defaultTopicConfig()
 	cfg.MinISR, cfg.Rules.MaxBytes = 2, 200
 	h.cfg["t"] = cfg
-	c.create()
+	c.createTopic()
 	p := h.partition()
 	l := p.AsCoordinatorLog(0)
 	var refused *coordinator.AppendRejectedError
 	var large *batch.TooLargeError
-	if _, err := l.Append(time.Now(), recordsOf(strings.Repeat("k", 200))); !errors.As(err, &refused) || !errors.As(err, &large) {
+	if _, err := l.Append(time.Now(), coordinatorRecords(strings.Repeat("k", 200))); !errors.As(err, &refused) || !errors.As(err, &large) {
 		t.Error("too large:", err)
 	}
-	if _, err := l.Append(time.Now(), recordsOf("fits")); err != nil {
+	if _, err := l.Append(time.Now(), coordinatorRecords("fits")); err != nil {
 		t.Error(err)
 	}
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 	var few *NotEnoughReplicasError
-	if _, err := l.Append(time.Now(), recordsOf("x")); !errors.As(err, &refused) || !errors.As(err, &few) {
+	if _, err := l.Append(time.Now(), coordinatorRecords("x")); !errors.As(err, &refused) || !errors.As(err, &few) {
 		t.Error("too few in sync:", err)
 	}
 	if l.LogEndOffset() != 1 {
@@ -119,12 +119,12 @@ func TestShardLogRefuses(t *testing.T) {
 // TestShardLogFlushesBehind checks that with flush.messages=1 the records of a coordinator shard
 // become committed, although the shard itself does not wait for the disk.
 func TestShardLogFlushesBehind(t *testing.T) {
-	_, p := flushing(t)
+	_, p := newFlushingBroker(t)
 	l := p.AsCoordinatorLog(0)
 	committed := make(chan struct{}, 100)
 	l.OnCommit(func() { committed <- struct{}{} })
 	for range 10 {
-		if _, err := l.Append(time.Now(), recordsOf("x")); err != nil {
+		if _, err := l.Append(time.Now(), coordinatorRecords("x")); err != nil {
 			t.Fatal(err)
 		}
 	}

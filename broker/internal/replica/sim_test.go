@@ -41,7 +41,7 @@ func newSimulation(t testing.TB, seed uint64, power bool) *simulation {
 		acked: map[int64]string{}, exposed: map[int64]string{}, waiting: map[int64]string{}, power: power,
 	}
 	for _, h := range s.homes {
-		cfg := defaults()
+		cfg := defaultTopicConfig()
 		cfg.MinISR = 2
 		cfg.Log.SegmentBytes = 700
 		if power {
@@ -49,13 +49,13 @@ func newSimulation(t testing.TB, seed uint64, power bool) *simulation {
 		}
 		h.cfg["t"] = cfg
 	}
-	s.create()
+	s.createTopic()
 	return s
 }
 
-// part returns the controller's current metadata of the partition.
-func (s *simulation) part() *controller.Partition {
-	for i := s.applied(); i < len(s.log); i++ {
+// partitionMetadata returns the controller's current metadata of the partition.
+func (s *simulation) partitionMetadata() *controller.Partition {
+	for i := s.appliedOffset(); i < len(s.log); i++ {
 		if err := s.ctl.Replay(coordinator.RecordMetadata{Offset: int64(i)}, s.log[i]); err != nil {
 			s.t.Fatal(err)
 		}
@@ -69,27 +69,27 @@ func (s *simulation) part() *controller.Partition {
 	return p
 }
 
-func (s *simulation) applied() int { return int(s.offset) }
+func (s *simulation) appliedOffset() int { return int(s.offset) }
 
-// change commits a change of the leader and the ISR to the metadata log. No broker applies the change
+// setLeaderAndISR commits a change of the leader and the ISR to the metadata log. No broker applies the change
 // yet. Call it only after reading the controller's current metadata of the partition.
-func (s *simulation) change(leader int32, isr []int32) {
+func (s *simulation) setLeaderAndISR(leader int32, isr []int32) {
 	r := metadata.NewPartitionChangeRecord(id1, 0)
 	r.Leader, r.ISR = leader, isr
-	s.commitTo(nil, r)
+	s.commitMetadataTo(nil, r)
 }
 
-func (s *simulation) hear(h *home) {
+func (s *simulation) applyMetadata(h *testBroker) {
 	if !s.down[h.node] {
-		if err := h.m.ApplyMetadataImage(h.image(), h.topicConfig); err != nil {
+		if err := h.m.ApplyMetadataImage(h.buildImage(), h.topicConfig); err != nil {
 			s.t.Fatal(err)
 		}
 	}
 }
 
-// stop kills a broker, and then the controller elects a new leader and shrinks the ISR if needed. If
+// killBroker kills a broker, and then the controller elects a new leader and shrinks the ISR if needed. If
 // s.power is set, the broker may lose data that it has not synced.
-func (s *simulation) stop(h *home) {
+func (s *simulation) killBroker(h *testBroker) {
 	s.down[h.node] = true
 	s.kills++
 	h.asked = nil
@@ -101,7 +101,7 @@ func (s *simulation) stop(h *home) {
 		h.mem = h.mem.SimulateCrash(s.rng, modes[s.rng.IntN(len(modes))])
 		h.fault = vfs.NewFaultFS(h.mem)
 	}
-	p := s.part()
+	p := s.partitionMetadata()
 	isr := slices.DeleteFunc(slices.Clone(p.ISR), func(id int32) bool { return id == h.node && len(p.ISR) > 1 })
 	leader := metadata.LeaderAsBefore
 	if p.Leader == h.node {
@@ -112,29 +112,29 @@ func (s *simulation) stop(h *home) {
 			}
 		}
 	}
-	s.change(leader, isr)
+	s.setLeaderAndISR(leader, isr)
 }
 
-// revive restarts a broker. The broker becomes the leader if it is in the ISR and the partition has
+// restartBroker restarts a broker. The broker becomes the leader if it is in the ISR and the partition has
 // no leader.
-func (s *simulation) revive(h *home) {
-	p := s.part()
+func (s *simulation) restartBroker(h *testBroker) {
+	p := s.partitionMetadata()
 	if p.Leader < 0 && slices.Contains(p.ISR, h.node) {
-		s.change(h.node, p.ISR)
+		s.setLeaderAndISR(h.node, p.ISR)
 	}
 	s.down[h.node] = false
 	h.start()
 }
 
-// settle handles the broker's latest ISR proposal as the controller would. One response in ten is
+// answerISRProposal handles the broker's latest ISR proposal as the controller would. One response in ten is
 // lost.
-func (s *simulation) settle(h *home) {
+func (s *simulation) answerISRProposal(h *testBroker) {
 	if len(h.asked) == 0 {
 		return
 	}
 	q := h.asked[len(h.asked)-1]
 	h.asked = nil
-	p := s.part()
+	p := s.partitionMetadata()
 	ans := state.AlterPartitionResponseReceived{Proposal: q.ID, Verdict: state.Unsettled}
 	var isr []int32
 	dead := false
@@ -147,8 +147,8 @@ func (s *simulation) settle(h *home) {
 	case dead:
 		ans.Verdict = state.Reverted
 	default:
-		s.change(metadata.LeaderAsBefore, isr)
-		p = s.part()
+		s.setLeaderAndISR(metadata.LeaderAsBefore, isr)
+		p = s.partitionMetadata()
 		ans.Verdict, ans.LeaderEpoch, ans.PartitionEpoch, ans.ISR = state.Accepted, p.LeaderEpoch, p.PartitionEpoch, p.ISR
 	}
 	if s.rng.IntN(10) > 0 {
@@ -156,11 +156,11 @@ func (s *simulation) settle(h *home) {
 	}
 }
 
-func (s *simulation) produce(h *home) {
+func (s *simulation) produce(h *testBroker) {
 	p := h.partition()
 	s.values++
 	v := fmt.Sprintf("v%d", s.values)
-	a, err := p.Produce(time.Now(), values(v), ProduceOptions{Acks: AcksAll})
+	a, err := p.Produce(time.Now(), batchOf(v), ProduceOptions{Acks: AcksAll})
 	if err != nil {
 		return
 	}
@@ -170,9 +170,9 @@ func (s *simulation) produce(h *home) {
 	s.waiting[a.Base] = v
 }
 
-// acknowledge marks the waiting records as acknowledged if the leader that appended them has
+// acknowledgeCommitted marks the waiting records as acknowledged if the leader that appended them has
 // committed them.
-func (s *simulation) acknowledge() {
+func (s *simulation) acknowledgeCommitted() {
 	for _, h := range s.homes {
 		if s.down[h.node] || h.partition().LeaderAndISR().LeaderEpoch != s.epoch || h.partition().LeaderAndISR().Role != state.Leader {
 			continue
@@ -188,29 +188,29 @@ func (s *simulation) acknowledge() {
 	}
 }
 
-func (s *simulation) step() error {
+func (s *simulation) runRandomStep() error {
 	h := s.homes[s.rng.IntN(3)]
 	other := s.homes[(int(h.node)+s.rng.IntN(2))%3] // Any broker except h.
 	switch n := s.rng.IntN(100); {
 	case s.down[h.node]:
 		if n < 40 {
-			s.revive(h)
+			s.restartBroker(h)
 		}
 	case n < 20:
 		s.produce(h)
 	case n < 70:
 		if leader := h.partition().LeaderAndISR().Leader; leader > 0 && leader != h.node && !s.down[leader] {
-			pump(s.t, s.homes[leader-1], h)
+			replicateOnce(s.t, s.homes[leader-1], h)
 		}
 	case n < 85:
-		s.hear(h)
+		s.applyMetadata(h)
 	case n < 92:
-		s.settle(h)
+		s.answerISRProposal(h)
 	case n < 94:
 		h.partition().stepStateMachine(time.Now().Add(time.Minute), state.ISRCheckTick{})
 	case n < 96:
-		if p := s.part(); slices.Contains(p.ISR, other.node) && !s.down[other.node] {
-			s.change(other.node, p.ISR)
+		if p := s.partitionMetadata(); slices.Contains(p.ISR, other.node) && !s.down[other.node] {
+			s.setLeaderAndISR(other.node, p.ISR)
 		}
 	case n < 97:
 		if err := h.store.RunMaintenance(time.Now().Add(time.Duration(s.rng.IntN(20)) * time.Second)); err != nil {
@@ -219,18 +219,18 @@ func (s *simulation) step() error {
 	case n < 99:
 		time.Sleep(time.Second)
 	default:
-		s.stop(h)
+		s.killBroker(h)
 	}
-	s.acknowledge()
+	s.acknowledgeCommitted()
 	if s.rng.IntN(4) > 0 {
 		return nil
 	}
-	return s.check()
+	return s.checkInvariants()
 }
 
-// check verifies that records below a high watermark never change, and that the elected leader has
+// checkInvariants verifies that records below a high watermark never change, and that the elected leader has
 // every acknowledged record.
-func (s *simulation) check() error {
+func (s *simulation) checkInvariants() error {
 	for _, h := range s.homes {
 		if s.down[h.node] {
 			continue
@@ -239,14 +239,14 @@ func (s *simulation) check() error {
 		if err := p.Err(); err != nil {
 			return err
 		}
-		held := s.held(p)
+		held := s.logValues(p)
 		for offset := range p.HighWatermark() {
 			if was, ok := s.exposed[offset]; ok && was != held[offset] {
 				return fmt.Errorf("broker %d has %q at %d, %q was committed there", h.node, held[offset], offset, was)
 			}
 			s.exposed[offset] = held[offset]
 		}
-		if s.part().Leader != h.node {
+		if s.partitionMetadata().Leader != h.node {
 			continue
 		}
 		for offset, v := range s.acked {
@@ -258,8 +258,8 @@ func (s *simulation) check() error {
 	return nil
 }
 
-// held returns the record values in the log of p, indexed by offset.
-func (s *simulation) held(p *Partition) (out []string) {
+// logValues returns the record values in the log of p, indexed by offset.
+func (s *simulation) logValues(p *Partition) (out []string) {
 	for b, err := range p.log.Batches(0, p.LogEndOffset()) {
 		if err != nil {
 			s.t.Fatal(err)
@@ -273,34 +273,34 @@ func (s *simulation) held(p *Partition) (out []string) {
 	return out
 }
 
-// heal restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
+// recoverAndCheck restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
 // end up in the ISR with the same log.
-func (s *simulation) heal() error {
+func (s *simulation) recoverAndCheck() error {
 	for range 2 { // The last ISR member may have to restart first.
 		for _, h := range s.homes {
 			if s.down[h.node] {
-				s.revive(h)
+				s.restartBroker(h)
 			}
 		}
 	}
 	for range 20 {
 		for _, h := range s.homes {
-			s.hear(h)
-			s.settle(h)
+			s.applyMetadata(h)
+			s.answerISRProposal(h)
 			if leader := h.partition().LeaderAndISR().Leader; leader > 0 && leader != h.node {
-				pump(s.t, s.homes[leader-1], h)
+				replicateOnce(s.t, s.homes[leader-1], h)
 			}
 		}
 		time.Sleep(1100 * time.Millisecond)
-		s.acknowledge()
+		s.acknowledgeCommitted()
 	}
-	if err := s.check(); err != nil {
+	if err := s.checkInvariants(); err != nil {
 		return err
 	}
-	p := s.part()
-	want := s.held(s.homes[p.Leader-1].partition())
+	p := s.partitionMetadata()
+	want := s.logValues(s.homes[p.Leader-1].partition())
 	for _, h := range s.homes {
-		if got := s.held(h.partition()); !slices.Equal(got, want) || h.partition().HighWatermark() != int64(len(want)) {
+		if got := s.logValues(h.partition()); !slices.Equal(got, want) || h.partition().HighWatermark() != int64(len(want)) {
 			return fmt.Errorf("broker %d holds %q up to %d, the leader %q", h.node, got, h.partition().HighWatermark(), want)
 		}
 	}
@@ -317,11 +317,11 @@ func TestSimulation(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSimulation(t, seed, seed%2 == 1)
 				for i := range 600 {
-					if err := s.step(); err != nil {
+					if err := s.runRandomStep(); err != nil {
 						t.Fatalf("step %d: %v", i, err)
 					}
 				}
-				if err := s.heal(); err != nil {
+				if err := s.recoverAndCheck(); err != nil {
 					t.Fatalf("after healing: %v", err)
 				}
 				acked += len(s.acked)

@@ -13,14 +13,14 @@ import (
 // TestShardLogInTransactions checks that a coordinator can append records as part of a producer's
 // transaction. The first append needs a verification guard, and a marker ends the transaction.
 func TestShardLogInTransactions(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	log := p.AsCoordinatorLog(p.LeaderAndISR().LeaderEpoch).(coordinator.TxnLog)
 	recs := []coordinator.Record{{Key: []byte("k"), Value: []byte("v")}}
 	within := coordinator.TxnIdentity{ProducerID: 7, Epoch: 1}
 	_, err := log.AppendTransactional(time.Now(), within, recs)
-	if _, ok := errors.AsType[*producer.UnverifiedTxnError](err); !ok || !refusedOnly(err) {
+	if _, ok := errors.AsType[*producer.UnverifiedTxnError](err); !ok || !isAppendRejected(err) {
 		t.Fatalf("without a guard: %v", err)
 	}
 	g, err := p.StartTxnVerification(time.Now(), producer.TxnVerificationRequest{ProducerID: 7, Epoch: 1, FirstSequence: -1, EpochBump: true})
@@ -35,7 +35,7 @@ func TestShardLogInTransactions(t *testing.T) {
 		within.Guard = 0
 	}
 	old := coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true, Version: 2}
-	if err := log.AppendTxnMarker(time.Now(), old); !refusedOnly(err) {
+	if err := log.AppendTxnMarker(time.Now(), old); !isAppendRejected(err) {
 		t.Errorf("marker of version 2 with the transaction's epoch: %v", err)
 	}
 	if err := log.AppendTxnMarker(time.Now(), coordinator.TxnMarker{ProducerID: 7, Epoch: 2, Commit: true, CoordinatorEpoch: 3, Version: 2}); err != nil {
@@ -57,15 +57,15 @@ func TestShardLogInTransactions(t *testing.T) {
 // records have the LogAppendTime flag exactly if their topic uses LogAppendTime.
 func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 	for _, stamps := range []bool{false, true} {
-		h := one(t)
-		cfg := defaults()
+		h := newSingleBroker(t)
+		cfg := defaultTopicConfig()
 		cfg.Rules.LogAppendTime = stamps
 		h.cfg["t"] = cfg
-		h.c.create()
+		h.c.createTopic()
 		p := h.partition()
 		log := p.AsCoordinatorLog(p.LeaderAndISR().LeaderEpoch).(coordinator.TxnLog)
 		now := time.UnixMilli(1_700_000_000_000)
-		if _, err := log.Append(now, recordsOf("a", "b")); err != nil {
+		if _, err := log.Append(now, coordinatorRecords("a", "b")); err != nil {
 			t.Fatal(err)
 		}
 		if err := log.AppendTxnMarker(now, coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true}); err != nil {
@@ -89,7 +89,7 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 	}
 }
 
-func refusedOnly(err error) bool {
+func isAppendRejected(err error) bool {
 	_, ok := errors.AsType[*coordinator.AppendRejectedError](err)
 	return ok
 }

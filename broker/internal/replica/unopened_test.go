@@ -14,17 +14,17 @@ func TestLeaderWithoutLog(t *testing.T) {
 	for name, replicas := range map[string]int{"the only replica": 1, "one of two replicas": 2} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, replicas)
-			c.create()
+			c.createTopic()
 			h := c.homes[0]
 			mustProduce(t, h.partition(), "a")
 			segment := h.partition().log.Dir() + "/00000000000000000000.log"
 			if err := h.m.Close(7); err != nil {
 				t.Fatal(err)
 			}
-			if err := vfs.WriteFileAtomic(h.mem, segment, messageOfFormat1()); err != nil {
+			if err := vfs.WriteFileAtomic(h.mem, segment, legacyV1Message()); err != nil {
 				t.Fatal(err)
 			}
-			if h.tryOpen() == nil {
+			if h.tryOpenLogs() == nil {
 				t.Fatal("the log was opened")
 			}
 			if (h.cannotLead != nil) != (replicas > 1) {
@@ -33,7 +33,7 @@ func TestLeaderWithoutLog(t *testing.T) {
 			if err := h.m.Close(8); err != nil {
 				t.Fatal(err)
 			}
-			_ = h.tryOpen()
+			_ = h.tryOpenLogs()
 			if epoch, _ := h.store.WasCleanShutdown(); epoch != -1 {
 				t.Errorf("the broker would register with the previous epoch %d", epoch)
 			}
@@ -41,9 +41,9 @@ func TestLeaderWithoutLog(t *testing.T) {
 	}
 }
 
-// messageOfFormat1 returns a message in Kafka's old message format v1, which the log store refuses to
+// legacyV1Message returns a message in Kafka's old message format v1, which the log store refuses to
 // open.
-func messageOfFormat1() []byte {
+func legacyV1Message() []byte {
 	m := make([]byte, 100)
 	binary.BigEndian.PutUint32(m[8:], uint32(len(m)-12))
 	m[16] = 1

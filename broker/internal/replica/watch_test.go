@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// heard reports whether w was woken, and returns the tags of its changed partitions. It resets both.
-func heard(w *FetchWaiter) (woken bool, tags []any) {
+// drainWaiter reports whether w was woken, and returns the tags of its changed partitions. It resets both.
+func drainWaiter(w *FetchWaiter) (woken bool, tags []any) {
 	select {
 	case <-w.WakeupChan():
 		woken = true
@@ -24,7 +24,7 @@ func heard(w *FetchWaiter) (woken bool, tags []any) {
 
 func TestWhatWakesWhom(t *testing.T) {
 	c := newCluster(t, 2)
-	c.create()
+	c.createTopic()
 	a, b := c.homes[0], c.homes[1]
 	p := a.partition()
 	uncommitted, committed, logEnd := NewFetchWaiter(), NewFetchWaiter(), NewFetchWaiter()
@@ -34,7 +34,7 @@ func TestWhatWakesWhom(t *testing.T) {
 	check := func(what string, want ...string) {
 		t.Helper()
 		for i, w := range []*FetchWaiter{uncommitted, committed, logEnd} {
-			woken, tags := heard(w)
+			woken, tags := drainWaiter(w)
 			got := "quiet"
 			if woken {
 				got = "woken"
@@ -47,36 +47,36 @@ func TestWhatWakesWhom(t *testing.T) {
 		}
 	}
 	check("nothing", "quiet", "quiet", "quiet")
-	if _, err := p.Produce(time.Now(), transactional(5, 0, "x"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+	if _, err := p.Produce(time.Now(), txnBatch(5, 0, "x"), ProduceOptions{Guard: producer.Trusted}); err != nil {
 		t.Fatal(err)
 	}
 	check("append", "quiet", "quiet", "woken")
-	pump(t, a, b)
-	pump(t, a, b)
+	replicateOnce(t, a, b)
+	replicateOnce(t, a, b)
 	check("committed in an open transaction", "woken", "marked", "marked")
 	endTxn(t, p, 5, true)
 	check("marker", "quiet", "quiet", "woken")
-	pump(t, a, b)
-	pump(t, a, b)
+	replicateOnce(t, a, b)
+	replicateOnce(t, a, b)
 	check("transaction over", "woken", "woken", "marked")
-	if _, err := p.DeleteRecords(expired(t), 1); err == nil {
+	if _, err := p.DeleteRecords(canceledContext(t), 1); err == nil {
 		t.Fatal("the follower has deleted already")
 	}
 	check("log start", "marked", "marked", "marked")
-	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
+	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	check("leadership", "woken", "woken", "woken")
-	c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
+	c.commitMetadata(&metadata.RemoveTopicRecord{TopicID: id1})
 	check("deleted", "woken", "woken", "woken")
 	late := NewFetchWaiter()
 	p.Watch(late, Uncommitted, "late").Stop()
-	if woken, _ := heard(late); !woken {
+	if woken, _ := drainWaiter(late); !woken {
 		t.Error("who comes to a partition that has gone waits for ever")
 	}
 }
 
 func TestRetentionIsNoticed(t *testing.T) {
-	h := one(t)
-	h.c.create()
+	h := newSingleBroker(t)
+	h.c.createTopic()
 	p := h.partition()
 	mustProduce(t, p, "a")
 	w := NewFetchWaiter()
@@ -85,11 +85,11 @@ func TestRetentionIsNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.m.refreshPartitionsAndMetrics(time.Now())
-	if _, tags := heard(w); len(tags) != 1 {
+	if _, tags := drainWaiter(w); len(tags) != 1 {
 		t.Error("the log start moved unnoticed")
 	}
 	h.m.refreshPartitionsAndMetrics(time.Now())
-	if _, tags := heard(w); len(tags) != 0 {
+	if _, tags := drainWaiter(w); len(tags) != 0 {
 		t.Error("nothing moved, and it was noticed")
 	}
 }
@@ -97,13 +97,13 @@ func TestRetentionIsNoticed(t *testing.T) {
 // TestOneWaiterManyPartitions checks that a waiter that watches many partitions reports only the
 // changed ones, each of them once. A stopped watch must report nothing.
 func TestOneWaiterManyPartitions(t *testing.T) {
-	h := one(t)
-	h.c.commit(&metadata.TopicRecord{Name: "t", TopicID: id1})
+	h := newSingleBroker(t)
+	h.c.commitMetadata(&metadata.TopicRecord{Name: "t", TopicID: id1})
 	var parts []*Partition
 	var watches []*PartitionWatch
 	w := NewFetchWaiter()
 	for n := range int32(10) {
-		h.c.commit(partitionOf(id1, n, []int32{1}, []int32{1}, 0))
+		h.c.commitMetadata(partitionRecord(id1, n, []int32{1}, []int32{1}, 0))
 		p, err := h.m.Partition("t", n)
 		if err != nil {
 			t.Fatal(err)
@@ -114,14 +114,14 @@ func TestOneWaiterManyPartitions(t *testing.T) {
 	mustProduce(t, parts[3], "a")
 	mustProduce(t, parts[7], "b")
 	mustProduce(t, parts[3], "c")
-	woken, tags := heard(w)
+	woken, tags := drainWaiter(w)
 	if !woken || len(tags) != 2 || tags[0] != int32(3) || tags[1] != int32(7) {
 		t.Errorf("woken %v, changed %v", woken, tags)
 	}
 	watches[3].Stop()
 	watches[3].Stop()
 	mustProduce(t, parts[3], "d")
-	if woken, tags := heard(w); woken || len(tags) != 0 {
+	if woken, tags := drainWaiter(w); woken || len(tags) != 0 {
 		t.Errorf("after Stop: woken %v, changed %v", woken, tags)
 	}
 }
@@ -129,8 +129,8 @@ func TestOneWaiterManyPartitions(t *testing.T) {
 // TestWatchAndRead checks that a reader misses no records if it calls Watch before it reads.
 func TestWatchAndRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := one(t)
-		h.c.create()
+		h := newSingleBroker(t)
+		h.c.createTopic()
 		p := h.partition()
 		const total = 200
 		done := make(chan int64)
@@ -144,7 +144,7 @@ func TestWatchAndRead(t *testing.T) {
 					t.Error(err)
 					break
 				}
-				if next += int64(len(batchesIn(t, bytesOf(t, r)))); next < total && next == p.HighWatermark() {
+				if next += int64(len(parseBatches(t, takeRecordBytes(t, r)))); next < total && next == p.HighWatermark() {
 					<-w.WakeupChan()
 					w.DrainChangedPartitions(nil)
 				}
@@ -164,8 +164,8 @@ func TestWatchAndRead(t *testing.T) {
 }
 
 func BenchmarkMarkHundredConsumers(b *testing.B) {
-	h := one(b)
-	h.c.create()
+	h := newSingleBroker(b)
+	h.c.createTopic()
 	p := h.partition()
 	for range 100 {
 		p.Watch(NewFetchWaiter(), Uncommitted, nil)

@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// silentFetcher returns a fetcher with one partition, whose leader reads requests and never answers.
+// newUnansweredFetcher returns a fetcher with one partition, whose leader reads requests and never answers.
 // The returned channel receives each address that the fetcher connects to.
-func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan string) {
+func newUnansweredFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan string) {
 	dialed := make(chan string, 10)
 	opt := &FetcherOptions{
 		BrokerEpoch: func() int64 { return 1 }, Level: func() metadata.VersionLevel { return metadata.NewestLevel },
@@ -40,7 +40,7 @@ func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan 
 func TestLeaderMovesWhileItHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		f, dialed := silentFetcher(peer.Endpoint{Host: "old", Port: 1}, stop)
+		f, dialed := newUnansweredFetcher(peer.Endpoint{Host: "old", Port: 1}, stop)
 		go f.run(ctx)
 		if at := <-dialed; at != "old:1" {
 			t.Fatalf("connected to %s", at)
@@ -65,7 +65,7 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		f, _ := silentFetcher(peer.Endpoint{Host: "leader", Port: 1}, stop)
+		f, _ := newUnansweredFetcher(peer.Endpoint{Host: "leader", Port: 1}, stop)
 		f.connect()
 		defer f.client.Close()
 		f.notifyPartitionChanged(new(replica.Partition), true)
@@ -79,7 +79,7 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 
 func TestFetchEndsWithThePauseOfAnotherPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, _ := silentFetcher(peer.Endpoint{}, nil)
+		f, _ := newUnansweredFetcher(peer.Endpoint{}, nil)
 		f.opt.MaxWait = 500 * time.Millisecond
 		for pause, want := range map[time.Duration]int32{-time.Second: 1, 10 * time.Millisecond: 11, time.Second: 500} {
 			f.resume = time.Now().Add(pause)

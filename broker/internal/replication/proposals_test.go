@@ -16,29 +16,29 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// copyOf is a fake leader replica that records the responses to its ISR proposals.
-type copyOf struct {
+// fakeReplica is a fake leader replica that records the responses to its ISR proposals.
+type fakeReplica struct {
 	number int32
 	mu     sync.Mutex
 	got    []state.AlterPartitionResponseReceived
 }
 
-func (*copyOf) TopicID() [16]byte { return [16]byte{1} }
-func (c *copyOf) Index() int32    { return c.number }
-func (c *copyOf) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionResponseReceived) {
+func (*fakeReplica) TopicID() [16]byte { return [16]byte{1} }
+func (c *fakeReplica) Index() int32    { return c.number }
+func (c *fakeReplica) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionResponseReceived) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.got = append(c.got, a)
 }
 
-// asked is a fake controller. It records AlterPartition requests, and gets the result for each
+// fakeController is a fake controller. It records AlterPartition requests, and gets the result for each
 // partition from the answer function.
-type asked struct {
+type fakeController struct {
 	requests []*kmsg.AlterPartitionRequest
 	answer   func(attempt int, partition int32) (code int16, err error)
 }
 
-func (c *asked) ask(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+func (c *fakeController) alterPartition(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
 	c.requests = append(c.requests, req)
 	time.Sleep(10 * time.Millisecond) // Lets the test make more proposals during the request.
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
@@ -92,12 +92,12 @@ func TestProposals(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := &asked{answer: tt.answer}
-				p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
+				c := &fakeController{answer: tt.answer}
+				p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.alterPartition)
 				ctx, stop := context.WithCancel(t.Context())
 				done := make(chan struct{})
 				go func() { defer close(done); p.Run(ctx) }()
-				r := &copyOf{number: 4}
+				r := &fakeReplica{number: 4}
 				p.Propose(r, state.ISRProposal{ID: 5, LeaderEpoch: 3, PartitionEpoch: 7, ISR: []state.ISRMember{{ID: 1, BrokerEpoch: 77}, {ID: 2, BrokerEpoch: 80}}})
 				time.Sleep(time.Minute)
 				stop()
@@ -117,14 +117,14 @@ func TestProposals(t *testing.T) {
 // next request. Only the last proposal of each partition is sent.
 func TestProposalsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &asked{answer: func(int, int32) (int16, error) { return 0, nil }}
-		p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
+		c := &fakeController{answer: func(int, int32) (int16, error) { return 0, nil }}
+		p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.alterPartition)
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() { defer close(done); p.Run(ctx) }()
-		var replicas []*copyOf
+		var replicas []*fakeReplica
 		for n := range int32(100) {
-			replicas = append(replicas, &copyOf{number: n})
+			replicas = append(replicas, &fakeReplica{number: n})
 		}
 		p.Propose(replicas[0], state.ISRProposal{ID: 1})
 		synctest.Wait()

@@ -10,12 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// allowWorkload gives alice the fewest permissions that runWorkload needs.
-func (c *conn) allowWorkload() {
-	c.apply(allowRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, topic))
-	c.apply(allowRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, topic))
-	c.apply(allowRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, "app"))
-	c.apply(allowRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, "app"))
+// createWorkloadACLs gives alice the fewest permissions that runWorkload needs.
+func (c *conn) createWorkloadACLs() {
+	c.applyChange(allowACLRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, topic))
+	c.applyChange(allowACLRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, topic))
+	c.applyChange(allowACLRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, "app"))
+	c.applyChange(allowACLRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, "app"))
 }
 
 func TestACLsSurviveRestart(t *testing.T) {
@@ -26,7 +26,7 @@ func TestACLsSurviveRestart(t *testing.T) {
 				cfg := bed.singleNodeConfig(aclSettings)
 				cfg.Settings["metadata.log.max.record.bytes.between.snapshots"] = snapshotBytes
 				n := bed.start(cfg)
-				bed.connectAs("admin").allowWorkload()
+				bed.connectAs("admin").createWorkloadACLs()
 				time.Sleep(11 * time.Second) // The node checks every 10 s whether a snapshot is due.
 				n.stop()
 				delete(cfg.Settings, "moldau.users") // The users must survive too.
@@ -49,24 +49,24 @@ func TestACLChangesApplyToOpenConnections(t *testing.T) {
 		const auditLine = "principal=User:alice host=127.0.0.1 operation=WRITE resource_type=TOPIC resource=orders reason="
 		bed := startSingleNode(t, aclSettings)
 		admin, alice := bed.connectAs("admin"), bed.connectAs("alice")
-		create := allowRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "ord")
+		create := allowACLRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "ord")
 		alice.expect(create, kerr.ClusterAuthorizationFailed)
 		alice.expect(produceRequest(topic), kerr.TopicAuthorizationFailed)
 		bed.checkLogged(auditLine+`"no ACL allows it"`, 1)
 
-		admin.apply(create)
+		admin.applyChange(create)
 		alice.expect(produceRequest(topic), nil)
 		alice.expect(fetchRequest(topic), kerr.TopicAuthorizationFailed)
 
 		create.Creations[0].PermissionType, create.Creations[0].Host = kmsg.ACLPermissionTypeDeny, "127.0.0.2"
-		admin.apply(create)
+		admin.applyChange(create)
 		alice.expect(produceRequest(topic), nil)
 		create.Creations[0].Host = "127.0.0.1"
-		admin.apply(create)
+		admin.applyChange(create)
 		alice.expect(produceRequest(topic), kerr.TopicAuthorizationFailed)
 		bed.checkLogged(auditLine+`"an ACL denies it"`, 1)
 
-		admin.apply(&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{
+		admin.applyChange(&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{
 			ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeDeny,
 		}}})
@@ -93,7 +93,7 @@ func TestResponsesDoNotNameForbiddenTopics(t *testing.T) {
 		bed := startSingleNode(t, aclSettings)
 		bed.runWorkload(saslAddress, nil, userLogin("admin"))
 		admin, alice := bed.connectAs("admin"), bed.connectAs("alice")
-		admin.apply(allowRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, "app"))
+		admin.applyChange(allowACLRequest(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, "app"))
 		id := admin.expect(metadataRequest(topic), nil).(*kmsg.MetadataResponse).Topics[0].TopicID
 		for _, req := range []kmsg.Request{
 			&kmsg.MetadataRequest{Version: 0},

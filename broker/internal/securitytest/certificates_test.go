@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
 )
 
-// mutualTLS returns a client TLS config that always presents cert, even if the broker asks for a
+// mutualTLSConfig returns a client TLS config that always presents cert, even if the broker asks for a
 // certificate from another authority.
-func (bed *testbed) mutualTLS(cert *tls.Certificate) *tls.Config {
+func (bed *testbed) mutualTLSConfig(cert *tls.Certificate) *tls.Config {
 	config := bed.clientTLS()
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	return config
@@ -26,7 +26,7 @@ func (bed *testbed) mutualTLS(cert *tls.Certificate) *tls.Config {
 func (c *conn) serverCertificate() *x509.Certificate {
 	c.t.Helper()
 	encrypted := c.Conn.(*tls.Conn)
-	stopOnError(c.t, encrypted.HandshakeContext(limitedContext(c.t)))
+	requireNoError(c.t, encrypted.HandshakeContext(timeoutContext(c.t)))
 	return encrypted.ConnectionState().PeerCertificates[0]
 }
 
@@ -57,8 +57,8 @@ func TestClientCertificates(t *testing.T) {
 				}
 				if tc.commonName != "" {
 					cert, err := issuer.IssueCertificate(time.Now().Add(-tc.age), tc.commonName, nil)
-					stopOnError(t, err)
-					config = bed.mutualTLS(cert)
+					requireNoError(t, err)
+					config = bed.mutualTLSConfig(cert)
 				}
 				for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 					config.MinVersion, config.MaxVersion = version, version
@@ -76,14 +76,14 @@ func TestClientCertificates(t *testing.T) {
 func TestClientsWorkWithCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := startSingleNode(t, settings{"ssl.client.auth": "required", "authorizer.class.name": standardAuthorizer, "super.users": "User:CN=app"})
-		bed.runWorkload(tlsAddress, bed.mutualTLS(bed.issueCertificate("app")))
+		bed.runWorkload(tlsAddress, bed.mutualTLSConfig(bed.issueCertificate("app")))
 	})
 }
 
 func TestCertificateDoesNotReplaceSASL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := startSingleNode(t, settings{"listener.name.sasl_ssl.ssl.client.auth": "required"})
-		config := bed.mutualTLS(bed.issueCertificate("admin"))
+		config := bed.mutualTLSConfig(bed.issueCertificate("admin"))
 		bed.connect(saslTLSAddress, bed.clientTLS()).expectDisconnect(&kmsg.ApiVersionsRequest{})
 		bed.connect(saslTLSAddress, config).expectDisconnect(metadataRequest(topic))
 		bed.connect(saslTLSAddress, config).mustLogIn(userLogin("alice")).checkUser("alice")
@@ -127,7 +127,7 @@ func TestCertificateIsReplacedUnderLoad(t *testing.T) {
 		bed.writeKeystore("node.pem", second)
 
 		admin := bed.connectAs("admin")
-		admin.apply(alterSettingRequest(setting, bed.writeKeystore("third.pem", third)))
+		admin.applyChange(alterSettingRequest(setting, bed.writeKeystore("third.pem", third)))
 		admin.expect(alterSettingRequest(setting, bed.writeFile("invalid.pem", []byte("no keystore"))), kerr.InvalidRequest)
 		admin.expect(alterSettingRequest(setting, bed.writeKeystore("other.pem", bed.issueCertificate("other-host"))), kerr.InvalidRequest)
 		produceForThreeSeconds()
@@ -145,7 +145,7 @@ func TestGeneratedAuthoritySurvivesRestart(t *testing.T) {
 		bed := newTestbed(t)
 		cfg := bed.newConfig(settings{"moldau.users": formatUsers("alice"), "moldau.tls": "true"})
 		n := bed.start(cfg)
-		config := tlsTrusting(n.CACertificate())
+		config := tlsConfigWithCA(n.CACertificate())
 		bed.connect(address, config).mustLogIn(userLogin("alice"))
 		n.stop()
 		time.Sleep(2 * certs.Lifetime)
@@ -164,17 +164,17 @@ func TestGeneratedCertificateIsRenewed(t *testing.T) {
 		n, err := security.New(security.Config{
 			Settings: cfg.Settings, Logger: cfg.Logger, Listeners: []security.Listener{{Name: "SSL", Protocol: "SSL", Accepts: true}},
 		})
-		stopOnError(t, err)
-		stopOnError(t, cfg.FS.MkdirAll(cfg.Dir, 0o755))
+		requireNoError(t, err)
+		requireNoError(t, cfg.FS.MkdirAll(cfg.Dir, 0o755))
 		authority, err := n.LoadOrCreateCertAuthority(cfg.FS, cfg.Dir, []string{"127.0.0.1"})
-		stopOnError(t, err)
+		requireNoError(t, err)
 		listener, err := bed.listen("tcp", tlsAddress)
-		stopOnError(t, err)
+		requireNoError(t, err)
 		defer listener.Close()
 		for _, quartersLeft := range []time.Duration{4, 3, 2, 4, 3} {
-			c := bed.connect(tlsAddress, tlsTrusting(authority))
+			c := bed.connect(tlsAddress, tlsConfigWithCA(authority))
 			accepted, err := listener.Accept()
-			stopOnError(t, err)
+			requireNoError(t, err)
 			go func() {
 				_, _, err := n.TLSHandshakeFunc("SSL")(t.Context(), accepted)
 				checkError(t, "handshake", err, nil)

@@ -16,13 +16,13 @@ func (bed *testbed) newClient(address string, config *tls.Config, opts ...kgo.Op
 		kgo.SeedBrokers(address), kgo.Dialer(bed.dialer(config)), kgo.DefaultProduceTopic(topic),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 	}, opts...)...)
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	return client
 }
 
-// limitedContext returns a context with a timeout. Without the timeout, a client in a failing test
+// timeoutContext returns a context with a timeout. Without the timeout, a client in a failing test
 // would retry forever.
-func limitedContext(t testing.TB) context.Context {
+func timeoutContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	return ctx
@@ -30,14 +30,14 @@ func limitedContext(t testing.TB) context.Context {
 
 func produce(t testing.TB, client *kgo.Client, value string) {
 	t.Helper()
-	stopOnError(t, client.ProduceSync(limitedContext(t), kgo.StringRecord(value)).FirstErr())
+	requireNoError(t, client.ProduceSync(timeoutContext(t), kgo.StringRecord(value)).FirstErr())
 }
 
 // checkConsumed checks that the next records that the client consumes have the values in want.
 func checkConsumed(t testing.TB, client *kgo.Client, want ...string) {
 	t.Helper()
 	var got []string
-	for ctx := limitedContext(t); len(got) < len(want); {
+	for ctx := timeoutContext(t); len(got) < len(want); {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			t.Fatalf("after %d of %d records: %v", len(got), len(want), err)
@@ -58,9 +58,9 @@ func (bed *testbed) runWorkload(address string, config *tls.Config, logins ...sa
 	transactional := bed.newClient(address, config, login, kgo.TransactionalID("app-producer"))
 	defer transactional.Close()
 	for _, value := range []string{"aborted", "committed"} {
-		stopOnError(t, transactional.BeginTransaction())
+		requireNoError(t, transactional.BeginTransaction())
 		produce(t, transactional, value)
-		stopOnError(t, transactional.EndTransaction(limitedContext(t), kgo.TransactionEndTry(value == "committed")))
+		requireNoError(t, transactional.EndTransaction(timeoutContext(t), kgo.TransactionEndTry(value == "committed")))
 	}
 
 	// Automatic commits are off, because they can wait for a mutex, which would stop the fake clock
@@ -68,5 +68,5 @@ func (bed *testbed) runWorkload(address string, config *tls.Config, logins ...sa
 	member := bed.newClient(address, config, login, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("app-group"), kgo.DisableAutoCommit())
 	defer member.Close()
 	checkConsumed(t, member, "no transaction", "committed")
-	stopOnError(t, member.CommitUncommittedOffsets(limitedContext(t)))
+	requireNoError(t, member.CommitUncommittedOffsets(timeoutContext(t)))
 }

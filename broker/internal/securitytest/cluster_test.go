@@ -66,7 +66,7 @@ func (bed *testbed) startCluster(configs []broker.Config) (stop func()) {
 	bed.t.Helper()
 	var nodes []*node
 	for _, cfg := range configs {
-		nodes = append(nodes, bed.launch(cfg))
+		nodes = append(nodes, bed.startAsync(cfg))
 	}
 	stop = func() {
 		var stopping sync.WaitGroup
@@ -91,13 +91,13 @@ func (bed *testbed) connectToBroker(id int, user string) *conn {
 func (bed *testbed) prepareWorkload() {
 	salt := []byte("a salt of 18 bytes")
 	salted, err := scram.SHA256.SaltPassword(passwordOf("alice"), salt, scram.MinIterations)
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	admin := bed.connectToBroker(1, "admin")
-	admin.apply(&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+	admin.applyChange(&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
 		Name: "alice", Mechanism: int8(scram.SHA256), Iterations: scram.MinIterations, Salt: salt, SaltedPassword: salted,
 	}}})
-	admin.apply(createTopicRequest(topic))
-	admin.allowWorkload()
+	admin.applyChange(createTopicRequest(topic))
+	admin.createWorkloadACLs()
 	time.Sleep(time.Second) // The other nodes read the changes.
 }
 
@@ -124,8 +124,8 @@ func TestClusterForwardsRequestsAsTheClient(t *testing.T) {
 		bed := newTestbed(t)
 		bed.startCluster(bed.clusterConfigs())
 		bed.prepareWorkload()
-		allowCreate := allowRequest(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, "alice-")
-		bed.connectToBroker(2, "admin").apply(allowCreate)
+		allowCreate := allowACLRequest(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, "alice-")
+		bed.connectToBroker(2, "admin").applyChange(allowCreate)
 		time.Sleep(time.Second)
 		for id := 1; id <= 3; id++ {
 			alice := bed.connectToBroker(id, "alice")

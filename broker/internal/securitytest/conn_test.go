@@ -51,7 +51,7 @@ func (bed *testbed) dialer(config *tls.Config) func(ctx context.Context, network
 func (bed *testbed) connect(address string, config *tls.Config) *conn {
 	bed.t.Helper()
 	socket, err := bed.dialer(config)(bed.t.Context(), "tcp", address)
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	bed.t.Cleanup(func() { socket.Close() })
 	return &conn{Conn: socket, t: bed.t}
 }
@@ -96,7 +96,7 @@ func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 func (c *conn) send(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	resp, err := c.roundTrip(req)
-	stopOnError(c.t, err)
+	requireNoError(c.t, err)
 	return resp
 }
 
@@ -123,7 +123,7 @@ func (c *conn) expectDisconnect(req kmsg.Request) {
 // awaitClose waits until the broker closes the connection.
 func (c *conn) awaitClose() {
 	c.t.Helper()
-	stopOnError(c.t, c.SetDeadline(time.Now().Add(patience)))
+	requireNoError(c.t, c.SetDeadline(time.Now().Add(patience)))
 	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 		c.t.Error("the broker keeps the connection open")
 	}
@@ -133,7 +133,7 @@ func (c *conn) logIn(login sasl.Mechanism) error { return c.logInWithHandshake(l
 
 func (c *conn) mustLogIn(login sasl.Mechanism) *conn {
 	c.t.Helper()
-	stopOnError(c.t, c.logIn(login))
+	requireNoError(c.t, c.logIn(login))
 	return c
 }
 
@@ -193,6 +193,6 @@ func firstError(t testing.TB, resp kmsg.Response) error {
 		return nil
 	}
 	code, err := strconv.ParseInt(match[1], 10, 16)
-	stopOnError(t, err)
+	requireNoError(t, err)
 	return kerr.ErrorForCode(int16(code))
 }

@@ -48,10 +48,10 @@ func TestConnectionLimitsChangeWithoutRestart(t *testing.T) {
 		}()
 		synctest.Wait()
 		checkEqual(t, "responses above the limit", len(answered), 0)
-		admin.apply(alterSettingRequest(listenerLimit, "10"))
+		admin.applyChange(alterSettingRequest(listenerLimit, "10"))
 		checkError(t, "after the limit was raised", <-answered, nil)
 
-		admin.apply(alterSettingRequest("max.connections.per.ip", "2"))
+		admin.applyChange(alterSettingRequest("max.connections.per.ip", "2"))
 		if _, err := bed.connect(saslAddress, nil).roundTrip(&kmsg.ApiVersionsRequest{}); err == nil {
 			t.Error("the broker served a third connection from one address")
 		}

@@ -77,27 +77,27 @@ func bearerLogin(lifetime time.Duration) sasl.Mechanism {
 
 func newAuthority(t testing.TB) *certs.Authority {
 	ca, err := certs.NewAuthority(time.Now())
-	stopOnError(t, err)
+	requireNoError(t, err)
 	return ca
 }
 
 func (bed *testbed) issueCertificate(host string) *tls.Certificate {
 	cert, err := bed.ca.IssueCertificate(time.Now(), host, []string{host})
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	return cert
 }
 
 func (bed *testbed) writeKeystore(name string, cert *tls.Certificate) string {
 	text, err := certs.EncodePEM(cert)
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	return bed.writeFile(name, text)
 }
 
-// tlsTrusting returns the configuration of a client that trusts one authority.
-func tlsTrusting(authorityPEM []byte) *tls.Config {
+// tlsConfigWithCA returns the configuration of a client that trusts one authority.
+func tlsConfigWithCA(authorityPEM []byte) *tls.Config {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authorityPEM)
 	return &tls.Config{RootCAs: roots}
 }
 
-func (bed *testbed) clientTLS() *tls.Config { return tlsTrusting(bed.ca.CertificatePEM()) }
+func (bed *testbed) clientTLS() *tls.Config { return tlsConfigWithCA(bed.ca.CertificatePEM()) }

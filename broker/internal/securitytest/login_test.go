@@ -46,7 +46,7 @@ func TestClientsWorkWithEachMechanism(t *testing.T) {
 func TestRawMessagesAfterHandshakeVersion0(t *testing.T) {
 	forEachMechanism(t, func(bed *testbed, address string, config *tls.Config, login sasl.Mechanism) {
 		c := bed.connect(address, config)
-		stopOnError(bed.t, c.logInWithHandshake(login, 0))
+		requireNoError(bed.t, c.logInWithHandshake(login, 0))
 		c.checkUser("alice")
 	})
 }
@@ -87,11 +87,11 @@ func TestFormatCreatesUsersOnce(t *testing.T) {
 		cfg := bed.singleNodeConfig(nil)
 		delete(cfg.Settings, "moldau.users")
 		carol, err := scram.SHA256.CredentialFromPassword("carol", passwordOf("carol"), []byte("a salt of 18 bytes"), scram.MinIterations)
-		stopOnError(t, err)
+		requireNoError(t, err)
 		_, err = broker.Format(cfg, broker.FirstVoters{}, carol)
-		stopOnError(t, err)
+		requireNoError(t, err)
 		n := bed.start(cfg)
-		bed.connectAs("carol").apply(&kmsg.AlterUserSCRAMCredentialsRequest{
+		bed.connectAs("carol").applyChange(&kmsg.AlterUserSCRAMCredentialsRequest{
 			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "carol", Mechanism: int8(scram.SHA256)}},
 		})
 		n.stop()

@@ -40,7 +40,7 @@ func TestProducerByteRate(t *testing.T) {
 		const limit = 3 * valueBytes
 		bed := startSingleNode(t, nil)
 		admin, alice := bed.connectAs("admin"), bed.connectAs("alice")
-		admin.apply(quotaRequest("user", "alice", "producer_byte_rate", limit))
+		admin.applyChange(quotaRequest("user", "alice", "producer_byte_rate", limit))
 		throttled := map[string]bool{}
 		checkRate(t, limit, func() int {
 			for user, c := range map[string]*conn{"admin": admin, "alice": alice} {
@@ -58,8 +58,8 @@ func TestConsumerByteRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 3 * valueBytes
 		alice := startSingleNode(t, nil).connectAs("alice")
-		alice.apply(produceRequest(topic))
-		alice.apply(quotaRequest("user", "alice", "consumer_byte_rate", limit))
+		alice.applyChange(produceRequest(topic))
+		alice.applyChange(quotaRequest("user", "alice", "consumer_byte_rate", limit))
 		checkRate(t, limit, alice.countFetchedBytes)
 	})
 }
@@ -69,7 +69,7 @@ func TestConsumerByteRate(t *testing.T) {
 func TestThrottledConsumerGetsEveryRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := startSingleNode(t, nil)
-		bed.connectAs("admin").apply(quotaRequest("client-id", "slow", "consumer_byte_rate", 100))
+		bed.connectAs("admin").applyChange(quotaRequest("client-id", "slow", "consumer_byte_rate", 100))
 		client := bed.newClient(tlsAddress, bed.clientTLS(), kgo.ClientID("slow"), kgo.ConsumeTopics(topic))
 		defer client.Close()
 		began := time.Now()
@@ -92,9 +92,9 @@ func TestConsumerWaitsIfItsQuotaIsExactlyUsedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// With quota.window.num=2, a new client may use exactly the quota of one second.
 		alice := startSingleNode(t, map[string]string{"quota.window.num": "2"}).connectAs("alice")
-		alice.apply(produceRequest(topic))
+		alice.applyChange(produceRequest(topic))
 		batchBytes := float64(alice.countFetchedBytes())
-		alice.apply(quotaRequest("user", "alice", "consumer_byte_rate", batchBytes))
+		alice.applyChange(quotaRequest("user", "alice", "consumer_byte_rate", batchBytes))
 		began := time.Now()
 		for range 5 {
 			alice.expect(fetchRequest(topic), nil)
@@ -131,13 +131,13 @@ func TestRequestPercentage(t *testing.T) {
 		}
 		bed.start(cfg)
 		admin, alice := bed.connectAs("admin"), bed.connectAs("alice")
-		admin.apply(quotaRequest("user", "alice", "request_percentage", percent))
+		admin.applyChange(quotaRequest("user", "alice", "request_percentage", percent))
 		checkRate(t, percent, func() int {
 			alice.expect(&kmsg.DescribeACLsRequest{Version: 3}, kerr.ClusterAuthorizationFailed) // This request causes one permission check.
 			return int(100 * slowCheckTime / time.Second)
 		})
 
-		admin.apply(quotaRequest("user", "admin", "request_percentage", percent))
+		admin.applyChange(quotaRequest("user", "admin", "request_percentage", percent))
 		checkEqual(t, "throttle time of a fetch that only waited", admin.expect(fetchRequest(topic), nil).(*kmsg.FetchResponse).ThrottleMillis, 0)
 	})
 }
@@ -146,14 +146,14 @@ func TestControllerMutationRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 0.5
 		alice := startSingleNode(t, nil).connectAs("alice")
-		alice.apply(quotaRequest("user", "alice", "controller_mutation_rate", limit))
+		alice.applyChange(quotaRequest("user", "alice", "controller_mutation_rate", limit))
 		created := 0
 		checkRate(t, limit, func() int {
 			err := firstError(t, alice.send(createTopicRequest(fmt.Sprint("topic-", created))))
 			if errors.Is(err, kerr.ThrottlingQuotaExceeded) {
 				return 0
 			}
-			stopOnError(t, err)
+			requireNoError(t, err)
 			created++
 			return 1
 		})
@@ -169,7 +169,7 @@ func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
 		bed.startCluster(bed.clusterConfigs())
 		// The quota window is 11 s long, so it allows 2.2 partitions. The third topic exceeds the
 		// quota and is the last one that is created.
-		bed.connectToBroker(1, "admin").apply(quotaRequest("user", "admin", "controller_mutation_rate", 0.2))
+		bed.connectToBroker(1, "admin").applyChange(quotaRequest("user", "admin", "controller_mutation_rate", 0.2))
 		time.Sleep(time.Second) // The other nodes read the change.
 		for round, want := range []error{nil, kerr.UnknownTopicOrPartition} {
 			for id := 1; id <= 3; id++ {
@@ -186,7 +186,7 @@ func TestConnectionCreationRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 2
 		bed := startSingleNode(t, nil)
-		bed.connectAs("admin").apply(quotaRequest("ip", "127.0.0.1", "connection_creation_rate", limit))
+		bed.connectAs("admin").applyChange(quotaRequest("ip", "127.0.0.1", "connection_creation_rate", limit))
 		checkRate(t, limit, func() int {
 			c := bed.connect(saslAddress, nil)
 			defer c.Close()

@@ -36,7 +36,7 @@ func fetchRequest(name string) kmsg.Request {
 func (c *conn) countFetchedBytes() int {
 	c.t.Helper()
 	partition := c.send(fetchRequest(topic)).(*kmsg.FetchResponse).Topics[0].Partitions[0]
-	stopOnError(c.t, kerr.ErrorForCode(partition.ErrorCode))
+	requireNoError(c.t, kerr.ErrorForCode(partition.ErrorCode))
 	return len(partition.RecordBatches)
 }
 
@@ -64,9 +64,9 @@ func alterSettingRequest(name, value string) kmsg.Request {
 	}}}
 }
 
-// allowRequest returns a request that creates an ACL. The ACL allows the user alice to perform op on
+// allowACLRequest returns a request that creates an ACL. The ACL allows the user alice to perform op on
 // all resources whose names begin with prefix.
-func allowRequest(op kmsg.ACLOperation, kind kmsg.ACLResourceType, prefix string) *kmsg.CreateACLsRequest {
+func allowACLRequest(op kmsg.ACLOperation, kind kmsg.ACLResourceType, prefix string) *kmsg.CreateACLsRequest {
 	return &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{
 		ResourceType: kind, ResourceName: prefix, ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
 		Principal: "User:alice", Host: "*", Operation: op, PermissionType: kmsg.ACLPermissionTypeAllow,
@@ -84,9 +84,9 @@ func createTokenRequest() kmsg.Request {
 	return &kmsg.CreateDelegationTokenRequest{Version: 3, MaxLifetimeMillis: -1}
 }
 
-// apply sends a request that must succeed. With a single node, the change has taken effect when the
+// applyChange sends a request that must succeed. With a single node, the change has taken effect when the
 // call returns.
-func (c *conn) apply(req kmsg.Request) kmsg.Response {
+func (c *conn) applyChange(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	resp := c.expect(req, nil)
 	synctest.Wait()
@@ -95,5 +95,5 @@ func (c *conn) apply(req kmsg.Request) kmsg.Response {
 
 func (c *conn) createToken() *kmsg.CreateDelegationTokenResponse {
 	c.t.Helper()
-	return c.apply(createTokenRequest()).(*kmsg.CreateDelegationTokenResponse)
+	return c.applyChange(createTokenRequest()).(*kmsg.CreateDelegationTokenResponse)
 }

@@ -26,7 +26,7 @@ func TestNoSecretInLogsOrResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bed := newTestbed(t)
 		keystore, err := certs.EncodePEM(bed.issueCertificate("127.0.0.1"))
-		stopOnError(t, err)
+		requireNoError(t, err)
 		_, key := pem.Decode(keystore)
 		cfg := bed.singleNodeConfig(bed.oauthSettings())
 		delete(cfg.Settings, "ssl.keystore.location")
@@ -58,7 +58,7 @@ func TestNoSecretInLogsOrResponses(t *testing.T) {
 			responses = append(responses, fmt.Sprint(err))
 		}
 		for _, resp := range []kmsg.Response{
-			admin.apply(alterSettingRequest("listener.name.ssl.ssl.truststore.password", passwordOf("dynamic-setting"))),
+			admin.applyChange(alterSettingRequest("listener.name.ssl.ssl.truststore.password", passwordOf("dynamic-setting"))),
 			admin.expect(alterSettingRequest("listener.name.ssl.ssl.keystore.key", passwordOf("invalid-key")), kerr.InvalidRequest),
 			admin.expect(describeConfigsRequest(kmsg.ConfigResourceTypeBroker, "1"), nil),
 		} {

@@ -76,7 +76,7 @@ func startSingleNode(t *testing.T, extra settings) *testbed {
 	return bed
 }
 
-func stopOnError(t testing.TB, err error) {
+func requireNoError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -131,11 +131,11 @@ type node struct {
 	stop  func()
 }
 
-// launch starts a node and does not wait until it is ready.
-func (bed *testbed) launch(cfg broker.Config) *node {
+// startAsync starts a node and does not wait until it is ready.
+func (bed *testbed) startAsync(cfg broker.Config) *node {
 	bed.t.Helper()
 	b, err := broker.New(cfg)
-	stopOnError(bed.t, err)
+	requireNoError(bed.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &node{Broker: b, ended: make(chan struct{})}
 	n.stop = func() { cancel(); <-n.ended }
@@ -160,7 +160,7 @@ func (bed *testbed) awaitReady(n *node) {
 
 func (bed *testbed) start(cfg broker.Config) *node {
 	bed.t.Helper()
-	n := bed.launch(cfg)
+	n := bed.startAsync(cfg)
 	bed.awaitReady(n)
 	return n
 }
@@ -168,7 +168,7 @@ func (bed *testbed) start(cfg broker.Config) *node {
 // writeFile creates or replaces a file, and returns its path.
 func (bed *testbed) writeFile(name string, content []byte) string {
 	path := filepath.Join(bed.dir, name)
-	stopOnError(bed.t, os.WriteFile(path, content, 0o600))
+	requireNoError(bed.t, os.WriteFile(path, content, 0o600))
 	return path
 }
 

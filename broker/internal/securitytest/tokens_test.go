@@ -21,7 +21,7 @@ func TestTokenActsForItsOwnerUntilRevoked(t *testing.T) {
 		bed := newTestbed(t)
 		cfg := bed.singleNodeConfig(aclSettings)
 		n := bed.start(cfg)
-		bed.connectAs("admin").allowWorkload()
+		bed.connectAs("admin").createWorkloadACLs()
 		token := bed.connectAs("alice").createToken()
 		n.stop()
 		bed.start(cfg)
@@ -47,7 +47,7 @@ func TestTokenActsForItsOwnerUntilRevoked(t *testing.T) {
 		checkEqual(t, "tokens that bob sees", bob.countTokens(), 0)
 		checkEqual(t, "tokens that alice sees", alice.countTokens(), 1)
 
-		alice.apply(revoke)
+		alice.applyChange(revoke)
 		checkError(t, "login with a revoked token", bed.connect(saslAddress, nil).logIn(tokenLogin(token)), kerr.SaslAuthenticationFailed)
 	})
 }
@@ -64,7 +64,7 @@ func TestTokenExpires(t *testing.T) {
 
 		time.Sleep(8 * time.Second)
 		renew := &kmsg.RenewDelegationTokenRequest{Version: 2, HMAC: token.HMAC, RenewTimeMillis: -1}
-		renewed := alice.apply(renew).(*kmsg.RenewDelegationTokenResponse)
+		renewed := alice.applyChange(renew).(*kmsg.RenewDelegationTokenResponse)
 		checkEqual(t, "renewed lifetime in ms", renewed.ExpiryTimestamp-token.IssueTimestamp, 15_000)
 
 		time.Sleep(4 * time.Second)

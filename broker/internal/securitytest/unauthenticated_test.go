@@ -58,7 +58,7 @@ func TestAPIsNeedLoginBeforeTheClusterExists(t *testing.T) {
 				maps.Copy(cfg.Settings, quorum)
 				// Hundreds of TLS handshakes would make the test slow.
 				cfg.Settings["listener.security.protocol.map"] = "BROKER:SASL_SSL,CONTROLLER:SASL_PLAINTEXT"
-				bed.launch(cfg)
+				bed.startAsync(cfg)
 				time.Sleep(2 * time.Second)
 				bed.checkAPIsNeedLogin(address)
 				for _, login := range passwordLogins("node", "wrong") {
@@ -88,7 +88,7 @@ func TestEndlessTLSHandshakeIsClosed(t *testing.T) {
 		began := time.Now()
 		for _, b := range []byte{22, 3, 1, 16, 0, 1, 0, 0} { // The start of a handshake record of 4 KiB.
 			_, err := c.Write([]byte{b})
-			stopOnError(t, err)
+			requireNoError(t, err)
 			time.Sleep(time.Second)
 		}
 		c.awaitClose()

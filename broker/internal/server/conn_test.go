@@ -23,7 +23,7 @@ import (
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if running.Add(1) != 1 {
 				t.Error("two requests of one connection at once")
 			}
@@ -38,14 +38,14 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 		const n = 200
 		go func() {
 			for i := range n {
-				if _, err := c.Write(request(kmsg.Produce, int32(i+1), fmt.Sprint("body ", i+1))); err != nil {
+				if _, err := c.Write(requestFrame(kmsg.Produce, int32(i+1), fmt.Sprint("body ", i+1))); err != nil {
 					t.Errorf("send %d: %v", i+1, err)
 					return
 				}
 			}
 		}()
 		for i := range n {
-			c.want(int32(i+1), fmt.Sprint("body ", i+1))
+			c.wantResponse(int32(i+1), fmt.Sprint("body ", i+1))
 		}
 	})
 }
@@ -53,14 +53,14 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 func TestSmallAnswersLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				<-release
 			}
 			return echo(ctx, call)
 		}, nil)
 		c := r.dial()
-		c.send(request(kmsg.Metadata, 1, "a"), request(kmsg.Metadata, 2, "b"), request(kmsg.Metadata, 3, "c"))
+		c.send(requestFrame(kmsg.Metadata, 1, "a"), requestFrame(kmsg.Metadata, 2, "b"), requestFrame(kmsg.Metadata, 3, "c"))
 		synctest.Wait()
 		close(release)
 		synctest.Wait()
@@ -76,7 +76,7 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 // handler of the next request begins to wait.
 func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 2 {
 				select {
 				case <-time.After(time.Minute):
@@ -87,19 +87,19 @@ func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 		}, nil)
 		c := r.dial()
 		began := time.Now()
-		c.send(request(kmsg.Metadata, 1, "quick"), request(kmsg.Fetch, 2, "slow"))
-		c.want(1, "quick")
+		c.send(requestFrame(kmsg.Metadata, 1, "quick"), requestFrame(kmsg.Fetch, 2, "slow"))
+		c.wantResponse(1, "quick")
 		if took := time.Since(began); took > 0 {
 			t.Errorf("the first answer took %v", took)
 		}
-		c.want(2, "slow")
+		c.wantResponse(2, "slow")
 	})
 }
 
 func TestHangUpEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cause error
-		r := start(t, func(ctx context.Context, _ *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, _ *api.RawRequest) (api.EncodedResponse, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			<-ctx.Done()
@@ -108,7 +108,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 		}, nil)
 		c := r.dial()
 		began := time.Now()
-		c.send(request(kmsg.Fetch, 1, ""))
+		c.send(requestFrame(kmsg.Fetch, 1, ""))
 		synctest.Wait()
 		c.Close()
 		synctest.Wait()
@@ -125,7 +125,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 // their first byte, and the test checks that this byte still reaches the request parser.
 func TestReadAheadLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
@@ -134,15 +134,15 @@ func TestReadAheadLosesNothing(t *testing.T) {
 			return echo(ctx, call)
 		}, nil)
 		c := r.dial()
-		c.send(request(kmsg.Fetch, 1, "one"))
+		c.send(requestFrame(kmsg.Fetch, 1, "one"))
 		synctest.Wait()
-		second := request(kmsg.Fetch, 2, "two")
+		second := requestFrame(kmsg.Fetch, 2, "two")
 		c.send(second[:1])
 		synctest.Wait()
-		c.send(second[1:], request(kmsg.Fetch, 3, "three"))
-		c.want(1, "one")
-		c.want(2, "two")
-		c.want(3, "three")
+		c.send(second[1:], requestFrame(kmsg.Fetch, 3, "three"))
+		c.wantResponse(1, "one")
+		c.wantResponse(2, "two")
+		c.wantResponse(3, "three")
 		c.wantOpenAfter(time.Hour / 10)
 	})
 }
@@ -156,15 +156,15 @@ func (c *client) wantOpenAfter(d time.Duration) {
 // the following request. This is case P01 in docs/reports/0004-cases.md.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Key == kmsg.Produce.Int16() {
 				return api.EncodedResponse{None: true}, nil
 			}
 			return echo(ctx, call)
 		}, nil)
 		c := r.dial()
-		c.send(request(kmsg.Produce, 1, "acks=0"), request(kmsg.Metadata, 2, "m"))
-		c.want(2, "m")
+		c.send(requestFrame(kmsg.Produce, 1, "acks=0"), requestFrame(kmsg.Metadata, 2, "m"))
+		c.wantResponse(2, "m")
 	})
 }
 
@@ -173,7 +173,7 @@ func TestNoAnswer(t *testing.T) {
 // docs/reports/0004-cases.md.
 func TestBrokenPeers(t *testing.T) {
 	giant := binary.BigEndian.AppendUint32(nil, 1<<31-1)
-	longID := request(kmsg.Metadata, 1, "")
+	longID := requestFrame(kmsg.Metadata, 1, "")
 	binary.BigEndian.PutUint16(longID[12:], 30000)
 	for name, tc := range map[string]struct {
 		send []byte
@@ -184,12 +184,12 @@ func TestBrokenPeers(t *testing.T) {
 		"a size of zero":             {[]byte{0, 0, 0, 0}, "fewer than a request has"},
 		"TLS on a plain port":        {[]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), "TLS handshake"},
 		"a client id of 30000 bytes": {longID, "client id of length 30000"},
-		"an unknown API":             {request(999, 1, ""), "unknown API key"},
-		"an API refused by Serve":    {request(kmsg.StopReplica, 1, ""), "StopReplica (API key 5) is not served"},
+		"an unknown API":             {requestFrame(999, 1, ""), "unknown API key"},
+		"an API refused by Serve":    {requestFrame(kmsg.StopReplica, 1, ""), "StopReplica (API key 5) is not served"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					if call.Key == kmsg.StopReplica.Int16() {
 						return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Min: -1, Max: -1}
 					}
@@ -213,18 +213,18 @@ func TestBrokenPeers(t *testing.T) {
 // closes the connection because of the invalid request that follows.
 func TestGoodRequestBeforeABadOneIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := start(t, echo, nil).dial()
-		c.send(request(kmsg.Metadata, 1, "good"), request(999, 2, ""))
-		c.want(1, "good")
+		c := startServer(t, echo, nil).dial()
+		c.send(requestFrame(kmsg.Metadata, 1, "good"), requestFrame(999, 2, ""))
+		c.wantResponse(1, "good")
 		c.wantClosed()
 	})
 }
 
 func TestUnsupportedVersionIsLoggedWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, new(api.HandlerEnv).Serve, nil)
+		r := startServer(t, new(api.HandlerEnv).Serve, nil)
 		c := r.dial()
-		frame := request(kmsg.Fetch, 1, "\x00")
+		frame := requestFrame(kmsg.Fetch, 1, "\x00")
 		binary.BigEndian.PutUint16(frame[6:], 77)
 		c.send(frame)
 		c.wantClosed()
@@ -241,11 +241,11 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	for name, send := range map[string][]byte{
 		"after nothing":        nil,
 		"after half a size":    {0, 0},
-		"after half a request": request(kmsg.Metadata, 1, "abc")[:10],
+		"after half a request": requestFrame(kmsg.Metadata, 1, "abc")[:10],
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := start(t, echo, nil).dial()
+				c := startServer(t, echo, nil).dial()
 				began := time.Now()
 				c.send(send)
 				c.wantClosed()
@@ -257,7 +257,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	t.Run("but not while a handler works", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+			c := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 				select {
 				case <-time.After(25 * time.Minute):
 					return echo(ctx, call)
@@ -265,8 +265,8 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 					return api.EncodedResponse{}, context.Cause(ctx)
 				}
 			}, nil).dial()
-			c.send(request(kmsg.JoinGroup, 1, "patience"))
-			c.want(1, "patience")
+			c.send(requestFrame(kmsg.JoinGroup, 1, "patience"))
+			c.wantResponse(1, "patience")
 		})
 	})
 }
@@ -274,13 +274,13 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 func TestResponseThatDoesNotMove(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-		return answerOf(call, []byte(large)), nil
+		return newResponse(call, []byte(large)), nil
 	}
 	t.Run("closes", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			r := start(t, handler, nil)
+			r := startServer(t, handler, nil)
 			c := r.dial()
-			c.send(request(kmsg.Fetch, 1, ""))
+			c.send(requestFrame(kmsg.Fetch, 1, ""))
 			time.Sleep(10*time.Minute - 1)
 			synctest.Wait()
 			if r.ConnectionCount() != 1 {
@@ -295,8 +295,8 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 	})
 	t.Run("but a slow one may take its time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := start(t, handler, nil).dial()
-			c.send(request(kmsg.Fetch, 1, ""))
+			c := startServer(t, handler, nil).dial()
+			c.send(requestFrame(kmsg.Fetch, 1, ""))
 			b := make([]byte, 50_000)
 			for got := 0; got < 8+len(large); {
 				time.Sleep(9 * time.Minute)
@@ -306,15 +306,15 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 				}
 				got += n
 			}
-			c.send(request(kmsg.Fetch, 2, ""))
-			c.want(2, large)
+			c.send(requestFrame(kmsg.Fetch, 2, ""))
+			c.wantResponse(2, large)
 		})
 	})
 }
 
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			if call.Correlation == 1 {
 				a.Throttle = 5 * time.Second
@@ -323,19 +323,19 @@ func TestThrottle(t *testing.T) {
 		}, nil)
 		c := r.dial()
 		began := time.Now()
-		c.send(request(kmsg.Produce, 1, "too much"), request(kmsg.Metadata, 2, "next"))
-		c.want(1, "too much")
+		c.send(requestFrame(kmsg.Produce, 1, "too much"), requestFrame(kmsg.Metadata, 2, "next"))
+		c.wantResponse(1, "too much")
 		if took := time.Since(began); took != 0 {
 			t.Errorf("the throttled answer took %v", took)
 		}
-		c.want(2, "next")
+		c.wantResponse(2, "next")
 		if took := time.Since(began); took != 5*time.Second {
 			t.Errorf("the next answer took %v", took)
 		}
 
 		c = r.dial()
-		c.send(request(kmsg.Produce, 1, "too much"))
-		c.want(1, "too much")
+		c.send(requestFrame(kmsg.Produce, 1, "too much"))
+		c.wantResponse(1, "too much")
 		c.Close()
 		synctest.Wait()
 		if n := r.ConnectionCount(); n != 1 {
@@ -346,13 +346,13 @@ func TestThrottle(t *testing.T) {
 
 func TestCloseAfterTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		c := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			a.Close = true
 			return a, err
 		}, nil).dial()
-		c.send(request(kmsg.SASLHandshake, 1, "no"))
-		c.want(1, "no")
+		c.send(requestFrame(kmsg.SASLHandshake, 1, "no"))
+		c.wantResponse(1, "no")
 		c.wantClosed()
 	})
 }
@@ -361,7 +361,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		metrics := NewMetrics(registry)
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			switch call.Correlation {
 			case 1:
 				panic("BUG: test: 7 is not 8")
@@ -376,11 +376,11 @@ func TestDefectCostsOneConnection(t *testing.T) {
 		bystander.wantOpen()
 		for i := range int32(2) {
 			c := r.dial()
-			c.send(request(kmsg.Metadata, i+1, ""))
+			c.send(requestFrame(kmsg.Metadata, i+1, ""))
 			c.wantClosed()
 		}
 		bystander.wantOpen()
-		if n := counted(t, registry, "moldau_server_panics_total"); n != 2 {
+		if n := metricValue(t, registry, "moldau_server_panics_total"); n != 2 {
 			t.Errorf("%v panics counted", n)
 		}
 		log := r.log.String()
@@ -394,8 +394,8 @@ func TestDefectCostsOneConnection(t *testing.T) {
 
 func TestHalfRequestsLeaveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest panics if a goroutine leaks.
-		r := start(t, echo, nil)
-		frame := request(kmsg.Metadata, 1, strings.Repeat("x", 100_000))
+		r := startServer(t, echo, nil)
+		frame := requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 100_000))
 		for i := range 1000 {
 			c := r.dial()
 			c.Write(frame[:i*50])
@@ -414,9 +414,9 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 func TestAnswerIsReleasedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var made, released atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			made.Add(1)
-			a := answerOf(call, make([]byte, 100_000))
+			a := newResponse(call, make([]byte, 100_000))
 			a.Release = func() { released.Add(1) }
 			if call.Key == kmsg.Fetch.Int16() {
 				select {
@@ -427,17 +427,17 @@ func TestAnswerIsReleasedOnce(t *testing.T) {
 			return a, nil
 		}, nil)
 		c := r.dial()
-		c.send(request(kmsg.Metadata, 1, ""))
-		c.want(1, string(make([]byte, 100_000)))
-		c.send(request(kmsg.Metadata, 2, "")) // The client does not read this response.
+		c.send(requestFrame(kmsg.Metadata, 1, ""))
+		c.wantResponse(1, string(make([]byte, 100_000)))
+		c.send(requestFrame(kmsg.Metadata, 2, "")) // The client does not read this response.
 		synctest.Wait()
 		c.Close()
 		c = r.dial()
-		c.send(request(kmsg.Fetch, 3, ""))
+		c.send(requestFrame(kmsg.Fetch, 3, ""))
 		synctest.Wait()
 		c.Close()
 		c = r.dial()
-		c.send(request(kmsg.Produce, 4, string(make([]byte, 1<<20)))[:500_000]) // The handler responds to this incomplete request.
+		c.send(requestFrame(kmsg.Produce, 4, string(make([]byte, 1<<20)))[:500_000]) // The handler responds to this incomplete request.
 		synctest.Wait()
 		c.Close() // The rest of the request never arrives.
 		synctest.Wait()
@@ -449,11 +449,11 @@ func TestAnswerIsReleasedOnce(t *testing.T) {
 
 func TestIdleConnectionHoldsNoBuffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, echo, nil)
+		r := startServer(t, echo, nil)
 		c := r.dial()
 		for i := range int32(3) {
-			c.send(request(kmsg.Produce, i, strings.Repeat("x", 300_000)))
-			c.want(i, strings.Repeat("x", 300_000))
+			c.send(requestFrame(kmsg.Produce, i, strings.Repeat("x", 300_000)))
+			c.wantResponse(i, strings.Repeat("x", 300_000))
 		}
 		synctest.Wait()
 		for conn := range r.mu.conns {

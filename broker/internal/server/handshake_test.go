@@ -16,8 +16,8 @@ import (
 
 // startWithHandshake starts a server with a simplified handshake in place of TLS. In that handshake,
 // the server reads a byte, calls compute, writes the result and reads another byte.
-func startWithHandshake(t *testing.T, compute func(hello byte) []byte) *rig {
-	return start(t, echo, func(c *Config) {
+func startWithHandshake(t *testing.T, compute func(hello byte) []byte) *testServer {
+	return startServer(t, echo, func(c *Config) {
 		c.Listeners[0].Upgrade = func(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
 			defer context.AfterFunc(ctx, func() { nc.Close() })()
 			message := make([]byte, 1)
@@ -49,7 +49,7 @@ func TestOverloadFinishesStartedHandshakes(t *testing.T) {
 				if _, err := c.Read(make([]byte, 1)); err != nil {
 					return
 				}
-				c.Write(append([]byte{0}, request(kmsg.Metadata, 1, "")...))
+				c.Write(append([]byte{0}, requestFrame(kmsg.Metadata, 1, "")...))
 				if _, err := c.Read(make([]byte, 1)); err == nil {
 					served.Add(1)
 				}

@@ -28,13 +28,13 @@ func (f handlerFunc) Serve(ctx context.Context, call *api.RawRequest) (api.Encod
 
 // echo is a handler that responds with the correlation id and the body of the request.
 func echo(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-	body, err := bodyOf(call)
-	return answerOf(call, body), err
+	body, err := readRequestBody(call)
+	return newResponse(call, body), err
 }
 
-// bodyOf returns the whole body of a request. If the request is streamed, it reads the rest of the
+// readRequestBody returns the whole body of a request. If the request is streamed, it reads the rest of the
 // stream.
-func bodyOf(call *api.RawRequest) ([]byte, error) {
+func readRequestBody(call *api.RawRequest) ([]byte, error) {
 	if call.Stream == nil {
 		return call.Body, nil
 	}
@@ -45,14 +45,14 @@ func bodyOf(call *api.RawRequest) ([]byte, error) {
 	return body, err
 }
 
-func answerOf(call *api.RawRequest, body []byte) api.EncodedResponse {
+func newResponse(call *api.RawRequest, body []byte) api.EncodedResponse {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(call.Correlation))
 	return api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: append(frame, body...)}}}
 }
 
-// rig is a server under test, with its in-memory network and its log.
-type rig struct {
+// testServer is a server under test, with its in-memory network and its log.
+type testServer struct {
 	*Server
 	t   *testing.T
 	net *memnet.Network
@@ -61,11 +61,11 @@ type rig struct {
 
 const brokerAddr = "broker:9092"
 
-// start starts a server that uses the handler h and runs until the test ends. If change is not nil,
+// startServer starts a server that uses the handler h and runs until the test ends. If change is not nil,
 // it can modify the config first.
-func start(t *testing.T, h handlerFunc, change func(*Config)) *rig {
+func startServer(t *testing.T, h handlerFunc, change func(*Config)) *testServer {
 	t.Helper()
-	r := &rig{t: t, net: memnet.New(), log: new(lockedBuffer)}
+	r := &testServer{t: t, net: memnet.New(), log: new(lockedBuffer)}
 	cfg := Config{
 		Listeners: []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Bind: brokerAddr}},
 		Handler:   h,
@@ -116,9 +116,9 @@ type client struct {
 	t *testing.T
 }
 
-func (r *rig) dial() *client { return r.dialFrom("127.0.0.1") }
+func (r *testServer) dial() *client { return r.dialFrom("127.0.0.1") }
 
-func (r *rig) dialFrom(ip string) *client {
+func (r *testServer) dialFrom(ip string) *client {
 	r.t.Helper()
 	nc, err := r.net.DialFrom(r.t.Context(), ip, "tcp", brokerAddr)
 	if err != nil {
@@ -129,8 +129,8 @@ func (r *rig) dialFrom(ip string) *client {
 	return c
 }
 
-// request returns a request frame with the given API key, correlation id and body.
-func request(key kmsg.Key, correlation int32, body string) []byte {
+// requestFrame returns a request frame with the given API key, correlation id and body.
+func requestFrame(key kmsg.Key, correlation int32, body string) []byte {
 	h := protocol.RequestHeader{Key: key.Int16(), Correlation: correlation, ClientID: []byte("test")}
 	frame := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
 	frame = append(frame, body...)
@@ -145,10 +145,10 @@ func (c *client) send(frames ...[]byte) {
 	}
 }
 
-// sendMeanwhile sends frames in a new goroutine. Use it for data that does not fit into the network's
+// sendAsync sends frames in a new goroutine. Use it for data that does not fit into the network's
 // buffer. A failed write is reported with Errorf, because only the test's own goroutine may call
 // Fatal.
-func (c *client) sendMeanwhile(frames ...[]byte) {
+func (c *client) sendAsync(frames ...[]byte) {
 	go func() {
 		if _, err := c.Write(bytes.Join(frames, nil)); err != nil {
 			c.t.Errorf("send: %v", err)
@@ -156,8 +156,8 @@ func (c *client) sendMeanwhile(frames ...[]byte) {
 	}()
 }
 
-// want reads one response and checks its correlation id and body.
-func (c *client) want(correlation int32, body string) {
+// wantResponse reads one response and checks its correlation id and body.
+func (c *client) wantResponse(correlation int32, body string) {
 	c.t.Helper()
 	frame, err := protocol.ReadFrame(c, 100<<20)
 	if err != nil {
@@ -187,6 +187,6 @@ func (c *client) wantClosed() {
 // wantOpen checks that a request is still answered.
 func (c *client) wantOpen() {
 	c.t.Helper()
-	c.send(request(kmsg.Metadata, 4711, "alive"))
-	c.want(4711, "alive")
+	c.send(requestFrame(kmsg.Metadata, 4711, "alive"))
+	c.wantResponse(4711, "alive")
 }

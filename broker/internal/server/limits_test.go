@@ -26,18 +26,18 @@ func TestMaxConnections(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := start(t, echo, change)
+				r := startServer(t, echo, change)
 				first, second := r.dial(), r.dial()
 				first.wantOpen()
 				second.wantOpen()
 				third := r.dial() // As in Kafka, this connection waits in the listen backlog.
-				third.send(request(kmsg.Metadata, 1, "at last"))
+				third.send(requestFrame(kmsg.Metadata, 1, "at last"))
 				synctest.Wait()
 				if n := r.ConnectionCount(); n != 2 {
 					t.Fatalf("%d connections", n)
 				}
 				first.Close()
-				third.want(1, "at last")
+				third.wantResponse(1, "at last")
 			})
 		})
 	}
@@ -46,7 +46,7 @@ func TestMaxConnections(t *testing.T) {
 func TestMaxConnectionsPerIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := prometheus.NewRegistry()
-		r := start(t, echo, func(c *Config) {
+		r := startServer(t, echo, func(c *Config) {
 			c.MaxConnectionsPerIP = 1
 			c.PerIPOverrides = map[string]int{"10.0.0.2": 2, "10.0.0.3": 0}
 			c.Metrics = NewMetrics(reg)
@@ -62,7 +62,7 @@ func TestMaxConnectionsPerIP(t *testing.T) {
 		first.Close()
 		synctest.Wait()
 		r.dialFrom("10.0.0.1").wantOpen()
-		if n := counted(t, reg, "moldau_server_connections_refused_total"); n != 3 {
+		if n := metricValue(t, reg, "moldau_server_connections_refused_total"); n != 3 {
 			t.Errorf("%v refused", n)
 		}
 	})
@@ -70,7 +70,7 @@ func TestMaxConnectionsPerIP(t *testing.T) {
 
 func TestAcceptRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, echo, func(c *Config) { c.AcceptRate = 10 })
+		r := startServer(t, echo, func(c *Config) { c.AcceptRate = 10 })
 		began := time.Now()
 		for range 35 {
 			r.dial().wantOpen()
@@ -84,11 +84,11 @@ func TestAcceptRate(t *testing.T) {
 
 func TestAcceptFailuresPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, echo, func(c *Config) {
+		r := startServer(t, echo, func(c *Config) {
 			listen := c.Listen
 			c.Listen = func(network, address string) (net.Listener, error) {
 				l, err := listen(network, address)
-				return &failing{Listener: l, left: 5}, err
+				return &failingListener{Listener: l, left: 5}, err
 			}
 		})
 		r.dial().wantOpen()
@@ -98,13 +98,13 @@ func TestAcceptFailuresPass(t *testing.T) {
 	})
 }
 
-// failing is a listener whose first calls of Accept fail. left is the number of remaining failures.
-type failing struct {
+// failingListener is a listener whose first calls of Accept fail. left is the number of remaining failures.
+type failingListener struct {
 	net.Listener
 	left int
 }
 
-func (f *failing) Accept() (net.Conn, error) {
+func (f *failingListener) Accept() (net.Conn, error) {
 	if f.left > 0 {
 		f.left--
 		return nil, errors.New("no descriptor left")
@@ -130,13 +130,13 @@ func TestRequestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				size := 0
-				r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-					body, err := bodyOf(call)
+				r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+					body, err := readRequestBody(call)
 					size = len(body)
-					return answerOf(call, nil), err
+					return newResponse(call, nil), err
 				}, func(c *Config) { c.Listeners[0].Protocol = tc.protocol })
 				c := r.dial()
-				frame := request(tc.key, 1, "")
+				frame := requestFrame(tc.key, 1, "")
 				header := len(frame) - 4
 				frame = append(frame, make([]byte, tc.size-header)...)
 				binary.BigEndian.PutUint32(frame, uint32(tc.size))
@@ -145,7 +145,7 @@ func TestRequestLimits(t *testing.T) {
 					c.wantClosed()
 					return
 				}
-				c.want(1, "")
+				c.wantResponse(1, "")
 				if size != tc.size-header {
 					t.Errorf("body of %d bytes", size)
 				}
@@ -158,15 +158,15 @@ func TestRequestLimits(t *testing.T) {
 // applies after a login.
 func TestLimitsFollowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			call.Conn.Authenticated = true
-			return answerOf(call, nil), nil
+			return newResponse(call, nil), nil
 		}, func(c *Config) { c.Listeners[0].Protocol = "SASL_PLAINTEXT" })
 		c := r.dial()
 		for i := range int32(2) {
 			size := 1000 + int(i)<<20
-			c.sendMeanwhile(request(kmsg.Metadata, i, strings.Repeat("x", size)))
-			c.want(i, "")
+			c.sendAsync(requestFrame(kmsg.Metadata, i, strings.Repeat("x", size)))
+			c.wantResponse(i, "")
 		}
 	})
 }
@@ -239,11 +239,11 @@ func TestBudgetRefusesInTheEnd(t *testing.T) {
 // connection earlier.
 func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, echo, func(c *Config) {
+		r := startServer(t, echo, func(c *Config) {
 			c.QueuedBytes = 16 << 20
 			c.Limits.Produce = 8 << 20
 		})
-		frame := request(kmsg.Produce, 1, strings.Repeat("x", 5<<20))
+		frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 5<<20))
 		for range 2 { // Each request takes a buffer of 4 MiB.
 			r.dial().send(frame[:2<<20])
 		}
@@ -254,8 +254,8 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 		c := r.dial()
 		began := time.Now()
 		body := strings.Repeat("y", 1<<20)
-		c.sendMeanwhile(request(kmsg.Produce, 2, body))
-		c.want(2, body)
+		c.sendAsync(requestFrame(kmsg.Produce, 2, body))
+		c.wantResponse(2, body)
 		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("a good request waited %v", took)
 		}
@@ -272,13 +272,13 @@ func TestBufferLargerThanTheBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := start(t, echo, func(c *Config) {
+				r := startServer(t, echo, func(c *Config) {
 					c.QueuedBytes = 200_000
 					c.Limits.Produce = 100_000
 				})
-				frame := request(kmsg.Produce, 1, "")
+				frame := requestFrame(kmsg.Produce, 1, "")
 				body := strings.Repeat("x", 4+size-len(frame))
-				frame = request(kmsg.Produce, 1, body)
+				frame = requestFrame(kmsg.Produce, 1, body)
 				left := r.dial()
 				left.send(frame[:80_000])
 				synctest.Wait()
@@ -286,7 +286,7 @@ func TestBufferLargerThanTheBudget(t *testing.T) {
 				c := r.dial()
 				began := time.Now()
 				go c.Write(frame)
-				c.want(1, body)
+				c.wantResponse(1, body)
 				synctest.Wait()
 				if took := time.Since(began); took > 0 {
 					t.Errorf("the request took %v", took)
@@ -314,7 +314,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			most = max(most, decoding)
 		}
 		var b *memoryBudget
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			add(int64(len(call.Body)) * protocol.DecodeFactor)
 			time.Sleep(time.Second) // Simulate slow decoding.
 			add(-int64(len(call.Body)) * protocol.DecodeFactor)
@@ -327,7 +327,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 		// The request is ApiVersions v3 with 100,000 empty tagged fields.
 		tags := bytes.Repeat([]byte{1, 0}, 100_000)
 		body := append([]byte{0, 2, 'a', 2, 'b', 0xa0, 0x8d, 0x06}, tags...)
-		frame := request(kmsg.ApiVersions, 1, string(body))
+		frame := requestFrame(kmsg.ApiVersions, 1, string(body))
 		binary.BigEndian.PutUint16(frame[6:], 3)
 		for range 10 {
 			c := r.dial()
@@ -347,7 +347,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 func TestRetainGivesBackEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b *memoryBudget
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				call.Retain(5000)
 				select {
@@ -358,12 +358,12 @@ func TestRetainGivesBackEarly(t *testing.T) {
 					t.Errorf("%d bytes held while the handler waits", b.usedBytes())
 				}
 			}
-			return answerOf(call, nil), nil
+			return newResponse(call, nil), nil
 		}, nil)
 		b = r.decoding
 		c := r.dial()
-		c.send(request(kmsg.JoinGroup, 1, strings.Repeat("x", 50_000)))
-		c.want(1, "")
+		c.send(requestFrame(kmsg.JoinGroup, 1, strings.Repeat("x", 50_000)))
+		c.wantResponse(1, "")
 		if b.usedBytes() != 0 {
 			t.Errorf("%d bytes are lost", b.usedBytes())
 		}
@@ -403,17 +403,17 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
-		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			began := time.Now()
 			err := call.Reserve(5 << 20)
 			if err == nil {
 				err = call.Reserve(4 << 20)
 			}
 			took = time.Since(began)
-			return answerOf(call, nil), err
+			return newResponse(call, nil), err
 		}, func(c *Config) { c.QueuedBytes = 16 << 20 })
 		c := r.dial()
-		c.sendMeanwhile(request(kmsg.Metadata, 1, ""))
+		c.sendAsync(requestFrame(kmsg.Metadata, 1, ""))
 		c.wantClosed()
 		if took > 0 {
 			t.Errorf("it waited %v", took)
@@ -426,7 +426,7 @@ func TestRoomForTooMuch(t *testing.T) {
 // succeed.
 func TestRoomBesideTheDecodedRequest(t *testing.T) {
 	const budget = 8 << 20
-	decoding := int64(len(request(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))-4) * protocol.DecodeFactor
+	decoding := int64(len(requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))-4) * protocol.DecodeFactor
 	for name, tc := range map[string]struct {
 		retained, made int64
 		ok             bool
@@ -439,19 +439,19 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var took time.Duration
-				r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					if tc.retained >= 0 {
 						call.Retain(tc.retained)
 					}
 					began := time.Now()
 					err := call.Reserve(tc.made)
 					took = time.Since(began)
-					return answerOf(call, nil), err
+					return newResponse(call, nil), err
 				}, func(c *Config) { c.QueuedBytes = 2 * budget })
 				c := r.dial()
-				c.sendMeanwhile(request(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))
+				c.sendAsync(requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 50_000)))
 				if tc.ok {
-					c.want(1, "")
+					c.wantResponse(1, "")
 				} else {
 					c.wantClosed()
 				}
@@ -473,20 +473,20 @@ func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)
-		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 { // Wait for records, as a consumer's fetch does.
 				select {
 				case <-time.After(10 * time.Second):
 				case <-call.Wanted:
 				}
 			}
-			return answerOf(call, nil), nil
+			return newResponse(call, nil), nil
 		}, func(c *Config) { c.QueuedBytes = 2 * budget })
 		for range 20 {
 			c := r.dial()
 			go func() {
 				for range 100 {
-					if _, err := c.Write(request(kmsg.Metadata, 1, greedy)); err != nil {
+					if _, err := c.Write(requestFrame(kmsg.Metadata, 1, greedy)); err != nil {
 						return
 					}
 					if _, err := c.Read(make([]byte, 100)); err != nil {
@@ -498,8 +498,8 @@ func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 		synctest.Wait()
 		for name, size := range map[string]int{"small": 2000, "large": len(greedy)} {
 			c, began := r.dial(), time.Now()
-			c.sendMeanwhile(request(kmsg.Metadata, 2, strings.Repeat("y", size)))
-			c.want(2, "")
+			c.sendAsync(requestFrame(kmsg.Metadata, 2, strings.Repeat("y", size)))
+			c.wantResponse(2, "")
 			if took := time.Since(began); took > 0 {
 				t.Errorf("a %s request waited %v", name, took)
 			}

@@ -14,7 +14,7 @@ import (
 func TestOnlyLoginsWaitForTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var handled atomic.Int64
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			handled.Add(1)
 			call.Conn.Authenticated = true
 			return echo(ctx, call)
@@ -24,13 +24,13 @@ func TestOnlyLoginsWaitForTurns(t *testing.T) {
 		for range maxLoginTurns {
 			r.loginTurns <- struct{}{}
 		}
-		newcomer.send(request(kmsg.SASLHandshake, 1, "login"))
+		newcomer.send(requestFrame(kmsg.SASLHandshake, 1, "login"))
 		authenticated.wantOpen()
 		synctest.Wait()
 		if got := handled.Load(); got != 2 {
 			t.Errorf("%d requests were handled, want only the 2 of the first client", got)
 		}
 		<-r.loginTurns
-		newcomer.want(1, "login")
+		newcomer.wantResponse(1, "login")
 	})
 }

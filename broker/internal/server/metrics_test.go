@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
-// counted returns the value of a counter or gauge, or the sample count of a histogram, summed over
+// metricValue returns the value of a counter or gauge, or the sample count of a histogram, summed over
 // all labels.
-func counted(t *testing.T, reg *prometheus.Registry, name string) (sum float64) {
+func metricValue(t *testing.T, reg *prometheus.Registry, name string) (sum float64) {
 	t.Helper()
 	families, err := reg.Gather()
 	if err != nil {
@@ -62,7 +62,7 @@ func TestMetricsLint(t *testing.T) {
 			t.Errorf("%s is not named after its package", f.GetName())
 		}
 	}
-	if n := counted(t, reg, "moldau_server_request_duration_seconds"); n != 2 {
+	if n := metricValue(t, reg, "moldau_server_request_duration_seconds"); n != 2 {
 		t.Errorf("%v requests observed", n)
 	}
 }
@@ -70,11 +70,11 @@ func TestMetricsLint(t *testing.T) {
 // TestRequestDuration checks that the request duration histogram measures what its help text says.
 func TestRequestDuration(t *testing.T) {
 	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-		if _, err := bodyOf(call); err != nil {
+		if _, err := readRequestBody(call); err != nil {
 			return api.EncodedResponse{}, err
 		}
 		time.Sleep(time.Second)
-		return answerOf(call, make([]byte, 300_000)), nil // Too large for the network's buffer.
+		return newResponse(call, make([]byte, 300_000)), nil // Too large for the network's buffer.
 	}
 	for name, tc := range map[string]struct {
 		key  kmsg.Key
@@ -88,16 +88,16 @@ func TestRequestDuration(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				reg := prometheus.NewRegistry()
-				r := start(t, handler, func(c *Config) { c.Metrics = NewMetrics(reg) })
+				r := startServer(t, handler, func(c *Config) { c.Metrics = NewMetrics(reg) })
 				c := r.dial()
-				frame := request(tc.key, 1, strings.Repeat("x", tc.size))
+				frame := requestFrame(tc.key, 1, strings.Repeat("x", tc.size))
 				c.send(frame[:len(frame)-1])
 				time.Sleep(10 * time.Second)
 				c.send(frame[len(frame)-1:])
 				time.Sleep(3 * time.Second)
-				c.want(1, string(make([]byte, 300_000)))
+				c.wantResponse(1, string(make([]byte, 300_000)))
 				synctest.Wait()
-				if got := observed(t, reg); got != tc.want {
+				if got := totalRequestDuration(t, reg); got != tc.want {
 					t.Errorf("%v", got)
 				}
 			})
@@ -105,8 +105,8 @@ func TestRequestDuration(t *testing.T) {
 	}
 }
 
-// observed returns the sum of all durations in the request duration histogram.
-func observed(t *testing.T, reg *prometheus.Registry) time.Duration {
+// totalRequestDuration returns the sum of all durations in the request duration histogram.
+func totalRequestDuration(t *testing.T, reg *prometheus.Registry) time.Duration {
 	t.Helper()
 	families, err := reg.Gather()
 	if err != nil {

@@ -13,14 +13,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// replicating is a handler that counts its calls. If the body of a request is a duration, the
+// delayingHandler is a handler that counts its calls. If the body of a request is a duration, the
 // response is delayed by that time, like a Produce response that waits for replication. A negative
 // duration causes a panic.
-type replicating struct{ calls atomic.Int32 }
+type delayingHandler struct{ calls atomic.Int32 }
 
-func (h *replicating) serve(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (h *delayingHandler) serve(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	h.calls.Add(1)
-	answer := answerOf(call, []byte("alive"))
+	answer := newResponse(call, []byte("alive"))
 	if d, _ := time.ParseDuration(string(call.Body)); d != 0 {
 		return api.EncodedResponse{Later: func(ctx context.Context) api.EncodedResponse {
 			if d < 0 {
@@ -36,17 +36,17 @@ func (h *replicating) serve(_ context.Context, call *api.RawRequest) (api.Encode
 	return answer, nil
 }
 
-// sendAll sends one request for each word, with the word as its body, and returns the number of
+// sendRequestPerWord sends one request for each word, with the word as its body, and returns the number of
 // requests. The word "metadata" gives a Metadata request, and every other word gives a Produce
 // request.
-func (c *client) sendAll(words string) (n int32) {
+func (c *client) sendRequestPerWord(words string) (n int32) {
 	var frames [][]byte
 	for word := range strings.FieldsSeq(words) {
 		key := kmsg.Produce
 		if word == "metadata" {
 			key = kmsg.Metadata
 		}
-		frames = append(frames, request(key, n, word))
+		frames = append(frames, requestFrame(key, n, word))
 		n++
 	}
 	c.send(frames...)
@@ -68,15 +68,15 @@ func TestPendingResponses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var h replicating
-				c := start(t, h.serve, func(cfg *Config) { cfg.IdleTimeout = time.Minute }).dial()
+				var h delayingHandler
+				c := startServer(t, h.serve, func(cfg *Config) { cfg.IdleTimeout = time.Minute }).dial()
 				began := time.Now()
-				n := c.sendAll(tc.requests)
+				n := c.sendRequestPerWord(tc.requests)
 				if got := h.calls.Load(); got != tc.begun {
 					t.Errorf("%d requests have begun, want %d", got, tc.begun)
 				}
 				for i := range n {
-					c.want(i, "alive")
+					c.wantResponse(i, "alive")
 				}
 				if took := time.Since(began); took != tc.took {
 					t.Errorf("the responses took %v, want %v", took, tc.took)
@@ -90,9 +90,9 @@ func TestPendingResponses(t *testing.T) {
 func TestHangUpEndsPendingResponses(t *testing.T) {
 	for _, requests := range []string{"1h", "1h metadata", "1h now", "1h 1h 1h 1h 1h 1h"} {
 		synctest.Test(t, func(t *testing.T) {
-			r := start(t, new(replicating).serve, nil)
+			r := startServer(t, new(delayingHandler).serve, nil)
 			c := r.dial()
-			c.sendAll(requests)
+			c.sendRequestPerWord(requests)
 			c.Close()
 			synctest.Wait()
 			if n := r.ConnectionCount(); n != 0 {
@@ -104,21 +104,21 @@ func TestHangUpEndsPendingResponses(t *testing.T) {
 
 func TestShutdownWritesPendingResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, new(replicating).serve, nil)
+		r := startServer(t, new(delayingHandler).serve, nil)
 		c := r.dial()
-		c.sendAll("2s 1s")
+		c.sendRequestPerWord("2s 1s")
 		go r.Shutdown(t.Context())
-		c.want(0, "alive")
-		c.want(1, "alive")
+		c.wantResponse(0, "alive")
+		c.wantResponse(1, "alive")
 		c.wantClosed()
 	})
 }
 
 func TestDefectInAPendingResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, new(replicating).serve, nil)
+		r := startServer(t, new(delayingHandler).serve, nil)
 		c := r.dial()
-		c.sendAll("1s -1s 1s")
+		c.sendRequestPerWord("1s -1s 1s")
 		c.wantClosed()
 		r.dial().wantOpen()
 	})

@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// waits returns a handler that echoes the request after d. The handler fails if the connection ends
+// echoAfter returns a handler that echoes the request after d. The handler fails if the connection ends
 // first.
-func waits(d time.Duration) handlerFunc {
+func echoAfter(d time.Duration) handlerFunc {
 	return func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		select {
 		case <-time.After(d):
@@ -29,9 +29,9 @@ func waits(d time.Duration) handlerFunc {
 
 func TestShutdownLetsRequestsFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, waits(5*time.Second), nil)
+		r := startServer(t, echoAfter(5*time.Second), nil)
 		idle, busy := r.dial(), r.dial()
-		busy.send(request(kmsg.Produce, 1, "in flight"))
+		busy.send(requestFrame(kmsg.Produce, 1, "in flight"))
 		synctest.Wait()
 		began := time.Now()
 		done := make(chan error)
@@ -47,7 +47,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 		if _, err := r.net.Dial(t.Context(), "tcp", brokerAddr); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("still accepts: %v", err)
 		}
-		busy.want(1, "in flight")
+		busy.wantResponse(1, "in flight")
 		busy.wantClosed()
 		if err := <-done; err != nil || time.Since(began) != 5*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
@@ -57,9 +57,9 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 
 func TestShutdownCutsInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, waits(time.Hour), nil)
+		r := startServer(t, echoAfter(time.Hour), nil)
 		c := r.dial()
-		c.send(request(kmsg.Produce, 1, ""))
+		c.send(requestFrame(kmsg.Produce, 1, ""))
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
@@ -76,7 +76,7 @@ func TestShutdownCutsInTheEnd(t *testing.T) {
 
 func TestDrainingWakesWhoWaitsForRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			select {
 			case <-call.Conn.Draining:
 				return echo(ctx, call)
@@ -85,17 +85,17 @@ func TestDrainingWakesWhoWaitsForRecords(t *testing.T) {
 			}
 		}, nil)
 		c := r.dial()
-		c.send(request(kmsg.Fetch, 1, "what there is"))
+		c.send(requestFrame(kmsg.Fetch, 1, "what there is"))
 		synctest.Wait()
 		go r.Shutdown(t.Context())
-		c.want(1, "what there is")
+		c.wantResponse(1, "what there is")
 		c.wantClosed()
 	})
 }
 
 func TestBindBeforeStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, echo, func(c *Config) {
+		r := startServer(t, echo, func(c *Config) {
 			c.Listeners = []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}}
 		})
 		again, err := r.Bind("A")
@@ -118,7 +118,7 @@ func TestBindBeforeStart(t *testing.T) {
 func TestUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var principal string
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			principal = call.Conn.Principal
 			return echo(ctx, call)
 		}, func(c *Config) {

@@ -19,7 +19,7 @@ import (
 func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := 0
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Stream == nil {
 				return echo(ctx, call)
 			}
@@ -33,22 +33,22 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 			}
 			select { // Waiting on ctx starts the detection of disconnects.
 			case <-time.After(time.Second):
-				return answerOf(call, []byte("done")), nil
+				return newResponse(call, []byte("done")), nil
 			case <-ctx.Done():
 				return api.EncodedResponse{}, ctx.Err()
 			}
 		}, nil)
 		c := r.dial()
 		body := strings.Repeat("x", 1<<20)
-		frame := request(kmsg.Produce, 1, body)
+		frame := requestFrame(kmsg.Produce, 1, body)
 		c.send(frame[:600_000])
 		synctest.Wait()
 		if seen < 500_000 || seen > 600_000 {
 			t.Errorf("the handler has seen %d bytes of 600000", seen)
 		}
-		c.send(frame[600_000:], request(kmsg.Metadata, 2, "next"))
-		c.want(1, "done")
-		c.want(2, "next")
+		c.send(frame[600_000:], requestFrame(kmsg.Metadata, 2, "next"))
+		c.wantResponse(1, "done")
+		c.wantResponse(2, "next")
 		if seen != len(body) {
 			t.Errorf("the handler has seen %d bytes of %d", seen, len(body))
 		}
@@ -73,17 +73,17 @@ func TestHangUpInTheMiddle(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var saw error
-				r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					ctx, cancel := context.WithTimeout(ctx, time.Hour) // This calls ctx.Done before the whole request has arrived.
 					defer cancel()
-					if _, saw = bodyOf(call); saw == nil {
+					if _, saw = readRequestBody(call); saw == nil {
 						<-ctx.Done()
 						saw = context.Cause(ctx)
 					}
 					return api.EncodedResponse{}, saw
 				}, nil)
 				c := r.dial()
-				frame := request(kmsg.Produce, 1, strings.Repeat("x", 1<<20))
+				frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 1<<20))
 				if tc.sent > 0 {
 					frame = frame[:tc.sent]
 				}
@@ -103,15 +103,15 @@ func TestHangUpInTheMiddle(t *testing.T) {
 // has answered a large request without reading its body.
 func TestUnreadRequestIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Stream != nil {
-				return answerOf(call, []byte("refused")), nil
+				return newResponse(call, []byte("refused")), nil
 			}
 			return echo(ctx, call)
 		}, nil)
 		c := r.dial()
-		c.sendMeanwhile(request(kmsg.Produce, 1, strings.Repeat("x", 3<<20)), request(kmsg.Metadata, 2, "next"))
-		c.want(1, "refused")
-		c.want(2, "next")
+		c.sendAsync(requestFrame(kmsg.Produce, 1, strings.Repeat("x", 3<<20)), requestFrame(kmsg.Metadata, 2, "next"))
+		c.wantResponse(1, "refused")
+		c.wantResponse(2, "next")
 	})
 }

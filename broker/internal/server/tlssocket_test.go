@@ -17,33 +17,33 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
 )
 
-// observedConn counts reads and writes. Each read first waits for readDelay.
-type observedConn struct {
+// countingConn counts reads and writes. Each read first waits for readDelay.
+type countingConn struct {
 	net.Conn
 	readDelay     time.Duration
 	reads, writes atomic.Int64
 }
 
-func (c *observedConn) Read(p []byte) (int, error) {
+func (c *countingConn) Read(p []byte) (int, error) {
 	time.Sleep(c.readDelay)
 	c.reads.Add(1)
 	return c.Conn.Read(p)
 }
 
-func (c *observedConn) Write(p []byte) (int, error) {
+func (c *countingConn) Write(p []byte) (int, error) {
 	c.writes.Add(1)
 	return c.Conn.Write(p)
 }
 
-// tlsRig is a test server with one TLS client. The server echoes each request as an api.FileRange,
+// tlsTestServer is a test server with one TLS client. The server echoes each request as an api.FileRange,
 // the form in which it sends records from a log.
-type tlsRig struct {
-	*rig
+type tlsTestServer struct {
+	*testServer
 	client                     *client
-	serverSocket, clientSocket *observedConn
+	serverSocket, clientSocket *countingConn
 }
 
-func startTLS(t *testing.T) tlsRig {
+func startTLSServer(t *testing.T) tlsTestServer {
 	t.Helper()
 	authority, err := certs.NewAuthority(time.Now())
 	if err != nil {
@@ -54,10 +54,10 @@ func startTLS(t *testing.T) tlsRig {
 		t.Fatal(err)
 	}
 	// The delay lets the client fill the network's buffer before each read of the server.
-	serverSocket := &observedConn{readDelay: time.Millisecond}
-	r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+	serverSocket := &countingConn{readDelay: time.Millisecond}
+	r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		answer, err := echo(ctx, call)
-		answer.Parts[0] = api.ResponsePart{Span: readerSpan{reader: strings.NewReader(string(answer.Parts[0].Bytes))}}
+		answer.Parts[0] = api.ResponsePart{Span: stringFileRange{reader: strings.NewReader(string(answer.Parts[0].Bytes))}}
 		return answer, err
 	}, func(c *Config) {
 		c.Listeners[0].Upgrade = func(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
@@ -67,30 +67,30 @@ func startTLS(t *testing.T) tlsRig {
 			return encrypted, "", encrypted.HandshakeContext(ctx)
 		}
 	})
-	clientSocket := &observedConn{Conn: r.dial()}
+	clientSocket := &countingConn{Conn: r.dial()}
 	c := &client{tls.Client(clientSocket, &tls.Config{InsecureSkipVerify: true}), t}
 	c.wantOpen()
-	return tlsRig{r, c, serverSocket, clientSocket}
+	return tlsTestServer{r, c, serverSocket, clientSocket}
 }
 
-// readerSpan is an api.FileRange that reads from a string. It implements only the methods that a TLS
+// stringFileRange is an api.FileRange that reads from a string. It implements only the methods that a TLS
 // connection needs.
-type readerSpan struct {
+type stringFileRange struct {
 	api.FileRange
 	reader *strings.Reader
 }
 
-func (s readerSpan) Len() int                                { return s.reader.Len() }
-func (s readerSpan) ReadAt(p []byte, off int64) (int, error) { return s.reader.ReadAt(p, off) }
+func (s stringFileRange) Len() int                                { return s.reader.Len() }
+func (s stringFileRange) ReadAt(p []byte, off int64) (int, error) { return s.reader.ReadAt(p, off) }
 
-func (r tlsRig) checkEcho(size int) {
+func (r tlsTestServer) checkEcho(size int) {
 	r.t.Helper()
 	body := strings.Repeat("0123456", size/7+1)[:size]
-	r.client.send(request(kmsg.Produce, 1, body))
-	r.client.want(1, body)
+	r.client.send(requestFrame(kmsg.Produce, 1, body))
+	r.client.wantResponse(1, body)
 }
 
-func (r tlsRig) checkBuffersInUse(when string, want int) {
+func (r tlsTestServer) checkBuffersInUse(when string, want int) {
 	r.t.Helper()
 	time.Sleep(time.Second)
 	if got := len(r.tlsBuffers); got != want {
@@ -100,7 +100,7 @@ func (r tlsRig) checkBuffersInUse(when string, want int) {
 
 func TestTLSRecordsShareSystemCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startTLS(t)
+		r := startTLSServer(t)
 		r.serverSocket.reads.Store(0)
 		r.serverSocket.writes.Store(0)
 		r.checkEcho(128 * tlsRecordBytes)
@@ -113,7 +113,7 @@ func TestTLSRecordsShareSystemCalls(t *testing.T) {
 
 func TestIdleTLSConnectionHoldsNoBuffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startTLS(t)
+		r := startTLSServer(t)
 		const headerSize = 8
 		for _, boundary := range []int{tlsBufferBytes, tlsBufferBytes - tlsRecordBytes, stagingBytes, tlsRecordBytes} {
 			for size := boundary - 1; size <= boundary+1; size++ {
@@ -126,7 +126,7 @@ func TestIdleTLSConnectionHoldsNoBuffer(t *testing.T) {
 
 func TestTLSWorksWhenAllBuffersAreInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startTLS(t)
+		r := startTLSServer(t)
 		for range maxTLSBuffers {
 			r.tlsBuffers <- struct{}{}
 		}
@@ -137,21 +137,21 @@ func TestTLSWorksWhenAllBuffersAreInUse(t *testing.T) {
 
 func TestSlowTLSReaderGetsItsResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startTLS(t)
+		r := startTLSServer(t)
 		r.clientSocket.readDelay = r.cfg.IdleTimeout * 7 / 10
 		r.checkEcho(2 * tlsBufferBytes)
 	})
 }
 
 func TestStalledTLSClientLosesItsBuffer(t *testing.T) {
-	frame := request(kmsg.Produce, 1, strings.Repeat("x", 2*tlsBufferBytes))
+	frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 2*tlsBufferBytes))
 	for name, sent := range map[string][]byte{
 		"the client sends half a request":       frame[:len(frame)/2],
 		"the client does not read the response": frame,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := startTLS(t)
+				r := startTLSServer(t)
 				r.client.send(sent)
 				r.checkBuffersInUse("while the client stalls", 1)
 				time.Sleep(3 * r.cfg.IdleTimeout)

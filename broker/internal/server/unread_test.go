@@ -21,11 +21,11 @@ import (
 func TestUnreadAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-			return answerOf(call, body), nil
+		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+			return newResponse(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // The limit for unread responses is 1 MiB, so two fit.
 		slow := r.dial()
-		slow.send(request(kmsg.Metadata, 1, ""))
+		slow.send(requestFrame(kmsg.Metadata, 1, ""))
 		frame := make([]byte, 8+len(body))
 		got := 0
 		read := func() {
@@ -42,7 +42,7 @@ func TestUnreadAnswers(t *testing.T) {
 		for range 4 { // Each new client makes the server disconnect the previous stalled one.
 			read()
 			c := r.dial()
-			c.send(request(kmsg.Metadata, 1, ""), request(kmsg.Metadata, 2, ""))
+			c.send(requestFrame(kmsg.Metadata, 1, ""), requestFrame(kmsg.Metadata, 2, ""))
 			deaf = append(deaf, c)
 			synctest.Wait()
 			if n := r.unread.usedBytes(); n > 1<<20 {
@@ -55,8 +55,8 @@ func TestUnreadAnswers(t *testing.T) {
 		read()
 		began := time.Now()
 		quick := r.dial()
-		quick.send(request(kmsg.Metadata, 1, ""))
-		quick.want(1, string(body))
+		quick.send(requestFrame(kmsg.Metadata, 1, ""))
+		quick.wantResponse(1, string(body))
 		if took := time.Since(began); took > 0 {
 			t.Errorf("a client that reads waited %v", took)
 		}
@@ -81,31 +81,31 @@ func TestUnreadAnswers(t *testing.T) {
 func TestAnswersThatComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-			return answerOf(call, body), nil
+		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+			return newResponse(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 })
 		var clients []*client
 		for n, want := range []int{1, 2, 3, 4, 5, 5} {
 			c := r.dial()
-			c.send(request(kmsg.Metadata, 1, ""))
+			c.send(requestFrame(kmsg.Metadata, 1, ""))
 			clients = append(clients, c)
 			synctest.Wait()
 			if got := r.ConnectionCount(); got != want {
 				t.Errorf("%d connections of %d", got, n+1)
 			}
 		}
-		clients[5].want(1, string(body)) // The server never disconnects the newest client.
+		clients[5].wantResponse(1, string(body)) // The server never disconnects the newest client.
 	})
 }
 
 // TestLargeAnswerOverTCP checks that a response arrives intact if the server writes it in several
 // pieces.
 func TestLargeAnswerOverTCP(t *testing.T) {
-	_, b := content(t, 1<<20)
+	_, b := createPatternFile(t, 1<<20)
 	s, err := New(Config{
 		Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
 		Handler: handlerFunc(func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-			return answerOf(call, b), nil
+			return newResponse(call, b), nil
 		}),
 	})
 	if err != nil {
@@ -121,7 +121,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 	}
 	defer nc.Close()
 	for range 2 {
-		if _, err := nc.Write(request(kmsg.Metadata, 1, "")); err != nil {
+		if _, err := nc.Write(requestFrame(kmsg.Metadata, 1, "")); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := protocol.ReadFrame(nc, 100<<20); err != nil || !bytes.Equal(got[4:], b) {

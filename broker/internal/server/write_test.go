@@ -17,9 +17,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// fileSpan is an api.FileRange over a part of a real file. A test chooses whether it offers mapped
+// testFileRange is an api.FileRange over a part of a real file. A test chooses whether it offers mapped
 // memory, a file descriptor, both or neither.
-type fileSpan struct {
+type testFileRange struct {
 	file   *os.File
 	off, n int
 	mapped []byte // The whole file, or nil.
@@ -27,9 +27,9 @@ type fileSpan struct {
 	reads  *int
 }
 
-func (s fileSpan) Len() int { return s.n }
+func (s testFileRange) Len() int { return s.n }
 
-func (s fileSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s testFileRange) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.mapped == nil {
 		return dst, false
 	}
@@ -37,18 +37,18 @@ func (s fileSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 	return append(dst, s.mapped[s.off:half], s.mapped[half:s.off+s.n]), true
 }
 
-func (s fileSpan) ReadAt(p []byte, off int64) (int, error) {
+func (s testFileRange) ReadAt(p []byte, off int64) (int, error) {
 	*s.reads++
 	return s.file.ReadAt(p, int64(s.off)+off)
 }
 
-func (s fileSpan) File() (uintptr, int64, bool) {
+func (s testFileRange) File() (uintptr, int64, bool) {
 	return s.file.Fd(), int64(s.off), s.fd
 }
 
-// content creates a file of n bytes, and returns the open file and its bytes. The byte pattern varies
+// createPatternFile creates a file of n bytes, and returns the open file and its bytes. The byte pattern varies
 // with the position, so that a test notices data from a wrong offset.
-func content(t *testing.T, n int) (*os.File, []byte) {
+func createPatternFile(t *testing.T, n int) (*os.File, []byte) {
 	t.Helper()
 	b := make([]byte, n)
 	for i := range b {
@@ -66,11 +66,11 @@ func content(t *testing.T, n int) (*os.File, []byte) {
 	return f, b
 }
 
-// spliced returns response parts that mix plain bytes with ranges of the file f. It also returns the
+// mixedResponseParts returns response parts that mix plain bytes with ranges of the file f. It also returns the
 // bytes that the client must receive.
-func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.ResponsePart, want []byte) {
+func mixedResponseParts(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.ResponsePart, want []byte) {
 	span := func(off, n int) {
-		s := fileSpan{file: f, off: off, n: n, fd: fd, reads: reads}
+		s := testFileRange{file: f, off: off, n: n, fd: fd, reads: reads}
 		if mapped {
 			s.mapped = b
 		}
@@ -91,9 +91,9 @@ func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.Res
 	return parts, want
 }
 
-func spliceHandler(parts []api.ResponsePart, size int) handlerFunc {
+func respondWithParts(parts []api.ResponsePart, size int) handlerFunc {
 	return func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
-		a := answerOf(call, make([]byte, size))
+		a := newResponse(call, make([]byte, size))
 		a.Parts = append([]api.ResponsePart{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
 		return a, nil
 	}
@@ -102,7 +102,7 @@ func spliceHandler(parts []api.ResponsePart, size int) handlerFunc {
 // TestSplicedAnswersOverTCP checks that the client gets the same bytes whether the server sends file
 // ranges with sendfile, from mapped memory or through a copy buffer.
 func TestSplicedAnswersOverTCP(t *testing.T) {
-	f, b := content(t, 4<<20)
+	f, b := createPatternFile(t, 4<<20)
 	for name, tc := range map[string]struct {
 		mapped, fd bool
 		reads      bool // True if the server must copy the data with ReadAt.
@@ -113,10 +113,10 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			reads := 0
-			parts, want := spliced(f, b, tc.mapped, tc.fd, &reads)
+			parts, want := mixedResponseParts(f, b, tc.mapped, tc.fd, &reads)
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-				Handler:   spliceHandler(parts, len(want)),
+				Handler:   respondWithParts(parts, len(want)),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -131,7 +131,7 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 			}
 			defer nc.Close()
 			for range 2 { // The second response reuses the connection's list of buffers.
-				if _, err := nc.Write(request(kmsg.Fetch, 1, "")); err != nil {
+				if _, err := nc.Write(requestFrame(kmsg.Fetch, 1, "")); err != nil {
 					t.Fatal(err)
 				}
 				got, err := protocol.ReadFrame(nc, 100<<20)
@@ -152,13 +152,13 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 // TestSplicedAnswersInMemory checks that the server copies file ranges with ReadAt, and sends the
 // right bytes, if the connection is not a socket.
 func TestSplicedAnswersInMemory(t *testing.T) {
-	f, b := content(t, 4<<20)
+	f, b := createPatternFile(t, 4<<20)
 	synctest.Test(t, func(t *testing.T) {
 		reads := 0
-		parts, want := spliced(f, b, true, true, &reads)
-		c := start(t, spliceHandler(parts, len(want)), nil).dial()
-		c.send(request(kmsg.Fetch, 1, ""))
-		c.want(1, string(want))
+		parts, want := mixedResponseParts(f, b, true, true, &reads)
+		c := startServer(t, respondWithParts(parts, len(want)), nil).dial()
+		c.send(requestFrame(kmsg.Fetch, 1, ""))
+		c.wantResponse(1, string(want))
 		if reads == 0 {
 			t.Error("mapped memory was loaded by Go code")
 		}
@@ -171,12 +171,12 @@ func TestSplicedAnswersInMemory(t *testing.T) {
 func TestTruncatedFileClosesTheConnection(t *testing.T) {
 	for name, fd := range map[string]bool{"sendfile": true, "copied": false} {
 		t.Run(name, func(t *testing.T) {
-			f, _ := content(t, 1<<20)
+			f, _ := createPatternFile(t, 1<<20)
 			reads := 0
-			span := fileSpan{file: f, off: 0, n: 2 << 20, fd: fd, reads: &reads}
+			span := testFileRange{file: f, off: 0, n: 2 << 20, fd: fd, reads: &reads}
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-				Handler:   spliceHandler([]api.ResponsePart{{Span: span}}, 2<<20),
+				Handler:   respondWithParts([]api.ResponsePart{{Span: span}}, 2<<20),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -188,7 +188,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer nc.Close()
-			nc.Write(request(kmsg.Fetch, 1, ""))
+			nc.Write(requestFrame(kmsg.Fetch, 1, ""))
 			if _, err := protocol.ReadFrame(nc, 100<<20); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("error %v", err)
 			}

@@ -67,15 +67,15 @@ func TestBothHalvesAgree(t *testing.T) {
 func TestQuietPartitionsAreNotNamed(t *testing.T) {
 	f := NewFollowerFetchSession()
 	for n := range int32(1000) {
-		f.SetPartition(key("t", n), PartitionFetchParams{Offset: 5})
+		f.SetPartition(testPartitionKey("t", n), PartitionFetchParams{Offset: 5})
 	}
 	if got := len(f.NextRequest().Parts); got != 1000 {
 		t.Fatalf("the first request names %d partitions", got)
 	}
 	f.OnFetchSucceeded(7)
-	f.SetPartition(key("t", 3), PartitionFetchParams{Offset: 6})
-	f.SetPartition(key("t", 4), PartitionFetchParams{Offset: 5})
-	f.RemovePartition(key("t", 9))
+	f.SetPartition(testPartitionKey("t", 3), PartitionFetchParams{Offset: 6})
+	f.SetPartition(testPartitionKey("t", 4), PartitionFetchParams{Offset: 5})
+	f.RemovePartition(testPartitionKey("t", 9))
 	req := f.NextRequest()
 	if len(req.Parts) != 1 || req.Parts[0].Partition != 3 || len(req.Forgotten) != 1 || req.SessionID != 7 || req.Epoch != 1 {
 		t.Errorf("the second request is %+v", req)

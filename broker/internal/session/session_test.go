@@ -15,19 +15,21 @@ var (
 	rng = rand.New(rand.NewPCG(1, 2))
 )
 
-func key(topic string, n int32) PartitionKey { return PartitionKey{Topic: topic, Partition: n} }
-
-func part(topic string, n int32, offset int64) RequestedPartition {
-	return RequestedPartition{key(topic, n), PartitionFetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
+func testPartitionKey(topic string, n int32) PartitionKey {
+	return PartitionKey{Topic: topic, Partition: n}
 }
 
-// begin opens a session with n partitions at the time now, and returns the context of its finished
+func requestedPartition(topic string, n int32, offset int64) RequestedPartition {
+	return RequestedPartition{testPartitionKey(topic, n), PartitionFetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
+}
+
+// openSession opens a session with n partitions at the time now, and returns the context of its finished
 // first fetch.
-func begin(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bool) *FetchContext {
+func openSession(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bool) *FetchContext {
 	t.Helper()
 	f := FetchRequest{Follower: follower}
 	for i := range n {
-		f.Parts = append(f.Parts, part("t", int32(i), 0))
+		f.Parts = append(f.Parts, requestedPartition("t", int32(i), 0))
 	}
 	p, err := c.BeginFetch(now, f)
 	if err != nil {
@@ -39,16 +41,16 @@ func begin(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bo
 	return p
 }
 
-func names(asks []PartitionToRead) (s string) {
+func formatPartitionsToRead(asks []PartitionToRead) (s string) {
 	for _, a := range asks {
 		s += fmt.Sprintf("%s%d@%d ", a.Topic, a.PartitionKey.Partition, a.PartitionFetchParams.Offset)
 	}
 	return s
 }
 
-// answer records a read result for each partition that the fetch must read, and then finishes the
+// finishFetch records a read result for each partition that the fetch must read, and then finishes the
 // fetch. It returns the partitions that the response includes, and the session id.
-func answer(t *testing.T, p *FetchContext, result func(PartitionToRead) PartitionReadResult) (included string, id int32) {
+func finishFetch(t *testing.T, p *FetchContext, result func(PartitionToRead) PartitionReadResult) (included string, id int32) {
 	t.Helper()
 	for _, a := range p.PartitionsToRead() {
 		if p.RecordReadResult(a.CachedPartition, result(a)) {
@@ -81,24 +83,24 @@ func TestResolve(t *testing.T) {
 			t.Errorf("after %q: %q, want %q", name, got, want)
 		}
 	}
-	if p, _ = c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("t", 0, 0)}}); p == nil {
+	if p, _ = c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("t", 0, 0)}}); p == nil {
 		t.Fatal("no poll")
 	}
 	p.Session.ResolveTopicNames(func([16]byte) string { t.Error("asked in a session of names"); return "" })
 }
 
-func nothingNew(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
+func emptyReadResult(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
 
 func TestLifeOfASession(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
-	p, err := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 5), part("b", 0, 6), part("a", 1, 7)}})
+	p, err := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 5), requestedPartition("b", 0, 6), requestedPartition("a", 1, 7)}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := names(p.PartitionsToRead()); got != "a0@5 b0@6 a1@7 " {
+	if got := formatPartitionsToRead(p.PartitionsToRead()); got != "a0@5 b0@6 a1@7 " {
 		t.Errorf("first poll asks %s", got)
 	}
-	got, id := answer(t, p, nothingNew)
+	got, id := finishFetch(t, p, emptyReadResult)
 	if got != "a0 b0 a1 " || id <= 0 || !p.IsSessionCached() {
 		t.Errorf("first answer has %q, session %d, kept %v", got, id, p.IsSessionCached())
 	}
@@ -109,25 +111,25 @@ func TestLifeOfASession(t *testing.T) {
 		}
 		return p
 	}
-	if got := names(next(1, nil).PartitionsToRead()); got != "" {
+	if got := formatPartitionsToRead(next(1, nil).PartitionsToRead()); got != "" {
 		t.Errorf("nothing is new, asks %s", got)
 	}
-	p = next(2, []RequestedPartition{part("a", 1, 8), part("c", 0, 1)}, key("b", 0))
-	if got := names(p.PartitionsToRead()); got != "a1@8 c0@1 " {
+	p = next(2, []RequestedPartition{requestedPartition("a", 1, 8), requestedPartition("c", 0, 1)}, testPartitionKey("b", 0))
+	if got := formatPartitionsToRead(p.PartitionsToRead()); got != "a1@8 c0@1 " {
 		t.Errorf("changed partitions: asks %s", got)
 	}
 	if len(p.Removed) != 1 || p.Removed[0].Topic != "b" || p.Session.Len() != 3 {
 		t.Errorf("removed %v, %d left", p.Removed, p.Session.Len())
 	}
-	if got, same := answer(t, p, nothingNew); got != "c0 " || same != id {
+	if got, same := finishFetch(t, p, emptyReadResult); got != "c0 " || same != id {
 		t.Errorf("answer has %q, session %d of %d", got, same, id)
 	}
 	// The request removes all remaining partitions, so the session ends.
-	p = next(3, nil, key("a", 0), key("a", 1), key("c", 0))
+	p = next(3, nil, testPartitionKey("a", 0), testPartitionKey("a", 1), testPartitionKey("c", 0))
 	if len(p.Closed) != 1 || c.Stats().Sessions != 0 {
 		t.Error("an empty session lives on")
 	}
-	if _, id := answer(t, p, nothingNew); id != NoSession {
+	if _, id := finishFetch(t, p, emptyReadResult); id != NoSession {
 		t.Errorf("session %d", id)
 	}
 }
@@ -145,7 +147,7 @@ func TestBeginErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewFetchSessionCache(Config{})
-			id := begin(t, c, t0, 1, false).Session.ID()
+			id := openSession(t, c, t0, 1, false).Session.ID()
 			if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1}); err != nil {
 				t.Fatal(err)
 			}
@@ -168,12 +170,12 @@ func TestBeginErrors(t *testing.T) {
 func TestFullFetchClosesItsSession(t *testing.T) {
 	for _, epoch := range []int32{firstEpoch, FinalEpoch} {
 		c := NewFetchSessionCache(Config{})
-		old := begin(t, c, t0, 1, false).Session
-		p, err := c.BeginFetch(t0, FetchRequest{SessionID: old.ID(), Epoch: epoch, Parts: []RequestedPartition{part("a", 0, 0)}})
+		old := openSession(t, c, t0, 1, false).Session
+		p, err := c.BeginFetch(t0, FetchRequest{SessionID: old.ID(), Epoch: epoch, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
 		if err != nil || !slices.Equal(p.Closed, []*FetchSession{old}) {
 			t.Fatal(err, p)
 		}
-		if _, id := answer(t, p, nothingNew); (id != NoSession) != (epoch == firstEpoch) {
+		if _, id := finishFetch(t, p, emptyReadResult); (id != NoSession) != (epoch == firstEpoch) {
 			t.Errorf("epoch %d: session %d", epoch, id)
 		}
 	}
@@ -203,15 +205,15 @@ func TestWhatAnAnswerContains(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewFetchSessionCache(Config{})
-			p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
-			_, id := answer(t, p, func(PartitionToRead) PartitionReadResult { return told })
-			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
-			got, _ := answer(t, p, func(PartitionToRead) PartitionReadResult { return tc.result })
+			p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
+			_, id := finishFetch(t, p, func(PartitionToRead) PartitionReadResult { return told })
+			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
+			got, _ := finishFetch(t, p, func(PartitionToRead) PartitionReadResult { return tc.result })
 			if (got != "") != tc.include {
 				t.Errorf("included: %q", got)
 			}
 			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2})
-			if got := names(p.PartitionsToRead()); (got != "") != tc.again {
+			if got := formatPartitionsToRead(p.PartitionsToRead()); (got != "") != tc.again {
 				t.Errorf("asked again: %q", got)
 			}
 		})
@@ -222,12 +224,12 @@ func TestWhatAnAnswerContains(t *testing.T) {
 // nothing else has changed.
 func TestErrorGoesAway(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
-	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
-	_, id := answer(t, p, nothingNew)
-	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
-	answer(t, p, func(PartitionToRead) PartitionReadResult { return PartitionReadResult{Failed: true} })
+	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
+	_, id := finishFetch(t, p, emptyReadResult)
+	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
+	finishFetch(t, p, func(PartitionToRead) PartitionReadResult { return PartitionReadResult{Failed: true} })
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2})
-	if got, _ := answer(t, p, nothingNew); got != "a0 " {
+	if got, _ := finishFetch(t, p, emptyReadResult); got != "a0 " {
 		t.Errorf("answer has %q", got)
 	}
 }
@@ -238,7 +240,7 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
 		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
 	}})
-	_, id := answer(t, p, nothingNew)
+	_, id := finishFetch(t, p, emptyReadResult)
 	// The name of the first topic is now known. The second topic was created again with a new id.
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []RequestedPartition{
 		{PartitionKey: PartitionKey{Topic: "s", TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: [16]byte{3}}},
@@ -252,7 +254,7 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 // ErrEpoch, and its read results must not affect the response to the newer fetch.
 func TestOvertakenPoll(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
-	id := begin(t, c, t0, 2, false).Session.ID()
+	id := openSession(t, c, t0, 2, false).Session.ID()
 	slow, _ := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1})
 	if slow.HasNewerRequest() {
 		t.Error("overtaken by nobody")
@@ -276,11 +278,11 @@ func TestOvertakenPoll(t *testing.T) {
 
 func TestReadyAfterForgotten(t *testing.T) {
 	c := NewFetchSessionCache(Config{})
-	p := begin(t, c, t0, 2, false)
+	p := openSession(t, c, t0, 2, false)
 	e := p.PartitionsToRead()[0].CachedPartition
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: p.Session.ID(), Epoch: 1, Forgotten: []PartitionKey{e.PartitionKey}})
 	p.Session.MarkPartitionChanged(e)
-	if got := names(p.PartitionsToRead()); got != "t1@0 " {
+	if got := formatPartitionsToRead(p.PartitionsToRead()); got != "t1@0 " {
 		t.Errorf("asks %s", got)
 	}
 }
@@ -311,13 +313,13 @@ func TestEviction(t *testing.T) {
 			c := NewFetchSessionCache(Config{Slots: 2})
 			var all []*FetchSession
 			for _, o := range tc.old {
-				sess := begin(t, c, t0.Add(o.made), o.size, o.follower).Session
+				sess := openSession(t, c, t0.Add(o.made), o.size, o.follower).Session
 				if _, err := c.BeginFetch(t0.Add(o.used), FetchRequest{SessionID: sess.ID(), Epoch: 1}); err != nil {
 					t.Fatal(err)
 				}
 				all = append(all, sess)
 			}
-			p := begin(t, c, t0.Add(tc.at), tc.size, tc.follower)
+			p := openSession(t, c, t0.Add(tc.at), tc.size, tc.follower)
 			if tc.evicted < 0 {
 				if p.IsSessionCached() || p.Session.ID() != NoSession || len(p.Closed) != 0 {
 					t.Errorf("got slot %d, evicted %v", p.Session.ID(), p.Closed)
@@ -333,7 +335,7 @@ func TestEviction(t *testing.T) {
 
 func TestNoSlots(t *testing.T) {
 	c := NewFetchSessionCache(Config{Slots: -1})
-	if p := begin(t, c, t0, 1, true); p.IsSessionCached() || p.Session.ID() != NoSession {
+	if p := openSession(t, c, t0, 1, true); p.IsSessionCached() || p.Session.ID() != NoSession {
 		t.Error("a session without a slot")
 	}
 }
@@ -344,7 +346,7 @@ func BenchmarkQuietPoll(b *testing.B) {
 	c := NewFetchSessionCache(Config{})
 	f := FetchRequest{}
 	for i := range 10_000 {
-		f.Parts = append(f.Parts, part("t", int32(i), 0))
+		f.Parts = append(f.Parts, requestedPartition("t", int32(i), 0))
 	}
 	p, _ := c.BeginFetch(t0, f)
 	asks := p.PartitionsToRead()

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queue)) {
+func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queueCluster)) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) { runWithQueue(t, partitions, test, brokertest.Nodes(nodes)) })
 	}
@@ -26,7 +26,7 @@ func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queue)) {
 
 // killLeader kills the leader of a partition and restarts it. If the cluster has several nodes, the
 // leadership moves.
-func (q *queue) killLeader(partition int32) {
+func (q *queueCluster) killLeader(partition int32) {
 	leader := q.Leader(topic, partition)
 	q.Kill(leader)
 	q.Restart(leader)
@@ -34,61 +34,61 @@ func (q *queue) killLeader(partition int32) {
 }
 
 func TestStateSurvivesKill(t *testing.T) {
-	runOnOneAndThreeNodes(t, 1, func(q *queue) {
+	runOnOneAndThreeNodes(t, 1, func(q *queueCluster) {
 		q.produce(0, "locked", "accepted", "released", "rejected", "unread")
 		a := q.newMember("a")
 		a.fetch(4)
-		q.expect(a.acknowledge(1, inflight.Accept, inflight.Release, inflight.Reject), "")
+		q.expectEqual(a.acknowledge(1, inflight.Accept, inflight.Release, inflight.Reject), "")
 		q.killLeader(0)
 		// A simulated kill closes the connections first, so the broker may still store the release of
 		// the record "locked". Its delivery count can therefore be 1 or 2.
-		q.expect(strings.Replace(q.newMember("b").fetch(9), "locked#2", "locked#1", 1), "locked#1 released#2 unread#1")
+		q.expectEqual(strings.Replace(q.newMember("b").fetch(9), "locked#2", "locked#1", 1), "locked#1 released#2 unread#1")
 	})
 }
 
 func TestShutdownDoesNotUseUpLastDelivery(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.configureGroup("share.delivery.count.limit=2")
 		q.produce(0, "x")
 		a := q.newMember("a")
 		a.fetch(1)
-		q.expect(a.acknowledge(0, inflight.Release), "")
-		q.expect(a.fetch(1), "x#2")
+		q.expectEqual(a.acknowledge(0, inflight.Release), "")
+		q.expectEqual(a.fetch(1), "x#2")
 		q.Stop()
 		q.Restart()
-		q.expect(q.newMember("b").fetch(1), "x#2")
+		q.expectEqual(q.newMember("b").fetch(1), "x#2")
 	})
 }
 
 func TestChosenStartOffsetSurvivesKill(t *testing.T) {
 	for _, reset := range []string{"latest", "by_duration:PT1S"} {
-		runWithQueue(t, 1, func(q *queue) {
+		runWithQueue(t, 1, func(q *queueCluster) {
 			q.configureGroup("share.auto.offset.reset=" + reset)
 			q.produce(0, "old")
 			time.Sleep(2 * time.Second)
-			q.expect(q.newMember("a").fetch(9), "")
+			q.expectEqual(q.newMember("a").fetch(9), "")
 			q.produce(0, "new")
 			time.Sleep(2 * time.Second)
 			q.killLeader(0)
-			q.expect(q.newMember("b").fetch(9), "new#1")
+			q.expectEqual(q.newMember("b").fetch(9), "new#1")
 		})
 	}
 }
 
 // findShareCoordinator returns the node that stores the group's state for a partition.
-func (q *queue) findShareCoordinator(partition int32) int {
+func (q *queueCluster) findShareCoordinator(partition int32) int {
 	const shareCoordinatorType = 2
 	key := share.PartitionKey{Group: group, TopicID: q.topicID, Partition: partition}
 	req := &kmsg.FindCoordinatorRequest{CoordinatorType: shareCoordinatorType, CoordinatorKeys: []string{key.String()}}
 	resp, err := req.RequestWith(q.t.Context(), q.admin)
-	q.require(err)
-	q.require(kerr.ErrorForCode(resp.Coordinators[0].ErrorCode))
+	q.requireNoError(err)
+	q.requireNoError(kerr.ErrorForCode(resp.Coordinators[0].ErrorCode))
 	return int(resp.Coordinators[0].NodeID)
 }
 
 func TestStoppedCoordinatorDoesNotDelayOtherPartitions(t *testing.T) {
 	const partitions = 60 // Enough that the partitions of one leader have different coordinators.
-	runWithQueue(t, partitions, func(q *queue) {
+	runWithQueue(t, partitions, func(q *queueCluster) {
 		leader := q.Leader(topic, 0)
 		stopped := leader%3 + 1
 		var healthy, stuck []kmsg.ShareFetchRequestTopicPartition
@@ -105,13 +105,13 @@ func TestStoppedCoordinatorDoesNotDelayOtherPartitions(t *testing.T) {
 		q.produce(stuck[0].Partition, "stuck")
 		a, b := q.newMember("a"), q.newMember("b")
 		a.request.Topics[0].Partitions = healthy
-		q.expect(a.fetch(1), "healthy#1")
+		q.expectEqual(a.fetch(1), "healthy#1")
 		a.request.Topics[0].Partitions = stuck
-		q.expect(a.fetch(1), "stuck#1")
+		q.expectEqual(a.fetch(1), "stuck#1")
 		q.Stop(stopped)
 		a.client.Close() // The leader releases the records of both partitions.
 		b.request.Topics[0].Partitions = healthy
-		q.expect(b.fetch(1), "healthy#2")
+		q.expectEqual(b.fetch(1), "healthy#2")
 	}, brokertest.Nodes(3), brokertest.Config("share.coordinator.state.topic.num.partitions=3",
 		"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1"))
 }
@@ -121,7 +121,7 @@ func TestStoppedCoordinatorDoesNotDelayOtherPartitions(t *testing.T) {
 // acceptance.
 func TestConsumersFinishQueueDespiteKills(t *testing.T) {
 	const partitions, records = 3, 60
-	runOnOneAndThreeNodes(t, partitions, func(q *queue) {
+	runOnOneAndThreeNodes(t, partitions, func(q *queueCluster) {
 		for i := range records {
 			q.produce(int32(i%partitions), strconv.Itoa(i))
 		}
@@ -141,8 +141,8 @@ func TestConsumersFinishQueueDespiteKills(t *testing.T) {
 				q.killLeader(int32(round % partitions))
 			}
 			consumer.MarkAcks(kgo.AckAccept)
-			q.require(consumer.FlushAcks(ctx))
-			q.require(ctx.Err())
+			q.requireNoError(consumer.FlushAcks(ctx))
+			q.requireNoError(ctx.Err())
 			synctest.Wait()
 			for _, r := range polled {
 				if confirmed[string(r.Value)] {
@@ -154,9 +154,9 @@ func TestConsumersFinishQueueDespiteKills(t *testing.T) {
 	})
 }
 
-// deadLetters returns one line for each record in the dead-letter topic. The line has the length of
+// formatDeadLetters returns one line for each record in the dead-letter topic. The line has the length of
 // the record's value, followed by the values of its headers.
-func (q *queue) deadLetters() string {
+func (q *queueCluster) formatDeadLetters() string {
 	var text strings.Builder
 	for _, r := range q.Records("dlq.jobs") {
 		fmt.Fprint(&text, len(r.Value), " bytes")
@@ -171,17 +171,17 @@ func (q *queue) deadLetters() string {
 var deadLetterSettings = []string{"errors.deadletterqueue.topic.name=dlq.jobs", "errors.deadletterqueue.copy.record.enable=true", "share.delivery.count.limit=2"}
 
 func TestDeadLettersFitTheirTopic(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.configureGroup(deadLetterSettings...)
 		q.produce(0, strings.Repeat("a", 500), "accepted", strings.Repeat("b", 501))
 		q.produce(0, strings.Repeat("c", 1000), "released")
 		a := q.newMember("a")
 		a.fetch(9)
-		q.expect(a.acknowledge(0, inflight.Reject, inflight.Accept, inflight.Reject, inflight.Reject, inflight.Release), "")
-		q.expect(a.fetch(9), "released#2")
+		q.expectEqual(a.acknowledge(0, inflight.Reject, inflight.Accept, inflight.Reject, inflight.Reject, inflight.Release), "")
+		q.expectEqual(a.fetch(9), "released#2")
 		a.client.Close()
 		synctest.Wait()
-		q.expect(q.deadLetters(), `500 bytes jobs 0 0 workers 1 Offset rejected by client.
+		q.expectEqual(q.formatDeadLetters(), `500 bytes jobs 0 0 workers 1 Offset rejected by client.
 501 bytes jobs 0 2 workers 1 Offset rejected by client.
 0 bytes jobs 0 3 workers 1 Offset rejected by client.
 8 bytes jobs 0 4 workers 2 Offset delivery count exceeded the threshold.
@@ -190,7 +190,7 @@ func TestDeadLettersFitTheirTopic(t *testing.T) {
 }
 
 func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.configureGroup(deadLetterSettings...)
 		q.configure(kmsg.ConfigResourceTypeTopic, topic, "max.message.bytes=1000")
 		producer := q.newClient(kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.GzipCompression()))
@@ -198,12 +198,12 @@ func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
 			producer.Produce(q.t.Context(), &kgo.Record{Topic: topic, Value: make([]byte, size)}, nil)
 		}
 		time.Sleep(time.Second) // The producer finds the partition, and puts all records into one batch.
-		q.require(producer.Flush(q.t.Context()))
+		q.requireNoError(producer.Flush(q.t.Context()))
 		a := q.newMember("a")
 		a.fetch(9)
-		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
+		q.expectEqual(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
 		synctest.Wait()
-		q.expect(q.deadLetters(), `0 bytes jobs 0 0 workers 1 Offset rejected by client.
+		q.expectEqual(q.formatDeadLetters(), `0 bytes jobs 0 0 workers 1 Offset rejected by client.
 3 bytes jobs 0 1 workers 1 Offset rejected by client.
 0 bytes jobs 0 2 workers 1 Offset rejected by client.
 `)
@@ -211,31 +211,31 @@ func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
 }
 
 func TestCompactedTopicDropsOnlyDeadLettersWithoutKey(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.configureGroup(deadLetterSettings...)
 		q.Produce(topic, brokertest.Record{Key: []byte("a")}, brokertest.Record{Value: []byte("no key")}, brokertest.Record{Key: []byte("b")})
 		a := q.newMember("a")
 		a.fetch(9)
-		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
+		q.expectEqual(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
 		synctest.Wait()
-		q.expect(q.deadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n0 bytes jobs 0 2 workers 1 Offset rejected by client.\n")
+		q.expectEqual(q.formatDeadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n0 bytes jobs 0 2 workers 1 Offset rejected by client.\n")
 	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "cleanup.policy=compact"))
 }
 
 func TestDeadLetterTopicIsCreated(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.configureGroup("errors.deadletterqueue.topic.name=dlq.jobs")
 		q.produce(0, "x")
 		a := q.newMember("a")
 		a.fetch(1)
-		q.expect(a.acknowledge(0, inflight.Reject), "")
-		q.expect(a.fetch(1), "")
-		q.expect(q.deadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
+		q.expectEqual(a.acknowledge(0, inflight.Reject), "")
+		q.expectEqual(a.fetch(1), "")
+		q.expectEqual(q.formatDeadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
 	}, brokertest.Config("errors.deadletterqueue.auto.create.topics.enable=true"))
 }
 
 func TestDeadLetterSurvivesOutageAndKill(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		leader := q.Leader(topic, 0)
 		other := leader%3 + 1
 		created, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
@@ -243,31 +243,31 @@ func TestDeadLetterSurvivesOutageAndKill(t *testing.T) {
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other)}}},
 			Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "errors.deadletterqueue.group.enable", Value: new("true")}},
 		}}}).RequestWith(q.t.Context(), q.admin)
-		q.require(err)
-		q.require(kerr.ErrorForCode(created.Topics[0].ErrorCode))
+		q.requireNoError(err)
+		q.requireNoError(kerr.ErrorForCode(created.Topics[0].ErrorCode))
 		q.configureGroup(deadLetterSettings...)
 		q.produce(0, "x")
 		q.Stop(other)
 		a := q.newMember("a")
-		q.expect(a.fetch(1), "x#1")
-		q.expect(a.acknowledge(0, inflight.Reject), "")
-		q.expect(a.fetch(1), "")
+		q.expectEqual(a.fetch(1), "x#1")
+		q.expectEqual(a.acknowledge(0, inflight.Reject), "")
+		q.expectEqual(a.fetch(1), "")
 		q.Kill(leader)
 		q.Restart(leader, other)
 		q.Settle()
-		q.expect(q.newMember("b").fetch(1), "")
-		q.expect(q.deadLetters(), "1 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
+		q.expectEqual(q.newMember("b").fetch(1), "")
+		q.expectEqual(q.formatDeadLetters(), "1 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
 	}, brokertest.Nodes(3))
 }
 
 func TestSkippedTimeExpiresLocks(t *testing.T) {
-	runWithQueue(t, 1, func(q *queue) {
+	runWithQueue(t, 1, func(q *queueCluster) {
 		q.produce(0, "x")
-		q.expect(q.newMember("a").fetch(1), "x#1")
+		q.expectEqual(q.newMember("a").fetch(1), "x#1")
 		q.Advance(time.Minute)
 		b := q.newMember("b")
-		q.expect(b.fetch(1), "x#2")
+		q.expectEqual(b.fetch(1), "x#2")
 		b.acknowledge(0, int8(kgo.AckAccept))
-		q.expect(q.Within(time.Second).WaitForGroupAtEnd(group, topic).Type, "share")
+		q.expectEqual(q.Within(time.Second).WaitForGroupAtEnd(group, topic).Type, "share")
 	})
 }

@@ -20,9 +20,9 @@ const (
 	group = "workers"
 )
 
-// queue is a test cluster in a synctest bubble. It has one topic, and a share group that starts at
+// queueCluster is a test cluster in a synctest bubble. It has one topic, and a share group that starts at
 // the earliest offset.
-type queue struct {
+type queueCluster struct {
 	*brokertest.Cluster
 	t          *testing.T
 	admin      *kgo.Client
@@ -30,12 +30,12 @@ type queue struct {
 	partitions int
 }
 
-func runWithQueue(t *testing.T, partitions int, test func(*queue), options ...brokertest.Option) {
+func runWithQueue(t *testing.T, partitions int, test func(*queueCluster), options ...brokertest.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &queue{Cluster: brokertest.Start(t, append(options, brokertest.Topic(topic, partitions))...), t: t, partitions: partitions}
+		q := &queueCluster{Cluster: brokertest.Start(t, append(options, brokertest.Topic(topic, partitions))...), t: t, partitions: partitions}
 		q.admin = q.newClient()
 		topics, err := kadm.NewClient(q.admin).ListTopics(t.Context(), topic)
-		q.require(err)
+		q.requireNoError(err)
 		q.topicID = topics[topic].ID
 		q.configureGroup("share.auto.offset.reset=earliest")
 		// A first member makes the coordinator create the state of the partitions.
@@ -47,44 +47,44 @@ func runWithQueue(t *testing.T, partitions int, test func(*queue), options ...br
 	})
 }
 
-func (q *queue) require(err error) {
+func (q *queueCluster) requireNoError(err error) {
 	q.t.Helper()
 	if err != nil {
 		q.t.Fatal(err)
 	}
 }
 
-func (q *queue) expect(got, want string) {
+func (q *queueCluster) expectEqual(got, want string) {
 	q.t.Helper()
 	if got != want {
 		q.t.Fatalf("got %q, want %q", got, want)
 	}
 }
 
-func (q *queue) newClient(options ...kgo.Opt) *kgo.Client {
+func (q *queueCluster) newClient(options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(q.Addrs()...), kgo.Dialer(q.Dial), kgo.ConnIdleTimeout(10*time.Minute), kgo.RequestTimeoutOverhead(30*time.Second))...)
-	q.require(err)
+	q.requireNoError(err)
 	q.t.Cleanup(client.Close)
 	return client
 }
 
-func (q *queue) configureGroup(settings ...string) {
+func (q *queueCluster) configureGroup(settings ...string) {
 	q.configure(kmsg.ConfigResourceTypeGroupConfig, group, settings...)
 }
 
-func (q *queue) configure(kind kmsg.ConfigResourceType, name string, settings ...string) {
+func (q *queueCluster) configure(kind kmsg.ConfigResourceType, name string, settings ...string) {
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")
 		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
 	}
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}).RequestWith(q.t.Context(), q.admin)
-	q.require(err)
-	q.require(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	q.requireNoError(err)
+	q.requireNoError(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
 // produce writes the values to the partition as one batch.
-func (q *queue) produce(partition int32, values ...string) {
+func (q *queueCluster) produce(partition int32, values ...string) {
 	var records []brokertest.Record
 	for _, v := range values {
 		records = append(records, brokertest.Record{Partition: partition, Value: []byte(v)})
@@ -94,13 +94,13 @@ func (q *queue) produce(partition int32, values ...string) {
 
 // member is a share group member that sends raw requests to the leader of partition 0.
 type member struct {
-	q       *queue
+	q       *queueCluster
 	client  *kgo.Client
 	leader  *kgo.Broker
 	request kmsg.ShareFetchRequest // The next fetch.
 }
 
-func (q *queue) newMember(id string) *member {
+func (q *queueCluster) newMember(id string) *member {
 	client, partitions := q.newClient(), make([]kmsg.ShareFetchRequestTopicPartition, q.partitions)
 	for i := range partitions {
 		partitions[i].Partition = int32(i)
@@ -164,9 +164,9 @@ func (m *member) startFetch(maxRecords int32) <-chan string {
 	return result
 }
 
-// resultNow returns the result of a background fetch if that fetch can finish without time passing.
+// pollFetchResult returns the result of a background fetch if that fetch can finish without time passing.
 // Otherwise it returns "waiting".
-func resultNow(result <-chan string) string {
+func pollFetchResult(result <-chan string) string {
 	if synctest.Wait(); len(result) == 0 {
 		return "waiting"
 	}
@@ -182,7 +182,7 @@ func (m *member) acknowledge(first int64, types ...int8) string {
 	}
 	m.request.ShareSessionEpoch++
 	resp, err := req.RequestWith(m.q.t.Context(), m.leader)
-	m.q.require(err)
-	m.q.require(kerr.ErrorForCode(resp.ErrorCode))
+	m.q.requireNoError(err)
+	m.q.requireNoError(kerr.ErrorForCode(resp.ErrorCode))
 	return strings.Join(appendErrorName(nil, resp.Topics[0].Partitions[0].ErrorCode), "")
 }

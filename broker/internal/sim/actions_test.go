@@ -19,27 +19,27 @@ type action struct {
 	dice *rand.Rand
 }
 
-var actions = map[situation]func(action){
+var actions = map[coveragePoint]func(action){
 	"kill":         action.kill,
 	"power cut":    action.cutPower,
 	"stop":         action.stop,
-	"pause":        func(a action) { a.pausedUntil = max(a.pausedUntil, a.until()) },
-	"slow disk":    func(a action) { a.quorum.slowUntil = a.until() },
+	"pause":        func(a action) { a.pausedUntil = max(a.pausedUntil, a.endTime()) },
+	"slow disk":    func(a action) { a.quorum.slowUntil = a.endTime() },
 	"sync":         action.syncLogs,
 	"isolate":      action.isolate,
-	"cut":          func(a action) { a.disturb(linkFault{loss: 1}) },
-	"lose":         func(a action) { a.disturb(linkFault{loss: 0.3}) },
-	"delay":        func(a action) { a.disturb(linkFault{delay: millis(pick(a.dice, 200, 900, 4000))}) },
-	"hold":         func(a action) { a.disturb(linkFault{hold: true}) },
-	"crash joiner": action.crashJoiner,
-	"straggle":     action.straggle,
-	"reassign":     func(a action) { a.assign([]int32{1, 2, 3, 4}) },
-	"elect":        func(a action) { a.assign(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
+	"cut":          func(a action) { a.addRandomLinkFault(linkFault{loss: 1}) },
+	"lose":         func(a action) { a.addRandomLinkFault(linkFault{loss: 0.3}) },
+	"delay":        func(a action) { a.addRandomLinkFault(linkFault{delay: millis(pick(a.dice, 200, 900, 4000))}) },
+	"hold":         func(a action) { a.addRandomLinkFault(linkFault{hold: true}) },
+	"crash joiner": action.crashJoiningReplica,
+	"straggle":     action.delaySomeMessages,
+	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
+	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 }
 
-// operate selects the target node of an operation and runs the operation. It does nothing if that
+// runOperation selects the target node of an operation and runs the operation. It does nothing if that
 // node is down.
-func (w *world) operate(op operation) {
+func (w *simulation) runOperation(op operation) {
 	dice, at := rand.New(rand.NewPCG(op.Dice, 2)), w.history.assigned[op.Part]
 	id := pick(dice, at.Replicas...)
 	if op.Target == "controller" {
@@ -48,18 +48,18 @@ func (w *world) operate(op operation) {
 		id = at.Leader
 	}
 	if p := w.nodes[id-1].running; p != nil {
-		w.note("node %d: %+v", id, op)
-		w.sometimes(op.Action)
+		w.tracef("node %d: %+v", id, op)
+		w.countCoverage(op.Action)
 		actions[op.Action](action{op, p, dice})
 	}
 }
 
-func (a action) until() time.Duration { return a.w.now() + millis(a.ForMs) }
+func (a action) endTime() time.Duration { return a.w.now() + millis(a.ForMs) }
 
 // kill ends the process. Its unsynced writes stay unsynced, so a later power cut may lose them.
 func (a action) kill() {
 	a.downtime = millis(a.ForMs)
-	a.end(false)
+	a.stopAndScheduleRestart(false)
 }
 
 func (a action) cutPower() {
@@ -73,17 +73,17 @@ func (a action) cutPower() {
 	a.disk, a.hadPowerCut = disk, true
 }
 
-// crashJoiner waits until a leader proposes to add a replica to the ISR. It then delays the proposal
+// crashJoiningReplica waits until a leader proposes to add a replica to the ISR. It then delays the proposal
 // while that replica loses its unsynced records and registers again (KIP-903). This case has its own
 // action because independent random operations almost never produce it.
-func (a action) crashJoiner() {
+func (a action) crashJoiningReplica() {
 	w := a.w
 	w.onJoin = func(leader, joiner int32) {
 		w.onJoin, a.process = nil, w.nodes[joiner-1].running
 		if a.process == nil || w.load.stopping {
 			return
 		}
-		until := a.until() + 2*sessionTimeout
+		until := a.endTime() + 2*sessionTimeout
 		w.network.faults = append(w.network.faults,
 			linkFault{from: leader, to: anyNode, traffic: controlTraffic, until: until, hold: true},
 			linkFault{from: joiner, to: leader, traffic: replicaTraffic, until: until, loss: 1})
@@ -93,7 +93,7 @@ func (a action) crashJoiner() {
 
 func (a action) stop() {
 	a.downtime = millis(a.ForMs)
-	a.after(0, func() { a.stepLife(lifecycle.StopRequested{}) })
+	a.after(0, func() { a.stepLifecycle(lifecycle.StopRequested{}) })
 }
 
 // syncLogs syncs the logs of all partitions on the node to disk, as the config flush.ms does.
@@ -105,44 +105,44 @@ func (a action) syncLogs() {
 	}
 }
 
-// straggle delays a random share of the messages between all nodes by up to 15 seconds. When such a
+// delaySomeMessages delays a random share of the messages between all nodes by up to 15 seconds. When such a
 // message arrives, its sender has usually retried it and sent newer messages.
-func (a action) straggle() {
-	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.95}, anyNode, anyNode)
+func (a action) delaySomeMessages() {
+	a.addLinkFault(linkFault{delay: 15 * time.Second, spared: 0.95}, anyNode, anyNode)
 	a.Traffic = controlTraffic // These requests are rare, so delay a larger share of them.
-	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.6}, anyNode, anyNode)
+	a.addLinkFault(linkFault{delay: 15 * time.Second, spared: 0.6}, anyNode, anyNode)
 }
 
 // isolate cuts the node off from the other nodes, but not from clients.
 func (a action) isolate() {
 	for _, n := range a.w.nodes {
-		a.addFault(linkFault{loss: 1}, a.id, n.id)
-		a.addFault(linkFault{loss: 1}, n.id, a.id)
+		a.addLinkFault(linkFault{loss: 1}, a.id, n.id)
+		a.addLinkFault(linkFault{loss: 1}, n.id, a.id)
 	}
 }
 
-// disturb applies f to the links between the target node and either one other node or all nodes. It
+// addRandomLinkFault applies f to the links between the target node and either one other node or all nodes. It
 // chooses at random whether f affects incoming messages, outgoing messages or both.
-func (a action) disturb(f linkFault) {
+func (a action) addRandomLinkFault(f linkFault) {
 	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(nodeCount)), pick(a.dice, "in", "out", "both")
 	if directions != "in" {
-		a.addFault(f, a.id, other)
+		a.addLinkFault(f, a.id, other)
 	}
 	if directions != "out" {
-		a.addFault(f, other, a.id)
+		a.addLinkFault(f, other, a.id)
 	}
 }
 
-func (a action) addFault(f linkFault, from, to int32) {
-	f.from, f.to, f.traffic, f.until = from, to, a.Traffic, a.until()
+func (a action) addLinkFault(f linkFault, from, to int32) {
+	f.from, f.to, f.traffic, f.until = from, to, a.Traffic, a.endTime()
 	a.w.network.faults = append(a.w.network.faults, f)
 }
 
 const replicationFactor = 3
 
-// assign reassigns the partition to a random subset of nodes, and then requests a preferred leader
+// reassignPartition reassigns the partition to a random subset of nodes, and then requests a preferred leader
 // election. It does nothing while an earlier reassignment is still adding replicas.
-func (a action) assign(nodes []int32) {
+func (a action) reassignPartition(nodes []int32) {
 	w := a.w
 	if len(w.history.assigned[a.Part].Adding) > 0 {
 		return
@@ -157,7 +157,7 @@ func (a action) assign(nodes []int32) {
 	})
 }
 
-func (w *world) createTopics() {
+func (w *simulation) createTopics() {
 	req := &kmsg.CreateTopicsRequest{Version: 4}
 	for _, topic := range parts {
 		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 1, ReplicationFactor: replicationFactor})
@@ -165,7 +165,7 @@ func (w *world) createTopics() {
 	w.load.busy++
 	w.clients.askController(w.history.controller, requestTraffic, req, func(resp kmsg.Response) {
 		if slices.Contains(w.history.assigned[:], nil) {
-			violated("commit before answer", "the topics do not exist after the response %+v", resp)
+			failInvariant("commit before answer", "the topics do not exist after the response %+v", resp)
 		}
 		w.load.busy--
 	})

@@ -14,11 +14,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// history records everything that was ever committed in the cluster. Only the test uses it; the
+// commitHistory records everything that was ever committed in the cluster. Only the test uses it; the
 // simulated brokers cannot see it.
-type history struct {
-	metadata  ledger
-	parts     [partCount]ledger
+type commitHistory struct {
+	metadata  committedLog
+	parts     [partCount]committedLog
 	sequences map[sequenceKey]int32 // The next sequence of each producer.
 
 	images     *controller.ImageBuilder
@@ -28,30 +28,30 @@ type history struct {
 }
 
 type sequenceKey struct {
-	part  part
+	part  partitionIndex
 	id    int64
 	epoch int16
 }
 
-// ledger holds the committed batches of one log. A batch counts as committed as soon as it is below
+// committedLog holds the committed batches of one log. A batch counts as committed as soon as it is below
 // the high watermark on any node.
-type ledger struct {
+type committedLog struct {
 	batches map[int64]batch.Batch // By base offset.
 	end     int64
 }
 
-// cursor remembers up to which offset a node's log has been verified against the committed batches.
-type cursor struct {
+// verifyCursor remembers up to which offset a node's log has been verified against the committed batches.
+type verifyCursor struct {
 	log *logstore.Log
 	end int64
 }
 
-// compare reports whether log matches the committed batches below the offset to. It starts at c and
+// verifyAndExtend reports whether log matches the committed batches below the offset to. It starts at c and
 // advances c. If log has further batches below that offset, compare stores them as committed and
 // calls added for each.
-func (l *ledger) compare(c *cursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
+func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
 	if c.log != log || log.EndPosition().Offset < c.end {
-		*c = cursor{log: log}
+		*c = verifyCursor{log: log}
 	}
 	if c.end >= to || log.EndPosition().Offset < to {
 		return c.end >= to
@@ -73,7 +73,7 @@ func (l *ledger) compare(c *cursor, log *logstore.Log, to int64, added func(batc
 	return c.end >= to
 }
 
-func (l *ledger) contains(text string) bool {
+func (l *committedLog) contains(text string) bool {
 	for at := l.end - 1; at >= 0; at-- {
 		if bytes.Contains(l.batches[at], []byte(text)) {
 			return true
@@ -82,9 +82,9 @@ func (l *ledger) contains(text string) bool {
 	return false
 }
 
-// check verifies the invariants of the quorum and of all partitions. It runs after each event of a
+// checkInvariants verifies the invariants of the quorum and of all partitions. It runs after each event of a
 // broker process.
-func (w *world) check(p *process) {
+func (w *simulation) checkInvariants(p *process) {
 	metadataEnd := w.history.metadata.end
 	w.checkQuorum(p)
 	for k := range partCount {
@@ -99,27 +99,27 @@ func (w *world) check(p *process) {
 	}
 }
 
-func (w *world) checkElected(p *process) {
+func (w *simulation) checkQuorumElection(p *process) {
 	h, epoch := &w.history, p.quorum.state.Epoch()
-	w.note("node %d leads the quorum in epoch %d", p.id, epoch)
+	w.tracef("node %d leads the quorum in epoch %d", p.id, epoch)
 	if other, ok := h.leaders[epoch]; ok {
-		violated("one leader", "node %d leads the quorum in epoch %d, in which node %d has led", p.id, epoch, other)
+		failInvariant("one leader", "node %d leads the quorum in epoch %d, in which node %d has led", p.id, epoch, other)
 	}
 	if len(h.leaders) > 0 {
-		w.sometimes(controllerChanged)
+		w.countCoverage(controllerChanged)
 	}
 	h.leaders[epoch], h.controller = p.id, p.id
 }
 
-func (w *world) checkQuorum(p *process) {
+func (w *simulation) checkQuorum(p *process) {
 	h, q := &w.history, &p.quorum
 	if q.state.ElectionState() != p.election {
-		violated("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
+		failInvariant("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
 	}
 	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndPosition().Offset)
 	end := h.metadata.end
-	if !h.metadata.compare(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.metadataCommitted) {
-		violated("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
+	if !h.metadata.verifyAndExtend(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.onMetadataCommitted) {
+		failInvariant("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
 	}
 	if end == h.metadata.end {
 		return
@@ -131,11 +131,11 @@ func (w *world) checkQuorum(p *process) {
 		}
 	}
 	if epoch := q.log.EpochForOffset(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
-		violated("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
+		failInvariant("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
 	}
 }
 
-func (w *world) metadataCommitted(b batch.Batch) {
+func (w *simulation) onMetadataCommitted(b batch.Batch) {
 	h := &w.history
 	w.digest.Write(b)
 	_, err := coordinator.ReplayBatch(h.images, b)
@@ -149,55 +149,55 @@ func (w *world) metadataCommitted(b batch.Batch) {
 		if !ok || now == was {
 			continue
 		}
-		w.note("%s: leader %d, epochs %d/%d, replicas %v, ISR %v, ELR %v, unclean %v",
+		w.tracef("%s: leader %d, epochs %d/%d, replicas %v, ISR %v, ELR %v, unclean %v",
 			parts[k], now.Leader, now.LeaderEpoch, now.PartitionEpoch, now.Replicas, now.ISR, now.ELR, now.Recovering)
 		h.assigned[k] = now
 		if was != nil {
-			w.checkChange(part(k), was, now)
+			w.checkPartitionChange(partitionIndex(k), was, now)
 		}
 	}
 }
 
-func (w *world) checkChange(k part, was, now *controller.Partition) {
+func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller.Partition) {
 	if len(was.Replicas) > len(now.Replicas) {
-		w.sometimes(replicaMoved)
+		w.countCoverage(replicaMoved)
 	}
 	for _, id := range now.Replicas {
 		added := slices.Contains(was.Adding, id) || !slices.Contains(was.Replicas, id)
 		if added && len(now.Adding)+len(now.Removing) == 0 && !slices.Contains(now.ISR, id) {
-			violated("safe reassignment", "%s has moved to node %d, which is not in sync", parts[k], id)
+			failInvariant("safe reassignment", "%s has moved to node %d, which is not in sync", parts[k], id)
 		}
 	}
 	for _, id := range slices.Concat(now.ISR, now.ELR) {
 		if !slices.Contains(now.Replicas, id) {
-			violated("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
+			failInvariant("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
 		}
 	}
 	switch {
 	case now.Leader == was.Leader || now.Leader < 0:
 	case now.LeaderEpoch <= was.LeaderEpoch:
-		violated("one leader", "%s has a second leader in epoch %d", parts[k], now.LeaderEpoch)
+		failInvariant("one leader", "%s has a second leader in epoch %d", parts[k], now.LeaderEpoch)
 	case slices.Contains(was.ISR, now.Leader):
-		w.sometimes(leaderFromISR)
+		w.countCoverage(leaderFromISR)
 	case slices.Contains(was.ELR, now.Leader):
-		w.sometimes(leaderFromELR)
+		w.countCoverage(leaderFromELR)
 	case slices.Contains(was.LastKnownELR, now.Leader):
-		w.sometimes(lastLeaderElected)
+		w.countCoverage(lastLeaderElected)
 	case now.Recovering:
-		violated("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
+		failInvariant("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
 	}
 }
 
-// checkProposal checks that each replica in a proposed ISR has all committed records. It skips a
+// checkISRProposal checks that each replica in a proposed ISR has all committed records. It skips a
 // proposal with an outdated partition epoch, because the controller must reject that proposal.
-func (w *world) checkProposal(k part, change state.ISRProposal) {
+func (w *simulation) checkISRProposal(k partitionIndex, change state.ISRProposal) {
 	if change.PartitionEpoch != w.history.assigned[k].PartitionEpoch {
 		return
 	}
 	for _, m := range change.ISR {
 		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
 		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.LogEndOffset() < end {
-			violated("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
+			failInvariant("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (w *world) checkProposal(k part, change state.ISRProposal) {
 // known leader (KIP-966). After a power cut, that replica may lack committed records.
 var allowedLoss = &violation{}
 
-func (w *world) checkReplica(p *process, k part) {
+func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if p == nil || p.replicas == nil {
 		return
 	}
@@ -218,60 +218,60 @@ func (w *world) checkReplica(p *process, k part) {
 	must(log.Err())
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
 	if log.FlushedOffset() > log.EndPosition().Offset {
-		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
+		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
 	}
-	if !l.compare(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.batchCommitted(k, b) }) {
-		violated("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
+	if !l.verifyAndExtend(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
+		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
 	}
-	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.compare(c, log, l.end, nil) {
+	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
 	}
 	if a.Recovering && p.hadPowerCut {
 		panic(allowedLoss)
 	}
-	violated("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
+	failInvariant("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
 }
 
-func (w *world) batchCommitted(k part, b batch.Batch) {
+func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 	w.digest.Write(b)
 	if k >= dataParts || b.ProducerID() < 0 || b.IsControl() {
 		return
 	}
 	key := sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}
 	if want := w.history.sequences[key]; b.BaseSequence() != want {
-		violated("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
+		failInvariant("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
 	}
 	w.history.sequences[key] += b.RecordCount()
 }
 
 // checkAcknowledged checks that a batch is committed at the offset base. It is called when the leader
 // in the given epoch acknowledges the batch to a producer with acks=all.
-func (w *world) checkAcknowledged(k part, base int64, sent batch.Batch, epoch int32) {
+func (w *simulation) checkAcknowledged(k partitionIndex, base int64, sent batch.Batch, epoch int32) {
 	b := w.history.parts[k].batches[base]
 	if b == nil || b.CRC() != sent.CRC() {
-		violated("commit before answer", "a batch is acknowledged at offset %d of %s, but is not committed there", base, parts[k])
+		failInvariant("commit before answer", "a batch is acknowledged at offset %d of %s, but is not committed there", base, parts[k])
 	}
-	w.sometimes(batchAcknowledged)
+	w.countCoverage(batchAcknowledged)
 	if b.LeaderEpoch() < epoch {
-		w.sometimes(duplicateAtNewLeader)
+		w.countCoverage(duplicateAtNewLeader)
 	}
 }
 
 // healingTime is the time within which the cluster must recover after the last fault has ended.
 const healingTime = 30 * time.Second
 
-// settle runs the simulation until the cluster is healthy and idle. The run fails if that takes
+// runUntilHealthy runs the simulation until the cluster is healthy and idle. The run fails if that takes
 // longer than healingTime.
-func (w *world) settle() {
-	for limit := w.now() + healingTime; w.unsettled() != ""; w.run(250 * time.Millisecond) {
+func (w *simulation) runUntilHealthy() {
+	for limit := w.now() + healingTime; w.unhealthyReason() != ""; w.runFor(250 * time.Millisecond) {
 		if w.now() > limit {
-			violated("progress", "after %v without faults %s", healingTime, w.unsettled())
+			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
 		}
 	}
 }
 
-// unsettled returns the reason why the cluster is not yet healthy and idle, or "" if it is both.
-func (w *world) unsettled() string {
+// unhealthyReason returns the reason why the cluster is not yet healthy and idle, or "" if it is both.
+func (w *simulation) unhealthyReason() string {
 	for _, n := range w.nodes {
 		if p := n.running; p == nil || p.life.State() != lifecycle.Running || p.image.Offset != w.history.metadata.end {
 			return fmt.Sprintf("node %d does not serve the newest metadata", n.id)
@@ -285,7 +285,7 @@ func (w *world) unsettled() string {
 			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
 		}
 		for _, id := range a.Replicas {
-			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
+			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
 			}
 		}
@@ -298,17 +298,17 @@ func (w *world) unsettled() string {
 
 // checkDisks compares all logs with the committed batches again from the start. It also stops each
 // node cleanly and verifies its files.
-func (w *world) checkDisks() {
+func (w *simulation) checkDisks() {
 	for _, n := range w.nodes {
 		p := n.running
-		p.checked, p.checkedMetadata = [partCount]cursor{}, cursor{}
-		w.check(p)
+		p.checked, p.checkedMetadata = [partCount]verifyCursor{}, verifyCursor{}
+		w.checkInvariants(p)
 		logs := append(p.store.Logs(), p.quorum.log)
 		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
-		p.end(true)
+		p.stopAndScheduleRestart(true)
 		for _, log := range logs {
 			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {
-				violated("sound files", "node %d: %v", n.id, err)
+				failInvariant("sound files", "node %d: %v", n.id, err)
 			}
 		}
 	}

@@ -17,70 +17,72 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// load is the state of the simulated clients that the invariant checks also need.
-type load struct {
+// workload is the state of the simulated clients that the invariant checks also need.
+type workload struct {
 	stopping     bool // If true, clients finish their work and start no new work.
 	busy         int  // The number of clients that have work.
 	consumers    []*consumer
 	transactions map[string]*transaction // By the value of their records.
 }
 
-// outcome classifies a response by what the client must do next.
-type outcome int8
+// requestOutcome classifies a response by what the client must do next.
+type requestOutcome int8
 
 const (
-	retry outcome = iota // The request may or may not have taken effect.
+	retry requestOutcome = iota // The request may or may not have taken effect.
 	success
 	fenced     // The producer needs a new epoch.
 	outOfOrder // The leader expects another sequence.
 )
 
-func (w *world) startClients() {
+func (w *simulation) startClients() {
 	w.load.transactions = map[string]*transaction{}
-	for k := range part(dataParts) {
-		w.repeat((&idempotentProducer{w: w, part: k}).send)
-		w.repeat(func(done func()) { w.sendUnsafely(k, done) })
+	for k := range partitionIndex(dataParts) {
+		w.repeatClientWork((&idempotentProducer{w: w, part: k}).send)
+		w.repeatClientWork(func(done func()) { w.produceWithAcksOne(k, done) })
 		for _, isolation := range []replica.IsolationLevel{replica.Uncommitted, replica.Committed} {
 			c := &consumer{w: w, part: k, isolation: isolation}
 			w.load.consumers = append(w.load.consumers, c)
 			c.poll()
 		}
 	}
-	w.repeat((&committer{w: w}).commit)
+	w.repeatClientWork((&offsetCommitter{w: w}).commit)
 	for _, id := range []string{"x", "y"} {
-		w.repeat((&txnProducer{w: w, id: id}).transact)
+		w.repeatClientWork((&txnProducer{w: w, id: id}).runTransaction)
 	}
 }
 
-// repeat runs a client's work again and again, with pauses.
-func (w *world) repeat(work func(done func())) {
-	w.clients.after(w.upTo(time.Second), func() {
+// repeatClientWork runs a client's work again and again, with pauses.
+func (w *simulation) repeatClientWork(work func(done func())) {
+	w.clients.after(w.randomDuration(time.Second), func() {
 		if w.load.stopping {
 			return
 		}
 		w.load.busy++
 		work(func() {
 			w.load.busy--
-			w.repeat(work)
+			w.repeatClientWork(work)
 		})
 	})
 }
 
 // findLeader asks a random node for the leader of a partition. The answer may be outdated.
-func (w *world) findLeader(k part) int32 { return w.nodes[w.rand.IntN(nodeCount)].running.leaderOf(k) }
+func (w *simulation) findLeader(k partitionIndex) int32 {
+	return w.nodes[w.rand.IntN(nodeCount)].running.leaderOf(k)
+}
 
-// request sends a client's request to the leader of a partition. It sends the request again as long
+// sendToLeader sends a client's request to the leader of a partition. It sends the request again as long
 // as the outcome is "retry", and then calls done.
-func (w *world) request(k part, serve func(at *process, reply func(outcome)), done func(outcome)) {
-	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, reply func(outcome)) {
+func (w *simulation) sendToLeader(k partitionIndex, serve func(at *process, reply func(requestOutcome)), done func(requestOutcome)) {
+	callNode(w.clients, w.findLeader(k), requestTraffic, func(at *process, reply func(requestOutcome)) {
 		if at.replica(k) == nil {
 			reply(retry)
 			return
 		}
 		serve(at, reply)
-	}, func(o outcome) {
+	}, func(o requestOutcome) {
 		if o == retry {
-			w.clients.after(retryPause, func() { w.request(k, serve, done) })
+			w.clients.after(retryPause, func() { w.sendToLeader(k, serve, done) })
 			return
 		}
 		done(o)
@@ -96,40 +98,40 @@ func newBatch(meta batch.HeaderFields, value string, records int) batch.Batch {
 }
 
 // produce imitates the broker's Produce handler for acks=all.
-func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.VerificationGuard, reply func(outcome)) {
+func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.VerificationGuard, reply func(requestOutcome)) {
 	a, err := r.Produce(time.Now(), slices.Clone(b), replica.ProduceOptions{Acks: replica.AcksAll, Guard: guard})
-	if is[*replica.NotEnoughReplicasError](err) {
-		p.w.sometimes(tooFewReplicas)
+	if isErrorType[*replica.NotEnoughReplicasError](err) {
+		p.w.countCoverage(tooFewReplicas)
 	}
 	if err != nil {
 		reply(outcomeOf(err))
 		return
 	}
 	if isr := r.LeaderAndISR().ISR; len(isr) < minISR {
-		violated("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
+		failInvariant("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
 	}
 	epoch := r.LeaderAndISR().LeaderEpoch
 	var behind time.Duration
 	if p.w.rand.IntN(10) == 0 { // The handler waits for other partitions of the request first.
-		behind = p.w.upTo(20 * time.Second)
+		behind = p.w.randomDuration(20 * time.Second)
 	}
 	p.after(behind, func() {
-		p.await(func() { err = r.WaitUntilCommitted(p.ctx, a) }, func() {
+		p.runBlocking(func() { err = r.WaitUntilCommitted(p.ctx, a) }, func() {
 			if err == nil {
-				p.w.checkAcknowledged(partOf(r), a.Base, b, epoch)
+				p.w.checkAcknowledged(partitionIndexOf(r), a.Base, b, epoch)
 			}
 			reply(outcomeOf(err))
 		})
 	})
 }
 
-func outcomeOf(err error) outcome {
+func outcomeOf(err error) requestOutcome {
 	switch {
 	case err == nil:
 		return success
-	case is[*producer.OutOfOrderSequenceError](err):
+	case isErrorType[*producer.OutOfOrderSequenceError](err):
 		return outOfOrder
-	case is[*producer.StaleEpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
+	case isErrorType[*producer.StaleEpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
 		errors.Is(err, kerr.InvalidTxnState):
 		return fenced
 	}
@@ -138,8 +140,8 @@ func outcomeOf(err error) outcome {
 
 // idempotentProducer sends one batch at a time with acks=all, and repeats it until it succeeds.
 type idempotentProducer struct {
-	w        *world
-	part     part
+	w        *simulation
+	part     partitionIndex
 	sequence int32
 }
 
@@ -147,8 +149,8 @@ func (c *idempotentProducer) send(done func()) {
 	const id = 1 << 40 // Far above the ids that the controller allocates.
 	b := newBatch(batch.HeaderFields{ProducerID: id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
 	c.sequence += b.RecordCount()
-	c.w.request(c.part, func(at *process, reply func(outcome)) {
-		at.produce(at.replica(c.part), b, producer.NoGuard, func(o outcome) {
+	c.w.sendToLeader(c.part, func(at *process, reply func(requestOutcome)) {
+		at.produce(at.replica(c.part), b, producer.NoGuard, func(o requestOutcome) {
 			if o == outOfOrder {
 				// A former leader may return this error, because it lacks the newest batches. If the
 				// current leader returns it, the producer retries forever, and the run fails.
@@ -156,14 +158,14 @@ func (c *idempotentProducer) send(done func()) {
 			}
 			reply(o)
 		})
-	}, func(outcome) { done() })
+	}, func(requestOutcome) { done() })
 }
 
-// sendUnsafely sends a batch with acks=1 and does not retry. Such batches make the logs of replicas
+// produceWithAcksOne sends a batch with acks=1 and does not retry. Such batches make the logs of replicas
 // diverge.
-func (w *world) sendUnsafely(k part, done func()) {
+func (w *simulation) produceWithAcksOne(k partitionIndex, done func()) {
 	b := newBatch(batch.DefaultHeaderFields(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
-	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
+	callNode(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
 		if r := at.replica(k); r != nil {
 			_, _ = r.Produce(time.Now(), b, replica.ProduceOptions{Acks: replica.AcksLeader})
 		}
@@ -173,28 +175,28 @@ func (w *world) sendUnsafely(k part, done func()) {
 
 // consumer reads one partition from its start.
 type consumer struct {
-	w         *world
-	part      part
+	w         *simulation
+	part      partitionIndex
 	isolation replica.IsolationLevel
 	position  int64
 }
 
 func (c *consumer) poll() {
 	req := replica.ReadRequest{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation}
-	call(c.w.clients, c.w.findLeader(c.part), requestTraffic, func(at *process, reply func(*readResult)) {
+	callNode(c.w.clients, c.w.findLeader(c.part), requestTraffic, func(at *process, reply func(*readResult)) {
 		at.serveFetch(c.part, req, reply)
 	}, func(res *readResult) {
 		if res != nil {
-			c.consume(res)
+			c.processFetchResult(res)
 		}
-		c.w.clients.after(c.w.upTo(time.Second), c.poll)
+		c.w.clients.after(c.w.randomDuration(time.Second), c.poll)
 	})
 }
 
-func (c *consumer) consume(res *readResult) {
-	for _, b := range split(res.records) {
+func (c *consumer) processFetchResult(res *readResult) {
+	for _, b := range splitBatches(res.records) {
 		if !bytes.Equal(b, c.w.history.parts[c.part].batches[c.position]) {
-			violated("committed reads", "a consumer of %s at offset %d gets a batch that is not committed there", parts[c.part], c.position)
+			failInvariant("committed reads", "a consumer of %s at offset %d gets a batch that is not committed there", parts[c.part], c.position)
 		}
 		c.position = b.NextOffset()
 		switch {
@@ -202,25 +204,25 @@ func (c *consumer) consume(res *readResult) {
 		case slices.ContainsFunc(res.Aborted, func(a producer.AbortedTxn) bool {
 			return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
 		}):
-			c.w.sometimes(abortedSkipped)
+			c.w.countCoverage(abortedSkipped)
 		default:
-			c.w.sawTransaction(b)
+			c.w.checkConsumedTxnBatch(b)
 		}
 	}
 }
 
-// committer is a client that commits increasing offsets for a group without joining it. After each
+// offsetCommitter is a client that commits increasing offsets for a group without joining it. After each
 // commit, it fetches the offset and checks it.
-type committer struct {
-	w      *world
+type offsetCommitter struct {
+	w      *simulation
 	offset int64
 	epoch  int32 // The leader epoch of the coordinator that acknowledged the offset.
 }
 
-func (c *committer) commit(done func()) {
+func (c *offsetCommitter) commit(done func()) {
 	c.offset++
 	offset, label := c.offset, fmt.Sprintf("<commit %d>", c.offset)
-	c.w.request(offsetsPart, func(at *process, reply func(outcome)) {
+	c.w.sendToLeader(offsetsPart, func(at *process, reply func(requestOutcome)) {
 		if offset != c.offset {
 			return // Drop a late commit. It would set the offset back, as it does in Kafka.
 		}
@@ -228,29 +230,29 @@ func (c *committer) commit(done func()) {
 		req := &kmsg.OffsetCommitRequest{Version: 8, Group: "plain", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
 			Topic: parts[0], Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &label}},
 		}}}
-		ask(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
+		submitToShard(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
 			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				reply(retry)
 				return
 			}
 			if !c.w.history.parts[offsetsPart].contains(label) {
-				violated("commit before answer", "node %d acknowledges the group's offset %d, which is not committed", at.id, offset)
+				failInvariant("commit before answer", "node %d acknowledges the group's offset %d, which is not committed", at.id, offset)
 			}
 			c.epoch = max(c.epoch, epoch)
-			c.w.sometimes(offsetCommitted)
+			c.w.countCoverage(offsetCommitted)
 			reply(success)
 		})
-	}, func(outcome) {
-		c.w.clients.after(c.w.upTo(time.Second), func() { c.w.expectOffset("plain", offset, c.epoch, done) })
+	}, func(requestOutcome) {
+		c.w.clients.after(c.w.randomDuration(time.Second), func() { c.w.expectOffset("plain", offset, c.epoch, done) })
 	})
 }
 
 // expectOffset fetches the committed offset of the group id and checks that it equals want. It only
 // asks a coordinator whose leader epoch is at least epoch, because a former coordinator may return an
 // old offset, as it may in Kafka.
-func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
+func (w *simulation) expectOffset(id string, want int64, epoch int32, done func()) {
 	over := false
-	w.request(offsetsPart, func(at *process, reply func(outcome)) {
+	w.sendToLeader(offsetsPart, func(at *process, reply func(requestOutcome)) {
 		if at.replica(offsetsPart).LeaderAndISR().LeaderEpoch < epoch {
 			reply(retry)
 			return
@@ -258,17 +260,17 @@ func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
 		req := &kmsg.OffsetFetchRequest{
 			Version: 7, Group: id, RequireStable: true, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: parts[0], Partitions: []int32{0}}},
 		}
-		ask(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetFetchResponse) {
+		submitToShard(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetFetchResponse) {
 			if over || resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				reply(retry)
 				return
 			}
 			if got := resp.Topics[0].Partitions[0].Offset; got != want {
-				violated("group offsets", "group %s has offset %d at node %d, want %d", id, got, at.id, want)
+				failInvariant("group offsets", "group %s has offset %d at node %d, want %d", id, got, at.id, want)
 			}
 			reply(success)
 		})
-	}, func(outcome) {
+	}, func(requestOutcome) {
 		over = true
 		done()
 	})

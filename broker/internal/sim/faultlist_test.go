@@ -1,15 +1,15 @@
 package sim
 
-// fault is a bug that TestPlantedFaults deliberately adds to the source code. The simulation must
+// injectedBug is a bug that TestPlantedFaults deliberately adds to the source code. The simulation must
 // detect it.
-type fault struct {
+type injectedBug struct {
 	name  string
-	edits []edit
+	edits []sourceEdit
 }
 
-// edit replaces a piece of code in a source file. In the replacement, CODE stands for the original
+// sourceEdit replaces a piece of code in a source file. In the replacement, CODE stands for the original
 // code, and FAULT for a condition that is true if the bug is switched on.
-type edit struct{ file, code, replacement string }
+type sourceEdit struct{ file, code, replacement string }
 
 const (
 	replicaDir    = "broker/internal/replica/"
@@ -18,37 +18,37 @@ const (
 	controllerDir = "coordinator/controller/"
 )
 
-var faults = []fault{
-	{"a replica that joins the ISR does not hold the high watermark back", []edit{
+var faults = []injectedBug{
+	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
 	}},
-	{"a replica that leaves the ISR stops counting at once", []edit{
+	{"a replica that leaves the ISR stops counting at once", []sourceEdit{
 		{
 			stateDir + "isr.go",
 			"s.pending = p\n",
 			"if FAULT { s.isr = slices.DeleteFunc(slices.Clone(s.isr), func(id int32) bool { return !slices.Contains(isr, id) }) }; CODE",
 		},
 	}},
-	{"a pending ISR satisfies min.insync.replicas", []edit{
+	{"a pending ISR satisfies min.insync.replicas", []sourceEdit{
 		{stateDir + "leader.go", "acksAll && len(s.isr) < s.minISR()", "CODE && !(FAULT && s.maximalISRSize() >= s.minISR())"},
 	}},
-	{"a follower joins the ISR below the start of the leader epoch", []edit{
+	{"a follower joins the ISR below the start of the leader epoch", []sourceEdit{
 		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
 	}},
-	{"a diverging fetch counts as progress", []edit{
+	{"a diverging fetch counts as progress", []sourceEdit{
 		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.recordFollowerFetch(now, q, r.End) }; CODE"},
 	}},
-	{"broker epochs of ISR members are not compared", []edit{
+	{"broker epochs of ISR members are not compared", []sourceEdit{
 		{stateDir + "isr.go", "p.BrokerEpoch == -1", "FAULT || CODE"},
 		{controllerDir + "isr.go", "m.BrokerEpoch != -1", "!FAULT && CODE"},
 	}},
-	{"a follower truncates at the leader's end of an epoch, ignoring its own", []edit{
+	{"a follower truncates at the leader's end of an epoch, ignoring its own", []sourceEdit{
 		{stateDir + "follower.go", "if d.Epoch < 0 {", "if FAULT || d.Epoch < 0 {"},
 	}},
-	{"a leader epoch without records is not recorded", []edit{
+	{"a leader epoch without records is not recorded", []sourceEdit{
 		{stateDir + "leader.go", "eff.AssignEpoch = a.LeaderEpoch", "if !FAULT { CODE }"},
 	}},
-	{"the followers' progress survives a change of leader", []edit{
+	{"the followers' progress survives a change of leader", []sourceEdit{
 		{
 			stateDir + "follower.go",
 			"s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1",
@@ -56,108 +56,108 @@ var faults = []fault{
 		},
 		{stateDir + "leader.go", "s.resetFollowerProgress(now, anew)", "s.resetFollowerProgress(now, anew && !FAULT)"},
 	}},
-	{"a follower takes a response from an earlier leader epoch", []edit{
+	{"a follower takes a response from an earlier leader epoch", []sourceEdit{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
 	}},
-	{"an unclean stop counts as clean", []edit{
+	{"an unclean stop counts as clean", []sourceEdit{
 		{controllerDir + "leaders.go", "s.isELREnabled() && !clean", "!FAULT && CODE"},
 	}},
-	{"a reassignment completes before the new replicas are in sync", []edit{
+	{"a reassignment completes before the new replicas are in sync", []sourceEdit{
 		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
 	}},
-	{"a broker loads its logs before it has caught up with the metadata", []edit{
+	{"a broker loads its logs before it has caught up with the metadata", []sourceEdit{
 		{"broker/internal/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
 	}},
-	{"producer state survives a truncation", []edit{
+	{"producer state survives a truncation", []sourceEdit{
 		{"logstore/snapshots.go", "if err := l.loadProducerState(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
 	}},
-	{"the recovery point stays above a truncation", []edit{
+	{"the recovery point stays above a truncation", []sourceEdit{
 		{"logstore/flush.go", "l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))", "if !FAULT { CODE }"},
 	}},
-	{"a majority commits a metadata record of an older epoch", []edit{
+	{"a majority commits a metadata record of an older epoch", []sourceEdit{
 		{kraftDir + "leader.go", "end > st.leader.epochStart", "(FAULT || CODE)"},
 	}},
-	{"a vote is not stored", []edit{
+	{"a vote is not stored", []sourceEdit{
 		{kraftDir + "state.go", "st.eff.Persist = st.election != before.election", "CODE && !(FAULT && st.election.Voted != before.election.Voted)"},
 	}},
-	{"the quorum's leader counts records that it has not synced", []edit{
+	{"the quorum's leader counts records that it has not synced", []sourceEdit{
 		{kraftDir + "leader.go", "ends[i] = st.log.Flushed", "CODE; if FAULT { ends[i] = st.log.End }"},
 	}},
-	{"the quorum's leader leads on after a restart", []edit{
+	{"the quorum's leader leads on after a restart", []sourceEdit{
 		{kraftDir + "state.go", "st.role = Resigned\n", "if FAULT { st.becomeLeader(); return }; CODE"},
 	}},
-	{"a coordinator answers before the commit", []edit{
+	{"a coordinator answers before the commit", []sourceEdit{
 		{"coordinator/serve.go", "a.parked[n].end <= a.published", "(CODE || FAULT && a.parked[n].send == nil)"},
 	}},
-	{"markers leave before the decision is committed", []edit{
+	{"markers leave before the decision is committed", []sourceEdit{
 		{
 			"coordinator/serve.go",
 			"a.parked = append(a.parked, pendingReplyOrMessage{end: end, send: message})",
 			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
 		},
 	}},
-	{"a marker without a response counts as written", []edit{
+	{"a marker without a response counts as written", []sourceEdit{
 		{"coordinator/txn/marker/answer.go", "case !ok, ", "case !ok && !FAULT, "},
 	}},
-	{"a voter fetches before its log is synced", []edit{
+	{"a voter fetches before its log is synced", []sourceEdit{
 		{kraftDir + "follower.go", "!s.requiresLogSync() ||", "FAULT || CODE"},
 	}},
-	{"a candidate with a shorter log gets votes", []edit{
+	{"a candidate with a shorter log gets votes", []sourceEdit{
 		{kraftDir + "vote.go", "upToDate := ", "CODEFAULT || "},
 	}},
-	{"the high watermark rises with too few in-sync replicas", []edit{
+	{"the high watermark rises with too few in-sync replicas", []sourceEdit{
 		{stateDir + "leader.go", "if len(s.isr) >= s.minISR() {", "if FAULT || len(s.isr) >= s.minISR() {"},
 	}},
-	{"a follower joins the ISR below the high watermark", []edit{
+	{"a follower joins the ISR below the high watermark", []sourceEdit{
 		{stateDir + "isr.go", "p.End < s.hw", "!FAULT && CODE"},
 	}},
-	{"a proposal without a response counts as refused", []edit{
+	{"a proposal without a response counts as refused", []sourceEdit{
 		{stateDir + "isr.go", "eff.Propose = &s.pending.ISRProposal", "if FAULT { s.pending = nil; return eff }; CODE"},
 	}},
-	{"a follower truncates to its high watermark in each leader epoch", []edit{
+	{"a follower truncates to its high watermark in each leader epoch", []sourceEdit{
 		{stateDir + "follower.go", "s.epochs.LastEpoch() < 0 &&", "(FAULT || s.epochs.LastEpoch() < 0) &&"},
 	}},
-	{"a deposed leader acknowledges the produces that wait", []edit{
+	{"a deposed leader acknowledges the produces that wait", []sourceEdit{
 		{
 			stateDir + "follower.go",
 			"range s.waits.popAll() {",
 			"CODE if FAULT { eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket}); continue }",
 		},
 	}},
-	{"the controller accepts a proposal with an old partition epoch", []edit{
+	{"the controller accepts a proposal with an old partition epoch", []sourceEdit{
 		{controllerDir + "isr.go", "rp.PartitionEpoch < p.PartitionEpoch", "!FAULT && CODE"},
 	}},
-	{"replicas stay eligible when the ISR is large enough again", []edit{
+	{"replicas stay eligible when the ISR is large enough again", []sourceEdit{
 		{controllerDir + "change.go", "len(c.isr) >= c.minISR", "!FAULT && CODE"},
 	}},
-	{"the controller elects a replica that is out of sync", []edit{
+	{"the controller elects a replica that is out of sync", []sourceEdit{
 		{controllerDir + "change.go", "if c.election == electUnclean {", "if FAULT || c.election == electUnclean {"},
 	}},
-	{"a produce is acknowledged after its leader lost and regained the partition", []edit{
+	{"a produce is acknowledged after its leader lost and regained the partition", []sourceEdit{
 		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},
 	}},
-	{"a compacted log rolls without a sync", []edit{
+	{"a compacted log rolls without a sync", []sourceEdit{
 		{"logstore/roll.go", "l.config.Load().Compact", "!FAULT && CODE"},
 	}},
-	{"a repeated batch is appended again", []edit{
+	{"a repeated batch is appended again", []sourceEdit{
 		{"logstore/producer/check.go", "return BatchCheckResult{Duplicate: true,", "if FAULT { return BatchCheckResult{}, nil }; CODE"},
 	}},
-	{"a new transaction coordinator does not send the missing markers", []edit{
+	{"a new transaction coordinator does not send the missing markers", []sourceEdit{
 		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparingCommitOrAbort()", "e := s.ids[id]; !FAULT && e.isPreparingCommitOrAbort()"},
 	}},
-	{"a fenced producer's transaction is committed", []edit{
+	{"a fenced producer's transaction is committed", []sourceEdit{
 		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},
 	}},
-	{"read_committed reads up to the high watermark", []edit{
+	{"read_committed reads up to the high watermark", []sourceEdit{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
 	}},
-	{"consumers read up to the end of the log", []edit{
+	{"consumers read up to the end of the log", []sourceEdit{
 		{replicaDir + "read.go", "span, err := p.log.Read(", "if FAULT { upTo = end }; CODE"},
 	}},
-	{"the offsets of an aborted transaction count", []edit{
+	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
 	}},
-	{"a starting broker applies images from before its registration (in the model)", []edit{
+	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},
 	}},
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// deliver handles an outgoing message of the transaction coordinator: a request to write markers, or
+// deliverTxnMessage handles an outgoing message of the transaction coordinator: a request to write markers, or
 // a request for a block of producer IDs.
-func (p *process) deliver(epoch int32, m shardMessage) {
+func (p *process) deliverTxnMessage(epoch int32, m shardMessage) {
 	if end := p.w.history.parts[txnPart].end; m.end > end {
-		violated("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
+		failInvariant("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
 	}
 	switch body := m.body.(type) {
 	case txn.WriteMarkersRequest:
-		p.stepMarkers(marker.SendMarkersEvent{Epoch: epoch, Markers: body})
+		p.stepMarkerSender(marker.SendMarkersEvent{Epoch: epoch, Markers: body})
 	case txn.ProducerIDBlockRequest:
 		req := &kmsg.AllocateProducerIDsRequest{BrokerID: p.id, BrokerEpoch: p.life.BrokerEpoch()}
 		p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
@@ -29,26 +29,26 @@ func (p *process) deliver(epoch int32, m shardMessage) {
 			if r, ok := resp.(*kmsg.AllocateProducerIDsResponse); ok && r.ErrorCode == 0 {
 				ids = txn.ProducerIDBlock{First: r.ProducerIDStart, Count: r.ProducerIDLen}
 			}
-			ask(p, p.shards.txns, ids, func(any) {})
+			submitToShard(p, p.shards.txns, ids, func(any) {})
 		})
 	}
 }
 
-func (p *process) stepMarkers(ev any) {
+func (p *process) stepMarkerSender(ev any) {
 	eff := p.shards.markers.Step(time.Now(), ev)
-	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkers(marker.TimerEvent{}) })
+	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkerSender(marker.TimerEvent{}) })
 	for _, q := range eff.Requests {
-		call(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
+		callNode(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
 			at.writeMarkers(q.Body, reply)
 		}, func(resp *kmsg.WriteTxnMarkersResponse) {
 			if resp == nil {
-				p.w.sometimes(markerUnanswered)
+				p.w.countCoverage(markerUnanswered)
 			}
-			p.stepMarkers(marker.ResponseEvent{Request: q.ID, Response: resp})
+			p.stepMarkerSender(marker.ResponseEvent{Request: q.ID, Response: resp})
 		})
 	}
 	for _, d := range eff.Done {
-		ask(p, p.shards.txns, d.Written, func(any) {})
+		submitToShard(p, p.shards.txns, d.Written, func(any) {})
 	}
 }
 
@@ -65,7 +65,9 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 			one.Markers[0].Topics = topics
 			open++
 			var resp *kmsg.WriteTxnMarkersResponse
-			p.await(func() { resp = api.WriteTxnMarkers(p.ctx, p.replicas, groupMarkers{runtime: p.shards.groups}, one) }, func() {
+			p.runBlocking(func() {
+				resp = api.WriteTxnMarkers(p.ctx, p.replicas, groupMarkerWriter{runtime: p.shards.groups}, one)
+			}, func() {
 				all.Markers = append(all.Markers, resp.Markers...)
 				if open--; open == 0 {
 					reply(all)
@@ -75,14 +77,14 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 	}
 }
 
-// groupMarkers implements the only method of api.GroupCoordinator that api.WriteTxnMarkers calls.
-type groupMarkers struct {
+// groupMarkerWriter implements the only method of api.GroupCoordinator that api.WriteTxnMarkers calls.
+type groupMarkerWriter struct {
 	api.GroupCoordinator
 
 	runtime *coordinator.Runtime
 }
 
-func (g groupMarkers) WriteTxnMarker(ctx context.Context, n int32, m coordinator.TxnMarker) error {
+func (g groupMarkerWriter) WriteTxnMarker(ctx context.Context, n int32, m coordinator.TxnMarker) error {
 	_, err := g.runtime.SubmitAndWait(ctx, n, m)
 	return err
 }

@@ -4,16 +4,16 @@ import (
 	"time"
 )
 
-// traffic is a bit set of kinds of network traffic. A fault may affect only some kinds, because a
+// trafficKinds is a bit set of kinds of network traffic. A fault may affect only some kinds, because a
 // real broker uses a separate TCP connection for each kind.
-type traffic uint8
+type trafficKinds uint8
 
 const (
-	quorumTraffic    traffic = 1 << iota // Votes and the metadata log.
-	heartbeatTraffic                     // Registrations and heartbeats.
-	controlTraffic                       // Other requests to the controller.
-	replicaTraffic                       // Fetches of followers.
-	requestTraffic                       // Requests of clients and coordinators.
+	quorumTraffic    trafficKinds = 1 << iota // Votes and the metadata log.
+	heartbeatTraffic                          // Registrations and heartbeats.
+	controlTraffic                            // Other requests to the controller.
+	replicaTraffic                            // Fetches of followers.
+	requestTraffic                            // Requests of clients and coordinators.
 
 	allTraffic = 1<<iota - 1
 )
@@ -27,7 +27,7 @@ const anyNode = -1
 // linkFault drops or delays the messages from one node to another until a given time.
 type linkFault struct {
 	from, to int32
-	traffic  traffic
+	traffic  trafficKinds
 	until    time.Duration
 	loss     float64       // The share of messages that are lost.
 	delay    time.Duration // Each message is delayed by up to this time.
@@ -39,33 +39,33 @@ type linkFault struct {
 // own connection.
 type network struct{ faults []linkFault }
 
-// transit returns the random time that a message takes from one node to another. ok is false if the
+// messageDelay returns the random time that a message takes from one node to another. ok is false if the
 // message is lost.
-func (w *world) transit(from, to int32, kind traffic) (d time.Duration, ok bool) {
+func (w *simulation) messageDelay(from, to int32, kind trafficKinds) (d time.Duration, ok bool) {
 	if from == to {
 		return time.Microsecond, true
 	}
 	now := w.now()
-	d = 200*time.Microsecond + w.upTo(10*time.Millisecond)
+	d = 200*time.Microsecond + w.randomDuration(10*time.Millisecond)
 	for _, f := range w.network.faults {
 		switch {
 		case now >= f.until, f.traffic&kind == 0, f.from != from && f.from != anyNode, f.to != to && f.to != anyNode:
 		case w.rand.Float64() < f.loss:
-			w.sometimes(messageLost)
+			w.countCoverage(messageLost)
 			return 0, false
 		case f.hold:
 			d += f.until - now
 		case f.delay > 0 && w.rand.Float64() >= f.spared:
-			d += w.upTo(f.delay)
+			d += w.randomDuration(f.delay)
 		}
 	}
 	return d, true
 }
 
-// call sends a request to the node to. serve runs in the process that is running on that node when
+// callNode sends a request to the node to. serve runs in the process that is running on that node when
 // the request arrives, even if the sender has timed out or died by then. done runs once in the
 // sender. It gets the response, or the zero value after requestTimeout.
-func call[R any](from *process, to int32, kind traffic, serve func(at *process, reply func(R)), done func(R)) {
+func callNode[R any](from *process, to int32, kind trafficKinds, serve func(at *process, reply func(R)), done func(R)) {
 	w, over := from.w, false
 	var none R
 	if to < 1 { // The sender knows no leader.
@@ -77,7 +77,7 @@ func call[R any](from *process, to int32, kind traffic, serve func(at *process, 
 		done(none)
 	})
 	reply := func(r R) {
-		if d, ok := w.transit(to, from.id, kind); ok {
+		if d, ok := w.messageDelay(to, from.id, kind); ok {
 			from.after(d, func() {
 				if !over {
 					timeout.cancel()
@@ -86,7 +86,7 @@ func call[R any](from *process, to int32, kind traffic, serve func(at *process, 
 			})
 		}
 	}
-	d, ok := w.transit(from.id, to, kind)
+	d, ok := w.messageDelay(from.id, to, kind)
 	if !ok {
 		return
 	}
@@ -96,7 +96,7 @@ func call[R any](from *process, to int32, kind traffic, serve func(at *process, 
 			return
 		}
 		if over || from.dead {
-			w.sometimes(lateRequest)
+			w.countCoverage(lateRequest)
 		}
 		at.after(0, func() { serve(at, reply) })
 	})

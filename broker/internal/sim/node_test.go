@@ -41,21 +41,23 @@ const (
 	retryPause        = 150 * time.Millisecond
 )
 
-// part identifies one of the simulated partitions. It is an index into the array parts.
-type part int
+// partitionIndex identifies one of the simulated partitions. It is an index into the array parts.
+type partitionIndex int
 
 const (
-	dataParts        = 2 // Partitions 0 and 1 hold the clients' records.
-	offsetsPart part = 2
-	txnPart     part = 3
-	partCount   part = 4
-	minISR           = 2
+	dataParts                  = 2 // Partitions 0 and 1 hold the clients' records.
+	offsetsPart partitionIndex = 2
+	txnPart     partitionIndex = 3
+	partCount   partitionIndex = 4
+	minISR                     = 2
 )
 
 // parts holds the topic name of each simulated partition. Each topic has only one partition.
 var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state"}
 
-func partOf(r *replica.Partition) part { return part(slices.Index(parts[:], r.Topic())) }
+func partitionIndexOf(r *replica.Partition) partitionIndex {
+	return partitionIndex(slices.Index(parts[:], r.Topic()))
+}
 
 func topicConfig(topic string) replica.TopicConfig {
 	return replica.TopicConfig{
@@ -85,7 +87,7 @@ type node struct {
 type process struct {
 	*node
 
-	w           *world
+	w           *simulation
 	ctx         context.Context
 	cancel      context.CancelFunc
 	dead        bool
@@ -94,7 +96,7 @@ type process struct {
 
 	store  *logstore.Store
 	quorum quorumNode
-	shards shards
+	shards coordinators
 
 	life      *lifecycle.StateMachine
 	lifeAlarm *event
@@ -103,15 +105,15 @@ type process struct {
 
 	replicas *replica.Manager // Nil until the logs are loaded.
 	fetching [partCount]*state.FetchRequest
-	parked   []*parkedFetch
+	parked   []*waitingFetch
 
-	checked         [partCount]cursor
-	checkedMetadata cursor
+	checked         [partCount]verifyCursor
+	checkedMetadata verifyCursor
 }
 
-// start starts a process on a node that is down.
-func (w *world) start(n *node) {
-	w.note("node %d starts", n.id)
+// startProcess starts a process on a node that is down.
+func (w *simulation) startProcess(n *node) {
+	w.tracef("node %d starts", n.id)
 	store, err := logstore.Open(logstore.Options{
 		Dir: "/data", FS: n.disk, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
 		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
@@ -122,14 +124,14 @@ func (w *world) start(n *node) {
 	}
 	p := &process{node: n, w: w, store: store}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.startShards()
+	p.startCoordinators()
 	n.running = p
 	previous, clean := store.WasCleanShutdown()
 	if !clean {
 		previous = -1
 	}
 	p.life = lifecycle.New(lifecycle.Config{
-		Registration: p.registration(), PreviousEpoch: previous,
+		Registration: p.registrationRequest(), PreviousEpoch: previous,
 		HeartbeatInterval: heartbeatInterval, ShutdownTimeout: 2 * time.Second,
 	})
 	p.startQuorum()
@@ -137,7 +139,7 @@ func (w *world) start(n *node) {
 
 func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id)} }
 
-func (p *process) registration() *kmsg.BrokerRegistrationRequest {
+func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := &kmsg.BrokerRegistrationRequest{
 		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: [][16]byte{p.directoryID()},
 		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
@@ -152,18 +154,18 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-func (p *process) stepLife(ev lifecycle.Event) {
+func (p *process) stepLifecycle(ev lifecycle.Event) {
 	before := p.life.State()
 	eff := p.life.Step(time.Now(), ev)
 	must(eff.Failure)
-	p.setAlarm(&p.lifeAlarm, eff.Wake, func() { p.stepLife(lifecycle.Tick{}) })
+	p.setAlarm(&p.lifeAlarm, eff.Wake, func() { p.stepLifecycle(lifecycle.Tick{}) })
 	if eff.Request != nil {
 		p.askController(p.quorum.state.Leader().ID, heartbeatTraffic, eff.Request, func(resp kmsg.Response) {
 			if resp == nil {
-				p.stepLife(lifecycle.RequestFailed{})
+				p.stepLifecycle(lifecycle.RequestFailed{})
 				return
 			}
-			p.stepLife(lifecycle.ResponseReceived{Response: resp})
+			p.stepLifecycle(lifecycle.ResponseReceived{Response: resp})
 		})
 	}
 	switch now := p.life.State(); {
@@ -172,57 +174,59 @@ func (p *process) stepLife(ev lifecycle.Event) {
 		p.loadReplicas()
 	case now == lifecycle.Left:
 		p.stepQuorum(kraft.StopRequested{}, nil)
-		p.after(20*time.Millisecond, func() { p.end(true) })
+		p.after(20*time.Millisecond, func() { p.stopAndScheduleRestart(true) })
 	}
 }
 
-// publish makes im the current metadata image of the process. The replica manager receives the image
+// publishImage makes im the current metadata image of the process. The replica manager receives the image
 // after a short random delay.
-func (p *process) publish(im *controller.Image) {
+func (p *process) publishImage(im *controller.Image) {
 	p.image = im
 	p.unapplied = append(p.unapplied, im)
 	if p.replicas == nil {
-		p.stepLife(lifecycle.MetadataApplied{Offset: im.Offset - 1})
+		p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 		return
 	}
-	p.after(p.w.upTo(30*time.Millisecond), p.applyImage)
+	p.after(p.w.randomDuration(30*time.Millisecond), p.applyImage)
 }
 
 func (p *process) loadReplicas() {
-	p.w.note("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
+	p.w.tracef("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
 	p.replicas = replica.New(replica.Options{
 		Store: p.store, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
-		Fetch: func(r *replica.Partition) { p.post(int(partOf(r)), func() { p.fetch(partOf(r)) }) },
-		Propose: func(r *replica.Partition, change state.ISRProposal) {
-			p.post(int(partOf(r)), func() { p.propose(r, change) })
+		Fetch: func(r *replica.Partition) {
+			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.sendFollowerFetch(partitionIndexOf(r)) })
 		},
-		Leadership: p.leadershipChanged,
+		Propose: func(r *replica.Partition, change state.ISRProposal) {
+			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.proposeISR(r, change) })
+		},
+		Leadership: p.onLeadershipChange,
 	})
 	must(p.replicas.LoadLogs(p.ctx, p.image, topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
 	for len(p.unapplied) > 0 {
 		p.applyImage()
 	}
-	p.stepLife(lifecycle.LogsLoaded{})
-	p.maintain()
+	p.stepLifecycle(lifecycle.LogsLoaded{})
+	p.runMaintenance()
 }
 
 func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
 	must(p.replicas.ApplyMetadataImage(im, topicConfig))
-	p.stepMarkers(marker.LeadersChangedEvent{})
-	p.stepLife(lifecycle.MetadataApplied{Offset: im.Offset - 1})
+	p.stepMarkerSender(marker.LeadersChangedEvent{})
+	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 }
 
-func (p *process) maintain() {
+func (p *process) runMaintenance() {
 	must(p.store.RunMaintenance(time.Now()))
 	p.replicas.ShrinkISRsIfLagging(time.Now())
-	p.after(lagTime/2, p.maintain)
+	p.after(lagTime/2, p.runMaintenance)
 }
 
 // replica returns this process's copy of a partition, or nil. p may be nil.
-func (p *process) replica(k part) *replica.Partition {
+func (p *process) replica(k partitionIndex) *replica.Partition {
 	if p == nil || p.replicas == nil {
 		return nil
 	}
@@ -231,7 +235,7 @@ func (p *process) replica(k part) *replica.Partition {
 }
 
 // leaderOf returns the leader of a partition in this process's image, or -1. p may be nil.
-func (p *process) leaderOf(k part) int32 {
+func (p *process) leaderOf(k partitionIndex) int32 {
 	if p != nil && p.image != nil {
 		if at, ok := p.image.Partition(parts[k], 0); ok {
 			return at.Leader
@@ -240,18 +244,18 @@ func (p *process) leaderOf(k part) int32 {
 	return -1
 }
 
-// halt marks the process as dead and stops its goroutines.
-func (p *process) halt() {
+// stopGoroutines marks the process as dead and stops its goroutines.
+func (p *process) stopGoroutines() {
 	p.dead, p.running = true, nil
 	p.cancel()
 	p.shards.close()
 	synctest.Wait()
 }
 
-// end stops the process, cleanly or as a crash, and schedules the restart of its node.
-func (p *process) end(clean bool) {
-	p.w.note("node %d ends, clean: %v", p.id, clean)
-	p.halt()
+// stopAndScheduleRestart stops the process, cleanly or as a crash, and schedules the restart of its node.
+func (p *process) stopAndScheduleRestart(clean bool) {
+	p.w.tracef("node %d ends, clean: %v", p.id, clean)
+	p.stopGoroutines()
 	if clean && p.replicas != nil {
 		must(p.replicas.Close(p.life.BrokerEpoch()))
 		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
@@ -259,5 +263,5 @@ func (p *process) end(clean bool) {
 	} else {
 		must(p.store.CloseWithoutFlush())
 	}
-	p.w.schedule(nil, p.downtime, func() { p.w.start(p.node) })
+	p.w.schedule(nil, p.downtime, func() { p.w.startProcess(p.node) })
 }

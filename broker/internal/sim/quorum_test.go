@@ -56,25 +56,25 @@ func (p *process) startQuorum() {
 	}
 	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.PersistedState{Election: p.election, Log: stored})
 	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.RequestID]func(quorumResponse){}, images: controller.NewImageBuilder(clusterID, nil)}
-	p.carryOut(eff, nil)
+	p.applyQuorumEffects(eff, nil)
 }
 
 func (p *process) stepQuorum(ev kraft.Event, fetched []byte) {
-	p.carryOut(p.quorum.state.Step(time.Now(), p.w.rand, ev), fetched)
+	p.applyQuorumEffects(p.quorum.state.Step(time.Now(), p.w.rand, ev), fetched)
 }
 
-func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
+func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 	q := &p.quorum
 	must(eff.Fatal)
 	if eff.Persist {
 		p.election = q.state.ElectionState()
 	}
 	if eff.Truncate != nil {
-		p.w.sometimes(metadataTruncated)
+		p.w.countCoverage(metadataTruncated)
 		must(q.log.Truncate(*eff.Truncate))
 	}
 	if eff.AppendControl != nil {
-		p.w.checkElected(p)
+		p.w.checkQuorumElection(p)
 		meta := batch.DefaultHeaderFields(q.log.EndPosition().Offset, q.state.Epoch())
 		meta.Control = true
 		b := batch.NewBuilder(meta)
@@ -87,7 +87,7 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 		must(q.log.AppendAsFollower(time.Now(), fetched))
 	}
 	if eff.Sync {
-		p.after(max(p.w.upTo(20*time.Millisecond), q.slowUntil-p.w.now()), func() {
+		p.after(max(p.w.randomDuration(20*time.Millisecond), q.slowUntil-p.w.now()), func() {
 			must(q.log.Flush())
 			p.stepQuorum(kraft.LogSynced{}, nil)
 		})
@@ -96,19 +96,19 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 		p.sendToVoter(s)
 	}
 	for _, a := range eff.Answer {
-		p.answerQuorum(a)
+		p.sendQuorumResponse(a)
 	}
 	if eff.Committed {
 		q.log.SetHighWatermark(q.state.HighWatermark())
 	}
 	if eff.Committed || eff.LeaderChanged {
-		p.after(0, p.followMetadata)
+		p.after(0, p.applyCommittedMetadata)
 	}
 	p.setAlarm(&q.alarm, q.state.NextDeadline(), func() { p.stepQuorum(kraft.Tick{}, nil) })
 }
 
 func (p *process) sendToVoter(s kraft.OutboundRequest) {
-	call(p, int32(s.To.Port), quorumTraffic, func(at *process, reply func(quorumResponse)) {
+	callNode(p, int32(s.To.Port), quorumTraffic, func(at *process, reply func(quorumResponse)) {
 		ticket := kraft.RequestID(p.w.nextSerial())
 		at.quorum.replies[ticket] = reply
 		at.stepQuorum(kraft.RequestReceived{Ticket: ticket, Request: s.Request}, nil)
@@ -117,9 +117,9 @@ func (p *process) sendToVoter(s kraft.OutboundRequest) {
 	})
 }
 
-// answerQuorum sends the response to a KRaft request. It may cut a Fetch response short at random, as
+// sendQuorumResponse sends the response to a KRaft request. It may cut a Fetch response short at random, as
 // a size limit would.
-func (p *process) answerQuorum(a kraft.OutboundResponse) {
+func (p *process) sendQuorumResponse(a kraft.OutboundResponse) {
 	r := quorumResponse{body: a.Response}
 	if f, ok := a.Response.(*kraft.FetchResponse); ok && a.Read != (kraft.OffsetRange{}) {
 		for b, err := range p.quorum.log.Batches(a.Read.From, a.Read.To) {
@@ -130,18 +130,18 @@ func (p *process) answerQuorum(a kraft.OutboundResponse) {
 			}
 		}
 		var err error
-		f.Batches, err = kraft.SummarizeBatches(split(r.records))
+		f.Batches, err = kraft.SummarizeBatches(splitBatches(r.records))
 		must(err)
 	}
 	p.quorum.replies[a.Ticket](r)
 	delete(p.quorum.replies, a.Ticket)
 }
 
-// followMetadata builds and publishes a metadata image from the newly committed records. It also
+// applyCommittedMetadata builds and publishes a metadata image from the newly committed records. It also
 // starts or stops the controller if this node has gained or lost the leadership of the quorum.
-func (p *process) followMetadata() {
+func (p *process) applyCommittedMetadata() {
 	q := &p.quorum
-	if q.leads != nil && !q.leads.current() {
+	if q.leads != nil && !q.leads.isStillLeader() {
 		p.shards.controller.ResignLeadership(0, q.leads.epoch)
 		q.leads = nil
 	}
@@ -160,13 +160,13 @@ func (p *process) followMetadata() {
 		q.leads.onCommit()
 	} else if q.state.Role() == kraft.Leader && q.log.EpochForOffset(committed-1) == q.state.Epoch() {
 		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.SnapshotClusterState()}
-		p.elect(p.shards.controller, q.leads.epoch, q.leads)
+		p.becomeShardLeader(p.shards.controller, q.leads.epoch, q.leads)
 	}
 	if q.images.IsEmpty() {
 		return
 	}
 	if im, ok := q.images.Image(committed, q.state.Leader().ID, q.state.Epoch()); ok {
-		p.publish(im)
+		p.publishImage(im)
 	}
 }
 
@@ -180,7 +180,7 @@ type controllerLog struct {
 	onCommit        func()
 }
 
-func (l *controllerLog) current() bool {
+func (l *controllerLog) isStillLeader() bool {
 	return l.p.quorum.state.Role() == kraft.Leader && l.p.quorum.state.Epoch() == l.epoch
 }
 
@@ -190,7 +190,7 @@ func (l *controllerLog) Err() error             { return nil }
 func (l *controllerLog) OnCommit(f func())      { l.onCommit = f }
 
 func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64, error) {
-	if !l.current() {
+	if !l.isStillLeader() {
 		return 0, coordinator.ErrNotCoordinator
 	}
 	base := l.LogEndOffset()
@@ -213,8 +213,8 @@ func (l *controllerLog) Replay(_ context.Context, f func(batch.Batch) error) err
 
 // askController sends a request to the controller on the node id. done gets nil if no response
 // arrives, or if that controller is not the active one.
-func (p *process) askController(id int32, kind traffic, req kmsg.Request, done func(kmsg.Response)) {
-	call(p, id, kind, func(at *process, reply func(kmsg.Response)) {
-		ask(at, at.shards.controller, controller.ClientRequest{Body: req, Local: at == p}, reply)
+func (p *process) askController(id int32, kind trafficKinds, req kmsg.Request, done func(kmsg.Response)) {
+	callNode(p, id, kind, func(at *process, reply func(kmsg.Response)) {
+		submitToShard(at, at.shards.controller, controller.ClientRequest{Body: req, Local: at == p}, reply)
 	}, done)
 }

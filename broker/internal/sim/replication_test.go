@@ -24,25 +24,25 @@ type readResult struct {
 	err     error
 }
 
-// parkedFetch is a follower's fetch that waits for records at the leader.
-type parkedFetch struct {
+// waitingFetch is a follower's fetch that waits for records at the leader.
+type waitingFetch struct {
 	replica *replica.Partition
 	request replica.ReadRequest
 	expiry  *event
 	reply   func(*readResult)
 }
 
-// fetch sends a follower's next Fetch request for a partition. If the leader epoch has changed, it
+// sendFollowerFetch sends a follower's next Fetch request for a partition. If the leader epoch has changed, it
 // does not wait for the response to the previous request. The replica then receives that outdated
 // response later.
-func (p *process) fetch(k part) {
+func (p *process) sendFollowerFetch(k partitionIndex) {
 	r := p.replica(k)
 	if r == nil {
 		return
 	}
 	f, retry, ok := r.NextFetchRequest(time.Now())
 	if !ok && retry.After(time.Now()) {
-		p.after(time.Until(retry), func() { p.fetch(k) })
+		p.after(time.Until(retry), func() { p.sendFollowerFetch(k) })
 	}
 	if last := p.fetching[k]; !ok || last != nil && last.CurrentEpoch == f.CurrentEpoch {
 		return
@@ -53,42 +53,42 @@ func (p *process) fetch(k part) {
 		MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Isolation: replica.LogEnd,
 		Follower: &replica.FollowerFetchInfo{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
 	}
-	call(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
+	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
 		at.serveFetch(k, req, reply)
 	}, func(res *readResult) {
 		if p.fetching[k] == &f {
 			p.fetching[k] = nil
 		}
-		p.fetched(r, f, res)
-		p.fetch(k)
+		p.handleFetchResponse(r, f, res)
+		p.sendFollowerFetch(k)
 	})
 }
 
-func (p *process) fetched(r *replica.Partition, f state.FetchRequest, res *readResult) {
+func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest, res *readResult) {
 	if res == nil {
 		r.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: f, Failure: state.Later}, nil)
 		return
 	}
 	end := r.LogEndOffset()
 	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
-		Request: f, Failure: failureOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
+		Request: f, Failure: fetchErrorKindOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
 		// The fetch offset must never be out of range. The simulation deletes no records, and the
 		// leader reports any other mismatch as a diverging epoch.
-		violated("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
+		failInvariant("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
 	}
 	if r.LogEndOffset() < end {
-		p.w.note("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.LogEndOffset())
-		p.w.sometimes(followerTruncated)
+		p.w.tracef("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.LogEndOffset())
+		p.w.countCoverage(followerTruncated)
 	}
 }
 
-func failureOf(err error) state.FetchErrorKind {
+func fetchErrorKindOf(err error) state.FetchErrorKind {
 	if e, ok := errors.AsType[*replica.LeaderEpochMismatchError](err); ok && e.IsFenced() {
 		return state.Fenced
 	}
 	switch {
-	case is[*replica.OffsetError](err):
+	case isErrorType[*replica.OffsetError](err):
 		return state.OutOfRange
 	case err != nil:
 		return state.Later
@@ -96,41 +96,41 @@ func failureOf(err error) state.FetchErrorKind {
 	return state.OK
 }
 
-func is[E error](err error) bool {
+func isErrorType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
 
-func (p *process) serveFetch(k part, req replica.ReadRequest, reply func(*readResult)) {
+func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply func(*readResult)) {
 	r := p.replica(k)
 	if r == nil {
 		reply(nil)
 		return
 	}
-	if res := read(r, req); req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
+	if res := readReplica(r, req); req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
 		reply(res)
 		return
 	}
 	req.Follower.Again = true
-	// The expiry event needs no action, because the event loop calls answerFetches after every event.
-	p.parked = append(p.parked, &parkedFetch{r, req, p.after(fetchWait, func() {}), reply})
+	// The expiry event needs no action, because the event loop calls answerWaitingFetches after every event.
+	p.parked = append(p.parked, &waitingFetch{r, req, p.after(fetchWait, func() {}), reply})
 }
 
-// answerFetches answers each waiting fetch whose wait time has expired, or whose partition has a new
+// answerWaitingFetches answers each waiting fetch whose wait time has expired, or whose partition has a new
 // log end offset or leader epoch.
-func (p *process) answerFetches() {
+func (p *process) answerWaitingFetches() {
 	now := p.w.now()
-	p.parked = slices.DeleteFunc(p.parked, func(f *parkedFetch) bool {
+	p.parked = slices.DeleteFunc(p.parked, func(f *waitingFetch) bool {
 		if now < f.expiry.at && f.replica.LogEndOffset() == f.request.Offset && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
 			return false
 		}
 		f.expiry.cancel()
-		f.reply(read(f.replica, f.request))
+		f.reply(readReplica(f.replica, f.request))
 		return true
 	})
 }
 
-func read(r *replica.Partition, req replica.ReadRequest) *readResult {
+func readReplica(r *replica.Partition, req replica.ReadRequest) *readResult {
 	res, err := r.Read(time.Now(), req)
 	defer res.Span.Release()
 	records := make([]byte, res.Span.Len())
@@ -140,8 +140,8 @@ func read(r *replica.Partition, req replica.ReadRequest) *readResult {
 	return &readResult{res, records, err}
 }
 
-// split returns the complete batches at the start of records. It ignores a partial batch at the end.
-func split(records []byte) (all []batch.Batch) {
+// splitBatches returns the complete batches at the start of records. It ignores a partial batch at the end.
+func splitBatches(records []byte) (all []batch.Batch) {
 	for len(records) > 0 {
 		b, rest, err := batch.ParseFirstBatch(records)
 		if err != nil {
@@ -152,11 +152,11 @@ func split(records []byte) (all []batch.Batch) {
 	return all
 }
 
-// propose sends a proposed ISR to the controller in an AlterPartition request, and passes the
+// proposeISR sends a proposed ISR to the controller in an AlterPartition request, and passes the
 // response to the replica.
-func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
-	p.w.note("node %d proposes for %s: %+v", p.id, r.Topic(), change)
-	p.w.checkProposal(partOf(r), change)
+func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
+	p.w.tracef("node %d proposes for %s: %+v", p.id, r.Topic(), change)
+	p.w.checkISRProposal(partitionIndexOf(r), change)
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
 	for _, m := range change.ISR {
 		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
@@ -169,15 +169,15 @@ func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
 		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: r.TopicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}},
 	}
 	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
-		a, pause := verdictOf(resp), time.Duration(0)
+		a, pause := parseAlterPartitionResponse(resp), time.Duration(0)
 		a.Proposal = change.ID
-		p.w.note("node %d hears for %s: %+v", p.id, r.Topic(), a)
+		p.w.tracef("node %d hears for %s: %+v", p.id, r.Topic(), a)
 		switch a.Verdict {
 		case state.Accepted:
 		case state.Reverted:
-			p.w.sometimes(proposalRefused)
+			p.w.countCoverage(proposalRefused)
 		case state.Unsettled:
-			p.w.sometimes(proposalOutdated)
+			p.w.countCoverage(proposalOutdated)
 		case state.Unanswered:
 			pause = retryPause
 		}
@@ -185,7 +185,7 @@ func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
 	})
 }
 
-func verdictOf(resp kmsg.Response) state.AlterPartitionResponseReceived {
+func parseAlterPartitionResponse(resp kmsg.Response) state.AlterPartitionResponseReceived {
 	r, ok := resp.(*kmsg.AlterPartitionResponse)
 	if !ok || r.ErrorCode != 0 {
 		return state.AlterPartitionResponseReceived{Verdict: state.Unanswered}

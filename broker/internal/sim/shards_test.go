@@ -14,16 +14,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// shards holds the controller, the group coordinator and the transaction coordinator of a process.
+// coordinators holds the controller, the group coordinator and the transaction coordinator of a process.
 // They run the production code.
-type shards struct {
+type coordinators struct {
 	controller, groups, txns *coordinator.Runtime
 
 	markers     *marker.Sender
 	markerAlarm *event
 }
 
-func (p *process) startShards() {
+func (p *process) startCoordinators() {
 	s := &p.shards
 	s.controller = p.newRuntime(func() coordinator.Shard {
 		return controller.NewFromSnapshot(controller.Config{
@@ -38,11 +38,11 @@ func (p *process) startShards() {
 		return txn.New(cfg)
 	})
 	s.markers = marker.New(marker.Config{Retry: 2 * retryPause, Leader: func(topic string, _ int32) (int32, bool) {
-		return p.leaderOf(part(slices.Index(parts[:], topic))), true
+		return p.leaderOf(partitionIndex(slices.Index(parts[:], topic))), true
 	}})
 }
 
-func (s *shards) close() {
+func (s *coordinators) close() {
 	s.controller.Close()
 	s.groups.Close()
 	s.txns.Close()
@@ -51,41 +51,43 @@ func (s *shards) close() {
 func (p *process) newRuntime(newShard func() coordinator.Shard) (rt *coordinator.Runtime) {
 	order := p.w.nextSerial()
 	return coordinator.New(coordinator.Options{
-		Logger: slog.New(slog.NewTextHandler(errorLog{p}, &slog.HandlerOptions{Level: slog.LevelError})),
+		Logger: slog.New(slog.NewTextHandler(failOnLogWriter{p}, &slog.HandlerOptions{Level: slog.LevelError})),
 		NewShard: func(int32) coordinator.Shard {
-			return &steppedShard{Shard: newShard(), p: p, runtime: rt, timers: map[any]*event{}}
+			return &deterministicShard{Shard: newShard(), p: p, runtime: rt, timers: map[any]*event{}}
 		},
-		Deliver: func(_, epoch int32, m any) { p.post(order, func() { p.deliver(epoch, m.(shardMessage)) }) },
+		Deliver: func(_, epoch int32, m any) {
+			p.postToEventLoop(order, func() { p.deliverTxnMessage(epoch, m.(shardMessage)) })
+		},
 	})
 }
 
-// errorLog is a log writer that fails the run when a coordinator runtime logs an error. It is needed
+// failOnLogWriter is a log writer that fails the run when a coordinator runtime logs an error. It is needed
 // because the runtime recovers from a shard's panic and only logs it.
-type errorLog struct{ p *process }
+type failOnLogWriter struct{ p *process }
 
-func (l errorLog) Write(line []byte) (int, error) {
+func (l failOnLogWriter) Write(line []byte) (int, error) {
 	text := string(line)
-	l.p.post(0, func() { violated("no failure", "node %d: %s", l.p.id, text) })
+	l.p.postToEventLoop(0, func() { failInvariant("no failure", "node %d: %s", l.p.id, text) })
 	return len(line), nil
 }
 
-// ask passes an input to a shard. done gets the zero value if the runtime returns an error.
-func ask[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
+// submitToShard passes an input to a shard. done gets the zero value if the runtime returns an error.
+func submitToShard[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
 	var out any
-	p.await(func() { out, _ = rt.SubmitAndWait(p.ctx, 0, in) }, func() {
+	p.runBlocking(func() { out, _ = rt.SubmitAndWait(p.ctx, 0, in) }, func() {
 		r, _ := out.(R)
 		done(r)
 	})
 }
 
-// elect makes rt the leader of partition 0, and waits while it loads the shard from log.
-func (p *process) elect(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
-	rt.BecomeLeader(0, epoch, &steppedLog{log, p, p.w.nextSerial()})
+// becomeShardLeader makes rt the leader of partition 0, and waits while it loads the shard from log.
+func (p *process) becomeShardLeader(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
+	rt.BecomeLeader(0, epoch, &deterministicLog{log, p, p.w.nextSerial()})
 	synctest.Wait()
 }
 
-func (p *process) leadershipChanged(l replica.LeadershipChange) {
-	k, rt := partOf(l.Partition), p.shards.groups
+func (p *process) onLeadershipChange(l replica.LeadershipChange) {
+	k, rt := partitionIndexOf(l.Partition), p.shards.groups
 	if p.dead || k < dataParts {
 		return
 	}
@@ -94,46 +96,46 @@ func (p *process) leadershipChanged(l replica.LeadershipChange) {
 	}
 	switch {
 	case l.Leads:
-		p.elect(rt, l.Epoch, l.Partition.AsCoordinatorLog(l.Epoch))
+		p.becomeShardLeader(rt, l.Epoch, l.Partition.AsCoordinatorLog(l.Epoch))
 	case l.Gone:
 		rt.ResignLeadership(0, -1)
 	default:
 		rt.ResignLeadership(0, l.Epoch)
 	}
 	if k == txnPart && !l.Leads {
-		p.stepMarkers(marker.CoordinatorResignedEvent{Epoch: l.Epoch})
+		p.stepMarkerSender(marker.CoordinatorResignedEvent{Epoch: l.Epoch})
 	}
 }
 
-// steppedLog wraps a coordinator's log and turns each commit notification into a simulation event.
+// deterministicLog wraps a coordinator's log and turns each commit notification into a simulation event.
 // Otherwise the shard would run concurrently with the event loop.
-type steppedLog struct {
+type deterministicLog struct {
 	coordinator.Log
 
 	p     *process
 	order int
 }
 
-func (l *steppedLog) OnCommit(f func()) {
+func (l *deterministicLog) OnCommit(f func()) {
 	l.Log.OnCommit(func() {
 		if f != nil {
-			l.p.post(l.order, f)
+			l.p.postToEventLoop(l.order, f)
 		}
 	})
 }
 
-func (l *steppedLog) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (int64, error) {
+func (l *deterministicLog) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (int64, error) {
 	return l.Log.(coordinator.TxnLog).AppendTransactional(now, w, recs)
 }
 
-func (l *steppedLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
+func (l *deterministicLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
 	return l.Log.(coordinator.TxnLog).AppendTxnMarker(now, m)
 }
 
-// steppedShard wraps a coordinator shard and turns its timers into simulation events. The timers
+// deterministicShard wraps a coordinator shard and turns its timers into simulation events. The timers
 // therefore fire in a deterministic order, and do not fire while the process is paused. An expired
-// timer reaches the shard as a dueTimer input.
-type steppedShard struct {
+// timer reaches the shard as a expiredTimer input.
+type deterministicShard struct {
 	coordinator.Shard
 
 	p       *process
@@ -144,8 +146,8 @@ type steppedShard struct {
 	pending []coordinator.TimerUpdate
 }
 
-type dueTimer struct {
-	shard *steppedShard
+type expiredTimer struct {
+	shard *deterministicShard
 	key   any
 }
 
@@ -156,43 +158,43 @@ type shardMessage struct {
 	end  int64
 }
 
-func (s *steppedShard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	return s.intercept(m, 0, s.Shard.OnLoaded(m))
+func (s *deterministicShard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
+	return s.interceptEffects(m, 0, s.Shard.OnLoaded(m))
 }
 
-func (s *steppedShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	switch due, ok := in.(dueTimer); {
+func (s *deterministicShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+	switch due, ok := in.(expiredTimer); {
 	case !ok:
-		return s.intercept(m, 0, s.Shard.Step(m, t, in))
+		return s.interceptEffects(m, 0, s.Shard.Step(m, t, in))
 	case due.shard == s:
-		return s.intercept(m, t, s.OnTimer(m, due.key))
+		return s.interceptEffects(m, t, s.OnTimer(m, due.key))
 	}
-	return s.intercept(m, t, coordinator.Effects{}) // The timer is from an earlier election.
+	return s.interceptEffects(m, t, coordinator.Effects{}) // The timer is from an earlier election.
 }
 
-func (s *steppedShard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
-	s.p.w.sometimes(shardRefused)
-	if due, ok := in.(dueTimer); ok {
-		return s.intercept(m, t, s.Shard.OnAppendRejected(m, 0, due.key, err))
+func (s *deterministicShard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
+	s.p.w.countCoverage(shardRefused)
+	if due, ok := in.(expiredTimer); ok {
+		return s.interceptEffects(m, t, s.Shard.OnAppendRejected(m, 0, due.key, err))
 	}
-	return s.intercept(m, 0, s.Shard.OnAppendRejected(m, t, in, err))
+	return s.interceptEffects(m, 0, s.Shard.OnAppendRejected(m, t, in, err))
 }
 
-func (s *steppedShard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
+func (s *deterministicShard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	s.setTimers()
 	return s.Shard.Replay(at, r)
 }
 
-func (s *steppedShard) OnCommitted(committed int64) {
+func (s *deterministicShard) OnCommitted(committed int64) {
 	if p, ok := s.Shard.(coordinator.CommitListener); ok {
 		p.OnCommitted(committed)
 	}
 }
 
-// intercept removes the timer updates from eff, so that the simulation can run the timers itself. It
-// also wraps outgoing messages in shardMessage, and adds a reply to due, the request ID of a dueTimer
+// interceptEffects removes the timer updates from eff, so that the simulation can run the timers itself. It
+// also wraps outgoing messages in shardMessage, and adds a reply to due, the request ID of a expiredTimer
 // input (0 for other inputs).
-func (s *steppedShard) intercept(m coordinator.ShardCallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
+func (s *deterministicShard) interceptEffects(m coordinator.ShardCallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
 	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
 	for i, body := range eff.Sends {
 		eff.Sends[i] = shardMessage{body, m.NextOffset + int64(len(eff.Records))}
@@ -204,10 +206,10 @@ func (s *steppedShard) intercept(m coordinator.ShardCallContext, due coordinator
 	return eff
 }
 
-func (s *steppedShard) setTimers() {
+func (s *deterministicShard) setTimers() {
 	for _, t := range s.pending {
 		alarm := s.timers[t.Key]
-		s.p.setAlarm(&alarm, t.At, func() { ask(s.p, s.runtime, dueTimer{s, t.Key}, func(any) {}) })
+		s.p.setAlarm(&alarm, t.At, func() { submitToShard(s.p, s.runtime, expiredTimer{s, t.Key}, func(any) {}) })
 		s.timers[t.Key] = alarm
 	}
 	s.pending = nil

@@ -25,17 +25,17 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
-	counts, early := map[situation]int{}, 0
+	counts, early := map[coveragePoint]int{}, 0
 	for i := range *seeds {
-		p := drawPlan(*firstSeed + i)
-		res := p.play(t, nil)
+		p := randomPlan(*firstSeed + i)
+		res := p.run(t, nil)
 		if res.failure != nil {
 			t.Errorf("seed %d violates %s", p.Seed, res.failure)
-			explain(t, p, res.failure)
+			logMinimalPlan(t, p, res.failure)
 			return
 		}
 		if i < *twice {
-			if again := p.play(t, nil); again.digest != res.digest {
+			if again := p.run(t, nil); again.digest != res.digest {
 				t.Errorf("seed %d is not deterministic: digests %x and %x", p.Seed, res.digest, again.digest)
 			}
 		}
@@ -47,48 +47,48 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	t.Logf("%d seeds; %d ended early, because the last known leader was elected after it had lost records", *seeds, early)
-	reportSituations(t, counts, *seeds >= coveringSeeds)
+	reportCoverage(t, counts, *seeds >= coveringSeeds)
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
 	}
 }
 
-// explain shrinks a failing plan to a minimal plan that violates the same invariant, and logs that
+// logMinimalPlan shrinks a failing plan to a minimal plan that violates the same invariant, and logs that
 // plan with its trace. With -sim.shorten=false, it only logs the trace of the original plan.
-func explain(t *testing.T, p plan, v *violation) {
+func logMinimalPlan(t *testing.T, p faultPlan, v *violation) {
 	t.Helper()
 	if !*shorten {
-		p.play(t, t.Logf)
+		p.run(t, t.Logf)
 		return
 	}
-	short := p.shorten(func(p plan) bool {
-		f := p.play(t, nil).failure
+	short := p.shrink(func(p faultPlan) bool {
+		f := p.run(t, nil).failure
 		return f != nil && f.invariant == v.invariant
 	})
 	t.Logf("%s\n%d of %d operations suffice; replay them with -run TestPlan -sim.plan FILE:\n%s",
-		short.play(t, t.Logf).failure, len(short.Operations), len(p.Operations), short)
+		short.run(t, t.Logf).failure, len(short.Operations), len(p.Operations), short)
 }
 
-// TestPlan replays the plan in the file that -sim.plan names, and logs its trace. A saved plan is not
+// TestPlan replays the plan in the file that -sim.faultPlan names, and logs its trace. A saved plan is not
 // useful as a regression test, because any change of timing in the code leads to a different run.
 func TestPlan(t *testing.T) {
 	if *planFile == "" {
 		t.Skip("needs -sim.plan")
 	}
-	var p plan
+	var p faultPlan
 	text, err := os.ReadFile(*planFile)
 	if err := errors.Join(err, json.Unmarshal(text, &p)); err != nil {
 		t.Fatal(err)
 	}
-	if res := p.play(t, t.Logf); res.failure != nil {
+	if res := p.run(t, t.Logf); res.failure != nil {
 		t.Error(res.failure)
 	}
 }
 
 func TestShortenKeepsOnlyNeededOperations(t *testing.T) {
-	p := drawPlan(1)
+	p := randomPlan(1)
 	needed := []operation{p.Operations[0], p.Operations[7]}
-	got := p.shorten(func(p plan) bool {
+	got := p.shrink(func(p faultPlan) bool {
 		return slices.Contains(p.Operations, needed[0]) && slices.Contains(p.Operations, needed[1])
 	})
 	if !slices.Equal(got.Operations, needed) {

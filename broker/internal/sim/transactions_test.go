@@ -33,70 +33,70 @@ func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.numb
 // txnProducer is a simulated transactional producer. It gets a new producer epoch for each
 // transaction (KIP-890).
 type txnProducer struct {
-	w          *world
+	w          *simulation
 	id         string
 	ready      bool // It has a producer id and epoch.
 	producerID int64
 	epoch      int16
 }
 
-func (c *txnProducer) transact(done func()) {
+func (c *txnProducer) runTransaction(done func()) {
 	if !c.ready {
-		c.changeEpoch(&kmsg.InitProducerIDRequest{
+		c.requestNextEpoch(&kmsg.InitProducerIDRequest{
 			Version: 5, TransactionalID: &c.id, TransactionTimeoutMillis: 4000, ProducerID: -1, ProducerEpoch: -1,
 		}, done)
 		return
 	}
 	t := &transaction{id: c.id, number: int64(len(c.w.load.transactions)), producerID: c.producerID, epoch: c.epoch}
 	c.w.load.transactions[t.String()] = t
-	c.write(t, 0, done)
+	c.writePartitions(t, 0, done)
 }
 
-// write writes to partition k and the following ones, and then ends the transaction.
-func (c *txnProducer) write(t *transaction, k part, done func()) {
+// writePartitions writes to partition k and the following ones, and then ends the transaction.
+func (c *txnProducer) writePartitions(t *transaction, k partitionIndex, done func()) {
 	b := newBatch(batch.HeaderFields{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
-	c.w.request(k, func(at *process, reply func(outcome)) {
+	c.w.sendToLeader(k, func(at *process, reply func(requestOutcome)) {
 		r := at.replica(k)
-		at.join(t, r, reply, func(guard producer.VerificationGuard) {
+		at.addPartitionToTxn(t, r, reply, func(guard producer.VerificationGuard) {
 			if k == offsetsPart {
-				at.commitWithin(t, guard, reply)
+				at.commitTxnOffset(t, guard, reply)
 				return
 			}
 			at.produce(r, b, guard, reply)
 		})
-	}, func(o outcome) {
+	}, func(o requestOutcome) {
 		switch {
 		case o != success:
-			c.w.sometimes(producerFenced)
+			c.w.countCoverage(producerFenced)
 			fallthrough
 		case c.w.rand.IntN(30) == 0: // The application crashes.
 			c.ready = false
 			done()
 		case k < offsetsPart:
-			c.write(t, k+1, done)
+			c.writePartitions(t, k+1, done)
 		default:
-			c.end(t, done)
+			c.endTransaction(t, done)
 		}
 	})
 }
 
-func (c *txnProducer) end(t *transaction, done func()) {
+func (c *txnProducer) endTransaction(t *transaction, done func()) {
 	t.commitSent = c.w.rand.IntN(3) > 0
-	c.changeEpoch(&kmsg.EndTxnRequest{
+	c.requestNextEpoch(&kmsg.EndTxnRequest{
 		Version: 5, TransactionalID: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Commit: t.commitSent,
 	}, func() {
 		if t.committed = c.ready && t.commitSent; t.committed {
-			c.w.sometimes(txnCommitted)
+			c.w.countCoverage(txnCommitted)
 		}
 		done()
 	})
 }
 
-// changeEpoch sends req, an InitProducerId or EndTxn request. It retries until the producer gets its
+// requestNextEpoch sends req, an InitProducerId or EndTxn request. It retries until the producer gets its
 // next epoch or is fenced.
-func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
-	call(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
-		ask(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
+func (c *txnProducer) requestNextEpoch(req kmsg.Request, done func()) {
+	callNode(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
+		submitToShard(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
 	}, func(resp kmsg.Response) {
 		code := kerr.RequestTimedOut.Code
 		switch r := resp.(type) {
@@ -106,20 +106,20 @@ func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
 			code, c.producerID, c.epoch = r.ErrorCode, r.ProducerID, r.ProducerEpoch
 		}
 		if outcomeOf(kerr.ErrorForCode(code)) == retry {
-			c.w.clients.after(retryPause, func() { c.changeEpoch(req, done) })
+			c.w.clients.after(retryPause, func() { c.requestNextEpoch(req, done) })
 			return
 		}
-		c.w.note("producer %s: %T has code %d and epoch %d", c.id, resp, code, c.epoch)
+		c.w.tracef("producer %s: %T has code %d and epoch %d", c.id, resp, code, c.epoch)
 		c.ready = code == 0
 		done()
 	})
 }
 
-// join imitates how a partition leader adds its partition to a transaction before the first append.
+// addPartitionToTxn imitates how a partition leader adds its partition to a transaction before the first append.
 // It calls then on success, and fail otherwise.
-func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome), then func(producer.VerificationGuard)) {
+func (p *process) addPartitionToTxn(t *transaction, r *replica.Partition, fail func(requestOutcome), then func(producer.VerificationGuard)) {
 	v := producer.TxnVerificationRequest{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
-	if partOf(r) == offsetsPart {
+	if partitionIndexOf(r) == offsetsPart {
 		v.FirstSequence = -1
 	}
 	guard, err := r.StartTxnVerification(time.Now(), v)
@@ -134,8 +134,8 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 	add := txn.AddPartitionsRequest{ClientVersion: 2}
 	add.TransactionalID, add.ProducerID, add.ProducerEpoch = t.id, t.producerID, t.epoch
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: r.Topic(), Partitions: []int32{0}}}
-	call(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func(*kmsg.AddPartitionsToTxnResponseTransaction)) {
-		ask(at, at.shards.txns, add, reply)
+	callNode(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func(*kmsg.AddPartitionsToTxnResponseTransaction)) {
+		submitToShard(at, at.shards.txns, add, reply)
 	}, func(resp *kmsg.AddPartitionsToTxnResponseTransaction) {
 		if resp == nil {
 			fail(retry)
@@ -147,13 +147,13 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 	})
 }
 
-// commitWithin imitates the broker's TxnOffsetCommit handler.
-func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard, reply func(outcome)) {
+// commitTxnOffset imitates the broker's TxnOffsetCommit handler.
+func (p *process) commitTxnOffset(t *transaction, guard producer.VerificationGuard, reply func(requestOutcome)) {
 	req := &kmsg.TxnOffsetCommitRequest{
 		Version: 5, TransactionalID: t.id, Group: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: parts[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: t.number}}}},
 	}
-	ask(p, p.shards.groups, group.ClientRequest{Body: req, Guard: uint64(guard)}, func(resp *kmsg.TxnOffsetCommitResponse) {
+	submitToShard(p, p.shards.groups, group.ClientRequest{Body: req, Guard: uint64(guard)}, func(resp *kmsg.TxnOffsetCommitResponse) {
 		if resp == nil {
 			reply(retry)
 			return
@@ -162,15 +162,15 @@ func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard,
 	})
 }
 
-// sawTransaction counts a transactional batch that a read_committed consumer has received. The run
+// checkConsumedTxnBatch counts a transactional batch that a read_committed consumer has received. The run
 // fails if the producer has not asked to commit that transaction.
-func (w *world) sawTransaction(b batch.Batch) {
+func (w *simulation) checkConsumedTxnBatch(b batch.Batch) {
 	it := b.Records(1 << 20)
 	defer it.Close()
 	it.Next()
 	t := w.load.transactions[string(it.Record().Value)]
 	if !t.commitSent {
-		violated("atomic transactions", "a consumer reads %s, which its producer has not committed", t)
+		failInvariant("atomic transactions", "a consumer reads %s, which its producer has not committed", t)
 	}
 	t.seen++
 }
@@ -178,14 +178,14 @@ func (w *world) sawTransaction(b batch.Batch) {
 // checkTransactions checks that consumers have read each transaction completely or not at all, and
 // that they have read every committed one. Call it after the consumers have read everything. It also
 // starts requests that check the groups' offsets, so the simulation must keep running afterwards.
-func (w *world) checkTransactions() {
+func (w *simulation) checkTransactions() {
 	offsets := map[string]int64{}
 	for _, name := range slices.Sorted(maps.Keys(w.load.transactions)) {
 		switch t := w.load.transactions[name]; {
 		case t.seen == dataParts:
 			offsets[t.id] = max(offsets[t.id], t.number)
 		case t.seen > 0 || t.committed:
-			violated("atomic transactions", "consumers have read %d of %d batches of %s in epoch %d", t.seen, dataParts, t, t.epoch)
+			failInvariant("atomic transactions", "consumers have read %d of %d batches of %s in epoch %d", t.seen, dataParts, t, t.epoch)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(offsets)) {

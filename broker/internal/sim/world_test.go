@@ -14,33 +14,33 @@ import (
 	"time"
 )
 
-// world holds the state of one simulation run. It runs in a synctest bubble, which provides its
+// simulation holds the state of one simulation run. It runs in a synctest bubble, which provides its
 // clock.
 //
 // One goroutine, the event loop, takes events from a queue and runs them. Production code that may
 // block runs in another goroutine while the event loop waits for it. Callbacks whose order would be
 // nondeterministic go into the mailbox, and the event loop sorts them before it runs them.
-type world struct {
+type simulation struct {
 	rand    *rand.Rand
 	began   time.Time
-	queue   events
+	queue   eventQueue
 	serial  int
 	mailbox struct {
 		sync.Mutex
 
-		letters []letter
+		letters []postedCallback
 	}
 
 	nodes   []*node  // Node id i has index i-1.
 	clients *process // All clients live in one process that never fails.
 	network network
-	history history
-	load    load
+	history commitHistory
+	load    workload
 	onJoin  func(leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.
 	digest hash.Hash64
-	counts map[situation]int
+	counts map[coveragePoint]int
 }
 
 // event is a function that runs at a given simulated time. It belongs to one process, or to the
@@ -52,45 +52,45 @@ type event struct {
 	do      func()
 }
 
-// events is a heap, ordered by time.
-type events []*event
+// eventQueue is a heap, ordered by time.
+type eventQueue []*event
 
-func (q *events) Len() int      { return len(*q) }
-func (q *events) Swap(i, j int) { (*q)[i], (*q)[j] = (*q)[j], (*q)[i] }
-func (q *events) Push(e any)    { *q = append(*q, e.(*event)) }
+func (q *eventQueue) Len() int      { return len(*q) }
+func (q *eventQueue) Swap(i, j int) { (*q)[i], (*q)[j] = (*q)[j], (*q)[i] }
+func (q *eventQueue) Push(e any)    { *q = append(*q, e.(*event)) }
 
-func (q *events) Less(i, j int) bool {
+func (q *eventQueue) Less(i, j int) bool {
 	a, b := (*q)[i], (*q)[j]
 	return a.at < b.at || a.at == b.at && a.serial < b.serial
 }
 
-func (q *events) Pop() any {
+func (q *eventQueue) Pop() any {
 	e := (*q)[len(*q)-1]
 	*q = (*q)[:len(*q)-1]
 	return e
 }
 
-// letter is an entry in the mailbox: a function that a callback or another goroutine asks the event
+// postedCallback is an entry in the mailbox: a function that a callback or another goroutine asks the event
 // loop to run.
-type letter struct {
+type postedCallback struct {
 	order   int
 	process *process
 	do      func()
 }
 
-func (w *world) now() time.Duration { return time.Since(w.began) }
+func (w *simulation) now() time.Duration { return time.Since(w.began) }
 
-func (w *world) nextSerial() int {
+func (w *simulation) nextSerial() int {
 	w.serial++
 	return w.serial
 }
 
-// upTo returns a random duration that is less than limit.
-func (w *world) upTo(limit time.Duration) time.Duration {
+// randomDuration returns a random duration that is less than limit.
+func (w *simulation) randomDuration(limit time.Duration) time.Duration {
 	return time.Duration(w.rand.Int64N(int64(limit)))
 }
 
-func (w *world) schedule(p *process, after time.Duration, do func()) *event {
+func (w *simulation) schedule(p *process, after time.Duration, do func()) *event {
 	e := &event{w.now() + max(after, 0), w.nextSerial(), p, do}
 	heap.Push(&w.queue, e)
 	return e
@@ -106,9 +106,9 @@ func (e *event) cancel() {
 // maxSerial limits the number of events in a run, so that an endless chain of events fails the run.
 const maxSerial = 2_000_000
 
-// run advances the simulated time by period and runs the events that become due. It checks the
+// runFor advances the simulated time by period and runs the events that become due. It checks the
 // invariants after each event of a broker process.
-func (w *world) run(period time.Duration) {
+func (w *simulation) runFor(period time.Duration) {
 	over := false
 	w.schedule(nil, period, func() { over = true })
 	for !over {
@@ -123,7 +123,7 @@ func (w *world) run(period time.Duration) {
 			continue
 		}
 		if w.serial > maxSerial {
-			violated("progress", "events follow each other without end")
+			failInvariant("progress", "events follow each other without end")
 		}
 		time.Sleep(e.at - w.now())
 		synctest.Wait()
@@ -131,17 +131,17 @@ func (w *world) run(period time.Duration) {
 		e.do()
 		synctest.Wait()
 		if p != nil && p != w.clients && !p.dead {
-			w.check(p)
-			p.answerFetches()
+			w.checkInvariants(p)
+			p.answerWaitingFetches()
 		}
-		w.emptyMailbox()
+		w.schedulePostedCallbacks()
 	}
 }
 
-func (w *world) emptyMailbox() {
+func (w *simulation) schedulePostedCallbacks() {
 	w.mailbox.Lock()
 	defer w.mailbox.Unlock()
-	slices.SortStableFunc(w.mailbox.letters, func(a, b letter) int { return cmp.Compare(a.order, b.order) })
+	slices.SortStableFunc(w.mailbox.letters, func(a, b postedCallback) int { return cmp.Compare(a.order, b.order) })
 	for _, l := range w.mailbox.letters {
 		if !l.process.dead {
 			l.process.after(0, l.do)
@@ -150,8 +150,8 @@ func (w *world) emptyMailbox() {
 	w.mailbox.letters = w.mailbox.letters[:0]
 }
 
-// note adds a line to the trace.
-func (w *world) note(format string, args ...any) {
+// tracef adds a line to the trace.
+func (w *simulation) tracef(format string, args ...any) {
 	if w.trace != nil {
 		w.trace("%9.4f %s", w.now().Seconds(), fmt.Sprintf(format, args...))
 	}
@@ -170,17 +170,17 @@ func (p *process) setAlarm(alarm **event, at time.Time, do func()) {
 	}
 }
 
-// post asks the event loop to call do. Any goroutine may call it. The event loop sorts the posted
+// postToEventLoop asks the event loop to call do. Any goroutine may call it. The event loop sorts the posted
 // functions by order, so calls that can race with each other must pass different values of order.
-func (p *process) post(order int, do func()) {
+func (p *process) postToEventLoop(order int, do func()) {
 	p.w.mailbox.Lock()
 	defer p.w.mailbox.Unlock()
-	p.w.mailbox.letters = append(p.w.mailbox.letters, letter{order, p, do})
+	p.w.mailbox.letters = append(p.w.mailbox.letters, postedCallback{order, p, do})
 }
 
-// await calls blocking in a new goroutine, and returns as soon as that goroutine blocks or ends.
+// runBlocking calls blocking in a new goroutine, and returns as soon as that goroutine blocks or ends.
 // After blocking has returned, the function then runs as an event.
-func (p *process) await(blocking, then func()) {
+func (p *process) runBlocking(blocking, then func()) {
 	order := p.w.nextSerial()
 	go func() {
 		defer func() {
@@ -188,7 +188,7 @@ func (p *process) await(blocking, then func()) {
 				v := asViolation(r)
 				then = func() { panic(v) }
 			}
-			p.post(order, then)
+			p.postToEventLoop(order, then)
 		}()
 		blocking()
 	}()
@@ -200,7 +200,7 @@ type violation struct{ invariant, detail string }
 
 func (v *violation) String() string { return v.invariant + ": " + v.detail }
 
-func violated(invariant, format string, args ...any) {
+func failInvariant(invariant, format string, args ...any) {
 	panic(&violation{invariant, fmt.Sprintf(format, args...)})
 }
 
@@ -216,6 +216,6 @@ func asViolation(r any) *violation {
 // must fails the run if err is not nil. Use it for errors that no simulated fault can cause.
 func must(err error) {
 	if err != nil {
-		violated("no failure", "%v", err)
+		failInvariant("no failure", "%v", err)
 	}
 }

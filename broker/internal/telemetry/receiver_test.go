@@ -28,7 +28,7 @@ import (
 
 const testMaxBytes = 100_000
 
-func nested(number protowire.Number, parts ...[]byte) []byte {
+func protoField(number protowire.Number, parts ...[]byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
 }
 
@@ -37,9 +37,9 @@ func nested(number protowire.Number, parts ...[]byte) []byte {
 func encodeSum(name string, temporality byte, value float64, keysAndValues ...string) []byte {
 	p := protowire.AppendFixed64([]byte{4<<3 | 1}, math.Float64bits(value))
 	for pair := range slices.Chunk(keysAndValues, 2) {
-		p = append(p, nested(7, nested(1, []byte(pair[0])), nested(2, nested(1, []byte(pair[1]))))...)
+		p = append(p, protoField(7, protoField(1, []byte(pair[0])), protoField(2, protoField(1, []byte(pair[1]))))...)
 	}
-	return nested(1, nested(2, nested(2, nested(1, []byte(name)), nested(7, nested(1, p), []byte{2 << 3, temporality}))))
+	return protoField(1, protoField(2, protoField(2, protoField(1, []byte(name)), protoField(7, protoField(1, p), []byte{2 << 3, temporality}))))
 }
 
 // newSubscribedReceiver returns a receiver with one subscription, which has the default interval.
@@ -123,12 +123,12 @@ func TestScrapeDoesNotWaitForRequests(t *testing.T) {
 // has count 6, sum 2.5, the attribute k=v and the given extra fields. kind and attributes are the
 // protobuf field numbers of the metric type and of its attributes.
 func encodeDistribution(kind, attributes protowire.Number, fields ...[]byte) []byte {
-	point := nested(1, []byte{4<<3 | 1}, packed(uint64(6)), []byte{5<<3 | 1}, packed(2.5),
-		nested(attributes, nested(1, []byte("k")), nested(2, nested(1, []byte("v")))), slices.Concat(fields...))
-	return nested(1, nested(2, nested(2, nested(1, []byte("h")), nested(kind, point, []byte{2 << 3, 1}))))
+	point := protoField(1, []byte{4<<3 | 1}, packFixed64(uint64(6)), []byte{5<<3 | 1}, packFixed64(2.5),
+		protoField(attributes, protoField(1, []byte("k")), protoField(2, protoField(1, []byte("v")))), slices.Concat(fields...))
+	return protoField(1, protoField(2, protoField(2, protoField(1, []byte("h")), protoField(kind, point, []byte{2 << 3, 1}))))
 }
 
-func packed[V uint64 | float64](values ...V) []byte {
+func packFixed64[V uint64 | float64](values ...V) []byte {
 	encoded, _ := binary.Append(nil, binary.LittleEndian, values) // It cannot fail for these types.
 	return encoded
 }
@@ -136,17 +136,17 @@ func packed[V uint64 | float64](values ...V) []byte {
 func TestHistogramsAddUp(t *testing.T) {
 	const totals = `count{k="v"} 12;sum{k="v"} 5;`
 	const buckets = `bucket{k="v",le="+Inf"} 12;bucket{k="v",le="0.5"} 2;bucket{k="v",le="4"} 6;`
-	counts, unpackedBound := nested(6, packed[uint64](1, 2, 3)), []byte{7<<3 | 1}
+	counts, unpackedBound := protoField(6, packFixed64[uint64](1, 2, 3)), []byte{7<<3 | 1}
 	shorten := strings.NewReplacer("kafka_client_h_", "", `client_id="c",client_instance_id="BAAAAAAAAAAAAAAAAAAAAA",`, "", `,principal="User:a"`, "", "\n", ";")
 	for name, tc := range map[string]struct {
 		data []byte
 		want string
 	}{
-		"packed bounds":            {encodeDistribution(9, 9, counts, nested(7, packed(0.5, 4))), buckets + totals},
-		"unpacked bounds":          {encodeDistribution(9, 9, counts, unpackedBound, packed(0.5), unpackedBound, packed(4.0)), buckets + totals},
-		"too few bounds":           {encodeDistribution(9, 9, counts, nested(7, packed(0.5))), totals},
-		"equal bounds":             {encodeDistribution(9, 9, counts, nested(7, packed(0.5, 0.5))), totals},
-		"a truncated bound":        {encodeDistribution(9, 9, counts, nested(7, []byte{1})), ""},
+		"packed bounds":            {encodeDistribution(9, 9, counts, protoField(7, packFixed64(0.5, 4))), buckets + totals},
+		"unpacked bounds":          {encodeDistribution(9, 9, counts, unpackedBound, packFixed64(0.5), unpackedBound, packFixed64(4.0)), buckets + totals},
+		"too few bounds":           {encodeDistribution(9, 9, counts, protoField(7, packFixed64(0.5))), totals},
+		"equal bounds":             {encodeDistribution(9, 9, counts, protoField(7, packFixed64(0.5, 0.5))), totals},
+		"a truncated bound":        {encodeDistribution(9, 9, counts, protoField(7, []byte{1})), ""},
 		"an exponential histogram": {encodeDistribution(10, 1), totals},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -178,8 +178,8 @@ func TestLimitsOfOnePush(t *testing.T) {
 		"the most attributes":         {encodeSum("n", 1, 1, slices.Repeat([]string{"k", "v"}, maxAttributes)...), 0, 1},
 		"too many attributes":         {encodeSum("n", 1, 1, slices.Repeat([]string{"k", "v"}, maxAttributes+1)...), 0, 0},
 		"a truncated message":         {many[:len(many)-1], kerr.InvalidRecord.Code, 0},
-		"the largest message":         {bytes.Repeat(nested(1), testMaxBytes/2), 0, 0},
-		"a message that is too large": {append(bytes.Repeat(nested(1), testMaxBytes/2-1), nested(9, []byte{0})...), kerr.InvalidRecord.Code, 0},
+		"the largest message":         {bytes.Repeat(protoField(1), testMaxBytes/2), 0, 0},
+		"a message that is too large": {append(bytes.Repeat(protoField(1), testMaxBytes/2-1), protoField(9, []byte{0})...), kerr.InvalidRecord.Code, 0},
 	} {
 		compressed, err := codec.Compress(nil, codec.Gzip, 1, tc.data)
 		if err != nil {
@@ -211,7 +211,7 @@ func FuzzPush(f *testing.F) {
 	validLine := regexp.MustCompile(`^kafka_client_\w*\{([a-zA-Z]\w*="([^"\\\n]|\\["\\n])*",?)+\} \S+\n$`)
 	f.Add(encodeSum("a_b", 2, 1, "k_1", "?"), "a.b", "k.1", "\xff")
 	f.Add(encodeSum("", 1, math.NaN(), "", "v", "1", "v", "a.b", "v", "a-b", "w"), "\n\xff", "__name__", "\"\\\n")
-	f.Add(encodeDistribution(9, 9, nested(6, packed[uint64](1, 2)), nested(7, packed(0.5))), "h_count", "k", "v")
+	f.Add(encodeDistribution(9, 9, protoField(6, packFixed64[uint64](1, 2)), protoField(7, packFixed64(0.5))), "h_count", "k", "v")
 	f.Add(encodeDistribution(11, 7), "h", "k", "v")
 	f.Add([]byte{0x0a, 0xff}, "n", "client_id", "")
 	f.Fuzz(func(t *testing.T, data []byte, name, key, value string) {

@@ -28,7 +28,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 		for v := int16(0); v <= maxVersion; v++ {
 			q := kmsg.RequestForKey(int16(key))
 			q.SetVersion(v)
-			fill(reflect.ValueOf(q).Elem())
+			fillFields(reflect.ValueOf(q).Elem())
 			// Encode and decode the request, to drop the fields that this version does not have.
 			in := kmsg.RequestForKey(int16(key))
 			in.SetVersion(v)
@@ -50,22 +50,22 @@ func TestEveryRequestCanFail(t *testing.T) {
 	})
 }
 
-// fill sets the strings, numbers, IDs, pointers and slices of a request to non-zero values,
+// fillFields sets the strings, numbers, IDs, pointers and slices of a request to non-zero values,
 // recursively.
-func fill(v reflect.Value) {
+func fillFields(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if name := v.Type().Field(i).Name; name != "UnknownTags" && name != "Version" {
-				fill(v.Field(i))
+				fillFields(v.Field(i))
 			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		fillFields(v.Index(0))
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem())
+		fillFields(v.Elem())
 	case reflect.String:
 		v.SetString("x")
 	case reflect.Array: // Arrays are UUIDs.
@@ -89,13 +89,13 @@ func TestFailureNamesTheSame(t *testing.T) {
 				{TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: 1}, {Partition: 4}}},
 			}},
 			&kmsg.ProduceResponse{Version: 13, Topics: []kmsg.ProduceResponseTopic{
-				{TopicID: id, Partitions: []kmsg.ProduceResponseTopicPartition{produced(1, code), produced(4, code)}},
+				{TopicID: id, Partitions: []kmsg.ProduceResponseTopicPartition{failedProducePartition(1, code), failedProducePartition(4, code)}},
 			}},
 		},
 		"a name that stands for a group": {
 			&kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{"g", "h"}},
 			&kmsg.DescribeGroupsResponse{Version: 5, Groups: []kmsg.DescribeGroupsResponseGroup{
-				described("g", code), described("h", code),
+				failedDescribedGroup("g", code), failedDescribedGroup("h", code),
 			}},
 		},
 		"numbers that stand for partitions": {
@@ -119,13 +119,13 @@ func TestFailureNamesTheSame(t *testing.T) {
 	}
 }
 
-func produced(n int32, code int16) kmsg.ProduceResponseTopicPartition {
+func failedProducePartition(n int32, code int16) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, code, -1, -1, -1
 	return p
 }
 
-func described(group string, code int16) kmsg.DescribeGroupsResponseGroup {
+func failedDescribedGroup(group string, code int16) kmsg.DescribeGroupsResponseGroup {
 	g := kmsg.NewDescribeGroupsResponseGroup()
 	g.Group, g.ErrorCode = group, code
 	return g

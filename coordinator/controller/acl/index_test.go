@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func newAction(principal string, op kmsg.ACLOperation) *AccessRequest {
+func newAccessRequest(principal string, op kmsg.ACLOperation) *AccessRequest {
 	return &AccessRequest{Principal: principal, Host: netip.MustParseAddr("10.0.0.1"), Operation: op, ResourceType: topicType}
 }
 
-func allowReading(principal, topic string) *Binding {
+func newReadACL(principal, topic string) *Binding {
 	return &Binding{
 		ResourceType: topicType, ResourceName: topic, PatternType: literalPattern, Principal: principal, Host: "*", Operation: read, PermissionType: allow,
 	}
@@ -24,12 +24,12 @@ func TestAllPairsOfOperations(t *testing.T) {
 	for _, permission := range []int8{allow, deny} {
 		for stored := int8(allOperations); stored <= 15; stored++ {
 			var x Index
-			b := allowReading("User:a", "t")
+			b := newReadACL("User:a", "t")
 			b.Operation, b.PermissionType = stored, permission
 			x.Add(b)
 			for op := kmsg.ACLOperationRead; op <= 15; op++ {
-				a := newAction("User:a", op)
-				if got, want := x.Authorize(a, "t"), (naiveList{b}).decide(a, "t"); got != want {
+				a := newAccessRequest("User:a", op)
+				if got, want := x.Authorize(a, "t"), (naiveAuthorizer{b}).authorize(a, "t"); got != want {
 					t.Errorf("%v with the ACL %+v: got %d, want %d", op, b, got, want)
 				}
 			}
@@ -58,7 +58,7 @@ func TestHosts(t *testing.T) {
 		"the wildcard needs no address": {"*", netip.Addr{}, Allowed},
 	} {
 		var x Index
-		a, b := newAction("User:a", read), allowReading("User:a", "t")
+		a, b := newAccessRequest("User:a", read), newReadACL("User:a", "t")
 		a.Host, b.Host = tc.client, tc.host
 		x.Add(b)
 		if got := x.Authorize(a, "t"); got != tc.want {
@@ -70,7 +70,7 @@ func TestHosts(t *testing.T) {
 // exampleBinding returns the i-th ACL of a generated set. Each resource has ten ACLs for ten
 // different principals, and every fourth resource is a prefix pattern.
 func exampleBinding(i int) *Binding {
-	b := allowReading(fmt.Sprintf("User:service-%d", i%1000), fmt.Sprintf("team-%d.orders-%d", i/1000, i/10))
+	b := newReadACL(fmt.Sprintf("User:service-%d", i%1000), fmt.Sprintf("team-%d.orders-%d", i/1000, i/10))
 	if i/10%4 == 0 {
 		b.PatternType = prefixedPattern
 	}
@@ -87,7 +87,7 @@ func exampleIndex(size int) *Index {
 }
 
 func TestDecideDoesNotAllocate(t *testing.T) {
-	x, a := exampleIndex(100), newAction("User:service-1", read)
+	x, a := exampleIndex(100), newAccessRequest("User:service-1", read)
 	for name, want := range map[string]Decision{"team-0.orders-0.eu": Allowed, "team-0.orders-1": NotAllowed, "team": NoACLs} {
 		var got Decision
 		if n := testing.AllocsPerRun(100, func() { got = x.Authorize(new(*a), name) }); n != 0 || got != want {
@@ -103,7 +103,7 @@ func BenchmarkDecide(b *testing.B) {
 	x, actions, names := exampleIndex(size), make([]AccessRequest, size), make([]string, size)
 	for i := range size {
 		binding := exampleBinding(i * 7919 % size)
-		actions[i], names[i] = *newAction(binding.Principal, read), binding.ResourceName
+		actions[i], names[i] = *newAccessRequest(binding.Principal, read), binding.ResourceName
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i = (i + 1) % size {

@@ -27,9 +27,9 @@ var impliedBy = map[kmsg.ACLOperation][]kmsg.ACLOperation{
 	kmsg.ACLOperationDescribeConfigs: {kmsg.ACLOperationAlterConfigs},
 }
 
-// naiveList is a simple model of Index. It applies the rules of Kafka's StandardAuthorizer to one ACL
+// naiveAuthorizer is a simple model of Index. It applies the rules of Kafka's StandardAuthorizer to one ACL
 // after the other.
-type naiveList []*Binding
+type naiveAuthorizer []*Binding
 
 func coversName(b *Binding, name string) bool {
 	if b.PatternType == prefixedPattern {
@@ -38,7 +38,7 @@ func coversName(b *Binding, name string) bool {
 	return b.ResourceName == name || b.ResourceName == "*"
 }
 
-func (l naiveList) decide(a *AccessRequest, name string) Decision {
+func (l naiveAuthorizer) authorize(a *AccessRequest, name string) Decision {
 	d := NoACLs
 	for _, b := range l {
 		switch op := kmsg.ACLOperation(b.Operation); {
@@ -56,7 +56,7 @@ func (l naiveList) decide(a *AccessRequest, name string) Decision {
 	return d
 }
 
-func (l naiveList) filter(f *Filter) (out naiveList) {
+func (l naiveAuthorizer) filter(f *Filter) (out naiveAuthorizer) {
 	number := func(want, got int8) bool { return want == anyValue || want == got }
 	text := func(want *string, got string) bool { return want == nil || *want == got }
 	for _, b := range l {
@@ -92,9 +92,9 @@ func drawBinding(t *rapid.T, id int) *Binding {
 func TestIndexAgainstList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var x Index
-		var list naiveList
+		var list naiveAuthorizer
 		var copies []Index
-		var lists []naiveList
+		var lists []naiveAuthorizer
 		for id := range pick(t, 10, 40) {
 			if len(list) > 0 && pick(t, false, false, true) {
 				b := pick[*Binding](t, list...)
@@ -123,18 +123,18 @@ func TestIndexAgainstList(t *testing.T) {
 		}
 		for i := range copies {
 			compareDecisions(t, &copies[i], lists[i])
-			compareSelections(t, &copies[i], lists[i])
+			compareFilterResults(t, &copies[i], lists[i])
 		}
 	})
 }
 
-func compareDecisions(t *rapid.T, x *Index, list naiveList) {
-	a := newAction(pick(t, "User:a", "User:ab", "User:abc"), pick[kmsg.ACLOperation](t, read, write, kmsg.ACLOperationDescribe))
+func compareDecisions(t *rapid.T, x *Index, list naiveAuthorizer) {
+	a := newAccessRequest(pick(t, "User:a", "User:ab", "User:abc"), pick[kmsg.ACLOperation](t, read, write, kmsg.ACLOperationDescribe))
 	a.ResourceType = pick(t, kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeUser)
 	wantAny := false
 	for _, base := range append([]string{""}, resourceNames...) {
 		for _, name := range []string{base, base + "z"} {
-			want := list.decide(a, name)
+			want := list.authorize(a, name)
 			if got := x.Authorize(a, name); got != want {
 				t.Fatalf("Decide(%+v, %q) is %d, want %d", a, name, got, want)
 			}
@@ -147,7 +147,7 @@ func compareDecisions(t *rapid.T, x *Index, list naiveList) {
 	}
 }
 
-func compareSelections(t *rapid.T, x *Index, list naiveList) {
+func compareFilterResults(t *rapid.T, x *Index, list naiveAuthorizer) {
 	all := &Filter{ResourceType: anyValue, ResourcePatternType: anyValue, Operation: anyValue, PermissionType: anyValue}
 	some := &Filter{
 		ResourceType: pick[kmsg.ACLResourceType](t, anyValue, topicType), ResourceName: pick[*string](t, nil, new(pick(t, resourceNames...))),
@@ -156,7 +156,7 @@ func compareSelections(t *rapid.T, x *Index, list naiveList) {
 		Operation: pick[kmsg.ACLOperation](t, anyValue, read, allOperations), PermissionType: pick[kmsg.ACLPermissionType](t, anyValue, allow),
 	}
 	for _, f := range []*Filter{all, some} {
-		got := naiveList(slices.SortedFunc(x.MatchingBindings(f), func(a, b *Binding) int { return bytes.Compare(a.ID[:], b.ID[:]) }))
+		got := naiveAuthorizer(slices.SortedFunc(x.MatchingBindings(f), func(a, b *Binding) int { return bytes.Compare(a.ID[:], b.ID[:]) }))
 		if want := list.filter(f); !slices.Equal(want, got) {
 			t.Fatalf("Select(%+v) (-want +got)\n%s", f, cmp.Diff(want, got))
 		}

@@ -13,10 +13,10 @@ import (
 
 func topic(n byte) TopicID { return TopicID{n} }
 
-// groupOf builds a Group from text. Topics are named by digits. The string "counts" gives the
+// parseGroup builds a Group from text. Topics are named by digits. The string "counts" gives the
 // partition count of each topic, as in "1=3 2=1". Each line describes one member as "id[@instance]
 // topics: assigned partitions", as in "a 1 2: 1/0 2/0".
-func groupOf(counts string, lines ...string) Group {
+func parseGroup(counts string, lines ...string) Group {
 	g := Group{Counts: make(map[TopicID]int32)}
 	for _, c := range strings.Fields(counts) {
 		var t byte
@@ -45,7 +45,7 @@ func groupOf(counts string, lines ...string) Group {
 	return g
 }
 
-func show(out map[string]PartitionSet) string {
+func showAssignment(out map[string]PartitionSet) string {
 	var lines []string
 	for _, id := range slices.Sorted(maps.Keys(out)) {
 		line := id + ":"
@@ -64,27 +64,27 @@ func TestUniform(t *testing.T) {
 		group Group
 		want  string
 	}{
-		"nobody":                {groupOf("1=3"), ""},
-		"no topics":             {groupOf("", "a", "b"), ""},
-		"one takes all":         {groupOf("1=2 2=1", "a 1 2"), "a: 1/0 1/1 2/0"},
-		"a second takes half":   {groupOf("1=4", "a 1: 1/0 1/1 1/2 1/3", "b 1"), "a: 1/0 1/1; b: 1/2 1/3"},
-		"who is first has more": {groupOf("1=3", "a 1: 1/0 1/1 1/2", "b 1"), "a: 1/0 1/1; b: 1/2"},
+		"nobody":                {parseGroup("1=3"), ""},
+		"no topics":             {parseGroup("", "a", "b"), ""},
+		"one takes all":         {parseGroup("1=2 2=1", "a 1 2"), "a: 1/0 1/1 2/0"},
+		"a second takes half":   {parseGroup("1=4", "a 1: 1/0 1/1 1/2 1/3", "b 1"), "a: 1/0 1/1; b: 1/2 1/3"},
+		"who is first has more": {parseGroup("1=3", "a 1: 1/0 1/1 1/2", "b 1"), "a: 1/0 1/1; b: 1/2"},
 		"one more moves nothing": {
-			groupOf("1=3", "a 1: 1/0", "b 1: 1/1 1/2"), "a: 1/0; b: 1/1 1/2",
+			parseGroup("1=3", "a 1: 1/0", "b 1: 1/1 1/2"), "a: 1/0; b: 1/1 1/2",
 		},
-		"more members than partitions": {groupOf("1=1", "a 1", "b 1: 1/0", "c 1"), "a:; b: 1/0; c:"},
-		"the rest of one who left":     {groupOf("1=4", "b 1: 1/2 1/3"), "b: 1/0 1/1 1/2 1/3"},
-		"a topic is gone":              {groupOf("1=2", "a 1: 1/0 2/0", "b 1: 2/1 1/1"), "a: 1/0; b: 1/1"},
-		"partitions are added":         {groupOf("1=4", "a 1: 1/0", "b 1: 1/1"), "a: 1/0 1/2; b: 1/1 1/3"},
-		"two had the same":             {groupOf("1=2", "a 1: 1/0", "b 1: 1/0"), "a: 1/0; b: 1/1"},
-		"mixed: only one reads it":     {groupOf("1=2 2=2", "a 1", "b 1 2"), "a: 1/0 1/1; b: 2/0 2/1"},
+		"more members than partitions": {parseGroup("1=1", "a 1", "b 1: 1/0", "c 1"), "a:; b: 1/0; c:"},
+		"the rest of one who left":     {parseGroup("1=4", "b 1: 1/2 1/3"), "b: 1/0 1/1 1/2 1/3"},
+		"a topic is gone":              {parseGroup("1=2", "a 1: 1/0 2/0", "b 1: 2/1 1/1"), "a: 1/0; b: 1/1"},
+		"partitions are added":         {parseGroup("1=4", "a 1: 1/0", "b 1: 1/1"), "a: 1/0 1/2; b: 1/1 1/3"},
+		"two had the same":             {parseGroup("1=2", "a 1: 1/0", "b 1: 1/0"), "a: 1/0; b: 1/1"},
+		"mixed: only one reads it":     {parseGroup("1=2 2=2", "a 1", "b 1 2"), "a: 1/0 1/1; b: 2/0 2/1"},
 		"mixed: balanced by moving": {
-			groupOf("1=4 2=2", "a 1", "b 1 2: 1/0 1/1 1/2 1/3"), "a: 1/1 1/2 1/3; b: 1/0 2/0 2/1",
+			parseGroup("1=4 2=2", "a 1", "b 1 2: 1/0 1/1 1/2 1/3"), "a: 1/1 1/2 1/3; b: 1/0 2/0 2/1",
 		},
-		"mixed: unsubscribed goes": {groupOf("1=2 2=2", "a 1: 1/0 2/0", "b 1 2: 1/1 2/1"), "a: 1/0 1/1; b: 2/0 2/1"},
+		"mixed: unsubscribed goes": {parseGroup("1=2 2=2", "a 1: 1/0 2/0", "b 1 2: 1/1 2/1"), "a: 1/0 1/1; b: 2/0 2/1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := show(UniformAssignor(tc.group)); got != tc.want {
+			if got := showAssignment(UniformAssignor(tc.group)); got != tc.want {
 				t.Errorf("assigned %s\nwant     %s", got, tc.want)
 			}
 		})
@@ -96,15 +96,15 @@ func TestRange(t *testing.T) {
 		group Group
 		want  string
 	}{
-		"nobody":                 {groupOf("1=3"), ""},
-		"topics line up":         {groupOf("1=3 2=3", "b 1 2", "a 1 2"), "a: 1/0 1/1 2/0 2/1; b: 1/2 2/2"},
-		"statics come first":     {groupOf("1=3", "a 1", "c@y 1", "b@z 1"), "a: 1/2; b: 1/1; c: 1/0"},
-		"by instance, not by id": {groupOf("1=2", "a@z 1", "b@y 1"), "a: 1/1; b: 1/0"},
-		"mixed":                  {groupOf("1=3 2=2", "a 1", "b 1 2", "c 2"), "a: 1/0 1/1; b: 1/2 2/0; c: 2/1"},
-		"fewer than members":     {groupOf("1=1", "a 1", "b 1"), "a: 1/0; b:"},
+		"nobody":                 {parseGroup("1=3"), ""},
+		"topics line up":         {parseGroup("1=3 2=3", "b 1 2", "a 1 2"), "a: 1/0 1/1 2/0 2/1; b: 1/2 2/2"},
+		"statics come first":     {parseGroup("1=3", "a 1", "c@y 1", "b@z 1"), "a: 1/2; b: 1/1; c: 1/0"},
+		"by instance, not by id": {parseGroup("1=2", "a@z 1", "b@y 1"), "a: 1/1; b: 1/0"},
+		"mixed":                  {parseGroup("1=3 2=2", "a 1", "b 1 2", "c 2"), "a: 1/0 1/1; b: 1/2 2/0; c: 2/1"},
+		"fewer than members":     {parseGroup("1=1", "a 1", "b 1"), "a: 1/0; b:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := show(RangeAssignor(tc.group)); got != tc.want {
+			if got := showAssignment(RangeAssignor(tc.group)); got != tc.want {
 				t.Errorf("assigned %s\nwant     %s", got, tc.want)
 			}
 		})
@@ -143,29 +143,29 @@ func TestAssignors(t *testing.T) {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
 			g := drawGroup(t)
 			out := assignor(g)
-			checkComplete(t, g, out)
+			checkAllAssignedOnce(t, g, out)
 			if name == UniformName {
-				checkEven(t, g, out)
+				checkBalanced(t, g, out)
 			}
 			shuffled := Group{Members: slices.Clone(g.Members), Counts: g.Counts}
 			rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 			rng.Shuffle(len(g.Members), func(i, j int) {
 				shuffled.Members[i], shuffled.Members[j] = shuffled.Members[j], shuffled.Members[i]
 			})
-			if again := assignor(shuffled); show(again) != show(out) {
-				t.Fatalf("%s\nin another order\n%s", show(out), show(again))
+			if again := assignor(shuffled); showAssignment(again) != showAssignment(out) {
+				t.Fatalf("%s\nin another order\n%s", showAssignment(out), showAssignment(again))
 			}
 			for i := range g.Members {
 				g.Members[i].Assigned = out[g.Members[i].ID]
 			}
-			if again := assignor(g); show(again) != show(out) && len(out) > 0 {
-				t.Fatalf("%s\nbecame\n%s", show(out), show(again))
+			if again := assignor(g); showAssignment(again) != showAssignment(out) && len(out) > 0 {
+				t.Fatalf("%s\nbecame\n%s", showAssignment(out), showAssignment(again))
 			}
 		}))
 	}
 }
 
-func checkComplete(t *rapid.T, g Group, out map[string]PartitionSet) {
+func checkAllAssignedOnce(t *rapid.T, g Group, out map[string]PartitionSet) {
 	owners := make(PartitionSet)
 	for _, m := range g.Members {
 		for id, list := range out[m.ID] {
@@ -174,7 +174,7 @@ func checkComplete(t *rapid.T, g Group, out map[string]PartitionSet) {
 			}
 			for _, n := range list {
 				if owners.Has(id, n) || n >= g.Counts[id] {
-					t.Fatalf("%v/%d is assigned twice or is not there: %s", id, n, show(out))
+					t.Fatalf("%v/%d is assigned twice or is not there: %s", id, n, showAssignment(out))
 				}
 				owners.Add(id, n)
 			}
@@ -189,14 +189,14 @@ func checkComplete(t *rapid.T, g Group, out map[string]PartitionSet) {
 	}
 }
 
-// checkEven fails the test if a member has a partition that could move to another subscriber with at
+// checkBalanced fails the test if a member has a partition that could move to another subscriber with at
 // least two partitions fewer.
-func checkEven(t *rapid.T, g Group, out map[string]PartitionSet) {
+func checkBalanced(t *rapid.T, g Group, out map[string]PartitionSet) {
 	for _, m := range g.Members {
 		for id := range out[m.ID] {
 			for _, other := range g.Members {
 				if slices.Contains(other.Topics, id) && out[m.ID].Len() > out[other.ID].Len()+1 {
-					t.Fatalf("%s has more than %s: %s", m.ID, other.ID, show(out))
+					t.Fatalf("%s has more than %s: %s", m.ID, other.ID, showAssignment(out))
 				}
 			}
 		}
@@ -227,7 +227,7 @@ func TestSticky(t *testing.T) {
 			}
 		}
 		if got := after["new"].Len(); moved != got {
-			t.Fatalf("%d partitions moved, the new member has %d: %s, then %s", moved, got, show(before), show(after))
+			t.Fatalf("%d partitions moved, the new member has %d: %s, then %s", moved, got, showAssignment(before), showAssignment(after))
 		}
 	})
 }

@@ -99,7 +99,7 @@ func (c *testCoordinator) heartbeat(memberID string, epoch int32, topics ...stri
 	return resp
 }
 
-func (c *testCoordinator) beginAlteration(topic string) InitializeShareStateRequest {
+func (c *testCoordinator) beginAlterOffsets(topic string) InitializeShareStateRequest {
 	alteration, _ := c.submit(&kmsg.AlterShareGroupOffsetsRequest{GroupID: c.groupID, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 1}},
 	}}}).(AlterOffsetsPlan)
@@ -112,7 +112,7 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	c := newTestCoordinator()
 	c.groupID, c.cluster.topics = "compat-my2tsj5e-2.g2", []group.Topic{{ID: assign.TopicID(want[0].Value[3:]), Name: topic, Partitions: 1}}
 	c.ShiftWallClock(time.UnixMilli(0x01a2acaa9a0a).Sub(c.Now()))
-	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.beginAlteration(topic)})
+	c.submit(InitializeShareStateResult{InitializeShareStateRequest: c.beginAlterOffsets(topic)})
 	c.heartbeat(memberID, c.heartbeat(memberID, epochJoins, topic).MemberEpoch)
 	c.heartbeat(memberID, epochLeaves)
 	c.submit(BeginGroupDeletionRequest{c.groupID})

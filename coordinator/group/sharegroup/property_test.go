@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// world combines a test coordinator with a model of the share coordinator. The model may delay
+// simulation combines a test coordinator with a model of the share coordinator. The model may delay
 // initialization requests and their results for any time, or lose them. It may also delay a deletion
 // request, but not beyond the retry interval.
-type world struct {
+type simulation struct {
 	*testCoordinator
 
 	t           *testing.T
@@ -29,11 +29,11 @@ type world struct {
 	deletions   []DeleteShareStateRequest
 }
 
-func (w *world) initializedPartitions() assign.PartitionSet {
+func (w *simulation) initializedPartitions() assign.PartitionSet {
 	return w.groups.listInitializedPartitions(w.groupID)
 }
 
-func (w *world) executeInitialization(in InitializeShareStateRequest, isAlteration bool) InitializeShareStateResult {
+func (w *simulation) executeInitialization(in InitializeShareStateRequest, isAlteration bool) InitializeShareStateResult {
 	result := InitializeShareStateResult{in, map[assign.TopicID]int16{}}
 	for topic, offsets := range in.StartOffsets {
 		for n := range offsets {
@@ -50,7 +50,7 @@ func (w *world) executeInitialization(in InitializeShareStateRequest, isAlterati
 	return result
 }
 
-func (w *world) executeOldestDeletion() {
+func (w *simulation) executeOldestDeletion() {
 	for k := range w.stateEpochs {
 		if slices.Contains(w.deletions[0].Topics, k.TopicID) {
 			delete(w.stateEpochs, k)
@@ -60,7 +60,7 @@ func (w *world) executeOldestDeletion() {
 	w.deletions = w.deletions[1:]
 }
 
-func (w *world) advanceClock(d time.Duration) {
+func (w *simulation) advanceClock(d time.Duration) {
 	for len(w.deletions) > 0 {
 		w.executeOldestDeletion()
 	}
@@ -74,7 +74,7 @@ func takeRandom[T any](r *rand.Rand, list *[]T) T {
 	return taken
 }
 
-func (w *world) runRandomEvent() {
+func (w *simulation) runRandomEvent() {
 	memberID, topics := fmt.Sprint(w.rand.IntN(2)), [][]string{{"t"}, {"u"}, {"t", "u"}}[w.rand.IntN(3)]
 	switch event := w.rand.IntN(22); {
 	case event < 4:
@@ -95,7 +95,7 @@ func (w *world) runRandomEvent() {
 		w.cluster.version, w.cluster.topics = w.cluster.version+1, slices.Clone(w.cluster.topics)
 		w.cluster.topics[0].Partitions++
 	case event == 18:
-		w.results = append(w.results, w.executeInitialization(w.beginAlteration(topics[0]), true))
+		w.results = append(w.results, w.executeInitialization(w.beginAlterOffsets(topics[0]), true))
 	case event == 19 && len(w.deletions) > 0:
 		w.executeOldestDeletion()
 	case event >= 19:
@@ -106,7 +106,7 @@ func (w *world) runRandomEvent() {
 	}
 }
 
-func (w *world) checkInvariants() {
+func (w *simulation) checkInvariants() {
 	initialized := w.initializedPartitions()
 	for topic, partitions := range initialized {
 		for _, n := range partitions {
@@ -125,7 +125,7 @@ func (w *world) checkInvariants() {
 }
 
 // checkCompactedLog checks that the newest record of each key is enough to restore the group.
-func (w *world) checkCompactedLog() {
+func (w *simulation) checkCompactedLog() {
 	newest, restored := map[string]int{}, New(Config{})
 	for i, r := range w.records {
 		newest[string(r.Key)] = i
@@ -149,7 +149,7 @@ func (w *world) checkCompactedLog() {
 func TestRandomHistories(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &world{testCoordinator: newTestCoordinator(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), stateEpochs: map[share.PartitionKey]int32{}}
+			w := &simulation{testCoordinator: newTestCoordinator(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), stateEpochs: map[share.PartitionKey]int32{}}
 			for range 200 {
 				w.runRandomEvent()
 				w.checkInvariants()

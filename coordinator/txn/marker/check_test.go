@@ -2,8 +2,8 @@ package marker
 
 import "fmt"
 
-// check returns an error if an invariant of the Sender is broken.
-func (s *Sender) check() error {
+// checkInvariants returns an error if an invariant of the Sender is broken.
+func (s *Sender) checkInvariants() error {
 	places := make(map[*pendingTxn]map[topicPartition]int)
 	count := func(it queuedMarkers) {
 		if !s.isTxnStillPending(it.job) {

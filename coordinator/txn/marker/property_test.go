@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// world simulates a cluster whose brokers give random responses to a Sender.
-type world struct {
+// simulation simulates a cluster whose brokers give random responses to a Sender.
+type simulation struct {
 	s        *Sender
 	now      time.Time
 	leaders  map[topicPartition]int32
@@ -27,8 +27,8 @@ type world struct {
 	t        *rapid.T
 }
 
-func newWorld(t *rapid.T) *world {
-	w := &world{
+func newSimulation(t *rapid.T) *simulation {
+	w := &simulation{
 		t: t, now: start, leaders: make(map[topicPartition]int32), written: make(map[markerKey]bool),
 		open: make(map[int64]map[markerKey]bool), epoch: 1,
 	}
@@ -41,14 +41,14 @@ func newWorld(t *rapid.T) *world {
 	return w
 }
 
-func (w *world) newSender() *Sender {
+func (w *simulation) newSender() *Sender {
 	return New(Config{RequestPartitions: 3, InFlight: 2, Leader: func(topic string, n int32) (int32, bool) {
 		leader, ok := w.leaders[topicPartition{topic, n}]
 		return leader, ok
 	}})
 }
 
-func (w *world) step(event any) {
+func (w *simulation) stepAndCheck(event any) {
 	for _, owes := range w.open { // A deleted partition needs no marker, even if it is created again.
 		for m := range owes {
 			if _, exists := w.leaders[m.topicPartition]; !exists {
@@ -57,8 +57,8 @@ func (w *world) step(event any) {
 		}
 	}
 	eff := w.s.Step(w.now, event)
-	fmt.Fprintf(&w.log, "%T: %s\n", event, strings.Join(show(eff), "; "))
-	if err := w.s.check(); err != nil {
+	fmt.Fprintf(&w.log, "%T: %s\n", event, strings.Join(showActions(eff), "; "))
+	if err := w.s.checkInvariants(); err != nil {
 		w.t.Fatalf("%v\n%s", err, w.log.String())
 	}
 	w.requests, w.wake = append(w.requests, eff.Requests...), eff.Wake
@@ -76,7 +76,7 @@ func (w *world) step(event any) {
 	}
 }
 
-func (w *world) owe(t *rapid.T) {
+func (w *simulation) requestMarkers(t *rapid.T) {
 	pid := w.nextPID
 	w.nextPID++
 	m := txn.WriteMarkersRequest{TransactionalID: fmt.Sprint("id", pid), ProducerID: pid}
@@ -85,16 +85,16 @@ func (w *world) owe(t *rapid.T) {
 		parts := rapid.SliceOfNDistinct(rapid.Int32Range(0, 3), 1, 3, rapid.ID[int32]).Draw(t, topic)
 		m.Topics = append(m.Topics, txn.TopicPartitions{Name: topic, Partitions: parts})
 		for _, n := range parts {
-			owes[of(pid, topic, n)] = true
+			owes[markerKeyOf(pid, topic, n)] = true
 		}
 	}
 	w.open[pid] = owes
-	w.step(SendMarkersEvent{0, w.epoch, m})
+	w.stepAndCheck(SendMarkersEvent{0, w.epoch, m})
 }
 
-// answer responds to a random pending request with random error codes. Sometimes it reports instead
+// answerRandomRequest responds to a random pending request with random error codes. Sometimes it reports instead
 // that no response arrived.
-func (w *world) answer(t *rapid.T) {
+func (w *simulation) answerRandomRequest(t *rapid.T) {
 	if len(w.requests) == 0 {
 		return
 	}
@@ -106,7 +106,7 @@ func (w *world) answer(t *rapid.T) {
 	for _, m := range q.Body.Markers {
 		for _, topic := range m.Topics {
 			for _, n := range topic.Partitions {
-				k := of(m.ProducerID, topic.Topic, n)
+				k := markerKeyOf(m.ProducerID, topic.Topic, n)
 				codes[k] = rapid.SampledFrom([]int16{0, 0, 0, 0, kerr.NotLeaderForPartition.Code, kerr.UnknownTopicOrPartition.Code, kerr.InvalidProducerEpoch.Code}).Draw(t, "code")
 				if codes[k] == 0 {
 					w.written[k] = true
@@ -115,16 +115,16 @@ func (w *world) answer(t *rapid.T) {
 		}
 	}
 	if silent {
-		w.step(ResponseEvent{Request: q.ID})
+		w.stepAndCheck(ResponseEvent{Request: q.ID})
 		return
 	}
-	w.step(answer(q.ID, codes))
+	w.stepAndCheck(newResponse(q.ID, codes))
 }
 
-// reelect simulates a new election of the coordinator. The coordinator resigns, and then requests the
+// reelectCoordinator simulates a new election of the coordinator. The coordinator resigns, and then requests the
 // markers of all unfinished transactions again in the next epoch.
-func (w *world) reelect(*rapid.T) {
-	w.step(CoordinatorResignedEvent{0, w.epoch})
+func (w *simulation) reelectCoordinator(*rapid.T) {
+	w.stepAndCheck(CoordinatorResignedEvent{0, w.epoch})
 	w.epoch++
 	for pid := range w.nextPID {
 		if owes := w.open[pid]; owes != nil {
@@ -132,31 +132,31 @@ func (w *world) reelect(*rapid.T) {
 			for _, topic := range []string{"t", "u"} {
 				tp := txn.TopicPartitions{Name: topic}
 				for n := range int32(4) {
-					if owes[of(pid, topic, n)] {
+					if owes[markerKeyOf(pid, topic, n)] {
 						tp.Partitions = append(tp.Partitions, n)
 					}
 				}
 				m.Topics = append(m.Topics, tp)
 			}
-			w.step(SendMarkersEvent{0, w.epoch, m})
+			w.stepAndCheck(SendMarkersEvent{0, w.epoch, m})
 		}
 	}
 }
 
-func (w *world) move(t *rapid.T) {
+func (w *simulation) moveOrDeletePartition(t *rapid.T) {
 	p := topicPartition{rapid.SampledFrom([]string{"t", "u"}).Draw(t, "topic"), rapid.Int32Range(0, 3).Draw(t, "n")}
 	if to := rapid.Int32Range(-2, 2).Draw(t, "leader"); to == -2 {
 		delete(w.leaders, p)
 	} else {
 		w.leaders[p] = to
 	}
-	w.step(LeadersChangedEvent{})
+	w.stepAndCheck(LeadersChangedEvent{})
 }
 
-func (w *world) due(*rapid.T) {
+func (w *simulation) fireTimer(*rapid.T) {
 	if !w.wake.IsZero() {
 		w.now = w.wake
-		w.step(TimerEvent{})
+		w.stepAndCheck(TimerEvent{})
 	}
 }
 
@@ -165,26 +165,26 @@ func (w *world) due(*rapid.T) {
 // the marker or was deleted.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newSimulation(t)
 		t.Repeat(map[string]func(*rapid.T){
-			"owe": w.owe, "answer": w.answer, "answer more": w.answer, "move": w.move, "due": w.due,
+			"owe": w.requestMarkers, "answer": w.answerRandomRequest, "answer more": w.answerRandomRequest, "move": w.moveOrDeletePartition, "due": w.fireTimer,
 			"reelect": func(t *rapid.T) {
 				if rapid.IntRange(0, 4).Draw(t, "seldom") == 0 {
-					w.reelect(t)
+					w.reelectCoordinator(t)
 				}
 			},
 		})
 		for p, leader := range w.leaders {
 			w.leaders[p] = max(leader, 0)
 		}
-		w.step(LeadersChangedEvent{})
-		w.reelect(t) // The new coordinator sends the fenced markers again.
+		w.stepAndCheck(LeadersChangedEvent{})
+		w.reelectCoordinator(t) // The new coordinator sends the fenced markers again.
 		for range 1000 {
 			if len(w.requests) == 0 && w.wake.IsZero() {
 				break
 			}
 			if len(w.requests) == 0 {
-				w.due(t)
+				w.fireTimer(t)
 				continue
 			}
 			q := w.requests[0]
@@ -193,12 +193,12 @@ func TestWorld(t *testing.T) {
 			for _, m := range q.Body.Markers {
 				for _, topic := range m.Topics {
 					for _, n := range topic.Partitions {
-						codes[of(m.ProducerID, topic.Topic, n)] = 0
-						w.written[of(m.ProducerID, topic.Topic, n)] = true
+						codes[markerKeyOf(m.ProducerID, topic.Topic, n)] = 0
+						w.written[markerKeyOf(m.ProducerID, topic.Topic, n)] = true
 					}
 				}
 			}
-			w.step(answer(q.ID, codes))
+			w.stepAndCheck(newResponse(q.ID, codes))
 		}
 		if len(w.open) > 0 || w.s.PendingTxnCount() > 0 {
 			t.Fatalf("%d transactions are not done\n%s", len(w.open), w.log.String())

@@ -17,26 +17,26 @@ import (
 // response without records that a record exceeds their limit, and stop reading the partition. To run
 // the test against Apache Kafka, set log.cleaner.backoff.ms=1000 there.
 func TestCompactedRuns(t *testing.T) {
-	within(t, time.Minute, func(t *scenario.T) {
+	runWithConfigAndLimit(t, time.Minute, func(t *scenario.T) {
 		topic := t.CreateUniqueTopic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
 		for i := range 6 {
 			for range 4 { // Each batch is a segment.
-				t.MustProduce(topic, third("again", "again", "again"))
+				t.MustProduce(topic, newLargeBatch("again", "again", "again"))
 			}
-			t.MustProduce(topic, third("again", "again", fmt.Sprint("key", i)))
+			t.MustProduce(topic, newLargeBatch("again", "again", fmt.Sprint("key", i)))
 		}
-		t.MustProduce(topic, third("again", "again", "end")) // The active segment is not compacted.
+		t.MustProduce(topic, newLargeBatch("again", "again", "end")) // The active segment is not compacted.
 		want := []string{"key0", "key1", "key2", "key3", "key4", "again", "key5", "again", "again", "end"}
 		t.WaitUntil("compaction of all but the open segment", func() bool {
-			keys, empty := readNarrow(t, topic)
+			keys, empty := readWithSmallFetches(t, topic)
 			return slices.Equal(keys, want) && empty == 0
 		})
 	}, "log.cleaner.backoff.ms=1000")
 }
 
-// third returns a batch with one record of 200,000 bytes for each key. With three keys, the batch is
+// newLargeBatch returns a batch with one record of 200,000 bytes for each key. With three keys, the batch is
 // larger than half a segment.
-func third(keys ...string) scenario.Batch {
+func newLargeBatch(keys ...string) scenario.Batch {
 	var b scenario.Batch
 	for _, k := range keys {
 		b.Records = append(b.Records, scenario.Record{Key: []byte(k), Value: []byte(strings.Repeat("x", 200_000))})
@@ -44,9 +44,9 @@ func third(keys ...string) scenario.Batch {
 	return b
 }
 
-// readNarrow reads a whole topic with a fetch limit that fits only one full batch. It returns the
+// readWithSmallFetches reads a whole topic with a fetch limit that fits only one full batch. It returns the
 // record keys and the number of responses that had no record.
-func readNarrow(t *scenario.T, topic string) (keys []string, empty int) {
+func readWithSmallFetches(t *scenario.T, topic string) (keys []string, empty int) {
 	const limit = 610_000
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	end := t.EndOffset(topic)

@@ -14,21 +14,21 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// life is a scenario that can also restart its broker and let hours pass. It needs an in-process
+// restartScenario is a scenario that can also restart its broker and let hours pass. It needs an in-process
 // Moldau broker in a testing/synctest bubble.
-type life struct {
+type restartScenario struct {
 	*scenario.T
 	mb *brokertest.Cluster
 }
 
-// live runs f against a new broker in a testing/synctest bubble. The time limit is so long that f can
+// runScenario runs f against a new broker in a testing/synctest bubble. The time limit is so long that f can
 // wait for many simulated hours.
-func live(t *testing.T, f func(l *life), config ...string) {
+func runScenario(t *testing.T, f func(l *restartScenario), config ...string) {
 	t.Helper()
-	liveFor(t, lifetime, f, config...)
+	runScenarioWithLimit(t, lifetime, f, config...)
 }
 
-func liveFor(t *testing.T, limit time.Duration, f func(l *life), config ...string) {
+func runScenarioWithLimit(t *testing.T, limit time.Duration, f func(l *restartScenario), config ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config(config...))
@@ -36,16 +36,16 @@ func liveFor(t *testing.T, limit time.Duration, f func(l *life), config ...strin
 		if err != nil {
 			t.Fatal(err)
 		}
-		judge(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: func(t *scenario.T) { f(&life{t, mb}) }}))
+		requirePassed(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: func(t *scenario.T) { f(&restartScenario{t, mb}) }}))
 	})
 }
 
 // lifetime is the time limit, in simulated time, for scenarios that wait for hours.
 const lifetime = 1000 * time.Hour
 
-// judge fails the test if a scenario did not pass, and logs the scenario's last requests and
+// requirePassed fails the test if a scenario did not pass, and logs the scenario's last requests and
 // responses.
-func judge(t *testing.T, end scenario.Result) {
+func requirePassed(t *testing.T, end scenario.Result) {
 	t.Helper()
 	if end.Why == "" {
 		return
@@ -58,7 +58,7 @@ func judge(t *testing.T, end scenario.Result) {
 }
 
 // restart calls end to stop, kill or crash the broker, and then starts the broker again.
-func (l *life) restart(end func(...int)) {
+func (l *restartScenario) restart(end func(...int)) {
 	end()
 	l.mb.Restart()
 	l.CloseConnections()
@@ -66,13 +66,13 @@ func (l *life) restart(end func(...int)) {
 
 // sleep lets simulated time pass. It then closes the scenario's connections, because the broker may
 // have closed them as idle.
-func (l *life) sleep(d time.Duration) {
+func (l *restartScenario) sleep(d time.Duration) {
 	time.Sleep(d)
 	l.CloseConnections()
 }
 
-// ends returns the functions that stop and kill the broker, by name.
-func (l *life) ends() map[string]func(...int) {
+// shutdownFuncs returns the functions that stop and kill the broker, by name.
+func (l *restartScenario) shutdownFuncs() map[string]func(...int) {
 	return map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill}
 }
 
@@ -80,7 +80,7 @@ func (l *life) ends() map[string]func(...int) {
 // tools and client libraries. This is case F23 and the first step of case T15 in
 // docs/reports/0004-cases.md.
 func TestFreshBroker(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		began := time.Now()
 		l.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			for name, topics := range map[string][]kmsg.MetadataRequestTopic{"all": nil, "none": {}} {
@@ -111,7 +111,7 @@ func TestFreshBroker(t *testing.T) {
 // must name the largest epoch that is not above the requested one. See redpanda#11864 and
 // KAFKA-10432.
 func TestLeaderEpochs(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1)
 		epoch := func() int32 { return l.TopicMetadata(9, topic).Partitions[0].LeaderEpoch }
 		for range 10 {
@@ -147,10 +147,10 @@ func TestLeaderEpochs(t *testing.T) {
 }
 
 // TestStaticMemberSurvivesRestart checks that the coordinator still knows the member id of a
-// group.instance.id after a restart (KAFKA-8500).
+// group.pickInstanceID.id after a restart (KAFKA-8500).
 func TestStaticMemberSurvivesRestart(t *testing.T) {
-	live(t, func(l *life) {
-		for name, end := range l.ends() {
+	runScenario(t, func(l *restartScenario) {
+		for name, end := range l.shutdownFuncs() {
 			l.SetFailurePrefix(name)
 			m := l.NewClassicGroupMember(l.NewGroupID())
 			m.Instance = new("instance-" + name)
@@ -173,7 +173,7 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 // TestOffsetsExpire checks that committed offsets expire when the group has been empty for
 // offsets.retention.minutes. Restarts must not reset this time (KAFKA-8069, KIP-211).
 func TestOffsetsExpire(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
 		m := l.JoinGroupAsConsumer(group, topic)
 		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
@@ -183,12 +183,12 @@ func TestOffsetsExpire(t *testing.T) {
 		for range 3 {
 			l.sleep(30 * time.Minute)
 			l.restart(l.mb.Kill)
-			l.WaitUntil("the offset", func() bool { return l.tryCommitted(group, topic) == 5 })
+			l.WaitUntil("the offset", func() bool { return l.tryCommittedOffset(group, topic) == 5 })
 		}
 		l.sleep(29 * time.Minute)
-		scenario.RequireEqual(l.T, "offset a minute before", l.tryCommitted(group, topic), 5)
+		scenario.RequireEqual(l.T, "offset a minute before", l.tryCommittedOffset(group, topic), 5)
 		l.sleep(12 * time.Minute) // The coordinator looks for expired offsets every ten minutes.
-		scenario.RequireEqual(l.T, "offset after", l.tryCommitted(group, topic), -1)
+		scenario.RequireEqual(l.T, "offset after", l.tryCommittedOffset(group, topic), -1)
 		scenario.RequireEqual(l.T, "state", l.GroupState(group), "Dead")
 	}, "offsets.retention.minutes=120")
 }
@@ -196,7 +196,7 @@ func TestOffsetsExpire(t *testing.T) {
 // TestOffsetsOfMembersDoNotExpire checks that committed offsets do not expire while the group has a
 // member (KIP-211).
 func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
 		m := l.NewClassicGroupMember(group)
 		m.Session = 1800000
@@ -207,13 +207,13 @@ func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 			m.Conn = l.Dial()
 			l.RequireNoErrorCode("heartbeat", m.HeartbeatAtNewestVersion())
 		}
-		scenario.RequireEqual(l.T, "offset", l.tryCommitted(group, topic), 5)
+		scenario.RequireEqual(l.T, "offset", l.tryCommittedOffset(group, topic), 5)
 	}, "offsets.retention.minutes=120")
 }
 
-// tryCommitted returns the group's committed offset for partition 0. It returns -2 if the request
+// tryCommittedOffset returns the group's committed offset for partition 0. It returns -2 if the request
 // fails, for example while the coordinator loads.
-func (l *life) tryCommitted(group, topic string) int64 {
+func (l *restartScenario) tryCommittedOffset(group, topic string) int64 {
 	resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](l.T, 7, l.NewOffsetFetchRequest(7, group, topic, 0))
 	if resp.ErrorCode != 0 {
 		return -2
@@ -224,7 +224,7 @@ func (l *life) tryCommitted(group, topic string) int64 {
 // TestRetentionBySize checks that the broker deletes a segment only if the remaining log still has at
 // least retention.bytes (redpanda#9526).
 func TestRetentionBySize(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		size := len(scenario.NewBatchOfSize(1_000_000).Bytes())
 		topic := l.CreateUniqueTopic(1, "segment.bytes=1048576", fmt.Sprint("retention.bytes=", 5*size/2))
 		for range 3 {
@@ -246,7 +246,7 @@ func TestRetentionBySize(t *testing.T) {
 // TestRetentionByTime checks that retention.ms counts from the newest record of a segment, and that
 // it also deletes the active segment.
 func TestRetentionByTime(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1, "retention.ms=3600000")
 		l.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		l.sleep(50 * time.Minute)
@@ -262,7 +262,7 @@ func TestRetentionByTime(t *testing.T) {
 // TestRecordsSurvive checks that acknowledged records survive a clean stop, a kill and a power
 // failure. The topic has flush.messages=1, which is needed for the power failure.
 func TestRecordsSurvive(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1, "flush.messages=1")
 		next := int64(0)
 		for name, end := range map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill, "power cut": l.mb.Crash} {
@@ -286,7 +286,7 @@ func TestRecordsSurvive(t *testing.T) {
 // TestProducersSurvive checks that the broker still detects duplicate batches of an idempotent
 // producer after a restart, until the producer's state expires.
 func TestProducersSurvive(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1)
 		id, epoch := l.NewProducerID()
 		for s := range int32(7) {
@@ -323,8 +323,8 @@ func TestProducersSurvive(t *testing.T) {
 // TestTopicsSurvive checks that acknowledged changes of topics, partitions and configs survive a
 // restart.
 func TestTopicsSurvive(t *testing.T) {
-	live(t, func(l *life) {
-		for name, end := range l.ends() {
+	runScenario(t, func(l *restartScenario) {
+		for name, end := range l.shutdownFuncs() {
 			l.SetFailurePrefix(name)
 			kept, gone := l.UniqueName("kept"), l.UniqueName("gone")
 			l.CreateTopic(kept, 2, "retention.ms=777777")
@@ -356,7 +356,7 @@ func TestTopicsSurvive(t *testing.T) {
 // log.retention.hours, and that the static value applies again after the dynamic one is deleted
 // (KAFKA-17584).
 func TestRetentionSynonyms(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1)
 		scenario.RequireEqual(l.T, "by the file", l.TopicConfigValue(topic, "retention.ms"), "3600000")
 		l.RequireNoErrorCode("set", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange("log.retention.ms", "5000")).ErrorCode)
@@ -375,7 +375,7 @@ func TestRetentionSynonyms(t *testing.T) {
 // TestConnectionsLeaveNothing checks that the broker leaks no goroutines when clients disconnect
 // during or right after a request. See commit 78168694 of franz-go's kfake.
 func TestConnectionsLeaveNothing(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1)
 		l.CloseConnections()
 		synctest.Wait()
@@ -401,7 +401,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 
 // TestSessionsEndWithTheBroker checks that the broker does not know a fetch session after a restart.
 func TestSessionsEndWithTheBroker(t *testing.T) {
-	live(t, func(l *life) {
+	runScenario(t, func(l *restartScenario) {
 		topic := l.CreateUniqueTopic(1)
 		s, _ := l.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 		l.restart(l.mb.Stop)

@@ -17,29 +17,29 @@ import (
 // address of a broker, they run against that broker. It must have the settings of the tests that -run
 // selects. The scenarios were confirmed in this way against Apache Kafka 4.2.2.
 
-// with runs the scenario f against a broker that has the given settings.
-func with(t *testing.T, f func(t *scenario.T), config ...string) {
+// runWithConfig runs the scenario f against a broker that has the given settings.
+func runWithConfig(t *testing.T, f func(t *scenario.T), config ...string) {
 	t.Helper()
-	within(t, lifetime, f, config...)
+	runWithConfigAndLimit(t, lifetime, f, config...)
 }
 
-// within runs the scenario f, with a time limit, against a broker that has the given settings.
-func within(t *testing.T, limit time.Duration, f func(t *scenario.T), config ...string) {
+// runWithConfigAndLimit runs the scenario f, with a time limit, against a broker that has the given settings.
+func runWithConfigAndLimit(t *testing.T, limit time.Duration, f func(t *scenario.T), config ...string) {
 	t.Helper()
 	addr := os.Getenv("MOLDAU_COMPAT")
 	if addr == "" {
-		liveFor(t, limit, func(l *life) { f(l.T) }, config...)
+		runScenarioWithLimit(t, limit, func(l *restartScenario) { f(l.T) }, config...)
 		return
 	}
 	target, err := scenario.NewTargetBroker(t.Context(), addr, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	judge(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: f}))
+	requirePassed(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: f}))
 }
 
-// scenarioOf returns the function that runs the compatibility scenario with the given id.
-func scenarioOf(t *scenario.T, id string) func(t *scenario.T) {
+// findScenario returns the function that runs the compatibility scenario with the given id.
+func findScenario(t *scenario.T, id string) func(t *scenario.T) {
 	all := compat.Scenarios()
 	i := slices.IndexFunc(all, func(s scenario.Scenario) bool { return s.ID == id })
 	if i < 0 {
@@ -49,7 +49,7 @@ func scenarioOf(t *scenario.T, id string) func(t *scenario.T) {
 }
 
 func TestGroupMaxSize(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		group := t.NewGroupID()
 		leader, follower := t.JoinAndSyncTwoMembers(group)
 		third := t.NewClassicGroupMember(group)
@@ -67,7 +67,7 @@ func TestGroupMaxSize(t *testing.T) {
 }
 
 func TestTopicDeletionDisabled(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		topic := t.CreateUniqueTopic(1)
 		t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
@@ -88,7 +88,7 @@ func TestTopicDeletionDisabled(t *testing.T) {
 }
 
 func TestAutoCreationDisabled(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			name := t.UniqueName("missing")
 			req := scenario.NewMetadataRequest(name)
@@ -101,13 +101,13 @@ func TestAutoCreationDisabled(t *testing.T) {
 }
 
 func TestAutoCreationAsKafka(t *testing.T) {
-	with(t, func(t *scenario.T) {
-		scenarioOf(t, "metadata.auto-create")(t) // Here even a known deviation from Kafka fails the test.
+	runWithConfig(t, func(t *scenario.T) {
+		findScenario(t, "metadata.auto-create")(t) // Here even a known deviation from Kafka fails the test.
 	}, "moldau.auto.create.topics.wait=false")
 }
 
 func TestDefaultsOfNewTopics(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		name := t.UniqueName("auto")
 		req := scenario.NewMetadataRequest(name)
 		req.AllowAutoTopicCreation = true
@@ -119,12 +119,12 @@ func TestDefaultsOfNewTopics(t *testing.T) {
 		t.RequireErrorCode("produce", t.Produce(9, name, scenario.NewBatchOfSize(3000).Bytes()).ErrorCode, kerr.MessageTooLarge)
 		got := t.DescribeConfigs(4, kmsg.ConfigResourceTypeTopic, name, []string{"max.message.bytes"}, nil)
 		scenario.RequireEqual(t, "source", scenario.RequireOneElement(t, "settings", got.Configs).Source, kmsg.ConfigSourceStaticBrokerConfig)
-		scenarioOf(t, "topics.create.defaults")(t)
+		findScenario(t, "topics.create.defaults")(t)
 	}, "num.partitions=7", "message.max.bytes=2000")
 }
 
 func TestOffsetMetadataLimit(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 		t.RequireNoErrorCode("ten", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("0123456789")})))
 		t.RequireErrorCode("eleven", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("01234567890")})), kerr.OffsetMetadataTooLarge)
@@ -132,7 +132,7 @@ func TestOffsetMetadataLimit(t *testing.T) {
 }
 
 func TestSessionTimeoutBounds(t *testing.T) {
-	with(t, func(t *scenario.T) {
+	runWithConfig(t, func(t *scenario.T) {
 		group := t.NewGroupID()
 		for ms, want := range map[int32]*kerr.Error{99: kerr.InvalidSessionTimeout, 100: kerr.MemberIDRequired, 200: kerr.MemberIDRequired, 201: kerr.InvalidSessionTimeout} {
 			m := t.NewClassicGroupMember(group)

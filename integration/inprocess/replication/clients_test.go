@@ -14,16 +14,16 @@ import (
 )
 
 func TestTooFewReplicasInSync(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2}, "min.insync.replicas=2")
-		req := c.produced("a", kgo.DisableIdempotentWrite())
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2}, "min.insync.replicas=2")
+		req := c.captureProduceRequest("a", kgo.DisableIdempotentWrite())
 		c.Stop(2)
 		c.Settle()
 		wait(time.Second)
-		if p, _ := c.resend(1, req); p.ErrorCode != kerr.NotEnoughReplicas.Code {
+		if p, _ := c.sendProduce(1, req); p.ErrorCode != kerr.NotEnoughReplicas.Code {
 			c.Errorf("acks=all: %+v", p)
 		}
-		c.produced("b", kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
+		c.captureProduceRequest("b", kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
 		c.wantValues("a") // Consumers get "b" only when enough replicas have it.
 		c.Restart(2)
 		c.Settle()
@@ -33,13 +33,13 @@ func TestTooFewReplicasInSync(t *testing.T) {
 }
 
 func TestResentBatchIsDuplicateAtNewLeader(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2, 3})
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2, 3})
 		c.write("a")
-		req := c.produced("b")
+		req := c.captureProduceRequest("b")
 		c.Crash(1)
 		c.write("c")
-		if p, _ := c.resend(c.Leader(topic, 0), req); p.ErrorCode != 0 || p.BaseOffset != 1 {
+		if p, _ := c.sendProduce(c.Leader(topic, 0), req); p.ErrorCode != 0 || p.BaseOffset != 1 {
 			c.Errorf("want the first offset again: %+v", p)
 		}
 		c.wantValues("a", "b", "c")
@@ -47,18 +47,18 @@ func TestResentBatchIsDuplicateAtNewLeader(t *testing.T) {
 }
 
 func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2, 3})
-		req := c.produced("a", kgo.DisableIdempotentWrite())
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2, 3})
+		req := c.captureProduceRequest("a", kgo.DisableIdempotentWrite())
 		c.Cut(1)
 		req.TimeoutMillis = 60_000 // Long enough for the leader to give up on its followers.
-		if p, _ := c.resend(1, req); p.ErrorCode != kerr.RequestTimedOut.Code {
+		if p, _ := c.sendProduce(1, req); p.ErrorCode != kerr.RequestTimedOut.Code {
 			c.Errorf("%+v", p)
 		}
 		c.write("b")
 		c.Heal()
 		c.Settle()
-		c.must(c.elect(preferred))
+		c.must(c.electLeader(preferred))
 		c.wantValues("a", "b")
 	})
 }
@@ -66,14 +66,14 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 // TestLeaderHints checks that a former leader tells clients the id, epoch and address of the new
 // leader (KIP-951).
 func TestLeaderHints(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2, 3})
-		req := c.produced("a")
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2, 3})
+		req := c.captureProduceRequest("a")
 		c.Restart(1)
 		c.Settle()
-		now := c.describe()
+		now := c.describeTopic()
 		epoch := now.Partitions[0].LeaderEpoch
-		p, brokers := c.resend(1, req)
+		p, brokers := c.sendProduce(1, req)
 		if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != 2 || p.CurrentLeader.LeaderEpoch != epoch ||
 			len(brokers) != 1 || fmt.Sprint(brokers[0].Host, ":", brokers[0].Port) != c.Addrs()[1] {
 			c.Errorf("Produce: %+v, %+v", p, brokers)
@@ -93,8 +93,8 @@ func TestLeaderHints(t *testing.T) {
 	})
 }
 
-// wantNext checks the next record that a consumer gets.
-func (c cluster) wantNext(cl *kgo.Client, want string) {
+// wantNextRecord checks the next record that a consumer gets.
+func (c cluster) wantNextRecord(cl *kgo.Client, want string) {
 	c.Helper()
 	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 	defer cancel()
@@ -106,14 +106,14 @@ func (c cluster) wantNext(cl *kgo.Client, want string) {
 }
 
 func TestGroupMovesWithItsPartition(t *testing.T) {
-	play(t, 3, func(c cluster) {
+	runOnCluster(t, 3, func(c cluster) {
 		c.write("a")
 		c.write("b")
 		join := func() *kgo.Client {
-			return c.client(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+			return c.newClient(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
 		}
 		first := join()
-		c.wantNext(first, "a")
+		c.wantNextRecord(first, "a")
 		c.must(first.CommitUncommittedOffsets(c.Context()))
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Group = "readers"
@@ -128,7 +128,7 @@ func TestGroupMovesWithItsPartition(t *testing.T) {
 		c.must(kerr.ErrorForCode(resp.(*kmsg.HeartbeatResponse).ErrorCode))
 		c.Heal()
 		first.Close()
-		c.wantNext(join(), "b")
+		c.wantNextRecord(join(), "b")
 	}, brokertest.Topic(topic, 1))
 }
 
@@ -144,15 +144,15 @@ func TestOpenTransactionSurvives(t *testing.T) {
 		"abort at a new leader":       {topic, kgo.TryAbort, "after"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 3, func(c cluster) {
-				cl := c.client(kgo.TransactionalID("writer"), kgo.TransactionTimeout(10*time.Minute))
+			runOnCluster(t, 3, func(c cluster) {
+				cl := c.newClient(kgo.TransactionalID("writer"), kgo.TransactionTimeout(10*time.Minute))
 				c.must(cl.BeginTransaction())
 				c.must(cl.ProduceSync(c.Context(), kgo.StringRecord("inside")).FirstErr())
 				c.Crash(c.Leader(tc.lost, 0))
 				c.Settle() // The client gives up after a few refused connections to its coordinator.
 				c.must(cl.EndTransaction(c.Context(), tc.end))
 				c.write("after")
-				c.wantNext(c.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted())), tc.first)
+				c.wantNextRecord(c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted())), tc.first)
 			}, brokertest.Topic(topic, 1))
 		})
 	}

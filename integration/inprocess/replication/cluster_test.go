@@ -23,8 +23,8 @@ type cluster struct {
 	*testing.T
 }
 
-// play runs a test on a new cluster in a testing/synctest bubble.
-func play(t *testing.T, nodes int, test func(cluster), opts ...brokertest.Option) {
+// runOnCluster runs a test on a new cluster in a testing/synctest bubble.
+func runOnCluster(t *testing.T, nodes int, test func(cluster), opts ...brokertest.Option) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,9 +42,9 @@ func (c cluster) must(err error) {
 // wait lets simulated time pass in the testing/synctest bubble.
 func wait(d time.Duration) { <-time.After(d) }
 
-// ask sends a request to the node of the active controller. It then waits a second, so that the other
+// sendToController sends a request to the node of the active controller. It then waits a second, so that the other
 // nodes learn the result.
-func (c cluster) ask(req kmsg.Request) kmsg.Response {
+func (c cluster) sendToController(req kmsg.Request) kmsg.Response {
 	c.Helper()
 	resp, err := c.DoAt(c.Context(), c.Controller(), req)
 	c.must(err)
@@ -52,9 +52,9 @@ func (c cluster) ask(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// create creates the test topic with one partition on the given replicas. The first replica is the
+// createTopic creates the test topic with one partition on the given replicas. The first replica is the
 // leader.
-func (c cluster) create(replicas []int32, configs ...string) {
+func (c cluster) createTopic(replicas []int32, configs ...string) {
 	c.Helper()
 	t := kmsg.CreateTopicsRequestTopic{
 		Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
@@ -66,14 +66,14 @@ func (c cluster) create(replicas []int32, configs ...string) {
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, t)
-	c.must(kerr.ErrorForCode(c.ask(req).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode))
+	c.must(kerr.ErrorForCode(c.sendToController(req).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode))
 }
 
-func (c cluster) describe() kmsg.DescribeTopicPartitionsResponseTopic {
+func (c cluster) describeTopic() kmsg.DescribeTopicPartitionsResponseTopic {
 	c.Helper()
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
-	t := c.ask(req).(*kmsg.DescribeTopicPartitionsResponse).Topics[0]
+	t := c.sendToController(req).(*kmsg.DescribeTopicPartitionsResponse).Topics[0]
 	c.must(kerr.ErrorForCode(t.ErrorCode))
 	return t
 }
@@ -81,7 +81,7 @@ func (c cluster) describe() kmsg.DescribeTopicPartitionsResponseTopic {
 // wantLeader checks the leader of partition 0. A want of -1 means that there is no leader.
 func (c cluster) wantLeader(want int32) {
 	c.Helper()
-	if p := c.describe().Partitions[0]; p.LeaderID != want {
+	if p := c.describeTopic().Partitions[0]; p.LeaderID != want {
 		c.Fatalf("the leader is not %d: %+v", want, p)
 	}
 }
@@ -89,11 +89,11 @@ func (c cluster) wantLeader(want int32) {
 // These are the election types of an ElectLeaders request.
 const preferred, unclean = 0, 1
 
-func (c cluster) elect(kind int8) error {
+func (c cluster) electLeader(kind int8) error {
 	c.Helper()
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType, req.Topics = kind, []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-	return kerr.ErrorForCode(c.ask(req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions[0].ErrorCode)
+	return kerr.ErrorForCode(c.sendToController(req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 func (c cluster) write(value string) {
@@ -112,7 +112,7 @@ func (c cluster) wantValues(want ...string) {
 	}
 }
 
-func (c cluster) client(opts ...kgo.Opt) *kgo.Client {
+func (c cluster) newClient(opts ...kgo.Opt) *kgo.Client {
 	c.Helper()
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.Dialer(c.Dial), kgo.DefaultProduceTopic(topic))...)
 	c.must(err)
@@ -120,17 +120,17 @@ func (c cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// produced writes a record with a new client, and returns the Produce request that the client sent.
-func (c cluster) produced(value string, opts ...kgo.Opt) *kmsg.ProduceRequest {
+// captureProduceRequest writes a record with a new client, and returns the Produce request that the client sent.
+func (c cluster) captureProduceRequest(value string, opts ...kgo.Opt) *kmsg.ProduceRequest {
 	c.Helper()
 	sent := make(chan kmsg.Request, 1)
 	c.On(kmsg.Produce).Times(1).Observe(func(r *brokertest.Request) { sent <- r.Body })
-	c.must(c.client(opts...).ProduceSync(c.Context(), kgo.StringRecord(value)).FirstErr())
+	c.must(c.newClient(opts...).ProduceSync(c.Context(), kgo.StringRecord(value)).FirstErr())
 	return (<-sent).(*kmsg.ProduceRequest)
 }
 
-// resend sends a Produce request to a node.
-func (c cluster) resend(node int, req *kmsg.ProduceRequest) (kmsg.ProduceResponseTopicPartition, []kmsg.ProduceResponseBroker) {
+// sendProduce sends a Produce request to a node.
+func (c cluster) sendProduce(node int, req *kmsg.ProduceRequest) (kmsg.ProduceResponseTopicPartition, []kmsg.ProduceResponseBroker) {
 	c.Helper()
 	resp, err := c.DoAt(c.Context(), node, req)
 	c.must(err)

@@ -15,8 +15,8 @@ import (
 func TestPreferredLeaderReturns(t *testing.T) {
 	for enabled, want := range map[string]int32{"true": 1, "false": 2} {
 		t.Run("balancing is "+enabled, func(t *testing.T) {
-			play(t, 3, func(c cluster) {
-				c.create([]int32{1, 2, 3})
+			runOnCluster(t, 3, func(c cluster) {
+				c.createTopic([]int32{1, 2, 3})
 				c.Restart(1)
 				c.Settle()
 				c.wantLeader(2)
@@ -28,19 +28,19 @@ func TestPreferredLeaderReturns(t *testing.T) {
 }
 
 func TestElectPreferredLeader(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2, 3})
-		if err := c.elect(preferred); !errors.Is(err, kerr.ElectionNotNeeded) {
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2, 3})
+		if err := c.electLeader(preferred); !errors.Is(err, kerr.ElectionNotNeeded) {
 			c.Errorf("while it leads: %v", err)
 		}
 		c.Stop(1)
 		c.write("a")
-		if err := c.elect(preferred); !errors.Is(err, kerr.PreferredLeaderNotAvailable) {
+		if err := c.electLeader(preferred); !errors.Is(err, kerr.PreferredLeaderNotAvailable) {
 			c.Errorf("while it is down: %v", err)
 		}
 		c.Restart(1)
 		c.Settle()
-		c.must(c.elect(preferred))
+		c.must(c.electLeader(preferred))
 		c.wantLeader(1)
 		c.wantValues("a")
 	})
@@ -48,7 +48,7 @@ func TestElectPreferredLeader(t *testing.T) {
 
 // leaveStaleReplica leaves node 2, which lacks the record "b", as the only running replica.
 func (c cluster) leaveStaleReplica(configs ...string) {
-	c.create([]int32{1, 2}, configs...)
+	c.createTopic([]int32{1, 2}, configs...)
 	c.write("a")
 	c.Stop(2)
 	c.write("b")
@@ -58,7 +58,7 @@ func (c cluster) leaveStaleReplica(configs ...string) {
 }
 
 func TestStaleReplicaDoesNotLead(t *testing.T) {
-	play(t, 3, func(c cluster) {
+	runOnCluster(t, 3, func(c cluster) {
 		c.leaveStaleReplica()
 		wait(6 * time.Minute) // The controller looks for unclean elections every five minutes.
 		c.wantLeader(-1)
@@ -70,10 +70,10 @@ func TestStaleReplicaDoesNotLead(t *testing.T) {
 func TestUncleanElection(t *testing.T) {
 	for name, elect := range map[string]func(cluster){
 		"the topic allows it":     func(c cluster) { c.leaveStaleReplica("unclean.leader.election.enable=true") },
-		"an operator asks for it": func(c cluster) { c.leaveStaleReplica(); c.must(c.elect(unclean)) },
+		"an operator asks for it": func(c cluster) { c.leaveStaleReplica(); c.must(c.electLeader(unclean)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 3, func(c cluster) {
+			runOnCluster(t, 3, func(c cluster) {
 				elect(c)
 				c.wantLeader(2)
 				c.write("c")
@@ -90,12 +90,12 @@ func TestUncleanElection(t *testing.T) {
 // after it has lost records in a power failure. An eligible leader replica has all acknowledged
 // records and must become leader instead (KIP-966).
 func TestEligibleReplicaLeadsAfterPowerCut(t *testing.T) {
-	play(t, 5, func(c cluster) {
-		c.create([]int32{1, 2}, "min.insync.replicas=2")
+	runOnCluster(t, 5, func(c cluster) {
+		c.createTopic([]int32{1, 2}, "min.insync.replicas=2")
 		c.write("a")
 		c.Cut(2)
 		c.Settle()
-		if p := c.describe().Partitions[0]; !slices.Equal(p.EligibleLeaderReplicas, []int32{2}) {
+		if p := c.describeTopic().Partitions[0]; !slices.Equal(p.EligibleLeaderReplicas, []int32{2}) {
 			c.Errorf("node 2 is not eligible: %+v", p)
 		}
 		c.Crash(1)
@@ -112,11 +112,11 @@ func TestEligibleReplicaLeadsAfterPowerCut(t *testing.T) {
 // TestAdminRequestsDuringControllerChange checks that admin requests succeed right after the active
 // controller stops, even on the node that takes over.
 func TestAdminRequestsDuringControllerChange(t *testing.T) {
-	play(t, 3, func(c cluster) {
+	runOnCluster(t, 3, func(c cluster) {
 		for range 10 {
 			old := c.Controller()
 			c.Stop(old)
-			resp := c.ask(kmsg.NewPtrListPartitionReassignmentsRequest())
+			resp := c.sendToController(kmsg.NewPtrListPartitionReassignmentsRequest())
 			c.must(kerr.ErrorForCode(resp.(*kmsg.ListPartitionReassignmentsResponse).ErrorCode))
 			c.Restart(old)
 		}

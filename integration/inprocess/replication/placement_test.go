@@ -12,8 +12,8 @@ import (
 )
 
 func TestReplicasAreInDifferentRacks(t *testing.T) {
-	play(t, 4, func(c cluster) {
-		for _, p := range c.describe().Partitions {
+	runOnCluster(t, 4, func(c cluster) {
+		for _, p := range c.describeTopic().Partitions {
 			if len(p.Replicas) != 2 || !slices.Contains(p.Replicas, 4) {
 				c.Errorf("partition %d has no replica in the west: %v", p.Partition, p.Replicas)
 			}
@@ -30,20 +30,20 @@ func (c cluster) reassign(replicas ...int32) {
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}},
 	}}
-	c.must(kerr.ErrorForCode(c.ask(req).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0].Partitions[0].ErrorCode))
+	c.must(kerr.ErrorForCode(c.sendToController(req).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0].Partitions[0].ErrorCode))
 	wait(5 * time.Second)
 }
 
 func (c cluster) wantReplicas(want ...int32) {
 	c.Helper()
-	if p := c.describe().Partitions[0]; !slices.Equal(p.Replicas, want) {
+	if p := c.describeTopic().Partitions[0]; !slices.Equal(p.Replicas, want) {
 		c.Fatalf("the replicas are not %v: %+v", want, p)
 	}
 }
 
 func TestReassignmentMovesRecords(t *testing.T) {
-	play(t, 4, func(c cluster) {
-		c.create([]int32{1, 2})
+	runOnCluster(t, 4, func(c cluster) {
+		c.createTopic([]int32{1, 2})
 		c.write("a")
 		c.reassign(3, 4)
 		c.wantReplicas(3, 4)
@@ -55,8 +55,8 @@ func TestReassignmentMovesRecords(t *testing.T) {
 }
 
 func TestReassignmentWaitsForItsTarget(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1})
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1})
 		c.write("a")
 		c.Stop(2)
 		c.reassign(2)
@@ -72,11 +72,11 @@ func TestReassignmentWaitsForItsTarget(t *testing.T) {
 }
 
 func TestQuietPartitionStaysInSync(t *testing.T) {
-	play(t, 3, func(c cluster) {
-		c.create([]int32{1, 2, 3})
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1, 2, 3})
 		c.write("a")
 		for range 100 { // Each round takes a second, so this is over three times replica.lag.time.max.ms.
-			if p := c.describe().Partitions[0]; len(p.ISR) != 3 {
+			if p := c.describeTopic().Partitions[0]; len(p.ISR) != 3 {
 				c.Fatalf("%+v", p)
 			}
 		}

@@ -26,7 +26,7 @@ func TestReplication(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				judge(t, report)
+				checkNoFailures(t, report)
 				if _, all := report.CountsByCategory(); all.Passed != len(scenarios) {
 					t.Errorf("%d of %d scenarios passed", all.Passed, len(scenarios))
 				}

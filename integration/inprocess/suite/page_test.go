@@ -17,17 +17,17 @@ import (
 // hostile is text that a malicious broker could send to inject HTML or JavaScript into the report.
 const hostile = `</pre></script><script>alert(1)</script>" onload='x' <!-- & {{.}}`
 
-// pageOf renders a report as HTML. It returns the page, the id attributes and the number of elements
+// renderHTML renders a report as HTML. It returns the page, the id attributes and the number of elements
 // for each tag name. It fails the test if the page is not well formed, or has an event handler or a
 // src attribute.
-func pageOf(t *testing.T, r, against *compat.Report) (text string, ids []string, elements map[string]int) {
+func renderHTML(t *testing.T, r, against *compat.Report) (text string, ids []string, elements map[string]int) {
 	t.Helper()
 	var b bytes.Buffer
 	if err := r.WriteHTML(&b, against); err != nil {
 		t.Fatal(err)
 	}
 	text = b.String()
-	d := xml.NewDecoder(strings.NewReader(markup(t, text)))
+	d := xml.NewDecoder(strings.NewReader(htmlToXML(t, text)))
 	d.Entity = xml.HTMLEntity
 	elements = map[string]int{}
 	for {
@@ -52,9 +52,9 @@ func pageOf(t *testing.T, r, against *compat.Report) (text string, ids []string,
 	}
 }
 
-// markup converts an HTML page so that an XML parser accepts it. It removes the doctype and the
+// htmlToXML converts an HTML page so that an XML parser accepts it. It removes the doctype and the
 // content of the script and style elements. It also gives a value to attributes that have none.
-func markup(t *testing.T, text string) string {
+func htmlToXML(t *testing.T, text string) string {
 	t.Helper()
 	for _, name := range []string{"script", "style"} {
 		_, rest, ok := strings.Cut(text, "<"+name+">")
@@ -69,8 +69,8 @@ func markup(t *testing.T, text string) string {
 }
 
 func TestPage(t *testing.T) {
-	r := play(t, compat.Runner{})
-	text, ids, elements := pageOf(t, r, nil)
+	r := runFakeScenarios(t, compat.Runner{})
+	text, ids, elements := renderHTML(t, r, nil)
 	for _, s := range made {
 		if !slices.Contains(ids, s.ID) {
 			t.Errorf("%s is not on the page", s.ID)
@@ -104,7 +104,7 @@ func TestPageOfTwo(t *testing.T) {
 	here := &compat.Report{Bootstrap: "one:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Failed, Why: "p: got 1, want 2"}}}
 	there := &compat.Report{Bootstrap: "two:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Passed}, {ID: "b.z", Area: "b", Outcome: compat.Deviates}}}
 	there.APIs = []compat.AdvertisedAPI{{Key: 3, Name: "Metadata", Max: 1, Versions: []scenario.APIVersionResult{{Version: 0, Answered: true}, {Version: 1, Answered: true, Unsound: true}}}}
-	text, ids, elements := pageOf(t, here, there)
+	text, ids, elements := renderHTML(t, here, there)
 	for _, want := range []string{
 		`<strong>1</strong> of 3 scenarios end differently`, `id="b.y" data-is="failed passed different" open`, `id="a.x" data-is="passed passed">`,
 		`<h4>two:9092</h4>`, `class="unsound"`, `<th scope="col">one:9092</th><th scope="col">two:9092</th>`, `>50 %</b>`, `>100 %</b>`,
@@ -127,7 +127,7 @@ func TestPageOfAHostileBroker(t *testing.T) {
 			Why: "x: got " + hostile + ", want " + hostile, Left: []string{hostile}, Wire: []compat.RequestResponseText{{Request: hostile, Response: hostile}},
 		}, {ID: "b", Area: "b", Outcome: compat.Failed, Why: hostile}},
 	}
-	text, _, elements := pageOf(t, r, r)
+	text, _, elements := renderHTML(t, r, r)
 	if elements["script"] != 1 || strings.Contains(text, "<script>alert") || strings.Contains(text, "<!-- &") {
 		t.Errorf("%d scripts; a broker's text became part of the page", elements["script"])
 	}

@@ -31,7 +31,7 @@ var made = []scenario.Scenario{
 	{ID: "b.waits", Says: "It waits for ever.", Limit: 20 * time.Millisecond, Run: func(t *scenario.T) { t.WaitUntil("the end of time", func() bool { return false }) }},
 }
 
-func play(t *testing.T, r compat.Runner) *compat.Report {
+func runFakeScenarios(t *testing.T, r compat.Runner) *compat.Report {
 	t.Helper()
 	mb := brokertest.Start(t, brokertest.MemoryNetwork())
 	r.Bootstrap, r.Dial = mb.Addr(), mb.Dial
@@ -68,7 +68,7 @@ func TestOutcomes(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			report := play(t, tc.r)
+			report := runFakeScenarios(t, tc.r)
 			if len(report.Results) != len(tc.want) {
 				t.Errorf("%d results, want %d", len(report.Results), len(tc.want))
 			}
@@ -85,7 +85,7 @@ func TestOutcomes(t *testing.T) {
 // the actual value, and the last request and response.
 func TestFailuresAreReadable(t *testing.T) {
 	var table bytes.Buffer
-	if err := play(t, compat.Runner{}).WriteTable(&table); err != nil {
+	if err := runFakeScenarios(t, compat.Runner{}).WriteTable(&table); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
@@ -151,7 +151,7 @@ func TestSettingsAreTakenBack(t *testing.T) {
 }
 
 func TestFormats(t *testing.T) {
-	report := play(t, compat.Runner{})
+	report := runFakeScenarios(t, compat.Runner{})
 	var b bytes.Buffer
 	if err := report.WriteJSON(&b); err != nil {
 		t.Fatal(err)

@@ -15,10 +15,10 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// address returns the address of the broker under test. If MOLDAU_COMPAT is set, it returns that
+// brokerAddr returns the address of the broker under test. If MOLDAU_COMPAT is set, it returns that
 // value; otherwise it starts Moldau in this process. To test Apache Kafka, set MOLDAU_COMPAT to its
 // address and set MOLDAU_COMPAT_STRICT=1.
-func address(t *testing.T) string {
+func brokerAddr(t *testing.T) string {
 	if addr := os.Getenv("MOLDAU_COMPAT"); addr != "" {
 		return addr
 	}
@@ -30,7 +30,7 @@ func address(t *testing.T) string {
 // against Apache Kafka. It skips the slow scenarios unless MOLDAU_COMPAT_SLOW is set.
 func TestScenarios(t *testing.T) {
 	r := compat.Runner{
-		Bootstrap: address(t), Parallel: 16,
+		Bootstrap: brokerAddr(t), Parallel: 16,
 		Quick:  os.Getenv("MOLDAU_COMPAT_SLOW") == "",
 		Strict: os.Getenv("MOLDAU_COMPAT_STRICT") != "",
 	}
@@ -43,7 +43,7 @@ func TestScenarios(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	judge(t, report)
+	checkNoFailures(t, report)
 	_, all := report.CountsByCategory()
 	t.Logf("%d passed, %d deviate, %d do not apply, in %v", all.Passed, all.Deviates, all.NotApplicable, time.Since(began))
 	if all.Passed < len(report.Results)/2 {
@@ -51,8 +51,8 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// judge reports a test error for each failed scenario, with its last requests and responses.
-func judge(t *testing.T, report *compat.Report) {
+// checkNoFailures reports a test error for each failed scenario, with its last requests and responses.
+func checkNoFailures(t *testing.T, report *compat.Report) {
 	for _, res := range report.Results {
 		if res.Outcome != compat.Failed {
 			continue
@@ -79,7 +79,7 @@ func TestSlowScenarios(t *testing.T) {
 		if len(report.Results) == 0 {
 			t.Fatal("no scenario is slow")
 		}
-		judge(t, report)
+		checkNoFailures(t, report)
 	})
 }
 
@@ -93,7 +93,7 @@ func TestKafkasRebalanceDelay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		judge(t, report)
+		checkNoFailures(t, report)
 	})
 }
 
@@ -110,7 +110,7 @@ func TestFirstQuestion(t *testing.T) {
 		if len(report.Results) != 1 {
 			t.Fatalf("%d scenarios were played", len(report.Results))
 		}
-		judge(t, report)
+		checkNoFailures(t, report)
 	})
 }
 
@@ -156,7 +156,7 @@ func TestRestarts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			judge(t, report)
+			checkNoFailures(t, report)
 			if _, all := report.CountsByCategory(); all.Passed < 10 {
 				t.Errorf("%d scenarios passed", all.Passed)
 			}

@@ -47,7 +47,7 @@ func TestDecodeEpochs(t *testing.T) {
 		if diff := cmp.Diff(want.epochs, got); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", in, diff)
 		}
-		if diff := cmp.Diff(want.err, text(err)); diff != "" {
+		if diff := cmp.Diff(want.err, errorText(err)); diff != "" {
 			t.Errorf("%q, error (-want +got):\n%s", in, diff)
 		}
 	}
@@ -171,15 +171,15 @@ func TestEpochsAgainstRecords(t *testing.T) {
 						t.Fatalf("does not increase: %v", e)
 					}
 				}
-				checkEnds(t, e, records, start, end())
+				checkEpochEndOffsets(t, e, records, start, end())
 			},
 		})
 	})
 }
 
-// checkEnds checks EndOffsetForEpoch. An epoch with records must end at the first record of a newer
+// checkEpochEndOffsets checks EndOffsetForEpoch. An epoch with records must end at the first record of a newer
 // epoch, and the latest epoch must end at the log end offset.
-func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64) {
+func checkEpochEndOffsets(t *rapid.T, e LeaderEpochList, records []int32, start, end int64) {
 	for i, epoch := range records {
 		if i+1 == len(records) || records[i+1] == epoch {
 			continue
@@ -206,7 +206,7 @@ func FuzzDecodeEpochs(f *testing.F) {
 	f.Add([]byte("0\n2\n5 9\n1 5\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		epochs, err := DecodeLeaderEpochs(in)
-		checkNamed(t, err)
+		checkErrorType(t, err)
 		if err != nil {
 			return
 		}

@@ -13,10 +13,10 @@ import (
 // Kafka wrote, and checks that they encode to the same bytes.
 func TestKafkaFiles(t *testing.T) {
 	again := map[string]func([]byte) ([]byte, error){
-		RecoveryPoints:    offsetsAgain,
-		LogStarts:         offsetsAgain,
-		HighWatermarks:    offsetsAgain,
-		Cleaned:           offsetsAgain,
+		RecoveryPoints:    reencodeOffsets,
+		LogStarts:         reencodeOffsets,
+		HighWatermarks:    reencodeOffsets,
+		Cleaned:           reencodeOffsets,
 		LeaderEpochs:      func(b []byte) ([]byte, error) { v, err := DecodeLeaderEpochs(b); return EncodeLeaderEpochs(v), err },
 		PartitionMetadata: func(b []byte) ([]byte, error) { v, err := DecodeTopicID(b); return EncodeTopicID(v), err },
 		CleanShutdown: func(b []byte) ([]byte, error) {
@@ -54,7 +54,7 @@ func TestKafkaFiles(t *testing.T) {
 	}
 }
 
-func offsetsAgain(b []byte) ([]byte, error) {
+func reencodeOffsets(b []byte) ([]byte, error) {
 	v, err := DecodeOffsets(b)
 	return EncodeOffsets(v), err
 }

@@ -52,7 +52,7 @@ func TestTopicID(t *testing.T) {
 		m := vfs.NewMemFS()
 		mustDo(t, vfs.WriteFileAtomic(m, "f", []byte(in)))
 		id, err := ReadTopicID(m, "f")
-		if diff := cmp.Diff(want, text(err)); diff != "" {
+		if diff := cmp.Diff(want, errorText(err)); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", in, diff)
 		}
 		if (err == nil) != (id == someID) {
@@ -120,7 +120,7 @@ func TestDecodeMeta(t *testing.T) {
 		if diff := cmp.Diff(want.meta, got); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", in, diff)
 		}
-		if diff := cmp.Diff(want.err, text(err)); diff != "" {
+		if diff := cmp.Diff(want.err, errorText(err)); diff != "" {
 			t.Errorf("%q, error (-want +got):\n%s", in, diff)
 		}
 	}
@@ -185,7 +185,7 @@ func FuzzDecodeMeta(f *testing.F) {
 	f.Add([]byte("broker.id=7\ncluster.id=\\u00e9\\\n ${x}"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		meta, err := DecodeMetaProperties(in)
-		checkNamed(t, err)
+		checkErrorType(t, err)
 		if err != nil {
 			return
 		}
@@ -203,14 +203,14 @@ func FuzzDecodeSmall(f *testing.F) {
 	f.Add([]byte(`{"version":0,"brokerEpoch":151}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		id, err := DecodeTopicID(in)
-		checkNamed(t, err)
+		checkErrorType(t, err)
 		if err == nil {
 			if again, err := DecodeTopicID(EncodeTopicID(id)); again != id || err != nil {
 				t.Fatalf("topic id %v, again %v, %v", id, again, err)
 			}
 		}
 		epoch, err := DecodeCleanShutdownFile(in)
-		checkNamed(t, err)
+		checkErrorType(t, err)
 		if err == nil {
 			if again, err := DecodeCleanShutdownFile(EncodeCleanShutdownFile(epoch)); again != epoch || err != nil {
 				t.Fatalf("broker epoch %d, again %d, %v", epoch, again, err)

@@ -67,10 +67,10 @@ func TestDecodeOffsets(t *testing.T) {
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			if diff := cmp.Diff(tc.wantErr, text(err)); diff != "" {
+			if diff := cmp.Diff(tc.wantErr, errorText(err)); diff != "" {
 				t.Errorf("error (-want +got):\n%s", diff)
 			}
-			checkNamed(t, err)
+			checkErrorType(t, err)
 		})
 	}
 }
@@ -82,15 +82,15 @@ func mustDo(t *testing.T, err error) {
 	}
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
-// checkNamed fails the test unless err is nil, a CorruptFileError or an UnknownVersionError.
-func checkNamed(t *testing.T, err error) {
+// checkErrorType fails the test unless err is nil, a CorruptFileError or an UnknownVersionError.
+func checkErrorType(t *testing.T, err error) {
 	t.Helper()
 	_, damage := errors.AsType[*CorruptFileError](err)
 	_, version := errors.AsType[*UnknownVersionError](err)
@@ -135,7 +135,7 @@ func FuzzDecodeOffsets(f *testing.F) {
 	f.Add([]byte("0\r\n1\r\nt  0\t-5 "))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		offsets, err := DecodeOffsets(in)
-		checkNamed(t, err)
+		checkErrorType(t, err)
 		if err != nil {
 			return
 		}

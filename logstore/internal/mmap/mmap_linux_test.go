@@ -12,7 +12,7 @@ import (
 // memory of this process after ReleasePages.
 func TestDontNeedLowersResidentMemory(t *testing.T) {
 	const sizeBytes = 1 << 20
-	f, m := open(t, sizeBytes)
+	f, m := openMappedFile(t, sizeBytes)
 	if _, err := f.WriteAt(bytes.Repeat([]byte("x"), sizeBytes), 0); err != nil {
 		t.Fatal(err)
 	}

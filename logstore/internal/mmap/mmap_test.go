@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-func open(t *testing.T, size int64) (vfs.File, *Mapping) {
+func openMappedFile(t *testing.T, size int64) (vfs.File, *Mapping) {
 	t.Helper()
 	if !Supported {
 		t.Skip("no mappings on this system")
@@ -30,7 +30,7 @@ func open(t *testing.T, size int64) (vfs.File, *Mapping) {
 }
 
 func TestMapSeesLaterWrites(t *testing.T) {
-	f, m := open(t, 1<<16)
+	f, m := openMappedFile(t, 1<<16)
 	if _, err := f.WriteAt([]byte("hello"), 4094); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestMapSeesLaterWrites(t *testing.T) {
 }
 
 func TestPinOutlivesCloseAndFile(t *testing.T) {
-	f, m := open(t, 4096)
+	f, m := openMappedFile(t, 4096)
 	if _, err := f.WriteAt([]byte("still here"), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestPinOutlivesCloseAndFile(t *testing.T) {
 }
 
 func TestUnpinWithoutPin(t *testing.T) {
-	_, m := open(t, 4096)
+	_, m := openMappedFile(t, 4096)
 	if !panics(m.Unpin) {
 		t.Error("no panic")
 	}
@@ -77,7 +77,7 @@ func TestUnpinWithoutPin(t *testing.T) {
 
 func TestDontNeedKeepsBytes(t *testing.T) {
 	page := int64(os.Getpagesize())
-	f, m := open(t, 4*page+100)
+	f, m := openMappedFile(t, 4*page+100)
 	if _, err := f.WriteAt(bytes.Repeat([]byte("x"), int(4*page+100)), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestOpenRefuses(t *testing.T) {
 	if _, err := Open(mem, 10); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("a file in memory: %v", err)
 	}
-	f, _ := open(t, 1)
+	f, _ := openMappedFile(t, 1)
 	for _, size := range []int64{0, -1} {
 		if _, err := Open(f, size); err == nil {
 			t.Errorf("mapped %d bytes", size)
@@ -117,7 +117,7 @@ func TestOpenRefuses(t *testing.T) {
 // TestConcurrentPins closes a mapping while other goroutines pin and read it. A bug shows as a data
 // race, or as a crash on a read of unmapped memory.
 func TestConcurrentPins(t *testing.T) {
-	f, m := open(t, 4096)
+	f, m := openMappedFile(t, 4096)
 	if _, err := f.WriteAt(bytes.Repeat([]byte("y"), 4096), 0); err != nil {
 		t.Fatal(err)
 	}

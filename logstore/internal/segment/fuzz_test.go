@@ -13,8 +13,8 @@ import (
 
 var epoch = time.Unix(1700000000, 0)
 
-// data returns the content of a .log file: n batches of two records each, starting at offset base.
-func data(base int64, n int) []byte {
+// encodeTestBatches returns the content of a .log file: n batches of two records each, starting at offset base.
+func encodeTestBatches(base int64, n int) []byte {
 	var all []byte
 	for i := range n {
 		b := batch.NewBuilder(batch.HeaderFields{BaseOffset: base, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
@@ -28,9 +28,9 @@ func data(base int64, n int) []byte {
 	return all
 }
 
-// place writes the given contents as the files of a segment, and opens that segment. A nil content
+// openSegmentWithFiles writes the given contents as the files of a segment, and opens that segment. A nil content
 // means that the file is missing.
-func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex []byte) *Segment {
+func openSegmentWithFiles(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex []byte) *Segment {
 	t.Helper()
 	fs := vfs.NewMemFS()
 	if err := fs.MkdirAll("/d", 0o755); err != nil {
@@ -59,16 +59,16 @@ func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex [
 // can find, or returns a LegacyMessageFormatError. Some inputs get correct checksums first, because
 // the fuzzer cannot guess them.
 func FuzzRecoverSegment(f *testing.F) {
-	good := data(100, 5)
+	good := encodeTestBatches(100, 5)
 	f.Add(good, false)
 	f.Add(good[:len(good)-9], false)
 	f.Add(append(bytes.Clone(good), make([]byte, 100)...), false)
-	f.Add(append(data(100, 2), data(102, 2)...), true)
+	f.Add(append(encodeTestBatches(100, 2), encodeTestBatches(102, 2)...), true)
 	f.Fuzz(func(t *testing.T, in []byte, seal bool) {
 		if seal {
-			in = sealAll(bytes.Clone(in))
+			in = fixBatchCRCs(bytes.Clone(in))
 		}
-		s := place(t, 100, 50, in, nil, nil, nil)
+		s := openSegmentWithFiles(t, 100, 50, in, nil, nil, nil)
 		var seen [][2]int64
 		found, err := s.Recover(false, func(b batch.Batch) error {
 			seen = append(seen, [2]int64{b.BaseOffset(), b.LastOffset()})
@@ -102,8 +102,8 @@ func FuzzRecoverSegment(f *testing.F) {
 	})
 }
 
-// sealAll sets a correct CRC in each batch of in, until it reaches bytes that are not a batch.
-func sealAll(in []byte) []byte {
+// fixBatchCRCs sets a correct CRC in each batch of in, until it reaches bytes that are not a batch.
+func fixBatchCRCs(in []byte) []byte {
 	for rest := in; ; {
 		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
@@ -117,14 +117,14 @@ func sealAll(in []byte) []byte {
 // FuzzIndex combines a valid .log file with arbitrary index files. Either SanityCheckIndexes must
 // reject the indexes, or every offset lookup must find the right batch.
 func FuzzIndex(f *testing.F) {
-	log := data(100, 20)
+	log := encodeTestBatches(100, 20)
 	size := len(log) / 20
 	e := func(rel, pos int32) []byte { return appendOffsetIndexEntry(nil, offsetIndexEntry{rel, pos}) }
 	f.Add(append(e(5, int32(2*size)), e(9, int32(4*size))...), appendTimeIndexEntry(nil, timeIndexEntry{epoch.UnixMilli() + 21, 5}), []byte{})
 	f.Add(e(5, 7), []byte{1}, producer.AppendAbortedTxn(nil, producer.AbortedTxn{ProducerID: 1, First: 100, Last: 101, LastStable: 102}))
 	f.Add(bytes.Repeat([]byte{0xff}, 24), []byte{}, []byte{})
 	f.Fuzz(func(t *testing.T, index, timeIndex, txnIndex []byte) {
-		s := place(t, 100, 50, log, index, timeIndex, txnIndex)
+		s := openSegmentWithFiles(t, 100, 50, log, index, timeIndex, txnIndex)
 		if s.SanityCheckIndexes(true) != nil {
 			return // The log would rebuild these indexes.
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// fewFiles is a file system that opens at most limit files at a time.
-type fewFiles struct {
+// openFileLimitFS is a file system that opens at most limit files at a time.
+type openFileLimitFS struct {
 	vfs.FS
 	limit int64
 	open  atomic.Int64
@@ -22,7 +22,7 @@ type countedFile struct {
 	open *atomic.Int64
 }
 
-func (f *fewFiles) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+func (f *openFileLimitFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	if f.open.Load() >= f.limit {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
 	}
@@ -42,7 +42,7 @@ func (f countedFile) Close() error {
 // TestPoolWithoutDescriptors checks that the pool closes unused files when the process runs out of
 // file descriptors, so that later opens succeed.
 func TestPoolWithoutDescriptors(t *testing.T) {
-	few := &fewFiles{FS: vfs.NewMemFS(), limit: 10}
+	few := &openFileLimitFS{FS: vfs.NewMemFS(), limit: 10}
 	if err := few.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}

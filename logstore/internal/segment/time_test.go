@@ -20,7 +20,7 @@ func TestNewestBesideAppend(t *testing.T) {
 		t.Fatal(err)
 	}
 	for base := range int64(3) {
-		if err := s.WriteBatches(data(2*base, 1)); err != nil {
+		if err := s.WriteBatches(encodeTestBatches(2*base, 1)); err != nil {
 			t.Fatal(err)
 		}
 	}

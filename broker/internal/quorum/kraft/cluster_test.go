@@ -55,18 +55,18 @@ func testConfig(id, voters int) Config {
 	}
 }
 
-// logOf returns the LogSummary of a fully synced log that has one batch for each entry.
-func logOf(entries []entry) LogSummary {
+// logSummaryOf returns the LogSummary of a fully synced log that has one batch for each entry.
+func logSummaryOf(entries []entry) LogSummary {
 	var l LogSummary
-	for _, b := range batchesOf(0, entries) {
+	for _, b := range batchSummariesOf(0, entries) {
 		l.append(b, 1)
 	}
 	l.Flushed = l.End
 	return l
 }
 
-// batchesOf returns one BatchSummary for each entry, starting at offset base.
-func batchesOf(base int64, entries []entry) []BatchSummary {
+// batchSummariesOf returns one BatchSummary for each entry, starting at offset base.
+func batchSummariesOf(base int64, entries []entry) []BatchSummary {
 	var out []BatchSummary
 	for i, e := range entries {
 		at := base + int64(i)

@@ -25,28 +25,28 @@ var exploreAll = flag.Bool("kraft.all", false, "explore all states within the fu
 //     offset.
 func TestExplore(t *testing.T) {
 	for name, c := range map[string]struct {
-		start       func(*explorer) world
-		quick, full bounds
+		start       func(*explorer) clusterState
+		quick, full searchLimits
 	}{
 		"an empty cluster": {
-			(*explorer).empty,
-			bounds{elections: 2, crashes: 1, messages: 2, states: 60_000},
-			bounds{elections: 2, appends: 2, crashes: 1, messages: 3},
+			(*explorer).emptyCluster,
+			searchLimits{elections: 2, crashes: 1, messages: 2, states: 60_000},
+			searchLimits{elections: 2, appends: 2, crashes: 1, messages: 3},
 		},
 		"two leaders were lost before their records were copied": {
-			(*explorer).lostLeaders,
-			bounds{elections: 2, messages: 2, states: 60_000},
-			bounds{elections: 2, appends: 1, crashes: 1, messages: 3},
+			(*explorer).lostLeadersCluster,
+			searchLimits{elections: 2, messages: 2, states: 60_000},
+			searchLimits{elections: 2, appends: 1, crashes: 1, messages: 3},
 		},
 		"a follower has not synced a committed record": {
-			(*explorer).unsyncedCopy,
-			bounds{elections: 2, crashes: 1, messages: 2, states: 60_000},
-			bounds{elections: 2, appends: 1, crashes: 1, messages: 3},
+			(*explorer).unsyncedCopyCluster,
+			searchLimits{elections: 2, crashes: 1, messages: 2, states: 60_000},
+			searchLimits{elections: 2, appends: 1, crashes: 1, messages: 3},
 		},
 		"a leader changes the voters": {
-			(*explorer).votersInLog,
-			bounds{elections: 2, changes: 1, messages: 2},
-			bounds{elections: 2, changes: 1, crashes: 1, messages: 3},
+			(*explorer).votersInLogCluster,
+			searchLimits{elections: 2, changes: 1, messages: 2},
+			searchLimits{elections: 2, changes: 1, crashes: 1, messages: 3},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,14 +59,14 @@ func TestExplore(t *testing.T) {
 			x.explore(c.start(x))
 			t.Logf("%+v: %d states of a cluster, %d of a node, %v", b, len(x.found), len(x.nodes), time.Since(began).Round(time.Millisecond))
 			if x.failure != "" {
-				t.Errorf("%s\n%s", x.failure, x.path())
+				t.Errorf("%s\n%s", x.failure, x.failureTrace())
 			}
 		})
 	}
 }
 
-// bounds are the limits of the state search.
-type bounds struct {
+// searchLimits are the limits of the state search.
+type searchLimits struct {
 	elections uint8 // How often a node may become Prospective.
 	appends   uint8 // Appends by leaders, not counting the first record of each epoch.
 	changes   uint8 // Changes of the voter set.
@@ -78,9 +78,9 @@ type bounds struct {
 
 const nodes = 3
 
-// world is the state of the whole cluster. It refers to nodes, messages and logs by their indexes in
+// clusterState is the state of the whole cluster. It refers to nodes, messages and logs by their indexes in
 // the explorer's tables, so that it is comparable.
-type world struct {
+type clusterState struct {
 	nodes     [nodes]uint32
 	messages  [4]uint32 // Sorted. 0 is a free slot.
 	committed uint32    // The longest log that any node has seen committed.
@@ -130,14 +130,14 @@ const (
 	sendsAgain
 )
 
-// table interns values: it gives each distinct key a consecutive id, and stores the value under that
+// internTable interns values: it gives each distinct key a consecutive id, and stores the value under that
 // id.
-type table[T any] struct {
+type internTable[T any] struct {
 	values []T
 	byKey  map[string]uint32
 }
 
-func (t *table[T]) id(key []byte, value T) uint32 {
+func (t *internTable[T]) intern(key []byte, value T) uint32 {
 	if id, ok := t.byKey[string(key)]; ok {
 		return id
 	}
@@ -148,68 +148,68 @@ func (t *table[T]) id(key []byte, value T) uint32 {
 }
 
 type explorer struct {
-	bounds   bounds
+	bounds   searchLimits
 	nodes    []nodeState
 	nodeIDs  map[string]uint32
-	messages table[*message]
-	logs     table[[]entry]
-	steps    map[uint64]*outcome // Cached results of steps, by packed stepKey.
+	messages internTable[*message]
+	logs     internTable[[]entry]
+	steps    map[uint64]*stepResult // Cached results of steps, by packed stepKey.
 	verdicts map[[nodes + 2]uint32]verdict
 
 	voters [nodes + 1]*metadata.VotersRecord // Indexed by the number of voters.
-	alike  world                             // The initial state, if all its nodes are identical.
+	alike  clusterState                      // The initial state, if all its nodes are identical.
 
-	first   world
+	first   clusterState
 	seen    hashSet // Hashes of the visited states.
 	seed    maphash.Seed
 	buffer  []byte
 	all     []uint32
-	worlds  []world
-	goal    func(world) bool // If not nil, the search ends at the first state that it accepts.
-	reached world            // The state that goal accepted.
+	worlds  []clusterState
+	goal    func(clusterState) bool // If not nil, the search ends at the first state that it accepts.
+	reached clusterState            // The state that goal accepted.
 	depth   int
-	found   []found
+	found   []searchEdge
 	failure string
 }
 
-// found records the parent state and the event from which the search first reached a state.
-type found struct {
+// searchEdge records the parent state and the event from which the search first reached a state.
+type searchEdge struct {
 	parent uint32 // The index of the previous state.
 	ev     event
 }
 
-func newExplorer(b bounds) *explorer {
+func newExplorer(b searchLimits) *explorer {
 	x := &explorer{
-		bounds: b, nodeIDs: map[string]uint32{}, steps: map[uint64]*outcome{},
+		bounds: b, nodeIDs: map[string]uint32{}, steps: map[uint64]*stepResult{},
 		verdicts: map[[nodes + 2]uint32]verdict{}, seed: maphash.MakeSeed(),
 	}
 	x.messages.byKey, x.logs.byKey = map[string]uint32{}, map[string]uint32{}
-	x.messages.id(nil, nil) // Reserve id 0 for "no message".
-	x.logs.id(appendEntries(nil, nil), nil)
+	x.messages.intern(nil, nil) // Reserve id 0 for "no message".
+	x.logs.intern(appendEntries(nil, nil), nil)
 	return x
 }
 
-func (x *explorer) empty() world {
-	x.alike = x.begin([nodes][]entry{}, [nodes]ElectionState{NoElection, NoElection, NoElection})
+func (x *explorer) emptyCluster() clusterState {
+	x.alike = x.initialState([nodes][]entry{}, [nodes]ElectionState{NoElection, NoElection, NoElection})
 	return x.alike
 }
 
-// lostLeaders returns a cluster in which node 0 led epoch 1 and node 2 led epoch 2. Both were
+// lostLeadersCluster returns a cluster in which node 0 led epoch 1 and node 2 led epoch 2. Both were
 // disconnected before any follower copied a record. In this cluster, an old record can still be
 // overwritten after it reaches a majority.
-func (x *explorer) lostLeaders() world {
-	w := x.begin([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
+func (x *explorer) lostLeadersCluster() clusterState {
+	w := x.initialState([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
 		[nodes]ElectionState{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
 	w.leaders[1], w.leaders[2] = 1, 3
 	return w
 }
 
-// unsyncedCopy returns a cluster in which a record is committed, but a follower has not yet synced
+// unsyncedCopyCluster returns a cluster in which a record is committed, but a follower has not yet synced
 // its copy.
-func (x *explorer) unsyncedCopy() world {
+func (x *explorer) unsyncedCopyCluster() clusterState {
 	wanted := x.bounds
-	x.bounds = bounds{elections: 1, crashes: 1, messages: 3}
-	x.goal = func(w world) bool {
+	x.bounds = searchLimits{elections: 1, crashes: 1, messages: 3}
+	x.goal = func(w clusterState) bool {
 		for _, id := range w.nodes {
 			if n := x.nodes[id]; w.committed > 0 && n.state.role == Follower && n.state.syncing > 0 {
 				return true
@@ -217,18 +217,18 @@ func (x *explorer) unsyncedCopy() world {
 		}
 		return false
 	}
-	x.explore(x.empty())
+	x.explore(x.emptyCluster())
 	w := x.reached
 	x.bounds, x.goal, x.found, x.depth = wanted, nil, nil, 0
 	w.elections, w.appends, w.changes, w.crashes = wanted.elections, wanted.appends, wanted.changes, wanted.crashes
 	return w
 }
 
-// votersInLog returns a cluster with kraft.version 1, whose first record names the voters.
-func (x *explorer) votersInLog() world {
+// votersInLogCluster returns a cluster with kraft.version 1, whose first record names the voters.
+func (x *explorer) votersInLogCluster() clusterState {
 	log := []entry{{epoch: 1, value: 100, voters: x.voterSet(nodes)}}
-	w := x.begin([nodes][]entry{log, log, log}, [nodes]ElectionState{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
-	w.leaders[1], w.committed = 1, x.logs.id(appendEntries(nil, log), log)
+	w := x.initialState([nodes][]entry{log, log, log}, [nodes]ElectionState{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
+	w.leaders[1], w.committed = 1, x.logs.intern(appendEntries(nil, log), log)
 	return w
 }
 
@@ -244,10 +244,10 @@ func (x *explorer) voterSet(n int) *metadata.VotersRecord {
 	return x.voters[n]
 }
 
-func (x *explorer) begin(logs [nodes][]entry, elections [nodes]ElectionState) world {
-	w := world{elections: x.bounds.elections, appends: x.bounds.appends, changes: x.bounds.changes, crashes: x.bounds.crashes}
+func (x *explorer) initialState(logs [nodes][]entry, elections [nodes]ElectionState) clusterState {
+	w := clusterState{elections: x.bounds.elections, appends: x.bounds.appends, changes: x.bounds.changes, crashes: x.bounds.crashes}
 	for i := range w.nodes {
-		o := x.start(i, nodeState{disk: elections[i], log: x.logs.id(appendEntries(nil, logs[i]), logs[i])})
+		o := x.startNode(i, nodeState{disk: elections[i], log: x.logs.intern(appendEntries(nil, logs[i]), logs[i])})
 		w.nodes[i] = o.node
 	}
 	return w
@@ -255,28 +255,28 @@ func (x *explorer) begin(logs [nodes][]entry, elections [nodes]ElectionState) wo
 
 // explore searches all states that are reachable from first. It keeps complete states only for the
 // current depth. For earlier states it keeps a hash, the parent and the event.
-func (x *explorer) explore(first world) {
+func (x *explorer) explore(first clusterState) {
 	x.first = first
 	x.seen = hashSet{} // An earlier search may have seen states without expanding them.
 	x.seen.add(x.hash(first))
-	x.found = append(x.found, found{})
-	level, from := []world{first}, 0
+	x.found = append(x.found, searchEdge{})
+	level, from := []clusterState{first}, 0
 	var events []event
 	for len(level) > 0 && (x.bounds.states == 0 || len(x.found) < x.bounds.states) {
-		var following []world
+		var following []clusterState
 		begin := len(x.found)
 		for i, w := range level {
-			events = x.events(w, events[:0])
+			events = x.possibleEvents(w, events[:0])
 			for _, ev := range events {
-				worlds := x.next(w, ev)
+				worlds := x.nextStates(w, ev)
 				if x.failure != "" {
-					x.found = append(x.found, found{uint32(from + i), ev})
+					x.found = append(x.found, searchEdge{uint32(from + i), ev})
 					return
 				}
 				for lost, next := range worlds {
 					if x.seen.add(x.hash(next)) {
 						ev.lost = uint8(lost)
-						x.found = append(x.found, found{uint32(from + i), ev})
+						x.found = append(x.found, searchEdge{uint32(from + i), ev})
 						following = append(following, next)
 						if x.goal != nil && x.goal(next) {
 							x.reached = next
@@ -291,7 +291,7 @@ func (x *explorer) explore(first world) {
 	}
 }
 
-func (x *explorer) hash(w world) uint64 {
+func (x *explorer) hash(w clusterState) uint64 {
 	b := x.buffer[:0]
 	for _, id := range w.nodes {
 		b = binary.LittleEndian.AppendUint32(b, id)
@@ -308,8 +308,8 @@ func (x *explorer) hash(w world) uint64 {
 	return maphash.Bytes(x.seed, b)
 }
 
-// events appends to out all events that can happen in w.
-func (x *explorer) events(w world, out []event) []event {
+// possibleEvents appends to out all events that can happen in w.
+func (x *explorer) possibleEvents(w clusterState, out []event) []event {
 	for i, id := range w.nodes {
 		if i > 0 && w == x.alike {
 			break // It does not matter which node acts first.
@@ -369,9 +369,9 @@ func (n *nodeState) canChangeVoters(log []entry) bool {
 	return committed >= 0 && votersIn(log) == votersIn(log[:committed])
 }
 
-// next returns the states that can follow an event. There are several if messages must be dropped,
+// nextStates returns the states that can follow an event. There are several if messages must be dropped,
 // and none if the event exceeds the limits. The result is valid until the next call.
-func (x *explorer) next(w world, ev event) []world {
+func (x *explorer) nextStates(w clusterState, ev event) []clusterState {
 	ev.lost = 0
 	switch ev.kind {
 	case appends:
@@ -382,10 +382,10 @@ func (x *explorer) next(w world, ev event) []world {
 		w.crashes--
 	}
 	key := stepKey{w.nodes[ev.node], ev, w.crashes == 0}
-	o := x.steps[key.number()]
+	o := x.steps[key.pack()]
 	if o == nil {
 		o = x.step(int(ev.node), key)
-		x.steps[key.number()] = o
+		x.steps[key.pack()] = o
 	}
 	if x.failure = o.failure; x.failure != "" {
 		return nil
@@ -404,7 +404,7 @@ func (x *explorer) next(w world, ev event) []world {
 		}
 		w.leaders[o.elected] = int8(ev.node + 1)
 	}
-	v := x.judge(w)
+	v := x.checkLogs(w)
 	if x.failure = v.failure; x.failure != "" {
 		return nil
 	}
@@ -414,7 +414,7 @@ func (x *explorer) next(w world, ev event) []world {
 
 // deliver removes the message that has arrived, adds the messages that the node sends, and returns
 // the resulting states.
-func (x *explorer) deliver(w world, ev event, o *outcome) []world {
+func (x *explorer) deliver(w clusterState, ev event, o *stepResult) []clusterState {
 	all := x.all[:0]
 	unheard := false // Nobody waits for the response.
 	removed := false
@@ -433,7 +433,7 @@ func (x *explorer) deliver(w world, ev event, o *outcome) []world {
 			}
 			stale := *m
 			stale.stale = true
-			id, m = x.message(&stale), &stale
+			id, m = x.internMessage(&stale), &stale
 		}
 		if m.stale && epochOf(m.request) < x.nodes[w.nodes[m.to]].state.Epoch() {
 			continue // It will be refused, and nobody waits for the refusal.
@@ -447,13 +447,13 @@ func (x *explorer) deliver(w world, ev event, o *outcome) []world {
 	}
 	slices.Sort(all)
 	x.all, x.worlds = all, x.worlds[:0]
-	x.choose(w, all, 0)
+	x.chooseKeptMessages(w, all, 0)
 	return x.worlds
 }
 
-// choose appends a state to x.worlds for each way to fill the free message slots with messages in
+// chooseKeptMessages appends a state to x.worlds for each way to fill the free message slots with messages in
 // from. The first n slots of w are already filled.
-func (x *explorer) choose(w world, from []uint32, n int) {
+func (x *explorer) chooseKeptMessages(w clusterState, from []uint32, n int) {
 	room := x.bounds.messages - n
 	if room == 0 || len(from) <= room {
 		clear(w.messages[n:])
@@ -463,8 +463,8 @@ func (x *explorer) choose(w world, from []uint32, n int) {
 	}
 	kept := w
 	kept.messages[n] = from[0]
-	x.choose(kept, from[1:], n+1)
-	x.choose(w, from[1:], n)
+	x.chooseKeptMessages(kept, from[1:], n+1)
+	x.chooseKeptMessages(w, from[1:], n)
 }
 
 func epochOf(r Request) int32 {

@@ -14,9 +14,9 @@ type verdict struct {
 	failure   string
 }
 
-// judge checks the invariants on the logs of all nodes. It returns the longest committed log, and the
+// checkLogs checks the invariants on the logs of all nodes. It returns the longest committed log, and the
 // failure if there is one.
-func (x *explorer) judge(w world) verdict {
+func (x *explorer) checkLogs(w clusterState) verdict {
 	key := [nodes + 2]uint32{nodes: w.committed, nodes + 1: w.committed}
 	for i, id := range w.nodes {
 		n := &x.nodes[id]
@@ -27,7 +27,7 @@ func (x *explorer) judge(w world) verdict {
 	}
 	v, ok := x.verdicts[key]
 	if !ok {
-		v = verdict{key[nodes+1], x.compare(key)}
+		v = verdict{key[nodes+1], x.compareLogs(key)}
 		x.verdicts[key] = v
 	}
 	if v.failure != "" {
@@ -43,9 +43,9 @@ func (x *explorer) judge(w world) verdict {
 	return v
 }
 
-// compare checks the nodes' logs against each other, and against the previous and the new committed
+// compareLogs checks the nodes' logs against each other, and against the previous and the new committed
 // log. It returns a description of the violation, or "" if there is none.
-func (x *explorer) compare(key [nodes + 2]uint32) string {
+func (x *explorer) compareLogs(key [nodes + 2]uint32) string {
 	var logs [nodes][]entry
 	for i := range logs {
 		logs[i] = x.logs.values[key[i]]
@@ -92,8 +92,8 @@ func lastEpoch(log []entry) int32 {
 	return log[len(log)-1].epoch
 }
 
-// path describes the sequence of events that led to the failure.
-func (x *explorer) path() string {
+// failureTrace describes the sequence of events that led to the failure.
+func (x *explorer) failureTrace() string {
 	var events []event
 	for i := uint32(len(x.found) - 1); i > 0; i = x.found[i].parent {
 		events = append(events, x.found[i].ev)
@@ -101,17 +101,17 @@ func (x *explorer) path() string {
 	w := x.first
 	var lines []string
 	for _, ev := range slices.Backward(events) {
-		if worlds := x.next(w, ev); len(worlds) > 0 {
+		if worlds := x.nextStates(w, ev); len(worlds) > 0 {
 			w = worlds[ev.lost]
 		}
 		n := x.nodes[w.nodes[ev.node]]
 		lines = append(lines, fmt.Sprintf("%s: now %v in epoch %d, log %v, synced to %d, high watermark %d",
-			x.describe(ev), n.state.role, n.state.Epoch(), x.logs.values[n.log], n.state.log.Flushed, n.state.hw))
+			x.describeEvent(ev), n.state.role, n.state.Epoch(), x.logs.values[n.log], n.state.log.Flushed, n.state.hw))
 	}
 	return strings.Join(lines, "\n")
 }
 
-func (x *explorer) describe(ev event) string {
+func (x *explorer) describeEvent(ev event) string {
 	node := fmt.Sprintf("node %d ", ev.node)
 	switch ev.kind {
 	case timerFires:

@@ -59,19 +59,19 @@ func (n *nodeState) appendState(b []byte, i int) []byte {
 	}
 	num(int64(i), int64(s.role), int64(n.written), int64(n.log), int64(n.log>>8), int64(n.log>>16))
 	for _, e := range []ElectionState{s.election, n.disk} {
-		num(int64(e.Epoch), int64(e.LeaderID), int64(e.Voted.ID), int64(boolean(e.CatchingUp)))
+		num(int64(e.Epoch), int64(e.LeaderID), int64(e.Voted.ID), int64(boolByte(e.CatchingUp)))
 	}
 	num(int64(s.leaderEndpoint.Port&1), s.log.Flushed, s.syncing, s.hw)
 	for _, t := range s.timers {
-		num(int64(boolean(!t.IsZero())))
+		num(int64(boolByte(!t.IsZero())))
 	}
 	num(int64(len(s.peers)))
 	for _, p := range s.peers {
-		num(int64(p.id), int64(boolean(p.request != 0)))
+		num(int64(p.id), int64(boolByte(p.request != 0)))
 	}
 	ids(s.votes.granted)
 	ids(s.votes.refused)
-	num(int64(boolean(s.follower.fetched)), s.follower.catchUpTo, s.leader.epochStart, s.leader.committed)
+	num(int64(boolByte(s.follower.fetched)), s.follower.catchUpTo, s.leader.epochStart, s.leader.committed)
 	for _, p := range s.leader.progress {
 		num(int64(p.Replica.ID), p.End)
 	}
@@ -83,7 +83,7 @@ func (n *nodeState) appendState(b []byte, i int) []byte {
 	return b
 }
 
-func boolean(v bool) byte {
+func boolByte(v bool) byte {
 	if v {
 		return 1
 	}
@@ -92,7 +92,7 @@ func boolean(v bool) byte {
 
 func appendEntries(b []byte, entries []entry) []byte {
 	for _, e := range entries {
-		b = append(b, byte(e.epoch), byte(e.value), boolean(e.voters != nil))
+		b = append(b, byte(e.epoch), byte(e.value), boolByte(e.voters != nil))
 	}
 	return b
 }
@@ -106,7 +106,7 @@ func appendMessage(b []byte, m *message) []byte {
 	}
 	switch r := m.request.(type) {
 	case *VoteRequest:
-		num(1, int64(r.Epoch), int64(boolean(r.PreVote)), int64(r.LastEpoch), r.End)
+		num(1, int64(r.Epoch), int64(boolByte(r.PreVote)), int64(r.LastEpoch), r.End)
 	case *BeginQuorumEpochRequest:
 		num(2, int64(r.Epoch))
 	case *EndQuorumEpochRequest:
@@ -127,7 +127,7 @@ func appendMessage(b []byte, m *message) []byte {
 	}
 	switch r := m.response.(type) {
 	case *VoteResponse:
-		num(6, int64(boolean(r.Granted)))
+		num(6, int64(boolByte(r.Granted)))
 	case *FetchResponse:
 		num(7, r.HighWatermark)
 		if r.Diverging != nil {

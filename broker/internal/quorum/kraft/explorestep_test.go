@@ -7,8 +7,8 @@ import (
 
 // This file steps one node of the explorer and carries out the effects of the step.
 
-// outcome is the result of one step of a node.
-type outcome struct {
+// stepResult is the result of one step of a node.
+type stepResult struct {
 	node     uint32
 	messages []uint32
 	// moved[i] is true if the node no longer waits for the response to its earlier request to node i.
@@ -26,14 +26,14 @@ type stepKey struct {
 	synced bool
 }
 
-// number packs the key into an integer for a fast map lookup. It assumes fewer than 2^24 distinct
+// pack packs the key into an integer for a fast map lookup. It assumes fewer than 2^24 distinct
 // messages.
-func (k stepKey) number() uint64 {
-	return uint64(k.node)<<32 | uint64(k.ev.arg)<<8 | uint64(k.ev.kind)<<4 | uint64(k.ev.node)<<1 | uint64(boolean(k.synced))
+func (k stepKey) pack() uint64 {
+	return uint64(k.node)<<32 | uint64(k.ev.arg)<<8 | uint64(k.ev.kind)<<4 | uint64(k.ev.node)<<1 | uint64(boolByte(k.synced))
 }
 
 // step applies the event in key to a copy of node i.
-func (x *explorer) step(i int, key stepKey) *outcome {
+func (x *explorer) step(i int, key stepKey) *stepResult {
 	old, ev := x.nodes[key.node], key.ev
 	n := old
 	n.state = old.state.clone()
@@ -53,12 +53,12 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			// Remove the last node from the voters, or add it back.
 			added.voters = x.voterSet(2*nodes - 1 - len(s.Voters().Voters))
 		}
-		input = BatchesAppended{batchesOf(s.LogEndOffset(), []entry{added})}
+		input = BatchesAppended{batchSummariesOf(s.LogEndOffset(), []entry{added})}
 		log = append(slices.Clip(log), added)
 	case crashes:
 		log = log[:s.log.Flushed]
-		n.log = x.logs.id(appendEntries(nil, log), log)
-		o := x.start(i, n)
+		n.log = x.logs.intern(appendEntries(nil, log), log)
+		o := x.startNode(i, n)
 		o.moved = [nodes]bool{true, true, true}
 		return o
 	case sendsAgain:
@@ -75,14 +75,14 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 		resp := trigger.response
 		if f, ok := resp.(*FetchResponse); ok && len(trigger.entries) > 0 {
 			c := *f
-			c.Batches = batchesOf(s.LogEndOffset(), trigger.entries)
+			c.Batches = batchSummariesOf(s.LogEndOffset(), trigger.entries)
 			resp = &c
 		}
 		input = OutboundRequestCompleted{ID: requestID(trigger.to), Response: resp}
 	}
 	s.lastID = 100 // Give new requests ids that no old request has.
 	eff := s.Step(epoch0, testRand(), input)
-	o := x.carryOut(i, &n, log, eff, trigger, key.synced)
+	o := x.completeStep(i, &n, log, eff, trigger, key.synced)
 	o.campaign = s.role == Prospective && old.state.role != Prospective
 	return o
 }
@@ -91,22 +91,22 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 // pending.
 func requestID(to int) uint64 { return uint64(to + 1) }
 
-// start starts node i from the contents of its disk.
-func (x *explorer) start(i int, n nodeState) *outcome {
+// startNode starts node i from the contents of its disk.
+func (x *explorer) startNode(i int, n nodeState) *stepResult {
 	log := x.logs.values[n.log]
 	var eff Effects
-	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), PersistedState{n.disk, logOf(log)})
-	return x.carryOut(i, &n, log, eff, nil, false)
+	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), PersistedState{n.disk, logSummaryOf(log)})
+	return x.completeStep(i, &n, log, eff, nil, false)
 }
 
-// carryOut applies the effects of a step, and the immediate syncs if synced is true. It then interns
+// completeStep applies the effects of a step, and the immediate syncs if synced is true. It then interns
 // the node's new state.
-func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigger *message, synced bool) *outcome {
-	o := &outcome{}
+func (x *explorer) completeStep(i int, n *nodeState, log []entry, eff Effects, trigger *message, synced bool) *stepResult {
+	o := &stepResult{}
 	s := n.state
-	log = x.effects(i, n, log, eff, trigger, o)
+	log = x.applyEffects(i, n, log, eff, trigger, o)
 	for synced && s.syncing >= 0 && o.failure == "" {
-		log = x.effects(i, n, log, s.Step(epoch0, testRand(), LogSynced{}), nil, o)
+		log = x.applyEffects(i, n, log, s.Step(epoch0, testRand(), LogSynced{}), nil, o)
 	}
 	if o.failure != "" {
 		return o
@@ -119,7 +119,7 @@ func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigg
 		o.moved[to] = !slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request == requestID(to) })
 	}
 	known := log[:max(s.hw, 0)]
-	n.log, n.committed = x.logs.id(appendEntries(nil, log), log), x.logs.id(appendEntries(nil, known), known)
+	n.log, n.committed = x.logs.intern(appendEntries(nil, log), log), x.logs.intern(appendEntries(nil, known), known)
 	s.normalize()
 	key := n.appendState(nil, i)
 	id, ok := x.nodeIDs[string(key)]
@@ -132,9 +132,9 @@ func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigg
 	return o
 }
 
-// effects applies the effects of one step in the order that Effects documents, and returns the node's
+// applyEffects applies the effects of one step in the order that Effects documents, and returns the node's
 // new log.
-func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigger *message, o *outcome) []entry {
+func (x *explorer) applyEffects(i int, n *nodeState, log []entry, eff Effects, trigger *message, o *stepResult) []entry {
 	s := n.state
 	if eff.Fatal != nil {
 		o.failure = fmt.Sprintf("node %d: %v", i, eff.Fatal)
@@ -166,7 +166,7 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 			c.MaxWait, c.HighWatermark = 0, 0
 			r = &c
 		}
-		o.messages = append(o.messages, x.message(&message{from: i, to: int(send.To.ID), request: r}))
+		o.messages = append(o.messages, x.internMessage(&message{from: i, to: int(send.To.ID), request: r}))
 	}
 	for _, a := range eff.Answer {
 		switch a.Response.(type) {
@@ -181,7 +181,7 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 			// offset.
 			m.entries = log[a.Read.From : a.Read.From+1]
 		}
-		o.messages = append(o.messages, x.message(m))
+		o.messages = append(o.messages, x.internMessage(m))
 	}
 	if int64(len(log)) != s.log.End {
 		o.failure = fmt.Sprintf("node %d has %d records, its state says %d", i, len(log), s.log.End)
@@ -189,7 +189,7 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 	return log
 }
 
-func (x *explorer) message(m *message) uint32 {
-	key := []byte{byte(m.from), byte(m.to), boolean(m.stale)}
-	return x.messages.id(appendMessage(key, m), m)
+func (x *explorer) internMessage(m *message) uint32 {
+	key := []byte{byte(m.from), byte(m.to), boolByte(m.stale)}
+	return x.messages.intern(appendMessage(key, m), m)
 }

@@ -40,12 +40,12 @@ func TestApacheAgrees(t *testing.T) {
 	o := startOracle(t)
 	steps, failed := map[string]int{}, 0
 	for seed := *oracleFirst; seed < *oracleFirst+uint64(*oracleScripts); seed++ {
-		p := newPlay(o, seed)
+		p := newScriptRun(o, seed)
 		for range 40 {
 			if p.failure != "" || p.over {
 				break
 			}
-			p.next()
+			p.runRandomEvent()
 		}
 		if p.failure != "" {
 			t.Errorf("script %d: %s\n%s", seed, p.failure, strings.Join(p.story, "\n"))
@@ -67,8 +67,8 @@ type zeroSource struct{}
 // retry forever.
 func (zeroSource) Uint64() uint64 { return 1 << 20 }
 
-// play is one run of a random script against both a StateMachine and Kafka's KafkaRaftClient.
-type play struct {
+// scriptRun is one run of a random script against both a StateMachine and Kafka's KafkaRaftClient.
+type scriptRun struct {
 	o       *oracle
 	rand    *rand.Rand // Generates the script.
 	zero    *rand.Rand // The StateMachine's random source.
@@ -88,9 +88,9 @@ type play struct {
 	over    bool
 }
 
-func newPlay(o *oracle, seed uint64) *play {
+func newScriptRun(o *oracle, seed uint64) *scriptRun {
 	r := rand.New(rand.NewPCG(seed, 1))
-	p := &play{o: o, rand: r, zero: rand.New(zeroSource{}), now: epoch0, leaders: map[int32]int32{}, counts: map[string]int{}}
+	p := &scriptRun{o: o, rand: r, zero: rand.New(zeroSource{}), now: epoch0, leaders: map[int32]int32{}, counts: map[string]int{}}
 	p.voters = []int32{3, 3, 3, 5, 1, 2}[r.IntN(6)]
 	p.id = p.voters - 1 // The last voter, so that both sides first ask node 0 for the leader.
 	if r.IntN(8) == 0 {
@@ -128,36 +128,36 @@ func newPlay(o *oracle, seed uint64) *play {
 	var eff Effects
 	cfg := testConfig(int(p.id), int(p.voters))
 	cfg.FirstElectionTimeout = 0 // Kafka has no such timeout.
-	p.state, eff = New(p.now, p.zero, cfg, PersistedState{e, logOf(p.log)})
-	p.compare("start", eff, nil, "new %d %d %d %d %d %s", p.id, p.voters, e.Epoch, e.LeaderID, e.Voted.ID, list)
+	p.state, eff = New(p.now, p.zero, cfg, PersistedState{e, logSummaryOf(p.log)})
+	p.compareWithOracle("start", eff, nil, "new %d %d %d %d %d %s", p.id, p.voters, e.Epoch, e.LeaderID, e.Voted.ID, list)
 	return p
 }
 
-func (p *play) fail(format string, args ...any) {
+func (p *scriptRun) fail(format string, args ...any) {
 	if p.failure == "" {
 		p.failure = fmt.Sprintf(format, args...)
 	}
 }
 
-// compare sends Kafka's client the event that the StateMachine has just handled. It then advances
+// compareWithOracle sends Kafka's client the event that the StateMachine has just handled. It then advances
 // both clocks by the retry backoff, and compares the states, responses and requests of both sides.
-func (p *play) compare(kind string, eff Effects, trigger []entry, format string, args ...any) {
+func (p *scriptRun) compareWithOracle(kind string, eff Effects, trigger []entry, format string, args ...any) {
 	p.counts[kind]++
 	line := fmt.Sprintf(format, args...)
 	p.story = append(p.story, line[:min(len(line), 30)])
-	ours := p.carryOut(eff, trigger)
-	theirs := p.ask(format, args...)
+	ours := p.applyEffects(eff, trigger)
+	theirs := p.askOracle(format, args...)
 	const pause = 20 * time.Millisecond
 	if theirs.updated {
-		p.update()
+		p.simulateVoterUpdate()
 	}
 	more := p.step(pause, Tick{})
 	ours.sent = append(ours.sent, more.sent...)
 	maps.Copy(ours.answers, more.answers)
 	before := theirs
-	theirs = p.ask("time %d", pause.Milliseconds())
+	theirs = p.askOracle("time %d", pause.Milliseconds())
 	if theirs.updated {
-		p.update()
+		p.simulateVoterUpdate()
 	}
 	theirs.sent = append(before.sent, theirs.sent...)
 	maps.Copy(theirs.answers, before.answers)
@@ -197,11 +197,11 @@ func (p *play) compare(kind string, eff Effects, trigger []entry, format string,
 	if diff := cmp.Diff(theirs.answers, ours.answers); diff != "" {
 		p.fail("the answer differs (- Apache's):\n%s", diff)
 	}
-	p.match(ours.sent, theirs.sent)
+	p.matchSentRequests(ours.sent, theirs.sent)
 }
 
-// match checks that both sides have sent the same requests, and adds those requests to p.sent.
-func (p *play) match(ours, theirs []sentRequest) {
+// matchSentRequests checks that both sides have sent the same requests, and adds those requests to p.sent.
+func (p *scriptRun) matchSentRequests(ours, theirs []sentRequest) {
 	for _, o := range ours {
 		i := slices.IndexFunc(theirs, func(t sentRequest) bool {
 			f, fetch := t.request.(*FetchRequest)
@@ -235,7 +235,7 @@ func describeSent(sent []sentRequest) string {
 	return b.String()
 }
 
-func (p *play) ask(format string, args ...any) oracleReply {
+func (p *scriptRun) askOracle(format string, args ...any) oracleReply {
 	r, err := p.o.ask(format, args...)
 	if err != nil {
 		p.fail("%v", err)
@@ -246,22 +246,22 @@ func (p *play) ask(format string, args ...any) oracleReply {
 	return r
 }
 
-// update gives the StateMachine the effect that an UpdateRaftVoter response has on Kafka's client.
+// simulateVoterUpdate gives the StateMachine the effect that an UpdateRaftVoter response has on Kafka's client.
 // This package does not send that request yet.
-func (p *play) update() {
+func (p *scriptRun) simulateVoterUpdate() {
 	p.state.follower.fetched = true
 	p.state.timers[fetchTimer] = p.now.Add(p.state.cfg.FetchTimeout)
 }
 
 // step advances the clock, passes an event to the StateMachine, and applies the effects.
-func (p *play) step(after time.Duration, ev Event) oracleReply {
+func (p *scriptRun) step(after time.Duration, ev Event) oracleReply {
 	p.now = p.now.Add(after)
-	return p.carryOut(p.state.Step(p.now, p.zero, ev), nil)
+	return p.applyEffects(p.state.Step(p.now, p.zero, ev), nil)
 }
 
-// carryOut applies the effects of a step, and returns the requests and responses that were sent.
+// applyEffects applies the effects of a step, and returns the requests and responses that were sent.
 // Every sync completes at once, as in Kafka's client.
-func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
+func (p *scriptRun) applyEffects(eff Effects, trigger []entry) oracleReply {
 	r := oracleReply{answers: map[RequestID]oracleAnswer{}}
 	for {
 		if eff.Fatal != nil {
@@ -294,20 +294,20 @@ func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
 	}
 }
 
-// next generates a random event and passes it to both sides.
-func (p *play) next() {
+// runRandomEvent generates a random event and passes it to both sides.
+func (p *scriptRun) runRandomEvent() {
 	switch n := p.rand.IntN(10); {
 	case n < 4 && len(p.sent) > 0:
 		i := p.rand.IntN(len(p.sent))
 		s := p.sent[i]
 		p.sent = slices.Delete(p.sent, i, i+1)
-		p.respond(s)
+		p.sendRandomResponse(s)
 	case n < 7:
-		p.request()
+		p.sendRandomRequest()
 	case n == 7 && p.state.role == Leader:
 		end := p.state.LogEndOffset()
 		p.log = append(p.log, entry{epoch: p.state.Epoch()})
-		p.compare("append", p.state.Step(p.now, p.zero, BatchesAppended{batchesOf(end, p.log[end:])}), nil, "append")
+		p.compareWithOracle("append", p.state.Step(p.now, p.zero, BatchesAppended{batchSummariesOf(end, p.log[end:])}), nil, "append")
 	default:
 		d := []time.Duration{10, 100, 300, 700, 1000, 1500}[p.rand.IntN(6)] * time.Millisecond
 		for i := 0; i < len(p.sent); {
@@ -317,16 +317,16 @@ func (p *play) next() {
 				continue
 			}
 			p.sent = slices.Delete(p.sent, i, i+1)
-			p.compare("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+			p.compareWithOracle("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		}
 		p.now = p.now.Add(d)
-		p.compare("time", p.state.Step(p.now, p.zero, Tick{}), nil, "time %d", d.Milliseconds())
+		p.compareWithOracle("time", p.state.Step(p.now, p.zero, Tick{}), nil, "time %d", d.Milliseconds())
 	}
 }
 
 // leaderOf returns the leader of an epoch. If the epoch has none yet, it picks another node at
 // random. It returns -1 if no other node can be the leader.
-func (p *play) leaderOf(epoch int32) int32 {
+func (p *scriptRun) leaderOf(epoch int32) int32 {
 	if l, ok := p.leaders[epoch]; ok {
 		return l
 	}
@@ -338,12 +338,12 @@ func (p *play) leaderOf(epoch int32) int32 {
 }
 
 // nearEpoch returns a random epoch that is close to the node's current epoch.
-func (p *play) nearEpoch() int32 {
+func (p *scriptRun) nearEpoch() int32 {
 	return max(p.state.Epoch()+[]int32{0, 0, 0, 0, 1, 1, -1, 2}[p.rand.IntN(8)], 1)
 }
 
-// request passes a random request from another node to both sides.
-func (p *play) request() {
+// sendRandomRequest passes a random request from another node to both sides.
+func (p *scriptRun) sendRandomRequest() {
 	if p.voters == 1 && p.id == 0 {
 		return
 	}
@@ -392,16 +392,16 @@ func (p *play) request() {
 	req := testWire.EncodeRequest(r)
 	req.SetVersion(req.MaxVersion())
 	p.ticket++
-	p.compare(kind, p.state.Step(p.now, p.zero, RequestReceived{p.ticket, r}), nil, "request %d %d %d %x", p.ticket, req.Key(), req.MaxVersion(), req.AppendTo(nil))
+	p.compareWithOracle(kind, p.state.Step(p.now, p.zero, RequestReceived{p.ticket, r}), nil, "request %d %d %d %x", p.ticket, req.Key(), req.MaxVersion(), req.AppendTo(nil))
 	if p.story != nil {
 		p.story[max(0, len(p.story)-2)] += fmt.Sprintf(" %T%+v", r, r)
 	}
 }
 
-// respond passes a random response to both sides, for a request that both have sent.
-func (p *play) respond(s sentRequest) {
+// sendRandomResponse passes a random response to both sides, for a request that both have sent.
+func (p *scriptRun) sendRandomResponse(s sentRequest) {
 	if p.rand.IntN(10) == 0 {
-		p.compare("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+		p.compareWithOracle("failure", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		return
 	}
 	h := ResponseHeader{LeaderID: -1, Epoch: epochOf(s.request)}
@@ -456,7 +456,7 @@ func (p *play) respond(s sentRequest) {
 				slices.SortFunc(entries, func(a, b entry) int { return int(a.epoch - b.epoch) })
 			}
 			f.HighWatermark = max(p.state.hw, p.rand.Int64N(r.Offset+int64(len(entries))+1))
-			f.Batches = batchesOf(r.Offset, entries)
+			f.Batches = batchSummariesOf(r.Offset, entries)
 		}
 	}
 	req := testWire.EncodeRequest(s.request)
@@ -469,6 +469,6 @@ func (p *play) respond(s sentRequest) {
 			f.Topics[0].Partitions[0].RecordBatches = append(f.Topics[0].Partitions[0].RecordBatches, b.Build()...)
 		}
 	}
-	p.compare("response", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
+	p.compareWithOracle("response", p.state.Step(p.now, p.zero, OutboundRequestCompleted{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
 	p.story[max(0, len(p.story)-2)] += fmt.Sprintf(" from node %d: %T%+v", s.to, resp, resp)
 }

@@ -27,10 +27,10 @@ func TestSimulation(t *testing.T) {
 	var total simStats
 	for seed := range *simSeeds {
 		c := newSimCluster(uint64(seed))
-		c.chaos(30 * time.Second)
-		c.split()
+		c.injectFaults(30 * time.Second)
+		c.checkMajorityCommits()
 		c.heal()
-		c.settle()
+		c.waitForConvergence()
 		if c.failure != "" {
 			t.Fatalf("seed %d, after %v: %s", seed, c.now.Sub(epoch0), c.failure)
 		}
@@ -138,7 +138,7 @@ func newSimCluster(seed uint64) *simCluster {
 		c.nodes = append(c.nodes, &simNode{id: i, election: NoElection})
 	}
 	for _, n := range c.nodes {
-		c.start(n)
+		c.startNode(n)
 	}
 	return c
 }
@@ -149,9 +149,9 @@ func (c *simCluster) fail(format string, args ...any) {
 	}
 }
 
-// after schedules do to run after the duration d. If n is not nil, the action is dropped if that node
+// schedule schedules do to run after the duration d. If n is not nil, the action is dropped if that node
 // crashes first.
-func (c *simCluster) after(d time.Duration, n *simNode, do func()) {
+func (c *simCluster) schedule(d time.Duration, n *simNode, do func()) {
 	c.order++
 	e := simEvent{at: c.now.Add(d), order: c.order, node: -1, do: do}
 	if n != nil {
@@ -160,8 +160,8 @@ func (c *simCluster) after(d time.Duration, n *simNode, do func()) {
 	heap.Push(&c.queue, e)
 }
 
-// run advances the simulated clock by d, and runs the events that become due.
-func (c *simCluster) run(d time.Duration) {
+// runFor advances the simulated clock by d, and runs the events that become due.
+func (c *simCluster) runFor(d time.Duration) {
 	end := c.now.Add(d)
 	for c.failure == "" && len(c.queue) > 0 && !c.queue[0].at.After(end) {
 		e := heap.Pop(&c.queue).(simEvent)
@@ -182,32 +182,32 @@ func (c *simCluster) run(d time.Duration) {
 	c.now = end
 }
 
-// start starts a node from the contents of its disk.
-func (c *simCluster) start(n *simNode) {
+// startNode starts a node from the contents of its disk.
+func (c *simCluster) startNode(n *simNode) {
 	n.down = false
 	n.tickets, n.wake = map[RequestID]func(Response, []entry){}, time.Time{}
 	if int64(len(n.log)) < n.newest.End {
 		// The log has lost records that a snapshot contains, so the node starts from the snapshot.
 		n.log, n.oldest = c.committed[:n.newest.End], n.newest
 	}
-	log := logOf(n.log)
+	log := logSummaryOf(n.log)
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
 	log.pruneHistoryBeforeLogStart()
 	var eff Effects
 	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), PersistedState{n.election, log})
-	c.carryOut(n, eff, nil)
+	c.applyEffects(n, eff, nil)
 }
 
 func (c *simCluster) step(n *simNode, ev Event, entries []entry) {
 	if c.stats.Steps++; c.stats.Steps > 1_000_000 {
 		c.fail("the nodes are busy without end: node %d is %v, its event %T %+v", n.id, n.state.Role(), ev, ev)
 	}
-	c.carryOut(n, n.state.Step(c.now, c.rand, ev), entries)
+	c.applyEffects(n, n.state.Step(c.now, c.rand, ev), entries)
 }
 
-// carryOut applies the effects of a step in the order that Effects documents. entries are the records
+// applyEffects applies the effects of a step in the order that Effects documents. entries are the records
 // of the fetch response that caused the step, if any.
-func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
+func (c *simCluster) applyEffects(n *simNode, eff Effects, entries []entry) {
 	s := n.state
 	if eff.Fatal != nil {
 		c.fail("node %d: %v", n.id, eff.Fatal)
@@ -237,7 +237,7 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 		defer c.step(n, SnapshotInstalled{}, nil)
 	}
 	if eff.Sync {
-		c.after(c.upTo(30*time.Millisecond), n, func() { c.step(n, LogSynced{}, nil) })
+		c.schedule(c.randomDuration(30*time.Millisecond), n, func() { c.step(n, LogSynced{}, nil) })
 	}
 	for _, send := range eff.Send {
 		c.send(n, send)
@@ -255,10 +255,10 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 		delete(n.tickets, a.Ticket)
 		answer(a.Response, read)
 	}
-	c.check(n)
+	c.checkLog(n)
 	if due := s.NextDeadline(); !due.IsZero() && (n.wake.IsZero() || due.Before(n.wake)) {
 		n.wake = due
-		c.after(max(due.Sub(c.now), 0), n, func() {
+		c.schedule(max(due.Sub(c.now), 0), n, func() {
 			if n.wake.Equal(due) {
 				n.wake = time.Time{}
 			}
@@ -267,7 +267,7 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 	}
 }
 
-func (c *simCluster) upTo(d time.Duration) time.Duration {
+func (c *simCluster) randomDuration(d time.Duration) time.Duration {
 	return time.Duration(c.rand.Int64N(int64(d) + 1))
 }
 
@@ -289,11 +289,11 @@ func (c *simCluster) send(n *simNode, s OutboundRequest) {
 		}
 		answered = true
 		if f, ok := resp.(*FetchResponse); ok && len(entries) > 0 {
-			f.Batches = batchesOf(s.Request.(*FetchRequest).Offset, entries)
+			f.Batches = batchSummariesOf(s.Request.(*FetchRequest).Offset, entries)
 		}
 		c.step(n, OutboundRequestCompleted{ID: s.ID, Response: resp}, entries)
 	}
-	c.after(2*time.Second, n, func() { answer(nil, nil) })
+	c.schedule(2*time.Second, n, func() { answer(nil, nil) })
 	copies := 1
 	if c.rand.Float64() < link.doubled {
 		copies = 2
@@ -301,18 +301,18 @@ func (c *simCluster) send(n *simNode, s OutboundRequest) {
 	for range copies {
 		if link.cut || c.rand.Float64() < link.loss {
 			if c.rand.IntN(2) == 0 { // The request fails quickly instead of timing out.
-				c.after(time.Millisecond, n, func() { answer(nil, nil) })
+				c.schedule(time.Millisecond, n, func() { answer(nil, nil) })
 			}
 			continue
 		}
-		c.after(c.upTo(link.delay), nil, func() {
+		c.schedule(c.randomDuration(link.delay), nil, func() {
 			if to.down {
 				return
 			}
-			c.after(0, to, func() {
+			c.schedule(0, to, func() {
 				c.receive(to, s.Request, func(resp Response, entries []entry) {
 					if !c.links[n.id][to.id].cut {
-						c.after(c.upTo(link.delay), n, func() { answer(resp, entries) })
+						c.schedule(c.randomDuration(link.delay), n, func() { answer(resp, entries) })
 					}
 				})
 			})
@@ -336,9 +336,9 @@ func (c *simCluster) receive(n *simNode, r Request, answer func(Response, []entr
 	c.step(n, RequestReceived{n.ticket, r}, nil)
 }
 
-// check verifies that a node's log agrees with the committed records, and extends c.committed to the
+// checkLog verifies that a node's log agrees with the committed records, and extends c.committed to the
 // node's high watermark.
-func (c *simCluster) check(n *simNode) {
+func (c *simCluster) checkLog(n *simNode) {
 	if int64(len(n.log)) != n.state.LogEndOffset() && n.state.follower.installing == nil {
 		c.fail("node %d has %d records, its state says %d", n.id, len(n.log), n.state.LogEndOffset())
 		return
@@ -361,12 +361,12 @@ func (c *simCluster) crash(n *simNode) {
 	}
 	n.life++
 	n.down, n.pausedTo = true, time.Time{}
-	c.after(c.upTo(5*time.Second), n, func() { c.start(n) })
+	c.schedule(c.randomDuration(5*time.Second), n, func() { c.startNode(n) })
 }
 
-// chaos injects random faults, writes and snapshots for the duration d.
-func (c *simCluster) chaos(d time.Duration) {
-	for end := c.now.Add(d); c.now.Before(end) && c.failure == ""; c.run(c.upTo(500 * time.Millisecond)) {
+// injectFaults injects random faults, writes and snapshots for the duration d.
+func (c *simCluster) injectFaults(d time.Duration) {
+	for end := c.now.Add(d); c.now.Before(end) && c.failure == ""; c.runFor(c.randomDuration(500 * time.Millisecond)) {
 		n := c.nodes[c.rand.IntN(len(c.nodes))]
 		switch c.rand.IntN(12) {
 		case 0:
@@ -374,7 +374,7 @@ func (c *simCluster) chaos(d time.Duration) {
 				for j := range c.links[i] {
 					c.links[i][j] = simLink{
 						cut: c.rand.IntN(4) == 0, loss: c.rand.Float64() * 0.2, doubled: c.rand.Float64() * 0.2,
-						delay: c.upTo(300 * time.Millisecond),
+						delay: c.randomDuration(300 * time.Millisecond),
 					}
 				}
 			}
@@ -387,23 +387,23 @@ func (c *simCluster) chaos(d time.Duration) {
 				c.crash(n)
 			}
 		case 3:
-			n.pausedTo = c.now.Add(c.upTo(5 * time.Second))
+			n.pausedTo = c.now.Add(c.randomDuration(5 * time.Second))
 		case 4:
-			c.snapshot(n)
+			c.takeSnapshot(n)
 		case 5:
-			if c.leads(n) && c.rand.IntN(4) == 0 {
+			if c.isActiveLeader(n) && c.rand.IntN(4) == 0 {
 				c.step(n, ResignRequested{n.state.Epoch()}, nil)
 			}
 		default:
-			c.write()
+			c.appendAtLeaders()
 		}
 	}
 }
 
-// write appends records at every node that considers itself the leader.
-func (c *simCluster) write() {
+// appendAtLeaders appends records at every node that considers itself the leader.
+func (c *simCluster) appendAtLeaders() {
 	for _, n := range c.nodes {
-		if !c.leads(n) {
+		if !c.isActiveLeader(n) {
 			continue
 		}
 		end := n.state.LogEndOffset()
@@ -411,18 +411,18 @@ func (c *simCluster) write() {
 			c.append(n)
 			c.stats.Appended++
 		}
-		c.step(n, BatchesAppended{batchesOf(end, n.log[end:])}, nil)
+		c.step(n, BatchesAppended{batchSummariesOf(end, n.log[end:])}, nil)
 	}
 }
 
-// leads reports whether a node is a leader that is neither down nor paused.
-func (c *simCluster) leads(n *simNode) bool {
+// isActiveLeader reports whether a node is a leader that is neither down nor paused.
+func (c *simCluster) isActiveLeader(n *simNode) bool {
 	return !n.down && !c.now.Before(n.pausedTo) && n.state.Role() == Leader
 }
 
-// snapshot makes a node take a snapshot at its high watermark. In half of the cases, the node also
+// takeSnapshot makes a node take a snapshot at its high watermark. In half of the cases, the node also
 // deletes the log before the snapshot.
-func (c *simCluster) snapshot(n *simNode) {
+func (c *simCluster) takeSnapshot(n *simNode) {
 	hw := n.state.HighWatermark()
 	if n.down || hw <= n.newest.End || n.state.follower.installing != nil {
 		return
@@ -434,12 +434,12 @@ func (c *simCluster) snapshot(n *simNode) {
 	c.step(n, SnapshotsChanged{Newest: n.newest, Oldest: n.oldest}, nil)
 }
 
-// split keeps a majority of the voters connected, and cuts the links of the other voters at random,
+// checkMajorityCommits keeps a majority of the voters connected, and cuts the links of the other voters at random,
 // often in one direction only. It checks that the majority starts to commit records and keeps
 // committing.
-func (c *simCluster) split() {
+func (c *simCluster) checkMajorityCommits() {
 	c.heal()
-	c.run(5 * time.Second) // Wait until all crashed nodes have restarted.
+	c.runFor(5 * time.Second) // Wait until all crashed nodes have restarted.
 	outside := c.rand.Perm(c.voters)[c.voters/2+1:]
 	for i := range c.links {
 		for j := range c.links[i] {
@@ -450,8 +450,8 @@ func (c *simCluster) split() {
 	began := c.now
 	for good := 0; c.failure == "" && good < steady; {
 		was := len(c.committed)
-		c.write()
-		c.run(time.Second)
+		c.appendAtLeaders()
+		c.runFor(time.Second)
 		if good++; len(c.committed) == was {
 			good = 0
 			c.stats.SlowestMajority = c.now.Sub(began)
@@ -486,22 +486,22 @@ func (c *simCluster) heal() {
 	}
 }
 
-// settle waits until all nodes follow one leader and have its records.
-func (c *simCluster) settle() {
+// waitForConvergence waits until all nodes follow one leader and have its records.
+func (c *simCluster) waitForConvergence() {
 	const limit = 30 * time.Second
 	began := c.now
-	for c.failure == "" && !c.settled() {
+	for c.failure == "" && !c.hasConverged() {
 		if c.now.Sub(began) > limit {
 			c.fail("the cluster has not settled in %v: %s", limit, c.describe())
 		}
-		c.run(100 * time.Millisecond)
-		c.write()
-		c.run(900 * time.Millisecond)
+		c.runFor(100 * time.Millisecond)
+		c.appendAtLeaders()
+		c.runFor(900 * time.Millisecond)
 	}
 	c.stats.Slowest = c.now.Sub(began)
 }
 
-func (c *simCluster) settled() bool {
+func (c *simCluster) hasConverged() bool {
 	first := c.nodes[0].state
 	for _, n := range c.nodes {
 		s := n.state
@@ -524,7 +524,7 @@ func TestFirstElection(t *testing.T) {
 			}
 		}
 		for c.failure == "" && c.stats.Elections == 0 {
-			c.run(time.Millisecond)
+			c.runFor(time.Millisecond)
 		}
 		took := c.now.Sub(epoch0)
 		if slowest = max(slowest, took); c.failure != "" || took > 600*time.Millisecond {

@@ -27,7 +27,7 @@ type memLog struct {
 	flushed int64
 }
 
-func (l *memLog) end() int64 { return l.base + int64(len(l.records)) }
+func (l *memLog) endOffset() int64 { return l.base + int64(len(l.records)) }
 
 func (l *memLog) LastEpoch() int32 {
 	if len(l.epochs) == 0 {
@@ -41,7 +41,7 @@ func (l *memLog) EndOffsetForEpoch(epoch int32) (int32, int64) {
 		return -1, -1
 	}
 	if epoch == l.LastEpoch() {
-		return epoch, l.end()
+		return epoch, l.endOffset()
 	}
 	i := slices.IndexFunc(l.epochs, func(e EpochEndOffset) bool { return e.Epoch > epoch })
 	if i == 0 {
@@ -50,7 +50,7 @@ func (l *memLog) EndOffsetForEpoch(epoch int32) (int32, int64) {
 	return l.epochs[i-1].Epoch, l.epochs[i].End
 }
 
-func (l *memLog) assign(epoch int32, at int64) {
+func (l *memLog) assignEpoch(epoch int32, at int64) {
 	if epoch <= l.LastEpoch() {
 		return
 	}
@@ -62,21 +62,21 @@ func (l *memLog) assign(epoch int32, at int64) {
 
 func (l *memLog) append(rs ...record) {
 	for _, r := range rs {
-		l.assign(r.epoch, l.end())
+		l.assignEpoch(r.epoch, l.endOffset())
 		l.records = append(l.records, r)
 	}
 }
 
 func (l *memLog) truncate(to int64) {
-	if to < l.end() {
+	if to < l.endOffset() {
 		l.records = l.records[:to-l.base]
 	}
 	l.epochs = slices.DeleteFunc(l.epochs, func(e EpochEndOffset) bool { return e.End >= to })
-	l.flushed = min(l.flushed, l.end())
-	l.hw = min(l.hw, l.end())
+	l.flushed = min(l.flushed, l.endOffset())
+	l.hw = min(l.hw, l.endOffset())
 }
 
-func (l *memLog) restart(at int64) {
+func (l *memLog) resetTo(at int64) {
 	*l = memLog{base: at, start: at, hw: at, flushed: at}
 }
 
@@ -90,7 +90,7 @@ func (l *memLog) advanceStart(to int64) {
 	}
 }
 
-func (l *memLog) from(offset int64, n int) []record {
+func (l *memLog) recordsFrom(offset int64, n int) []record {
 	rs := l.records[offset-l.base:]
 	return slices.Clone(rs[:min(n, len(rs))])
 }
@@ -106,8 +106,8 @@ func (l *memLog) String() string {
 	return b.String() + "]"
 }
 
-// member is one broker of the cluster.
-type member struct {
+// testBroker is one broker of the cluster.
+type testBroker struct {
 	id          int32
 	log         memLog
 	state       *ReplicaStateMachine // nil while the broker is down.
@@ -120,16 +120,16 @@ type member struct {
 	tickets     map[WaiterID]string
 }
 
-func (m *member) name() string { return string('A' + m.id - 1) }
+func (m *testBroker) name() string { return string('A' + m.id - 1) }
 
-// request is a fetch request on its way from a follower to the leader.
-type request struct {
+// fetchRequestMsg is a fetch request on its way from a follower to the leader.
+type fetchRequestMsg struct {
 	from        int32
 	brokerEpoch int64
 	FetchRequest
 }
 
-type response struct {
+type fetchResponseMsg struct {
 	to      int32
 	fetched FetchResponseReceived
 	records []record
@@ -138,7 +138,7 @@ type response struct {
 type cluster struct {
 	now     time.Time
 	cfg     Config
-	members []*member
+	members []*testBroker
 	// The controller's metadata.
 	part     PartitionMetadataReceived
 	brokers  RegisteredBrokers
@@ -158,41 +158,41 @@ func newCluster(n int, cfg Config) *cluster {
 		trace: func(string, ...any) {},
 	}
 	for i := range n {
-		m := &member{id: int32(i + 1)}
+		m := &testBroker{id: int32(i + 1)}
 		c.members = append(c.members, m)
 		c.part.Replicas = append(c.part.Replicas, m.id)
 		c.part.ISR = append(c.part.ISR, m.id)
-		c.start(m)
+		c.startBroker(m)
 	}
 	return c
 }
 
-func (c *cluster) member(id int32) *member { return c.members[id-1] }
+func (c *cluster) brokerByID(id int32) *testBroker { return c.members[id-1] }
 
-// start starts a broker and registers it with a new broker epoch. The broker gets the partition's
+// startBroker starts a broker and registers it with a new broker epoch. The broker gets the partition's
 // metadata only when the controller next sends it.
-func (c *cluster) start(m *member) {
+func (c *cluster) startBroker(m *testBroker) {
 	c.serial++
 	m.brokerEpoch = c.serial
-	m.log.hw = max(min(m.savedHW, m.log.end()), m.log.start)
-	m.log.flushed = m.log.end() // Log recovery flushes the whole log.
+	m.log.hw = max(min(m.savedHW, m.log.endOffset()), m.log.start)
+	m.log.flushed = m.log.endOffset() // Log recovery flushes the whole log.
 	m.tickets = map[WaiterID]string{}
 	m.proposal, m.asked, m.view = nil, false, nil
-	m.state = New(m.id, c.cfg, &m.log, InitialLogOffsets{Start: m.log.start, End: m.log.end(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
-	c.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch})
+	m.state = New(m.id, c.cfg, &m.log, InitialLogOffsets{Start: m.log.start, End: m.log.endOffset(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
+	c.setRegistration(m.id, BrokerRegistration{Epoch: m.brokerEpoch})
 }
 
-// crash stops and fences a broker. Its log loses up to lose unflushed records at the end.
-func (c *cluster) crash(m *member, lose int) {
+// crashBroker stops and fences a broker. Its log loses up to lose unflushed records at the end.
+func (c *cluster) crashBroker(m *testBroker, lose int) {
 	m.state = nil
 	m.savedHW = min(m.savedHW, m.log.hw)
-	if to := max(m.log.end()-int64(lose), m.log.flushed, m.log.start); to < m.log.end() {
+	if to := max(m.log.endOffset()-int64(lose), m.log.flushed, m.log.start); to < m.log.endOffset() {
 		m.log.truncate(to)
 	}
-	c.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
+	c.setRegistration(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
 }
 
-func (c *cluster) setBroker(id int32, b BrokerRegistration) {
+func (c *cluster) setRegistration(id int32, b BrokerRegistration) {
 	b.ID = id
 	next := slices.DeleteFunc(slices.Clone(c.brokers), func(o BrokerRegistration) bool { return o.ID == id })
 	next = append(next, b)
@@ -200,25 +200,25 @@ func (c *cluster) setBroker(id int32, b BrokerRegistration) {
 	c.brokers = next
 }
 
-func (c *cluster) broker(id int32) BrokerRegistration {
+func (c *cluster) registration(id int32) BrokerRegistration {
 	b, _ := c.brokers.find(id)
 	return b
 }
 
-// publish sends the controller's metadata to every running broker that is connected to the
+// publishMetadata sends the controller's metadata to every running broker that is connected to the
 // controller.
-func (c *cluster) publish() {
+func (c *cluster) publishMetadata() {
 	for _, m := range c.members {
 		if m.state != nil && !m.cut {
-			c.step(m, c.brokers)
-			c.step(m, c.part)
+			c.applyEvent(m, c.brokers)
+			c.applyEvent(m, c.part)
 		}
 	}
 }
 
-// change sets the leader and the ISR in the controller's metadata, and increments the epochs. The
+// setLeaderAndISR sets the leader and the ISR in the controller's metadata, and increments the epochs. The
 // brokers do not learn of the change yet.
-func (c *cluster) change(leader int32, isr []int32) {
+func (c *cluster) setLeaderAndISR(leader int32, isr []int32) {
 	p := c.part
 	p.PartitionEpoch++
 	if leader != p.Leader {
@@ -228,8 +228,8 @@ func (c *cluster) change(leader int32, isr []int32) {
 	c.part = p
 }
 
-// settle answers the broker's pending ISR proposal as Kafka's controller would.
-func (c *cluster) settle(m *member) ISRProposalOutcome {
+// answerISRProposal answers the broker's pending ISR proposal as Kafka's controller would.
+func (c *cluster) answerISRProposal(m *testBroker) ISRProposalOutcome {
 	p := m.proposal
 	if p == nil {
 		c.trace("%s: nothing proposed", m.name())
@@ -245,23 +245,23 @@ func (c *cluster) settle(m *member) ISRProposalOutcome {
 	case p.LeaderEpoch != c.part.LeaderEpoch, p.PartitionEpoch != c.part.PartitionEpoch, c.part.Leader != m.id:
 		ans.Verdict = Unsettled
 	case slices.ContainsFunc(p.ISR, func(x ISRMember) bool {
-		b := c.broker(x.ID)
+		b := c.registration(x.ID)
 		return b.Fenced || x.BrokerEpoch >= 0 && x.BrokerEpoch != b.Epoch
 	}):
 		ans.Verdict = Reverted
 	default:
-		c.change(m.id, isr)
+		c.setLeaderAndISR(m.id, isr)
 		ans.Verdict = Accepted
 		ans.LeaderEpoch, ans.PartitionEpoch, ans.ISR = c.part.LeaderEpoch, c.part.PartitionEpoch, isr
 	}
-	c.trace("%s: isr %s %v", m.name(), names(isr), [...]string{"accepted", "refused", "unsettled"}[ans.Verdict])
+	c.trace("%s: isr %s %v", m.name(), formatBrokerIDs(isr), [...]string{"accepted", "refused", "unsettled"}[ans.Verdict])
 	if m.state != nil {
-		c.step(m, ans)
+		c.applyEvent(m, ans)
 	}
 	return ans.Verdict
 }
 
-func names(ids []int32) string {
+func formatBrokerIDs(ids []int32) string {
 	var b strings.Builder
 	for _, id := range ids {
 		b.WriteByte(byte('A' + id - 1))
@@ -269,27 +269,27 @@ func names(ids []int32) string {
 	return b.String()
 }
 
-// step passes an event to the broker's state machine and carries out the resulting effects. It
+// applyEvent passes an event to the broker's state machine and carries out the resulting effects. It
 // reports finished truncations and flushes back to the state machine.
-func (c *cluster) step(m *member, ev Event) Effects {
+func (c *cluster) applyEvent(m *testBroker, ev Event) Effects {
 	eff := m.state.Step(c.now, ev)
 	if eff.View {
 		m.view = m.state.LeaderAndISR()
 	}
 	if eff.AssignEpoch >= 0 {
-		m.log.assign(eff.AssignEpoch, m.log.end())
+		m.log.assignEpoch(eff.AssignEpoch, m.log.endOffset())
 	}
 	switch cut := eff.Truncate; cut.Kind {
 	case To:
 		c.trace("%s: truncate to %d", m.name(), cut.Offset)
 		c.sometime["truncate"]++
 		m.log.truncate(cut.Offset)
-		c.step(m, LogTruncated{Start: m.log.start, End: m.log.end()})
+		c.applyEvent(m, LogTruncated{Start: m.log.start, End: m.log.endOffset()})
 	case Fully:
 		c.trace("%s: truncate fully, start at %d", m.name(), cut.Offset)
 		c.sometime["truncate fully"]++
-		m.log.restart(cut.Offset)
-		c.step(m, LogTruncated{Start: m.log.start, End: m.log.end()})
+		m.log.resetTo(cut.Offset)
+		c.applyEvent(m, LogTruncated{Start: m.log.start, End: m.log.endOffset()})
 	}
 	if eff.Truncate.BelowHW {
 		c.trace("%s: COMMITTED RECORDS LOST", m.name())
@@ -303,31 +303,31 @@ func (c *cluster) step(m *member, ev Event) Effects {
 		c.trace("%s: log start %d", m.name(), eff.AdvanceStart)
 	}
 	for _, a := range eff.Answers {
-		c.answer(m, a)
+		c.recordWaitResult(m, a)
 	}
 	if eff.Propose != nil {
 		m.proposal = eff.Propose
-		c.trace("%s: propose isr %s", m.name(), memberNames(eff.Propose))
+		c.trace("%s: propose isr %s", m.name(), formatProposedISR(eff.Propose))
 	}
 	if eff.AskBounds {
 		m.asked = true
 	}
 	if eff.Flush {
-		m.log.flushed = m.log.end()
-		c.step(m, LogFlushed{To: m.log.flushed})
+		m.log.flushed = m.log.endOffset()
+		c.applyEvent(m, LogFlushed{To: m.log.flushed})
 	}
 	return eff
 }
 
-func memberNames(p *ISRProposal) string {
+func formatProposedISR(p *ISRProposal) string {
 	var ids []int32
 	for _, x := range p.ISR {
 		ids = append(ids, x.ID)
 	}
-	return names(ids)
+	return formatBrokerIDs(ids)
 }
 
-func (c *cluster) answer(m *member, a OffsetWaitResult) {
+func (c *cluster) recordWaitResult(m *testBroker, a OffsetWaitResult) {
 	value, ok := m.tickets[a.Ticket]
 	delete(m.tickets, a.Ticket)
 	switch {
@@ -344,38 +344,38 @@ func (c *cluster) answer(m *member, a OffsetWaitResult) {
 }
 
 // produce appends a value on a broker that believes that it is the leader.
-func (c *cluster) produce(m *member, value string, acksAll bool) error {
+func (c *cluster) produce(m *testBroker, value string, acksAll bool) error {
 	if err := m.state.CheckAppendAllowed(acksAll); err != nil {
 		return err
 	}
 	m.log.append(record{m.view.LeaderEpoch, value})
-	end := m.log.end()
-	c.step(m, LeaderLogAppended{End: end})
+	end := m.log.endOffset()
+	c.applyEvent(m, LeaderLogAppended{End: end})
 	if c.cfg.FlushedOnly {
 		m.log.flushed = end
-		c.step(m, LogFlushed{To: end})
+		c.applyEvent(m, LogFlushed{To: end})
 	}
 	if acksAll {
 		c.tickets++
 		m.tickets[c.tickets] = value
-		c.step(m, CommitWaitRequested{Ticket: c.tickets, Offset: end})
+		c.applyEvent(m, CommitWaitRequested{Ticket: c.tickets, Offset: end})
 	}
 	return nil
 }
 
-func (c *cluster) ask(m *member) (request, bool) {
+func (c *cluster) nextFetchRequest(m *testBroker) (fetchRequestMsg, bool) {
 	f, ok := m.state.NextFetchRequest(c.now)
-	return request{m.id, m.brokerEpoch, f}, ok
+	return fetchRequestMsg{m.id, m.brokerEpoch, f}, ok
 }
 
-// serve returns the response of the broker to which the fetch request was sent.
-func (c *cluster) serve(q request) response {
-	m := c.member(q.Leader)
-	r := response{to: q.from, fetched: FetchResponseReceived{Request: q.FetchRequest, Failure: Later}}
+// serveFetch returns the response of the broker to which the fetch request was sent.
+func (c *cluster) serveFetch(q fetchRequestMsg) fetchResponseMsg {
+	m := c.brokerByID(q.Leader)
+	r := fetchResponseMsg{to: q.from, fetched: FetchResponseReceived{Request: q.FetchRequest, Failure: Later}}
 	if m.state == nil || m.view == nil {
 		return r
 	}
-	fail := func(f FetchErrorKind) response { r.fetched.Failure = f; return r }
+	fail := func(f FetchErrorKind) fetchResponseMsg { r.fetched.Failure = f; return r }
 	if err := m.view.CheckLeaderEpoch(q.CurrentEpoch); err != nil {
 		e, ok := errors.AsType[*LeaderEpochMismatchError](err)
 		if !ok {
@@ -389,7 +389,7 @@ func (c *cluster) serve(q request) response {
 	if m.view.CheckIsLeader() != nil || m.view.CheckFollowerMayFetch(q.from, true) != nil {
 		return r
 	}
-	hw, start, end := m.log.hw, m.log.start, m.log.end()
+	hw, start, end := m.log.hw, m.log.start, m.log.endOffset()
 	if q.LastEpoch >= 0 {
 		d, ok := CheckLogDivergence(&m.log, q.LastEpoch, q.Offset, start)
 		if !ok {
@@ -399,15 +399,15 @@ func (c *cluster) serve(q request) response {
 			r.fetched.Failure, r.fetched.Diverging = OK, d
 			r.fetched.HighWatermark, r.fetched.LogStart = hw, start
 			c.sometime["diverging"]++
-			c.trace("%s: %s diverges: epoch %d ends at %d", m.name(), c.member(q.from).name(), d.Epoch, d.End)
+			c.trace("%s: %s diverges: epoch %d ends at %d", m.name(), c.brokerByID(q.from).name(), d.Epoch, d.End)
 			return r
 		}
 	}
 	if q.Offset < start || q.Offset > end {
 		return fail(OutOfRange)
 	}
-	r.records = m.log.from(q.Offset, c.batch)
-	eff := c.step(m, FollowerFetchServed{
+	r.records = m.log.recordsFrom(q.Offset, c.batch)
+	eff := c.applyEvent(m, FollowerFetchServed{
 		Replica: q.from, BrokerEpoch: q.brokerEpoch,
 		Offset: q.Offset, LogStart: q.LogStart, LeaderEnd: end, HasEpoch: true,
 	})
@@ -422,50 +422,50 @@ func (c *cluster) serve(q request) response {
 	return r
 }
 
-// take delivers a fetch response to its follower, and appends the records if the follower accepts
+// deliverFetchResponse delivers a fetch response to its follower, and appends the records if the follower accepts
 // them.
-func (c *cluster) take(r response) {
-	m := c.member(r.to)
+func (c *cluster) deliverFetchResponse(r fetchResponseMsg) {
+	m := c.brokerByID(r.to)
 	if m.state == nil {
 		return
 	}
 	if r.fetched.Failure != OK {
 		c.trace("%s: fetch failed: %s", m.name(), [...]string{"", "out of range", "fenced", "later"}[r.fetched.Failure])
 	}
-	if eff := c.step(m, r.fetched); eff.Append {
-		if got := m.log.end(); got != r.fetched.Request.Offset {
+	if eff := c.applyEvent(m, r.fetched); eff.Append {
+		if got := m.log.endOffset(); got != r.fetched.Request.Offset {
 			panic(fmt.Sprintf("records for %d appended at %d", r.fetched.Request.Offset, got))
 		}
 		m.log.append(r.records...)
-		c.trace("%s: appended up to %d", m.name(), m.log.end())
-		c.step(m, FollowerLogAppended{End: m.log.end()})
+		c.trace("%s: appended up to %d", m.name(), m.log.endOffset())
+		c.applyEvent(m, FollowerLogAppended{End: m.log.endOffset()})
 	}
 }
 
-// bounds sends the leader's log start and end offsets to a follower that has requested them with
+// sendLeaderOffsets sends the leader's log start and end offsets to a follower that has requested them with
 // Effects.AskBounds.
-func (c *cluster) bounds(m *member) {
+func (c *cluster) sendLeaderOffsets(m *testBroker) {
 	m.asked = false
 	epoch, leader := m.state.known.LeaderEpoch, m.state.known.Leader
 	b := LeaderOffsetsReceived{CurrentEpoch: epoch, Failure: Later}
 	if leader > 0 {
-		if l := c.member(leader); l.state != nil && l.view != nil && l.view.CheckIsLeader() == nil && l.view.LeaderEpoch == epoch {
-			b.Failure, b.Start, b.End = OK, l.log.start, l.log.end()
+		if l := c.brokerByID(leader); l.state != nil && l.view != nil && l.view.CheckIsLeader() == nil && l.view.LeaderEpoch == epoch {
+			b.Failure, b.Start, b.End = OK, l.log.start, l.log.endOffset()
 			c.sometime["bounds"]++
 		}
 	}
-	c.step(m, b)
+	c.applyEvent(m, b)
 }
 
-// fetch runs one fetch of a follower, from the request to the response. If the follower waits for the
+// fetchOnce runs one fetch of a follower, from the request to the response. If the follower waits for the
 // leader's log start and end offsets, it gets those offsets instead.
-func (c *cluster) fetch(m *member) {
+func (c *cluster) fetchOnce(m *testBroker) {
 	if m.asked {
-		c.bounds(m)
+		c.sendLeaderOffsets(m)
 		return
 	}
-	if q, ok := c.ask(m); ok {
-		c.take(c.serve(q))
+	if q, ok := c.nextFetchRequest(m); ok {
+		c.deliverFetchResponse(c.serveFetch(q))
 	} else {
 		c.trace("%s: nothing to fetch", m.name())
 	}

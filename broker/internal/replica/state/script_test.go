@@ -47,8 +47,8 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := playScript(string(want))
-			if again := playScript(string(want)); got != again {
+			got := runScript(string(want))
+			if again := runScript(string(want)); got != again {
 				t.Errorf("played again, it prints otherwise:\n%s", cmp.Diff(got, again))
 			}
 			if *update {
@@ -62,15 +62,15 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-type player struct {
+type scriptRunner struct {
 	c    *cluster
 	out  bytes.Buffer
-	asks []request
-	got  []response
+	asks []fetchRequestMsg
+	got  []fetchResponseMsg
 }
 
-func playScript(script string) string {
-	p := &player{}
+func runScript(script string) string {
+	p := &scriptRunner{}
 	for line := range strings.Lines(script) {
 		line = strings.TrimRight(line, "\n")
 		if strings.HasPrefix(line, "  ") {
@@ -80,21 +80,23 @@ func playScript(script string) string {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		p.play(strings.Fields(line))
+		p.runCommand(strings.Fields(line))
 	}
 	return p.out.String()
 }
 
-func (p *player) print(format string, args ...any) { fmt.Fprintf(&p.out, "  "+format+"\n", args...) }
+func (p *scriptRunner) print(format string, args ...any) {
+	fmt.Fprintf(&p.out, "  "+format+"\n", args...)
+}
 
-func (p *player) play(words []string) {
+func (p *scriptRunner) runCommand(words []string) {
 	cmd, args := words[0], words[1:]
 	if cmd == "cluster" {
-		p.cluster(args)
+		p.createCluster(args)
 		return
 	}
 	c := p.c
-	one := func() *member { return c.members[args[0][0]-'A'] }
+	one := func() *testBroker { return c.members[args[0][0]-'A'] }
 	num := func(i int) int {
 		if i >= len(args) {
 			return 0
@@ -109,54 +111,54 @@ func (p *player) play(words []string) {
 	case "elect":
 		isr := c.part.ISR
 		if len(args) > 1 {
-			isr = ids(args[1])
+			isr = parseBrokerIDs(args[1])
 		}
-		c.change(one().id, isr)
-		c.publish()
+		c.setLeaderAndISR(one().id, isr)
+		c.publishMetadata()
 	case "publish":
-		c.publish()
+		c.publishMetadata()
 	case "cut":
 		one().cut = true
 	case "mend":
 		one().cut = false
-		c.publish()
+		c.publishMetadata()
 	case "produce":
 		p.produce(one(), args[1:])
 	case "fetch":
-		c.fetch(one())
+		c.fetchOnce(one())
 	case "ask":
-		if q, ok := c.ask(one()); ok {
+		if q, ok := c.nextFetchRequest(one()); ok {
 			p.asks = append(p.asks, q)
-			p.print("%s: ask %s for %d in epoch %d, last epoch %d", one().name(), c.member(q.Leader).name(), q.Offset, q.CurrentEpoch, q.LastEpoch)
+			p.print("%s: ask %s for %d in epoch %d, last epoch %d", one().name(), c.brokerByID(q.Leader).name(), q.Offset, q.CurrentEpoch, q.LastEpoch)
 		}
 	case "serve":
-		p.got = append(p.got, c.serve(p.asks[0]))
+		p.got = append(p.got, c.serveFetch(p.asks[0]))
 		p.asks = p.asks[1:]
 	case "take":
-		c.take(p.got[0])
+		c.deliverFetchResponse(p.got[0])
 		p.got = p.got[1:]
 	case "batch":
 		c.batch = num(0)
 	case "commit":
-		c.settle(one())
+		c.answerISRProposal(one())
 	case "lose":
 		id := one().proposal.ID
 		one().proposal = nil
-		c.step(one(), AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
+		c.applyEvent(one(), AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
 	case "wait":
-		p.wait(args[0])
+		p.advanceTime(args[0])
 	case "crash":
-		c.crash(one(), num(1))
+		c.crashBroker(one(), num(1))
 	case "start":
-		c.start(one())
-		c.publish()
+		c.startBroker(one())
+		c.publishMetadata()
 	case "checkpoint":
 		one().savedHW = one().log.hw
 	case "delete":
 		p.deleteRecords(one(), int64(num(1)))
 	case "fence", "unfence":
-		c.setBroker(one().id, BrokerRegistration{Epoch: one().brokerEpoch, Fenced: cmd == "fence"})
-		c.publish()
+		c.setRegistration(one().id, BrokerRegistration{Epoch: one().brokerEpoch, Fenced: cmd == "fence"})
+		c.publishMetadata()
 	case "state":
 		p.printState()
 	default:
@@ -164,7 +166,7 @@ func (p *player) play(words []string) {
 	}
 }
 
-func (p *player) cluster(args []string) {
+func (p *scriptRunner) createCluster(args []string) {
 	n, _ := strconv.Atoi(args[0])
 	cfg := Config{MinISR: 1, LagTime: 30 * time.Second, Backoff: time.Second, FlushedOnly: slices.Contains(args, "flushed")}
 	if i := slices.Index(args, "min"); i > 0 {
@@ -174,7 +176,7 @@ func (p *player) cluster(args []string) {
 	p.c.trace = p.print
 }
 
-func (p *player) produce(m *member, values []string) {
+func (p *scriptRunner) produce(m *testBroker, values []string) {
 	all := !slices.Contains(values, "acks=1")
 	for _, v := range values {
 		if v == "acks=1" {
@@ -186,7 +188,7 @@ func (p *player) produce(m *member, values []string) {
 	}
 }
 
-func (p *player) wait(d string) {
+func (p *scriptRunner) advanceTime(d string) {
 	took, err := time.ParseDuration(d)
 	if err != nil {
 		panic(err)
@@ -194,39 +196,39 @@ func (p *player) wait(d string) {
 	p.c.now = p.c.now.Add(took)
 	for _, m := range p.c.members {
 		if m.state != nil {
-			p.c.step(m, ISRCheckTick{})
+			p.c.applyEvent(m, ISRCheckTick{})
 		}
 	}
 }
 
-func (p *player) deleteRecords(m *member, to int64) {
+func (p *scriptRunner) deleteRecords(m *testBroker, to int64) {
 	m.log.advanceStart(to)
-	p.c.step(m, LogStartAdvanced{Start: to})
+	p.c.applyEvent(m, LogStartAdvanced{Start: to})
 	p.c.tickets++
 	m.tickets[p.c.tickets] = ""
-	p.c.step(m, LowWatermarkWaitRequested{Ticket: p.c.tickets, Offset: to})
+	p.c.applyEvent(m, LowWatermarkWaitRequested{Ticket: p.c.tickets, Offset: to})
 }
 
-func (p *player) printState() {
+func (p *scriptRunner) printState() {
 	c := p.c
 	leader := "nobody"
 	if c.part.Leader > 0 {
-		leader = c.member(c.part.Leader).name()
+		leader = c.brokerByID(c.part.Leader).name()
 	}
-	p.print("controller: leader %s epoch %d isr %s", leader, c.part.LeaderEpoch, names(c.part.ISR))
+	p.print("controller: leader %s epoch %d isr %s", leader, c.part.LeaderEpoch, formatBrokerIDs(c.part.ISR))
 	for _, m := range c.members {
 		switch {
 		case m.state == nil:
 			p.print("%s down %v", m.name(), &m.log)
 		case m.state.Role() == Leader:
-			p.print("%s leader epoch %d hw %d %v isr %s", m.name(), m.view.LeaderEpoch, m.log.hw, &m.log, names(m.state.isr))
+			p.print("%s leader epoch %d hw %d %v isr %s", m.name(), m.view.LeaderEpoch, m.log.hw, &m.log, formatBrokerIDs(m.state.isr))
 		default:
 			p.print("%s %s hw %d %v", m.name(), m.state.Role(), m.log.hw, &m.log)
 		}
 	}
 }
 
-func ids(names string) []int32 {
+func parseBrokerIDs(names string) []int32 {
 	var ids []int32
 	for _, r := range names {
 		ids = append(ids, r-'A'+1)

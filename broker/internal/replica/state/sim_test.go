@@ -61,8 +61,8 @@ var bag = func() (bag []opKind) {
 // operation.
 type simulation struct {
 	*cluster
-	asks    []request
-	answers []response
+	asks    []fetchRequestMsg
+	answers []fetchResponseMsg
 	damaged int32              // The broker that lost records and has not rejoined the ISR, or 0.
 	exposed map[int64]record   // Records that were ever below a high watermark.
 	top     map[[2]int32]int64 // High watermark by broker epoch and leader epoch.
@@ -78,11 +78,11 @@ func newSimulation(flushedOnly bool) *simulation {
 	}
 	s.batch = 3
 	s.elect(1)
-	s.publish()
+	s.publishMetadata()
 	return s
 }
 
-func (s *simulation) run(o op) error {
+func (s *simulation) runOp(o op) error {
 	m := s.members[o.Who%3]
 	up := m.state != nil
 	switch {
@@ -90,7 +90,7 @@ func (s *simulation) run(o op) error {
 		s.now = s.now.Add(time.Duration(o.N) * 100 * time.Millisecond)
 		for _, m := range s.members {
 			if m.state != nil {
-				s.step(m, ISRCheckTick{})
+				s.applyEvent(m, ISRCheckTick{})
 			}
 		}
 	case o.Kind == opServe && len(s.asks) > 0:
@@ -99,30 +99,30 @@ func (s *simulation) run(o op) error {
 		if o.N%8 != 0 { // Otherwise the request stays queued and arrives a second time.
 			s.asks = slices.Delete(s.asks, i, i+1)
 		}
-		s.answers = append(s.answers, s.serve(q))
+		s.answers = append(s.answers, s.serveFetch(q))
 	case o.Kind == opTake && len(s.answers) > 0:
 		i := o.Who % len(s.answers)
 		r := s.answers[i]
 		s.answers = slices.Delete(s.answers, i, i+1)
-		s.take(r)
+		s.deliverFetchResponse(r)
 	case o.Kind == opDrop && len(s.answers) > 0:
 		s.answers = s.answers[1:]
 	case o.Kind == opStart && !up:
-		s.comeBack(m, o.N)
+		s.restartBroker(m, o.N)
 	case !up:
 	case o.Kind == opProduce:
 		s.values++
 		_ = s.produce(m, fmt.Sprint("v", s.values), o.N%3 != 0)
 	case o.Kind == opAsk:
-		if q, ok := s.ask(m); ok && len(s.asks) < 20 {
+		if q, ok := s.nextFetchRequest(m); ok && len(s.asks) < 20 {
 			s.asks = append(s.asks, q)
 		}
 	case o.Kind == opPublish:
-		s.step(m, s.brokers)
-		s.step(m, s.part)
+		s.applyEvent(m, s.brokers)
+		s.applyEvent(m, s.part)
 	case o.Kind == opSettle && m.proposal != nil:
 		before := len(s.part.ISR)
-		if s.settle(m) == Accepted {
+		if s.answerISRProposal(m) == Accepted {
 			s.sometime[map[bool]string{true: "expand", false: "shrink"}[len(s.part.ISR) > before]]++
 		}
 		if slices.Contains(s.part.ISR, s.damaged) {
@@ -131,40 +131,40 @@ func (s *simulation) run(o op) error {
 	case o.Kind == opForgetISR && m.proposal != nil:
 		id := m.proposal.ID
 		m.proposal = nil
-		s.step(m, AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
+		s.applyEvent(m, AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
 	case o.Kind == opKill:
-		s.crash(m, 0)
+		s.crashBroker(m, 0)
 		if o.N%2 == 0 {
 			s.fence(m)
 		}
 	case o.Kind == opPower:
-		s.powerLoss(m, o.N)
+		s.losePower(m, o.N)
 	case o.Kind == opElect && slices.Contains(s.part.ISR, m.id):
 		s.elect(m.id)
 	case o.Kind == opDelete && m.state.Role() == Leader && m.view.LeaderEpoch == s.part.LeaderEpoch:
 		if to := m.log.start + int64(o.N%4); to <= m.log.hw {
 			m.log.advanceStart(max(to, m.log.start))
-			s.step(m, LogStartAdvanced{Start: m.log.start})
+			s.applyEvent(m, LogStartAdvanced{Start: m.log.start})
 		}
 	case o.Kind == opBounds && m.asked:
-		s.bounds(m)
+		s.sendLeaderOffsets(m)
 	case o.Kind == opSave:
 		m.savedHW = m.log.hw
 	}
-	return s.check()
+	return s.checkInvariants()
 }
 
 // elect makes the given broker the leader. The leader epoch increases even if that broker is already
 // the leader.
 func (s *simulation) elect(id int32) {
 	s.part.Leader = -2
-	s.change(id, s.part.ISR)
+	s.setLeaderAndISR(id, s.part.ISR)
 }
 
 // fence fences a broker and takes the leadership from it. It also removes the broker from the ISR,
 // unless the broker is the last member.
-func (s *simulation) fence(m *member) {
-	s.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
+func (s *simulation) fence(m *testBroker) {
+	s.setRegistration(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
 	isr := slices.Clone(s.part.ISR)
 	if i := slices.Index(isr, m.id); i >= 0 && len(isr) > 1 {
 		isr = slices.Delete(isr, i, i+1)
@@ -173,48 +173,48 @@ func (s *simulation) fence(m *member) {
 	if leader == m.id {
 		leader = -1
 		for _, id := range isr {
-			if !s.broker(id).Fenced {
+			if !s.registration(id).Fenced {
 				leader = id
 				break
 			}
 		}
 	}
-	s.change(leader, isr)
+	s.setLeaderAndISR(leader, isr)
 }
 
-// powerLoss crashes a broker, which loses up to lose unflushed records. Those records survive only if
+// losePower crashes a broker, which loses up to lose unflushed records. Those records survive only if
 // another replica has them. So nothing happens unless another ISR member is running and no replica is
 // still recovering from a power loss.
-func (s *simulation) powerLoss(m *member, lose int) {
+func (s *simulation) losePower(m *testBroker, lose int) {
 	others := slices.ContainsFunc(s.part.ISR, func(id int32) bool {
-		return id != m.id && s.member(id).state != nil
+		return id != m.id && s.brokerByID(id).state != nil
 	})
 	if s.damaged != 0 || !others {
 		return
 	}
-	s.crash(m, lose)
+	s.crashBroker(m, lose)
 	s.fence(m)
 	s.damaged = m.id
 	s.sometime["power loss"]++
 }
 
-func (s *simulation) comeBack(m *member, n int) {
+func (s *simulation) restartBroker(m *testBroker, n int) {
 	if s.part.Leader == m.id || n%2 == 0 && slices.Contains(s.part.ISR, m.id) {
 		s.fence(m) // A restart ends the broker's old session with the controller.
 	}
-	s.start(m)
+	s.startBroker(m)
 	if s.part.Leader < 0 && slices.Contains(s.part.ISR, m.id) {
 		s.elect(m.id)
 	}
 }
 
-func (s *simulation) check() error {
+func (s *simulation) checkInvariants() error {
 	for _, m := range s.members {
-		if err := s.checkMember(m); err != nil {
+		if err := s.checkReplica(m); err != nil {
 			return err
 		}
 		for _, o := range s.members[:m.id-1] {
-			if err := checkMatching(m, o); err != nil {
+			if err := checkLogsMatch(m, o); err != nil {
 				return err
 			}
 		}
@@ -222,19 +222,19 @@ func (s *simulation) check() error {
 	return s.checkLeader()
 }
 
-// checkMember verifies that a record never changes once it was below a high watermark. It also
+// checkReplica verifies that a record never changes once it was below a high watermark. It also
 // verifies that the log start offset never decreases, and that the high watermark of a running broker
 // never decreases within a leader epoch.
-func (s *simulation) checkMember(m *member) error {
-	if m.log.start > m.log.end() || m.log.start < s.starts[m.id] {
-		return fmt.Errorf("%s: log start %d was %d, end %d", m.name(), m.log.start, s.starts[m.id], m.log.end())
+func (s *simulation) checkReplica(m *testBroker) error {
+	if m.log.start > m.log.endOffset() || m.log.start < s.starts[m.id] {
+		return fmt.Errorf("%s: log start %d was %d, end %d", m.name(), m.log.start, s.starts[m.id], m.log.endOffset())
 	}
 	s.starts[m.id] = m.log.start
 	if m.state == nil {
 		return nil
 	}
-	if m.log.hw != m.state.HighWatermark() || m.log.end() != m.state.LogEndOffset() {
-		return fmt.Errorf("%s: log %d %d, state %d %d", m.name(), m.log.hw, m.log.end(), m.state.HighWatermark(), m.state.LogEndOffset())
+	if m.log.hw != m.state.HighWatermark() || m.log.endOffset() != m.state.LogEndOffset() {
+		return fmt.Errorf("%s: log %d %d, state %d %d", m.name(), m.log.hw, m.log.endOffset(), m.state.HighWatermark(), m.state.LogEndOffset())
 	}
 	if m.view != nil {
 		key := [2]int32{int32(m.brokerEpoch), m.view.LeaderEpoch}
@@ -253,12 +253,12 @@ func (s *simulation) checkMember(m *member) error {
 	return nil
 }
 
-// checkMatching verifies that two logs with the same leader epoch at an offset are equal up to that
+// checkLogsMatch verifies that two logs with the same leader epoch at an offset are equal up to that
 // offset. Two leaders in one epoch would also break this rule.
-func checkMatching(a, b *member) error {
+func checkLogsMatch(a, b *testBroker) error {
 	from := max(a.log.start, b.log.start)
 	same := false
-	for o := min(a.log.end(), b.log.end()) - 1; o >= from; o-- {
+	for o := min(a.log.endOffset(), b.log.endOffset()) - 1; o >= from; o-- {
 		x, y := a.log.records[o-a.log.base], b.log.records[o-b.log.base]
 		same = same || x.epoch == y.epoch
 		if same && x != y {
@@ -274,12 +274,12 @@ func (s *simulation) checkLeader() error {
 	if s.part.Leader < 0 {
 		return nil
 	}
-	l := s.member(s.part.Leader)
+	l := s.brokerByID(s.part.Leader)
 	for value, at := range s.acked {
 		if at < l.log.start {
 			continue
 		}
-		if at >= l.log.end() || l.log.records[at-l.log.base].value != value {
+		if at >= l.log.endOffset() || l.log.records[at-l.log.base].value != value {
 			return fmt.Errorf("%s, leader of epoch %d, lacks %s, acknowledged at %d", l.name(), s.part.LeaderEpoch, value, at)
 		}
 	}
@@ -287,55 +287,55 @@ func (s *simulation) checkLeader() error {
 		return nil
 	}
 	for _, id := range s.part.ISR {
-		if m := s.member(id); m.log.end() < l.log.hw {
-			return fmt.Errorf("high watermark is %d, but %s in the ISR ends at %d", l.log.hw, m.name(), m.log.end())
+		if m := s.brokerByID(id); m.log.endOffset() < l.log.hw {
+			return fmt.Errorf("high watermark is %d, but %s in the ISR ends at %d", l.log.hw, m.name(), m.log.endOffset())
 		}
 	}
 	return nil
 }
 
-// heal restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
+// recoverAndCheck restarts all stopped brokers and lets them catch up. It returns an error unless all replicas
 // end up in the ISR with the same log.
-func (s *simulation) heal() error {
+func (s *simulation) recoverAndCheck() error {
 	s.asks, s.answers = nil, nil
 	for range 3 { // The last ISR member may have to restart first.
 		for _, m := range s.members {
 			if m.state == nil {
-				s.comeBack(m, 1)
+				s.restartBroker(m, 1)
 			}
 		}
 	}
 	if s.part.Leader < 0 {
-		return fmt.Errorf("no leader, isr %s", names(s.part.ISR))
+		return fmt.Errorf("no leader, isr %s", formatBrokerIDs(s.part.ISR))
 	}
 	for range 60 {
 		s.now = s.now.Add(600 * time.Millisecond)
-		s.publish()
+		s.publishMetadata()
 		for _, m := range s.members {
-			s.step(m, ISRCheckTick{})
+			s.applyEvent(m, ISRCheckTick{})
 			if m.proposal != nil {
-				s.settle(m)
+				s.answerISRProposal(m)
 			}
-			s.fetch(m)
-			if err := s.check(); err != nil {
+			s.fetchOnce(m)
+			if err := s.checkInvariants(); err != nil {
 				return err
 			}
 		}
 	}
-	l := s.member(s.part.Leader)
+	l := s.brokerByID(s.part.Leader)
 	if err := s.produce(l, "last", true); err != nil {
 		return err
 	}
 	for range 4 {
 		for _, m := range s.members {
-			s.fetch(m)
+			s.fetchOnce(m)
 		}
 	}
 	if _, ok := s.acked["last"]; !ok || len(s.part.ISR) != 3 {
-		return fmt.Errorf("after healing: isr %s, last acknowledged: %v", names(s.part.ISR), ok)
+		return fmt.Errorf("after healing: isr %s, last acknowledged: %v", formatBrokerIDs(s.part.ISR), ok)
 	}
 	for _, m := range s.members {
-		if m.log.end() != l.log.end() || m.log.hw != l.log.end() || m.log.start < l.log.start {
+		if m.log.endOffset() != l.log.endOffset() || m.log.hw != l.log.endOffset() || m.log.start < l.log.start {
 			return fmt.Errorf("after healing %s is %v, %s is %v", l.name(), &l.log, m.name(), &m.log)
 		}
 	}
@@ -351,14 +351,14 @@ func simulate(ops []op, flushedOnly bool) (*simulation, error) {
 		}
 	}
 	for i, o := range ops {
-		if err := s.run(o); err != nil {
+		if err := s.runOp(o); err != nil {
 			return s, fmt.Errorf("op %d %+v: %w", i, o, err)
 		}
 		if lost != "" {
 			return s, fmt.Errorf("op %d %+v: %s", i, o, lost)
 		}
 	}
-	return s, s.heal()
+	return s, s.recoverAndCheck()
 }
 
 // TestSimulation checks the invariants of replication while three replicas suffer random faults. The

@@ -17,9 +17,9 @@ func testConfig() Config {
 	return Config{MinISR: 1, LagTime: 30 * time.Second, Backoff: time.Second}
 }
 
-// leading returns the state machine of broker 1 as the leader in epoch 1. The log is empty, and the
+// newLeaderState returns the state machine of broker 1 as the leader in epoch 1. The log is empty, and the
 // replicas are the brokers 1 to n.
-func leading(t *testing.T, cfg Config, n int, isr ...int32) *ReplicaStateMachine {
+func newLeaderState(t *testing.T, cfg Config, n int, isr ...int32) *ReplicaStateMachine {
 	t.Helper()
 	s := New(1, cfg, &memLog{}, InitialLogOffsets{})
 	s.Step(epoch0, alive)
@@ -34,15 +34,15 @@ func leading(t *testing.T, cfg Config, n int, isr ...int32) *ReplicaStateMachine
 	return s
 }
 
-func fetchOf(id int32, offset, leaderEnd int64) FollowerFetchServed {
+func followerFetchEvent(id int32, offset, leaderEnd int64) FollowerFetchServed {
 	return FollowerFetchServed{Replica: id, BrokerEpoch: int64(10 + id), Offset: offset, LeaderEnd: leaderEnd, HasEpoch: true}
 }
 
 func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
 	for epoch, want := range map[int32]int64{2: 5, 3: -1} {
-		s := leading(t, testConfig(), 3, 1, 2, 3)
+		s := newLeaderState(t, testConfig(), 3, 1, 2, 3)
 		s.Step(epoch0, LeaderLogAppended{End: 5})
-		s.Step(epoch0, fetchOf(2, 5, 5))
+		s.Step(epoch0, followerFetchEvent(2, 5, 5))
 		eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
 		if eff.HighWatermark != want {
 			t.Errorf("from epoch 1 to %d: high watermark %d, want %d", epoch, eff.HighWatermark, want)
@@ -53,7 +53,7 @@ func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
 func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
-	s := leading(t, cfg, 1, 1)
+	s := newLeaderState(t, cfg, 1, 1)
 	if eff := s.Step(epoch0, LeaderLogAppended{End: 5}); eff.HighWatermark != -1 || eff.Flush {
 		t.Errorf("append: %+v", eff)
 	}
@@ -111,9 +111,9 @@ func TestEligible(t *testing.T) {
 		"unregistered":           {RegisteredBrokers{}, 12, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := leading(t, testConfig(), 2, 1)
+			s := newLeaderState(t, testConfig(), 2, 1)
 			s.Step(epoch0, tc.brokers)
-			f := fetchOf(2, 0, 0)
+			f := followerFetchEvent(2, 0, 0)
 			f.BrokerEpoch = tc.epoch
 			if eff := s.Step(epoch0, f); (eff.Propose != nil) != tc.want {
 				t.Errorf("proposal %+v", eff.Propose)
@@ -123,13 +123,13 @@ func TestEligible(t *testing.T) {
 }
 
 func TestProposalCarriesBrokerEpochs(t *testing.T) {
-	s := leading(t, testConfig(), 3, 1, 3)
-	eff := s.Step(epoch0, fetchOf(2, 0, 0))
+	s := newLeaderState(t, testConfig(), 3, 1, 3)
+	eff := s.Step(epoch0, followerFetchEvent(2, 0, 0))
 	want := &ISRProposal{ID: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []ISRMember{{1, 11}, {3, -1}, {2, 12}}}
 	if diff := cmp.Diff(want, eff.Propose); diff != "" {
 		t.Error(diff)
 	}
-	if eff := s.Step(epoch0, fetchOf(2, 0, 0)); eff.Propose != nil {
+	if eff := s.Step(epoch0, followerFetchEvent(2, 0, 0)); eff.Propose != nil {
 		t.Error("a second proposal while one is pending")
 	}
 }
@@ -150,8 +150,8 @@ func TestAnswered(t *testing.T) {
 		"unanswered":              {AlterPartitionResponseReceived{Proposal: 1, Verdict: Unanswered}, true, []int32{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := leading(t, testConfig(), 2, 1)
-			first := s.Step(epoch0, fetchOf(2, 0, 0)).Propose
+			s := newLeaderState(t, testConfig(), 2, 1)
+			first := s.Step(epoch0, followerFetchEvent(2, 0, 0)).Propose
 			eff := s.Step(epoch0, tc.ans)
 			if again := eff.Propose; (again != nil) != (tc.ans.Verdict == Unanswered) || again != nil && !cmp.Equal(again, first) {
 				t.Errorf("proposed again: %+v", again)
@@ -167,10 +167,10 @@ func TestAnswered(t *testing.T) {
 // partition epoch the leader already knows. The leader can learn that epoch earlier, from an
 // AlterPartition response.
 func TestMetadataOfKnownEpochKeepsPending(t *testing.T) {
-	s := leading(t, testConfig(), 3, 1)
-	s.Step(epoch0, fetchOf(2, 0, 0))
+	s := newLeaderState(t, testConfig(), 3, 1)
+	s.Step(epoch0, followerFetchEvent(2, 0, 0))
 	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
-	s.Step(epoch0, fetchOf(3, 0, 0))
+	s.Step(epoch0, followerFetchEvent(3, 0, 0))
 	a := PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}}
 	s.Step(epoch0, a)
 	if s.pending == nil {
@@ -202,9 +202,9 @@ func TestIdleFollowerJoins(t *testing.T) {
 		"the controller refuses": {[]Event{AlterPartitionResponseReceived{Proposal: 1, Verdict: Reverted}, ISRCheckTick{}}, []int32{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := leading(t, testConfig(), 3, 1)
-			s.Step(epoch0, fetchOf(2, 0, 0))
-			s.Step(epoch0, fetchOf(3, 0, 0))
+			s := newLeaderState(t, testConfig(), 3, 1)
+			s.Step(epoch0, followerFetchEvent(2, 0, 0))
+			s.Step(epoch0, followerFetchEvent(3, 0, 0))
 			var eff Effects
 			for _, ev := range tc.events {
 				eff = s.Step(epoch0, ev)
@@ -226,7 +226,7 @@ func TestIdleFollowerJoins(t *testing.T) {
 // append. A producer that waits for the commit gets NotEnoughReplicasError, and the high watermark
 // stops advancing.
 func TestMinISRAfterAppend(t *testing.T) {
-	s := leading(t, testConfig(), 2, 1)
+	s := newLeaderState(t, testConfig(), 2, 1)
 	s.Step(epoch0, LeaderLogAppended{End: 2})
 	cfg := testConfig()
 	cfg.MinISR = 2
@@ -248,7 +248,7 @@ func TestMinISRAfterAppend(t *testing.T) {
 }
 
 func TestWaitsAreAnsweredInOrder(t *testing.T) {
-	s := leading(t, testConfig(), 2, 1, 2)
+	s := newLeaderState(t, testConfig(), 2, 1, 2)
 	s.Step(epoch0, LeaderLogAppended{End: 9})
 	for ticket, offset := range map[WaiterID]int64{1: 5, 2: 3, 3: 9, 4: 4} {
 		s.Step(epoch0, CommitWaitRequested{Ticket: ticket, Offset: offset})
@@ -260,7 +260,7 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 		}
 		return ts
 	}
-	if got := tickets(s.Step(epoch0, fetchOf(2, 5, 9))); !slices.Equal(got, []WaiterID{2, 1}) {
+	if got := tickets(s.Step(epoch0, followerFetchEvent(2, 5, 9))); !slices.Equal(got, []WaiterID{2, 1}) {
 		t.Errorf("at 5 answered %v", got)
 	}
 	eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 2, LeaderEpoch: 2, PartitionEpoch: 2, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
@@ -276,8 +276,8 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 // TestFollowerStopsHoldingBack checks that a caught-up follower outside the ISR holds back the high
 // watermark, but only for Config.LagTime.
 func TestFollowerStopsHoldingBack(t *testing.T) {
-	s := leading(t, testConfig(), 2, 1)
-	s.Step(epoch0, fetchOf(2, 0, 0))
+	s := newLeaderState(t, testConfig(), 2, 1)
+	s.Step(epoch0, followerFetchEvent(2, 0, 0))
 	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: 1, Verdict: Reverted})
 	if eff := s.Step(epoch0, LeaderLogAppended{End: 1}); eff.HighWatermark != -1 {
 		t.Fatalf("high watermark %d, though broker 2 may join", eff.HighWatermark)
@@ -291,7 +291,7 @@ func TestFollowerStopsHoldingBack(t *testing.T) {
 }
 
 func TestShrinkBoundary(t *testing.T) {
-	s := leading(t, testConfig(), 2, 1, 2)
+	s := newLeaderState(t, testConfig(), 2, 1, 2)
 	s.Step(epoch0, LeaderLogAppended{End: 1})
 	if eff := s.Step(epoch0.Add(30*time.Second), ISRCheckTick{}); eff.Propose != nil {
 		t.Error("dropped exactly at the limit")
@@ -302,9 +302,9 @@ func TestShrinkBoundary(t *testing.T) {
 	}
 }
 
-// following returns the state machine of broker 2 as a follower of broker 1 in leader epoch 3. Its
+// newFollowerState returns the state machine of broker 2 as a follower of broker 1 in leader epoch 3. Its
 // log has the offsets [start, end), all from epoch 2, and its high watermark is hw.
-func following(start, hw, end int64) *ReplicaStateMachine {
+func newFollowerState(start, hw, end int64) *ReplicaStateMachine {
 	l := &memLog{base: start, start: start}
 	for range end - start {
 		l.append(record{epoch: 2})
@@ -328,7 +328,7 @@ func TestBounds(t *testing.T) {
 		"fenced":                      {LeaderOffsetsReceived{CurrentEpoch: 3, Failure: Fenced}, LogTruncationRequest{}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := following(10, 12, 20)
+			s := newFollowerState(10, 12, 20)
 			ask, _ := s.NextFetchRequest(epoch0)
 			if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, Failure: OutOfRange}); !eff.AskBounds {
 				t.Fatalf("out of range: %+v", eff)
@@ -367,7 +367,7 @@ func TestNoEpochsTruncatesToHighWatermark(t *testing.T) {
 }
 
 func TestFollowerTakesStartOnlyBelowWatermark(t *testing.T) {
-	s := following(0, 0, 5)
+	s := newFollowerState(0, 0, 5)
 	ask, _ := s.NextFetchRequest(epoch0)
 	if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, HighWatermark: 2, LogStart: 3}); eff.AdvanceStart != -1 || eff.HighWatermark != 2 {
 		t.Errorf("start 3 at watermark 2: %+v", eff)
@@ -378,7 +378,7 @@ func TestFollowerTakesStartOnlyBelowWatermark(t *testing.T) {
 }
 
 func TestFetchFailures(t *testing.T) {
-	s := following(0, 0, 5)
+	s := newFollowerState(0, 0, 5)
 	ask, _ := s.NextFetchRequest(epoch0)
 	s.Step(epoch0, FetchResponseReceived{Request: ask, Failure: Later})
 	if _, ok := s.NextFetchRequest(epoch0.Add(time.Second - 1)); ok || !s.FetchBackoffDeadline().Equal(epoch0.Add(time.Second)) {
@@ -434,7 +434,7 @@ func TestCompare(t *testing.T) {
 }
 
 func TestViewChecks(t *testing.T) {
-	v := leading(t, testConfig(), 2, 1).LeaderAndISR()
+	v := newLeaderState(t, testConfig(), 2, 1).LeaderAndISR()
 	var e *LeaderEpochMismatchError
 	if err := v.CheckLeaderEpoch(0); !errors.As(err, &e) || !e.IsFenced() {
 		t.Error("older epoch:", err)
@@ -448,7 +448,7 @@ func TestViewChecks(t *testing.T) {
 	if v.CheckFollowerMayFetch(3, true) == nil || v.CheckFollowerMayFetch(1, true) == nil {
 		t.Error("a stranger, or the leader itself, may fetch as a follower")
 	}
-	if following(0, 0, 1).LeaderAndISR().CheckIsLeader() == nil {
+	if newFollowerState(0, 0, 1).LeaderAndISR().CheckIsLeader() == nil {
 		t.Error("a follower takes itself for the leader")
 	}
 }
@@ -456,12 +456,12 @@ func TestViewChecks(t *testing.T) {
 // TestAppendedDoesNotAllocate checks that the leader handles an append and a follower's fetch without
 // allocating memory.
 func TestAppendedDoesNotAllocate(t *testing.T) {
-	s := leading(t, testConfig(), 2, 1, 2)
+	s := newLeaderState(t, testConfig(), 2, 1, 2)
 	end := int64(1000) // Go never allocates for small integers, which would hide an allocation.
 	if n := testing.AllocsPerRun(100, func() {
 		end++
 		s.Step(epoch0, LeaderLogAppended{End: end})
-		s.Step(epoch0, fetchOf(2, end, end))
+		s.Step(epoch0, followerFetchEvent(2, end, end))
 		s.CheckRecordsCommitted(end)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -477,13 +477,13 @@ func BenchmarkAppendedThreeReplicas(b *testing.B) {
 	for b.Loop() {
 		end++
 		s.Step(epoch0, LeaderLogAppended{End: end})
-		s.Step(epoch0, fetchOf(2, end, end))
-		s.Step(epoch0, fetchOf(3, end, end))
+		s.Step(epoch0, followerFetchEvent(2, end, end))
+		s.Step(epoch0, followerFetchEvent(3, end, end))
 	}
 }
 
 func TestFollowerKnowsTheElectionFirst(t *testing.T) {
-	s, now := following(0, 0, 5), epoch0
+	s, now := newFollowerState(0, 0, 5), epoch0
 	for _, ms := range []int64{10, 20, 40, 80, 160, 320, 640, 1000, 1000} {
 		ask, _ := s.NextFetchRequest(now)
 		s.Step(now, FetchResponseReceived{Request: ask, Failure: Early})

@@ -15,29 +15,31 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// provider is a fake identity provider. It serves its key set as an http.RoundTripper, without a
+// fakeIdentityProvider is a fake identity provider. It serves its key set as an http.RoundTripper, without a
 // network.
-type provider struct {
+type fakeIdentityProvider struct {
 	status, fetches int
 	keys            []any
 }
 
-func newProvider(keys ...any) *provider { return &provider{status: http.StatusOK, keys: keys} }
+func newFakeIdentityProvider(keys ...any) *fakeIdentityProvider {
+	return &fakeIdentityProvider{status: http.StatusOK, keys: keys}
+}
 
-func (p *provider) RoundTrip(*http.Request) (*http.Response, error) {
+func (p *fakeIdentityProvider) RoundTrip(*http.Request) (*http.Response, error) {
 	p.fetches++
 	body, err := json.Marshal(map[string]any{"keys": p.keys})
 	return &http.Response{StatusCode: p.status, Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
-func (p *provider) newValidator() *TokenValidator {
+func (p *fakeIdentityProvider) newValidator() *TokenValidator {
 	keys := NewKeySet(&url.URL{Scheme: "https", Host: "provider.example"}, &http.Client{Transport: p}, time.Hour, slog.New(slog.DiscardHandler))
 	return &TokenValidator{Keys: keys, Issuer: "issuer", Audiences: []string{"other", "kafka"}, UserClaim: "sub", ClockSkew: 30 * time.Second}
 }
 
 func TestKeyRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newProvider()
+		p := newFakeIdentityProvider()
 		v, both := p.newValidator(), []any{firstKey.Public(), secondKey.Public()}
 		for _, step := range []struct {
 			name      string
@@ -59,8 +61,8 @@ func TestKeyRotation(t *testing.T) {
 			{"all keys are withdrawn", time.Hour, 200, both[:0], secondKey, "no key", 1},
 		} {
 			time.Sleep(step.wait)
-			*p = provider{status: step.status, keys: step.published}
-			checkResult(t, v, step.name, signToken(step.signer, nil), step.want)
+			*p = fakeIdentityProvider{status: step.status, keys: step.published}
+			checkValidation(t, v, step.name, signToken(step.signer, nil), step.want)
 			if p.fetches != step.fetches {
 				t.Errorf("%s: %d fetches, want %d", step.name, p.fetches, step.fetches)
 			}
@@ -70,15 +72,15 @@ func TestKeyRotation(t *testing.T) {
 
 func TestUnknownKeyIDsShareOneFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newProvider(firstKey.Public())
+		p := newFakeIdentityProvider(firstKey.Public())
 		v, valid, unknown, start := p.newValidator(), signToken(firstKey, nil), signToken(secondKey, nil), time.Now()
-		checkResult(t, v, "the first token", valid, "user alice")
+		checkValidation(t, v, "the first token", valid, "user alice")
 		var clients sync.WaitGroup
 		for range 20 {
-			clients.Go(func() { checkResult(t, v, "an unknown key", unknown, "no key") })
+			clients.Go(func() { checkValidation(t, v, "an unknown key", unknown, "no key") })
 		}
 		synctest.Wait()
-		checkResult(t, v, "a known key", valid, "user alice")
+		checkValidation(t, v, "a known key", valid, "user alice")
 		if waited := time.Since(start); waited != 0 {
 			t.Errorf("a client with a known key waited %v", waited)
 		}

@@ -53,9 +53,9 @@ func removeSignature(token string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(token, ".")[1] + "."
 }
 
-// checkResult validates token and checks the result. want is "user NAME" for a valid token, or else a
+// checkValidation validates token and checks the result. want is "user NAME" for a valid token, or else a
 // part of the error message.
-func checkResult(t *testing.T, v *TokenValidator, name, token, want string) {
+func checkValidation(t *testing.T, v *TokenValidator, name, token, want string) {
 	t.Helper()
 	user, _, err := v.Validate(t.Context(), testNow, token)
 	got := "user " + user
@@ -68,7 +68,7 @@ func checkResult(t *testing.T, v *TokenValidator, name, token, want string) {
 }
 
 func TestClaims(t *testing.T) {
-	v := newProvider(firstKey.Public()).newValidator()
+	v := newFakeIdentityProvider(firstKey.Public()).newValidator()
 	for name, tc := range map[string]struct {
 		changes claimSet
 		want    string
@@ -87,10 +87,10 @@ func TestClaims(t *testing.T) {
 		"a blank user":                {claimSet{"sub": " "}, "no user name"},
 		"a very long token":           {claimSet{"x": strings.Repeat("x", maxTokenBytes)}, "longer than"},
 	} {
-		checkResult(t, v, name, signToken(firstKey, tc.changes), tc.want)
+		checkValidation(t, v, name, signToken(firstKey, tc.changes), tc.want)
 	}
 	v.UserClaim = "email"
-	checkResult(t, v, "sub does not replace another claim", signToken(firstKey, nil), "no user name")
+	checkValidation(t, v, "sub does not replace another claim", signToken(firstKey, nil), "no user name")
 	user, expires, err := v.Validate(t.Context(), testNow, signToken(firstKey, claimSet{"email": "a@b"}))
 	if user != "a@b" || expires.Sub(testNow) != time.Minute || err != nil {
 		t.Errorf("got %q for %v, error %v; want a@b for a minute", user, expires.Sub(testNow), err)
@@ -104,7 +104,7 @@ func TestSignatures(t *testing.T) {
 	forEncryption, forES384 := generateKey("encryption"), generateKey("es384")
 	forEncryption.Use, forES384.Algorithm = "enc", "ES384"
 	synctest.Test(t, func(t *testing.T) {
-		v := newProvider(claimSet{"kty": "future"}, shared, forEncryption.Public(), forES384.Public(), firstKey.Public()).newValidator()
+		v := newFakeIdentityProvider(claimSet{"kty": "future"}, shared, forEncryption.Public(), forES384.Public(), firstKey.Public()).newValidator()
 		for name, tc := range map[string]struct{ token, want string }{
 			"unusable keys are skipped":   {valid, "user alice"},
 			"no key id":                   {signToken(jose.JSONWebKey{Key: firstKey.Key}, nil), "user alice"},
@@ -116,14 +116,14 @@ func TestSignatures(t *testing.T) {
 			"a key for encryption":        {signToken(forEncryption, nil), "no key"},
 			"a key for another algorithm": {signToken(forES384, nil), "signature is invalid"},
 		} {
-			checkResult(t, v, name, tc.token, tc.want)
+			checkValidation(t, v, name, tc.token, tc.want)
 		}
 	})
 }
 
 func TestUnsignedTokens(t *testing.T) {
 	v := &TokenValidator{AcceptUnsigned: true, UserClaim: "sub"}
-	checkResult(t, v, "an expiry with a fraction", removeSignature(signToken(firstKey, claimSet{"exp": nowSeconds + 1.5})), "user alice")
-	checkResult(t, v, "an expired token", removeSignature(signToken(firstKey, claimSet{"exp": 1})), "expired")
-	checkResult(t, v, "a signed token", signToken(firstKey, nil), "not an unsigned JWT")
+	checkValidation(t, v, "an expiry with a fraction", removeSignature(signToken(firstKey, claimSet{"exp": nowSeconds + 1.5})), "user alice")
+	checkValidation(t, v, "an expired token", removeSignature(signToken(firstKey, claimSet{"exp": 1})), "expired")
+	checkValidation(t, v, "a signed token", signToken(firstKey, nil), "not an unsigned JWT")
 }

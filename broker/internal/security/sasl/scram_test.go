@@ -57,7 +57,7 @@ var (
 	testUsers = NewUserAuthenticator(func() CredentialStore { return testCredentials }, "key")
 )
 
-func tokenAuth(secret, id string) scramclient.Auth {
+func delegationTokenAuth(secret, id string) scramclient.Auth {
 	return scramclient.Auth{User: id, Pass: base64.StdEncoding.EncodeToString(scram.DelegationTokenHMAC(secret, id)), IsToken: true}
 }
 
@@ -101,10 +101,10 @@ func TestSCRAMLogin(t *testing.T) {
 		"a wrong password":                 {scram.SHA256, scramclient.Auth{User: "alice", Pass: "hunter2b"}, "", nil},
 		"a user of the other mechanism":    {scram.SHA256, scramclient.Auth{User: "bob", Pass: "hunter2b"}, "", nil},
 		"too few stored iterations":        {scram.SHA256, scramclient.Auth{User: "weak", Pass: "hunter2"}, "", nil},
-		"a token":                          {scram.SHA256, tokenAuth("key", "valid"), "key", &Identity{User: "alice", Expires: testNow.Add(time.Second), ByToken: true}},
-		"an expired token":                 {scram.SHA256, tokenAuth("key", "expired"), "key", nil},
-		"a removed token":                  {scram.SHA256, tokenAuth("key", "removed"), "key", nil},
-		"a token without a secret key":     {scram.SHA256, tokenAuth("", "valid"), "", nil},
+		"a token":                          {scram.SHA256, delegationTokenAuth("key", "valid"), "key", &Identity{User: "alice", Expires: testNow.Add(time.Second), ByToken: true}},
+		"an expired token":                 {scram.SHA256, delegationTokenAuth("key", "expired"), "key", nil},
+		"a removed token":                  {scram.SHA256, delegationTokenAuth("key", "removed"), "key", nil},
+		"a token without a secret key":     {scram.SHA256, delegationTokenAuth("", "valid"), "", nil},
 		"a user as a token":                {scram.SHA256, scramclient.Auth{User: "alice", Pass: "hunter2", IsToken: true}, "key", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestSCRAMFinalMessage(t *testing.T) {
 		serverFirst := logIn(t, s, testNow, "SCRAM-SHA-256", "n,,n=alice,r=abc")
 		nonce, _, _ := strings.Cut(serverFirst[2:], ",")
 		final := signFinalMessage(serverFirst, strings.Replace(tc.signed, "NONCE", nonce, 1)) + tc.suffix
-		if got := send(t, s, testNow, final); !strings.Contains(got, tc.want) {
+		if got := sendSASLMessage(t, s, testNow, final); !strings.Contains(got, tc.want) {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
 		if got := logIn(t, newTestSession(testUsers, 0), testNow, "SCRAM-SHA-256", "n,,n=alice,r=abc", final); !strings.Contains(got, generalFailure) {

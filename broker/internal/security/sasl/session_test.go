@@ -41,15 +41,15 @@ func logIn(t *testing.T, s *Session, now time.Time, mechanism string, messages .
 	}
 	for _, m := range messages {
 		if s.ExpectsAuthMessage() {
-			result = send(t, s, now, m)
+			result = sendSASLMessage(t, s, now, m)
 		}
 	}
 	return result
 }
 
-// send sends one SASL message. It returns "user NAME" if the login succeeds, the error message for
+// sendSASLMessage sends one SASL message. It returns "user NAME" if the login succeeds, the error message for
 // the client if it fails, and otherwise the reply.
-func send(t *testing.T, s *Session, now time.Time, message string) string {
+func sendSASLMessage(t *testing.T, s *Session, now time.Time, message string) string {
 	t.Helper()
 	reply, failure := s.Authenticate(t.Context(), now, []byte(message))
 	switch id, ok := s.Identity(); {
@@ -176,7 +176,7 @@ func FuzzMessages(f *testing.F) {
 			s := newTestSession(testUsers, 0)
 			if reply := logIn(t, s, testNow, mechanism, first); s.ExpectsAuthMessage() {
 				nonce, _, _ := strings.Cut(reply, ",")
-				send(t, s, testNow, strings.Replace(second, "r=NONCE", nonce, 1))
+				sendSASLMessage(t, s, testNow, strings.Replace(second, "r=NONCE", nonce, 1))
 			}
 			if id, ok := s.Identity(); ok && (strings.HasPrefix(mechanism, "SCRAM") || !strings.Contains(first, "hunter2")) {
 				t.Errorf("%s: logged in as %q", mechanism, id.User)

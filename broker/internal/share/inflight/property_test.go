@@ -63,13 +63,13 @@ func TestDeliveryGuarantees(t *testing.T) {
 			s.appendBatch(t)
 		}
 		actions := []func(*rapid.T){
-			s.acquireSome, s.acknowledgeSome, s.advanceWrite, s.advanceWrite, s.acquireSome, s.acknowledgeSome,
-			s.passTime, s.closeSession, s.writeSomeDeadLetters, s.crash,
+			s.acquireRandomRecords, s.acknowledgeRandomRecords, s.beginOrFinishWrite, s.beginOrFinishWrite, s.acquireRandomRecords, s.acknowledgeRandomRecords,
+			s.advanceTime, s.closeSession, s.writeSomeDeadLetters, s.crash,
 		}
 		for range 120 {
 			actions[rapid.IntRange(0, len(actions)-1).Draw(t, "action")](t)
 		}
-		s.drain(t)
+		s.acceptAllRecords(t)
 		for offset, r := range s.records {
 			if r.exists && !r.aborted && !r.accepted && (!r.givenUp || s.rules.UseDeadLetters && !r.deadLettered) {
 				t.Fatalf("offset %d was lost: %+v", offset, r)
@@ -85,7 +85,7 @@ func (s *simulation) appendBatch(t *rapid.T) {
 	s.log = append(s.log, LogBatch{OffsetRange{first, int64(len(s.records))}, aborted})
 }
 
-func (s *simulation) acquireSome(t *rapid.T) {
+func (s *simulation) acquireRandomRecords(t *rapid.T) {
 	s.acquire(t, AcquireRequest{
 		anyMember.Draw(t, "member"), rapid.Int64Range(1, 12).Draw(t, "max"), rapid.Int64Range(0, 8).Draw(t, "chunk"), rapid.Bool().Draw(t, "exact"),
 	}, rapid.IntRange(1, 6).Draw(t, "batches"))
@@ -117,7 +117,7 @@ func (s *simulation) acquire(t *rapid.T, demand AcquireRequest, maxBatches int) 
 	return deliveries
 }
 
-func (s *simulation) acknowledgeSome(t *rapid.T) {
+func (s *simulation) acknowledgeRandomRecords(t *rapid.T) {
 	first := rapid.Int64Range(s.window.start, s.window.end).Draw(t, "first")
 	types := rapid.SliceOfN(rapid.Int8Range(Accept, Renew), 1, 4).Draw(t, "types")
 	if last := first + int64(len(types)) - 1; last < int64(len(s.records)) {
@@ -141,7 +141,7 @@ func (s *simulation) acknowledge(t *rapid.T, member string, a Acknowledgement) {
 	}
 }
 
-func (s *simulation) advanceWrite(t *rapid.T) {
+func (s *simulation) beginOrFinishWrite(t *rapid.T) {
 	if s.update == nil {
 		s.beginWrite()
 		return
@@ -172,7 +172,7 @@ func (s *simulation) finishWrite(stored, confirmed bool) {
 	s.update, s.written = nil, nil
 }
 
-func (s *simulation) passTime(t *rapid.T) {
+func (s *simulation) advanceTime(t *rapid.T) {
 	s.now += time.Duration(rapid.IntRange(1, 10).Draw(t, "time"))
 	if due, ok := s.window.NextLockExpiry(); ok && due <= s.now {
 		s.window.ReleaseExpiredLocks(s.now, s.rules)
@@ -227,8 +227,8 @@ func (s *simulation) crash(t *rapid.T) {
 	s.window, s.queued = window, nil
 }
 
-// drain accepts all remaining records, without faults.
-func (s *simulation) drain(t *rapid.T) {
+// acceptAllRecords accepts all remaining records, without faults.
+func (s *simulation) acceptAllRecords(t *rapid.T) {
 	for round := 0; s.window.start < int64(len(s.records)); round++ {
 		if round > 20+2*len(s.records) {
 			t.Fatalf("the window is stuck: %+v", s.window)
@@ -236,7 +236,7 @@ func (s *simulation) drain(t *rapid.T) {
 		for _, d := range s.acquire(t, AcquireRequest{Member: "a", MaxRecords: 99}, len(s.log)) {
 			s.acknowledge(t, "a", Acknowledgement{d.First, d.End - 1, []int8{Accept}})
 		}
-		s.passTime(t)
+		s.advanceTime(t)
 		s.writeSomeDeadLetters(t)
 		if s.update == nil {
 			s.beginWrite()

@@ -13,7 +13,7 @@ import (
 
 var defaultRules = DeliveryPolicy{LockDuration: 30 * time.Second, MaxDeliveries: 5, MaxInFlight: 2000, AllowRenewal: true}
 
-func equalBatches(count, records int64) (batches []LogBatch) {
+func equalSizeBatches(count, records int64) (batches []LogBatch) {
 	for i := range count {
 		batches = append(batches, LogBatch{OffsetRange: OffsetRange{i * records, (i + 1) * records}})
 	}
@@ -37,21 +37,21 @@ func TestAcquire(t *testing.T) {
 		demand  AcquireRequest
 		want    string
 	}{
-		"the last batch is completed":      {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 11, ChunkRecords: 500}, "0-19#1"},
-		"the limit is at a batch boundary": {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 10, ChunkRecords: 500}, "0-9#1"},
-		"an exact limit splits a batch":    {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 11, Exact: true}, "0-10#1"},
-		"chunks end at batch boundaries":   {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 30, ChunkRecords: 11}, "0-19#1 20-29#1"},
-		"the start lies within a batch":    {4, nil, equalBatches(2, 10), AcquireRequest{MaxRecords: 7}, "4-9#1 10-19#1"},
-		"the window limits the records":    {0, nil, equalBatches(3, 1000), AcquireRequest{MaxRecords: 3000, Exact: true}, "0-1999#1"},
+		"the last batch is completed":      {0, nil, equalSizeBatches(3, 10), AcquireRequest{MaxRecords: 11, ChunkRecords: 500}, "0-19#1"},
+		"the limit is at a batch boundary": {0, nil, equalSizeBatches(3, 10), AcquireRequest{MaxRecords: 10, ChunkRecords: 500}, "0-9#1"},
+		"an exact limit splits a batch":    {0, nil, equalSizeBatches(3, 10), AcquireRequest{MaxRecords: 11, Exact: true}, "0-10#1"},
+		"chunks end at batch boundaries":   {0, nil, equalSizeBatches(3, 10), AcquireRequest{MaxRecords: 30, ChunkRecords: 11}, "0-19#1 20-29#1"},
+		"the start lies within a batch":    {4, nil, equalSizeBatches(2, 10), AcquireRequest{MaxRecords: 7}, "4-9#1 10-19#1"},
+		"the window limits the records":    {0, nil, equalSizeBatches(3, 1000), AcquireRequest{MaxRecords: 3000, Exact: true}, "0-1999#1"},
 		"an aborted batch is left out": {
 			0, nil, []LogBatch{{OffsetRange{0, 2}, false}, {OffsetRange{2, 4}, true}, {OffsetRange{4, 5}, false}}, AcquireRequest{MaxRecords: 9, ChunkRecords: 9}, "0-1#1 4-4#1",
 		},
 		"holes in the stored state are delivered": {
-			0, []StateBatch{{OffsetRange{2, 4}, Acknowledged, 1}, {OffsetRange{5, 7}, Available, 2}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1 4-4#1 5-6#3 7-9#1",
+			0, []StateBatch{{OffsetRange{2, 4}, Acknowledged, 1}, {OffsetRange{5, 7}, Available, 2}}, equalSizeBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1 4-4#1 5-6#3 7-9#1",
 		},
-		"the fourth attempt delivers half of a chunk": {0, []StateBatch{{OffsetRange{0, 8}, Available, 3}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-3#4"},
-		"the last attempt delivers one record":        {0, []StateBatch{{OffsetRange{0, 8}, Available, 4}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-0#5"},
-		"a suspect chunk does not join other records": {0, []StateBatch{{OffsetRange{2, 8}, Available, 3}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1"},
+		"the fourth attempt delivers half of a chunk": {0, []StateBatch{{OffsetRange{0, 8}, Available, 3}}, equalSizeBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-3#4"},
+		"the last attempt delivers one record":        {0, []StateBatch{{OffsetRange{0, 8}, Available, 4}}, equalSizeBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-0#5"},
+		"a suspect chunk does not join other records": {0, []StateBatch{{OffsetRange{2, 8}, Available, 3}}, equalSizeBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, err := RestoreWindow(c.start, c.stored, defaultRules)
@@ -81,8 +81,8 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Window
-			w.Acquire(0, defaultRules, AcquireRequest{Member: "a", MaxRecords: 1}, equalBatches(2, 10))
-			w.Acquire(0, defaultRules, AcquireRequest{Member: "b", MaxRecords: 1}, equalBatches(2, 10))
+			w.Acquire(0, defaultRules, AcquireRequest{Member: "a", MaxRecords: 1}, equalSizeBatches(2, 10))
+			w.Acquire(0, defaultRules, AcquireRequest{Member: "b", MaxRecords: 1}, equalSizeBatches(2, 10))
 			acks := []Acknowledgement{{0, 1, []int8{Accept}}, c.second}
 			err := ValidateAcknowledgements(acks, false)
 			if err == nil {
@@ -115,7 +115,7 @@ func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var w Window
 			for _, member := range []string{"a", "b", "c"} {
-				w.Acquire(0, defaultRules, AcquireRequest{Member: member, MaxRecords: 1}, equalBatches(3, 10))
+				w.Acquire(0, defaultRules, AcquireRequest{Member: member, MaxRecords: 1}, equalSizeBatches(3, 10))
 			}
 			if _, err := w.Acknowledge(0, defaultRules, "a", []Acknowledgement{{0, 9, []int8{Accept}}}); err != nil {
 				t.Fatal(err)
@@ -141,7 +141,7 @@ func TestRestoreRejectsOverlappingRanges(t *testing.T) {
 
 func TestRecordsAcknowledgedOneByOneNeedNoMemory(t *testing.T) {
 	var w Window
-	w.Acquire(0, defaultRules, AcquireRequest{MaxRecords: 2000}, equalBatches(1, 2000))
+	w.Acquire(0, defaultRules, AcquireRequest{MaxRecords: 2000}, equalSizeBatches(1, 2000))
 	for offset := int64(1); offset < 2000; offset++ {
 		if _, err := w.Acknowledge(0, defaultRules, "", []Acknowledgement{{offset, offset, []int8{Accept}}}); err != nil {
 			t.Fatal(err)

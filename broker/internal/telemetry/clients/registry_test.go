@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func parseAll(t *testing.T, all ...map[string]string) (parsed []Subscription) {
+func parseSubscriptions(t *testing.T, all ...map[string]string) (parsed []Subscription) {
 	t.Helper()
 	for _, settings := range all {
 		s, err := ParseSubscription(settings)
@@ -22,7 +22,7 @@ func parseAll(t *testing.T, all ...map[string]string) (parsed []Subscription) {
 }
 
 func TestMatchingSubscriptionsAreMerged(t *testing.T) {
-	all := parseAll(t,
+	all := parseSubscriptions(t,
 		map[string]string{"metrics": "b", "interval.ms": "3600000"},
 		map[string]string{"metrics": "b,a", "interval.ms": "1000", "match": "client_id = s|shop"},
 		map[string]string{"metrics": "*", "match": "client_id=debug.*"},
@@ -40,7 +40,7 @@ func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 }
 
 func TestRequestSequences(t *testing.T) {
-	client, all := ClientInfo{InstanceID: InstanceID{7}}, parseAll(t, map[string]string{"interval.ms": "1000"})
+	client, all := ClientInfo{InstanceID: InstanceID{7}}, parseSubscriptions(t, map[string]string{"interval.ms": "1000"})
 	id, throttled := mergeMatchingSubscriptions(all, client).ID, kerr.ThrottlingQuotaExceeded
 	type request = kmsg.PushTelemetryRequest
 	var subscribe *request

@@ -13,10 +13,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// screens is an io.Writer that sends the text of each Write call to a channel.
-type screens chan string
+// chanWriter is an io.Writer that sends the text of each Write call to a channel.
+type chanWriter chan string
 
-func (s screens) Write(p []byte) (int, error) {
+func (s chanWriter) Write(p []byte) (int, error) {
 	s <- string(p)
 	return len(p), nil
 }
@@ -31,7 +31,7 @@ func TestWatchCluster(t *testing.T) {
 		if _, err := mb.Do(t.Context(), create); err != nil {
 			t.Fatal(err)
 		}
-		out := make(screens, 1000)
+		out := make(chanWriter, 1000)
 		cmd := clusterCommand(&app{bootstrap: mb.Addrs()[0], timeout: 30 * time.Second, dial: mb.Dial})
 		cmd.SetArgs([]string{"--watch"})
 		cmd.SetOut(out)

@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
-// consume runs `moldau consume` against mb and returns its output. It works inside a synctest bubble.
-func consume(t *testing.T, mb *brokertest.Cluster, args ...string) (string, error) {
+// runConsumeCommand runs `moldau consume` against mb and returns its output. It works inside a synctest bubble.
+func runConsumeCommand(t *testing.T, mb *brokertest.Cluster, args ...string) (string, error) {
 	t.Helper()
 	cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
 	var out bytes.Buffer
@@ -28,9 +28,9 @@ func consume(t *testing.T, mb *brokertest.Cluster, args ...string) (string, erro
 	return out.String(), err
 }
 
-// orders returns broker options that create the topic "orders" with two partitions of n records each.
+// ordersFixture returns broker options that create the topic "orders" with two partitions of n records each.
 // It also returns the lines that `moldau consume` prints for these records.
-func orders(n int) (opts []brokertest.Option, lines []string) {
+func ordersFixture(n int) (opts []brokertest.Option, lines []string) {
 	opts = []brokertest.Option{brokertest.Topic("orders", 2)}
 	for p := range int32(2) {
 		for i := range n {
@@ -42,8 +42,8 @@ func orders(n int) (opts []brokertest.Option, lines []string) {
 	return opts, lines
 }
 
-// printed checks that got consists of the lines in want, in any order.
-func printed(t *testing.T, got string, want []string) {
+// checkPrintedLines checks that got consists of the lines in want, in any order.
+func checkPrintedLines(t *testing.T, got string, want []string) {
 	t.Helper()
 	lines := strings.Fields(got)
 	slices.Sort(lines)
@@ -58,14 +58,14 @@ func TestConsumeOfASlowBroker(t *testing.T) {
 	for name, args := range map[string][]string{"alone": {"orders"}, "group": {"orders", "-g", "readers"}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				opts, want := orders(3)
+				opts, want := ordersFixture(3)
 				mb := brokertest.Start(t, opts...)
 				mb.On(kmsg.Fetch).Delay(7 * time.Second)
-				got, err := consume(t, mb, args...)
+				got, err := runConsumeCommand(t, mb, args...)
 				if err != nil {
 					t.Fatal(err)
 				}
-				printed(t, got, want)
+				checkPrintedLines(t, got, want)
 			})
 		})
 	}
@@ -75,10 +75,10 @@ func TestConsumeOfASlowBroker(t *testing.T) {
 // requests. The error must name the partition and the offset that was reached.
 func TestConsumeOfASilentBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts, _ := orders(3)
+		opts, _ := ordersFixture(3)
 		mb := brokertest.Start(t, opts...)
 		mb.On(kmsg.Fetch).Delay(time.Hour)
-		_, err := consume(t, mb, "orders", "-p", "1")
+		_, err := runConsumeCommand(t, mb, "orders", "-p", "1")
 		if err == nil || !strings.Contains(err.Error(), "partition 1 has reached offset 0 of 3") {
 			t.Errorf("error %v", err)
 		}
@@ -137,16 +137,16 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 			})
 		}, nil, nil},
 		"an aborted transaction": {
-			func(t *testing.T, mb *brokertest.Cluster) { transact(t, mb, kgo.TryAbort) },
+			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) },
 			[]string{"--read-committed"},
 			[]string{"0/0", "0/1", "0/2", "1/0", "1/1", "1/2"},
 		},
 		"an aborted transaction is read": {
-			func(t *testing.T, mb *brokertest.Cluster) { transact(t, mb, kgo.TryAbort) }, nil,
+			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryAbort) }, nil,
 			[]string{"0/0", "0/1", "0/2", "1/0", "1/1", "1/2", "tried"},
 		},
 		"a transaction": {
-			func(t *testing.T, mb *brokertest.Cluster) { transact(t, mb, kgo.TryCommit) },
+			func(t *testing.T, mb *brokertest.Cluster) { produceInTransaction(t, mb, kgo.TryCommit) },
 			[]string{"--read-committed"},
 			[]string{"0/0", "0/1", "0/2", "1/0", "1/1", "1/2", "tried"},
 		},
@@ -154,15 +154,15 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 		for _, group := range [][]string{nil, {"-g", "readers"}} {
 			t.Run(fmt.Sprint(name, group), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					opts, _ := orders(3)
+					opts, _ := ordersFixture(3)
 					mb := brokertest.Start(t, opts...)
 					tc.spoil(t, mb)
 					began := time.Now()
-					got, err := consume(t, mb, slices.Concat([]string{"orders"}, tc.args, group)...)
+					got, err := runConsumeCommand(t, mb, slices.Concat([]string{"orders"}, tc.args, group)...)
 					if err != nil {
 						t.Fatal(err)
 					}
-					printed(t, got, tc.want)
+					checkPrintedLines(t, got, tc.want)
 					if took := time.Since(began); took > 15*time.Second {
 						t.Errorf("took %v", took)
 					}
@@ -172,9 +172,9 @@ func TestConsumeToAnEndWithoutRecords(t *testing.T) {
 	}
 }
 
-// transact writes a record to partition 1 of "orders" in a transaction, and then commits or aborts
+// produceInTransaction writes a record to partition 1 of "orders" in a transaction, and then commits or aborts
 // the transaction.
-func transact(t *testing.T, mb *brokertest.Cluster, how kgo.TransactionEndTry) {
+func produceInTransaction(t *testing.T, mb *brokertest.Cluster, how kgo.TransactionEndTry) {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(mb.Addr()), kgo.Dialer(mb.Dial), kgo.TransactionalID("tx"),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -198,21 +198,21 @@ func transact(t *testing.T, mb *brokertest.Cluster, how kgo.TransactionEndTry) {
 // exactly once. A run that starts at the end of the topic must succeed and print nothing.
 func TestConsumeInAGroupGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts, want := orders(3)
+		opts, want := ordersFixture(3)
 		mb := brokertest.Start(t, opts...)
-		first, err := consume(t, mb, "orders", "-g", "readers", "-n", "2")
+		first, err := runConsumeCommand(t, mb, "orders", "-g", "readers", "-n", "2")
 		if err != nil {
 			t.Fatal(err)
 		}
-		rest, err := consume(t, mb, "orders", "-g", "readers")
+		rest, err := runConsumeCommand(t, mb, "orders", "-g", "readers")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if n := len(strings.Fields(first)); n != 2 {
 			t.Errorf("%d lines of 2 were printed", n)
 		}
-		printed(t, first+rest, want)
-		if again, err := consume(t, mb, "orders", "-g", "readers"); err != nil || again != "" {
+		checkPrintedLines(t, first+rest, want)
+		if again, err := runConsumeCommand(t, mb, "orders", "-g", "readers"); err != nil || again != "" {
 			t.Errorf("printed again %q, %v", again, err)
 		}
 	})

@@ -20,16 +20,16 @@ import (
 const otherMachine = "192.0.2.1:1234"
 
 func TestOnlyLocalRequestsWithoutCredentials(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, "moldau.console.remote=true") // Without SASL, this setting has no effect.
-		b.get("topics").shows()
+		b.get("topics").expectText()
 		b.remoteAddr = otherMachine
 		b.get("topics").expect(http.StatusForbidden, "moldau.console.password")
 	})
 }
 
 func TestEveryActionIsProtected(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		readOnly, locked, otherSite := openConsole(t, c), openConsole(t, c, readWrite, "moldau.console.password=p"), openConsole(t, c, readWrite)
 		otherSite.header.Set("Origin", "http://localhost:8080")
 		for name := range formActionsByName() {
@@ -38,15 +38,15 @@ func TestEveryActionIsProtected(t *testing.T) {
 			otherSite.post("actions/"+name, "topic=t").expect(http.StatusForbidden, "cross-origin")
 			otherSite.get("actions/" + name + "?topic=t").expect(http.StatusNotFound)
 		}
-		readOnly.get("topics").shows("No topics found", "!Create topic")
+		readOnly.get("topics").expectText("No topics found", "!Create topic")
 	})
 }
 
 func TestHiddenRecords(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		b := openConsole(t, c, "moldau.console.records=false")
-		b.get("topics/orders").shows("Records are hidden", "!order-")
+		b.get("topics/orders").expectText("Records are hidden", "!order-")
 		for _, view := range []string{"record", "download", "export"} {
 			b.get("topics/orders/"+view+"?partition=0&offset=0").expect(http.StatusForbidden, "!order-")
 		}
@@ -54,7 +54,7 @@ func TestHiddenRecords(t *testing.T) {
 }
 
 func TestPasswordLogin(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, "moldau.console.password=secret")
 		b.remoteAddr = otherMachine
 		var log strings.Builder
@@ -69,13 +69,13 @@ func TestPasswordLogin(t *testing.T) {
 				t.Errorf("the login for %s leads to %q", next, got)
 			}
 		}
-		b.get("topics").shows("Log out")
+		b.get("topics").expectText("Log out")
 		cookie := b.header.Get("Cookie")
 		b.post("logout", "")
 		b.header.Set("Cookie", cookie)
 		b.get("topics").expect(http.StatusUnauthorized)
 		(&http.Request{Header: b.header}).SetBasicAuth("", "secret")
-		b.get("topics").shows()
+		b.get("topics").expectText()
 	})
 }
 
@@ -105,30 +105,30 @@ func TestOneUserCannotEvictOtherUsers(t *testing.T) {
 }
 
 func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		admin := openConsole(t, c, readWrite)
 		admin.console.(*server).node.SASLMechanisms = []string{"SCRAM-SHA-256"}
 		bob := newBrowser(t, admin.console)
 		admin.post("login", "user=admin&password=a").expect(http.StatusSeeOther)
-		admin.act("set-user", "user=bob&password=b").shows("bob SCRAM-SHA-256")
+		admin.submitAction("set-user", "user=bob&password=b").expectText("bob SCRAM-SHA-256")
 		bob.post("login", "user=bob&password=a").expect(http.StatusUnauthorized, "not correct")
 		bob.post("login", "user=bob&password=b").expect(http.StatusSeeOther)
-		bob.get("").shows("Topics 0", "!Throughput", "!quorum")
+		bob.get("").expectText("Topics 0", "!Throughput", "!quorum")
 
 		const acl = "principal=User:bob&permission=allow&type=topic&name=orders&pattern=literal&host=*&operation="
-		admin.act("create-acl", acl+"describe").shows("User:bob allow describe topic orders")
-		bob.get("topics").shows("orders in sync 2 1 120 –")
+		admin.submitAction("create-acl", acl+"describe").expectText("User:bob allow describe topic orders")
+		bob.get("topics").expectText("orders in sync 2 1 120 –")
 		for _, path := range []string{"topics/orders", "topics/orders/export", "topics/orders/configuration", "acls", "users"} {
 			bob.get(path).expect(http.StatusForbidden, "Your ACLs", "!order-")
 		}
 		bob.post("actions/create-acl", acl+"read").expect(http.StatusForbidden)
 		bob.post("actions/produce", "topic=orders").expect(http.StatusForbidden)
-		admin.act("create-acl", acl+"read")
-		bob.get("topics/orders").shows("order-119")
-		admin.act("delete-acl", acl+"read").shows("!allow read", "allow describe")
+		admin.submitAction("create-acl", acl+"read")
+		bob.get("topics/orders").expectText("order-119")
+		admin.submitAction("delete-acl", acl+"read").expectText("!allow read", "allow describe")
 
-		admin.act("delete-user", "user=bob").shows("!bob")
+		admin.submitAction("delete-user", "user=bob").expectText("!bob")
 		expireIdleClients()
 		bob.get("topics").expect(http.StatusUnauthorized)
 	}, ordersTopic, brokertest.Users(map[string]string{"admin": "a"}), brokertest.ACLs("admin"))
@@ -143,7 +143,7 @@ func TestBrokerConnectsItsConsoleToTheProtectedListener(t *testing.T) {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT"))
 	b.get("topics").expect(http.StatusUnauthorized)
 	(&http.Request{Header: b.header}).SetBasicAuth("admin", "a")
-	b.act("produce", "topic=orders&value=hello").shows("null hello")
+	b.submitAction("produce", "topic=orders&value=hello").expectText("null hello")
 	b.remoteAddr = otherMachine
 	b.get("topics").expect(http.StatusForbidden, "moldau.console.remote=true")
 }

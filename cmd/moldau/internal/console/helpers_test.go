@@ -70,8 +70,8 @@ func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 	return console
 }
 
-// inBubble runs a test with a cluster in memory and a simulated clock.
-func inBubble(t *testing.T, test func(*testing.T, *brokertest.Cluster), opts ...brokertest.Option) {
+// withSynctestCluster runs a test with a cluster in memory and a simulated clock.
+func withSynctestCluster(t *testing.T, test func(*testing.T, *brokertest.Cluster), opts ...brokertest.Option) {
 	synctest.Test(t, func(t *testing.T) {
 		test(t, brokertest.Start(t, append(opts, brokertest.MemoryNetwork())...))
 		expireIdleClients()
@@ -101,9 +101,9 @@ func must(t *testing.T, err error) {
 func (b *browser) get(path string) response        { return b.send(http.MethodGet, path, "") }
 func (b *browser) post(path, form string) response { return b.send(http.MethodPost, path, form) }
 
-// act submits the form of the named console action, expects a redirect, and returns the page that the
+// submitAction submits the form of the named console action, expects a redirect, and returns the page that the
 // redirect leads to.
-func (b *browser) act(name, form string) response {
+func (b *browser) submitAction(name, form string) response {
 	b.t.Helper()
 	return b.get(b.post("actions/"+name, form).expect(http.StatusSeeOther).Header().Get("Location"))
 }
@@ -143,14 +143,14 @@ func (r response) expect(status int, phrases ...string) response {
 	return r
 }
 
-func (r response) shows(phrases ...string) response {
+func (r response) expectText(phrases ...string) response {
 	r.browser.t.Helper()
 	return r.expect(http.StatusOK, phrases...)
 }
 
-// attribute returns the first quoted value in the page that stands directly between the HTML
+// attributeBetween returns the first quoted value in the page that stands directly between the HTML
 // fragments before and after.
-func (r response) attribute(before, after string) string {
+func (r response) attributeBetween(before, after string) string {
 	r.browser.t.Helper()
 	match := regexp.MustCompile(regexp.QuoteMeta(before) + `"([^"]*)"` + regexp.QuoteMeta(after)).FindStringSubmatch(r.Body.String())
 	if match == nil {
@@ -161,5 +161,5 @@ func (r response) attribute(before, after string) string {
 
 func (r response) click(label string) response {
 	r.browser.t.Helper()
-	return r.browser.get(r.attribute("href=", ">"+html.EscapeString(label)+"<"))
+	return r.browser.get(r.attributeBetween("href=", ">"+html.EscapeString(label)+"<"))
 }

@@ -43,28 +43,28 @@ func commitOffsets(t *testing.T, c *brokertest.Cluster, group string, offset int
 }
 
 func TestBrowseRecords(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		b := openConsole(t, c)
-		b.get("topics/orders?from=10.5s+ago").shows("order-110", "!order-109")
-		b.get("topics").shows("orders in sync 2 1 120 ", "KiB 0.4/s")
-		b.get("topics/orders/partitions").shows("Records in 1/s", "peak 1/s")
-		newest := b.get("topics/orders").shows("order-119", "order-070", "!order-069", "70 older offsets")
-		newest.click("Older").shows("order-069", "!order-070").click("Older").shows("order-000", "!Older")
-		newest.click("59").shows(`"id" : "order-119"`, "trace t119").click("Download value").shows(`{"id":"order-119"}`)
-		b.get("topics/orders?from=beginning").shows("order-000", "!order-050").click("Newer").shows("order-050", "!order-049")
-		b.get("topics/orders?from=58&partition=0").shows("order-116", "!order-117", "!order-114")
+		b.get("topics/orders?from=10.5s+ago").expectText("order-110", "!order-109")
+		b.get("topics").expectText("orders in sync 2 1 120 ", "KiB 0.4/s")
+		b.get("topics/orders/partitions").expectText("Records in 1/s", "peak 1/s")
+		newest := b.get("topics/orders").expectText("order-119", "order-070", "!order-069", "70 older offsets")
+		newest.click("Older").expectText("order-069", "!order-070").click("Older").expectText("order-000", "!Older")
+		newest.click("59").expectText(`"id" : "order-119"`, "trace t119").click("Download value").expectText(`{"id":"order-119"}`)
+		b.get("topics/orders?from=beginning").expectText("order-000", "!order-050").click("Newer").expectText("order-050", "!order-049")
+		b.get("topics/orders?from=58&partition=0").expectText("order-116", "!order-117", "!order-114")
 		for _, filter := range []string{"value=order-007", "key=7&key-as=integer", "key=0007&key-as=hex", "header=trace%3Dt007"} {
-			b.get("topics/orders?"+filter).shows("order-007", "!order-017").click("Export JSON").shows("order-007", "!order-017")
+			b.get("topics/orders?"+filter).expectText("order-007", "!order-017").click("Export JSON").expectText("order-007", "!order-017")
 		}
 		if rows := strings.Count(newest.click("Export CSV").Body.String(), "\n"); rows != 121 {
 			t.Errorf("the export has %d rows", rows)
 		}
-		b.get("topics/orders/export?format=csv&value=absent").shows("partition,offset,", "!order-")
+		b.get("topics/orders/export?format=csv&value=absent").expectText("partition,offset,", "!order-")
 		c.Produce("orders", brokertest.Record{Value: []byte("fresh")})
-		tail := b.get(newest.attribute("data-tail=", "")).shows("fresh", "!order-119")
+		tail := b.get(newest.attributeBetween("data-tail=", "")).expectText("fresh", "!order-119")
 		produceOrders(c)
-		b.get(tail.attribute("data-tail=", "")).shows("!fresh", "skipped 70 offsets")
+		b.get(tail.attributeBetween("data-tail=", "")).expectText("!fresh", "skipped 70 offsets")
 
 		b.get("topics/orders?from=soon").expect(http.StatusBadRequest, "Key contains")
 		for _, path := range []string{"topics/none", "topics/orders?partition=2", "topics/orders/record?partition=0&offset=999", "groups/details?id=x", "none"} {
@@ -74,7 +74,7 @@ func TestBrowseRecords(t *testing.T) {
 }
 
 func TestTransactionOutcomes(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		cl := newKafkaClient(t, c, kgo.TransactionalID("billing"), kgo.DefaultProduceTopic("t"))
 		for _, value := range []string{"first", "second", "third"} {
 			must(t, cl.BeginTransaction())
@@ -85,74 +85,74 @@ func TestTransactionOutcomes(t *testing.T) {
 		}
 		b := openConsole(t, c)
 		for _, from := range []string{"newest", "beginning"} {
-			b.get("topics/t?from="+from).shows("first aborted", "second 6 B", "third pending")
+			b.get("topics/t?from="+from).expectText("first aborted", "second 6 B", "third pending")
 		}
-		b.get("transactions?state=open").shows("billing Ongoing")
+		b.get("transactions?state=open").expectText("billing Ongoing")
 	}, brokertest.Topic("t", 1))
 }
 
 func TestTopicActions(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, readWrite)
-		b.act("create-topic", "topic=t&partitions=2&settings=retention.ms%3D12345").shows("was created", "t in sync 2")
+		b.submitAction("create-topic", "topic=t&partitions=2&settings=retention.ms%3D12345").expectText("was created", "t in sync 2")
 		b.post("actions/create-topic", "topic=t").expect(http.StatusBadRequest, "already exists")
-		b.act("add-partitions", "topic=t&partitions=3").shows("Partitions 3")
-		b.act("produce", "topic=t&partition=2&value=hello&headers=a%3Db").shows("Size 0 2 ", "null hello a: b")
-		b.act("set-config", "topic=t&setting=cleanup.policy&value=compact").shows("cleanup.policy compact", "retention.ms 12345")
-		b.act("set-config", "topic=t&setting=retention.ms").shows("!12345")
+		b.submitAction("add-partitions", "topic=t&partitions=3").expectText("Partitions 3")
+		b.submitAction("produce", "topic=t&partition=2&value=hello&headers=a%3Db").expectText("Size 0 2 ", "null hello a: b")
+		b.submitAction("set-config", "topic=t&setting=cleanup.policy&value=compact").expectText("cleanup.policy compact", "retention.ms 12345")
+		b.submitAction("set-config", "topic=t&setting=retention.ms").expectText("!12345")
 		b.post("actions/set-config", "topic=t&setting=retention.ms&value=long").expect(http.StatusBadRequest)
 		b.post("actions/delete-topic", "topic=t&confirmation=u").expect(http.StatusBadRequest)
-		b.act("delete-topic", "topic=t&confirmation=t").shows("No topics found")
+		b.submitAction("delete-topic", "topic=t&confirmation=t").expectText("No topics found")
 	})
 }
 
-// applyReset submits the form on the preview page of an offset reset.
-func (r response) applyReset() response {
-	return r.browser.post(r.attribute("action=", ""), "offsets="+url.QueryEscape(r.attribute(`name="offsets" value=`, "")))
+// submitOffsetReset submits the form on the preview page of an offset reset.
+func (r response) submitOffsetReset() response {
+	return r.browser.post(r.attributeBetween("action=", ""), "offsets="+url.QueryEscape(r.attributeBetween(`name="offsets" value=`, "")))
 }
 
 func TestResetAppliesThePreview(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "g", 10)
 		produceOrders(c)
 		b := openConsole(t, c, readWrite)
 		for target, want := range map[string]string{
 			"beginning": "0 reads 10 records again", "11": "11 skips 1 record", "-3": "7 reads", "%2B9223372036854775807": "60 skips", "21s+ago": "50 skips",
 		} {
-			b.get("groups/reset?id=g&to=" + target).shows("orders 0 10 " + want)
+			b.get("groups/reset?id=g&to=" + target).expectText("orders 0 10 " + want)
 		}
 		preview := b.get("groups/reset?id=g&to=end&partition=1")
-		b.get("topics/orders/consumers").shows("g Empty 100 classic orders")
+		b.get("topics/orders/consumers").expectText("g Empty 100 classic orders")
 		produceOrders(c)
-		preview.applyReset().expect(http.StatusSeeOther)
-		b.get("groups").click("g").shows("orders 0 – 10 120 110", "orders 1 – 60 120 60")
+		preview.submitOffsetReset().expect(http.StatusSeeOther)
+		b.get("groups").click("g").expectText("orders 0 – 10 120 110", "orders 1 – 60 120 60")
 
 		member := newKafkaClient(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.ClientID("worker"), kgo.DisableAutoCommit())
 		must(t, member.PollFetches(t.Context()).Err())
-		b.get("groups/details?id=g").shows("orders 0 worker 10", "Members 1")
-		preview.applyReset().expect(http.StatusConflict)
+		b.get("groups/details?id=g").expectText("orders 0 worker 10", "Members 1")
+		preview.submitOffsetReset().expect(http.StatusConflict)
 		b.post("actions/delete-group", "id=g").expect(http.StatusConflict)
 		member.LeaveGroup()
-		b.act("delete-group", "id=g").shows("No groups found")
+		b.submitAction("delete-group", "id=g").expectText("No groups found")
 	}, ordersTopic)
 }
 
 func TestResetAppliesAllPagesOfThePreview(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		c.Produce("orders", brokertest.Record{Partition: 1}, brokertest.Record{Partition: 1}, brokertest.Record{Partition: 59})
 		commitOffsets(t, c, "g", 0)
 		b := openConsole(t, c, readWrite)
-		preview := b.get("groups/reset?id=g&to=end").shows("1–50 of 60", "!orders 59", "In 60 partitions, the group would skip 2 records and read 0 records again")
-		preview.click("Next").shows("orders 59 – 1 first offset")
-		preview.applyReset().expect(http.StatusSeeOther)
-		b.get("groups/details?id=g&page=2").shows("orders 59 – 1 1 0")
+		preview := b.get("groups/reset?id=g&to=end").expectText("1–50 of 60", "!orders 59", "In 60 partitions, the group would skip 2 records and read 0 records again")
+		preview.click("Next").expectText("orders 59 – 1 first offset")
+		preview.submitOffsetReset().expect(http.StatusSeeOther)
+		b.get("groups/details?id=g&page=2").expectText("orders 59 – 1 1 0")
 	}, brokertest.Topic("orders", 60))
 }
 
 // TestResetFailsIfALookupFails checks that an offset reset to a timestamp fails if ListOffsets fails.
 // If the error were treated as "no record is that new", the reset would skip all records.
 func TestResetFailsIfALookupFails(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "g", 0)
 		c.On(kmsg.ListOffsets).Client(broker.ConsoleClientID).If(func(r *brokertest.Request) bool {
 			return r.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0
@@ -162,32 +162,32 @@ func TestResetFailsIfALookupFails(t *testing.T) {
 }
 
 func TestClusterWithAFailedBroker(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, readWrite)
-		b.act("create-topic", "topic=orders&partitions=3&replicas=3")
-		b.act("create-topic", "topic=single&partitions=3&replicas=1")
+		b.submitAction("create-topic", "topic=orders&partitions=3&replicas=3")
+		b.submitAction("create-topic", "topic=single&partitions=3&replicas=1")
 		c.Settle()
 		produceOrders(c)
-		b.get("").shows("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").shows("node.id 2")
+		b.get("").expectText("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").expectText("node.id 2")
 		c.Stop(2)
 		c.Settle()
-		b.get("").shows("Broker 2 is down", "1 partition without a leader", "2 out of sync")
-		b.get("topics").shows("orders under-replicated 3 3 120", "single offline 3 1 –")
-		b.get("topics/orders").shows("order-118", "order-119")
-		b.get("topics/single").shows("1 unavailable partition").click("Export CSV").expect(http.StatusServiceUnavailable)
-		b.get("topics/single/partitions").shows("offline 2 out of sync")
+		b.get("").expectText("Broker 2 is down", "1 partition without a leader", "2 out of sync")
+		b.get("topics").expectText("orders under-replicated 3 3 120", "single offline 3 1 –")
+		b.get("topics/orders").expectText("order-118", "order-119")
+		b.get("topics/single").expectText("1 unavailable partition").click("Export CSV").expect(http.StatusServiceUnavailable)
+		b.get("topics/single/partitions").expectText("offline 2 out of sync")
 	}, brokertest.Nodes(3))
 }
 
 func TestHostileTextIsEscaped(t *testing.T) {
 	const hostile = `../"'><img src=x>&a=#`
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		c.Produce("orders", brokertest.Record{Key: []byte(hostile + "\u202e"), Value: fmt.Appendf(nil, "[%q]", hostile), Headers: []brokertest.Header{{Key: hostile}}})
 		commitOffsets(t, c, hostile, 0)
 		b := openConsole(t, c, readWrite)
 		list, group := b.get("topics/orders?key="+url.QueryEscape(hostile)), b.get("groups").click(hostile)
 		for _, page := range []response{list, list.click("0"), group, group.click("Reset offsets")} {
-			if page.shows(hostile, "!\u202e"); strings.Contains(page.Body.String(), "<img src=x") {
+			if page.expectText(hostile, "!\u202e"); strings.Contains(page.Body.String(), "<img src=x") {
 				t.Errorf("not escaped: %s", page.Body)
 			}
 		}
@@ -201,7 +201,7 @@ func TestDeepJSONStaysSmall(t *testing.T) {
 }
 
 func TestShareGroup(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)
 		var offsets kadm.Offsets
 		offsets.AddOffset("orders", 0, 20, -1)
@@ -209,16 +209,16 @@ func TestShareGroup(t *testing.T) {
 		_, err := kadm.NewClient(cl).AlterShareGroupOffsets(t.Context(), "queue", offsets)
 		must(t, err)
 		b := openConsole(t, c, readWrite)
-		b.get("groups").shows("queue Empty 40 share orders")
-		b.get("groups/reset?id=queue&to=-5").shows("orders 0 20 15").applyReset().expect(http.StatusSeeOther)
+		b.get("groups").expectText("queue Empty 40 share orders")
+		b.get("groups/reset?id=queue&to=-5").expectText("orders 0 20 15").submitOffsetReset().expect(http.StatusSeeOther)
 		_, err = cl.Request(t.Context(), &kmsg.ShareGroupHeartbeatRequest{GroupID: "queue", MemberID: "worker", SubscribedTopicNames: []string{"orders"}})
 		must(t, err)
-		b.get("groups/details?id=queue").shows("Start offset", "15 60 45", "worker")
+		b.get("groups/details?id=queue").expectText("Start offset", "15 60 45", "worker")
 	}, ordersTopic)
 }
 
 func TestStreamsGroup(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "other", 0) // This makes the coordinator ready.
 		join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
 		join.Group, join.MemberID, join.ProcessID, join.RebalanceTimeoutMillis = "app", "worker", new("process"), 1000
@@ -228,6 +228,6 @@ func TestStreamsGroup(t *testing.T) {
 		}
 		_, err := newKafkaClient(t, c, kgo.ClientID("counter")).SeedBrokers()[0].Request(t.Context(), join)
 		must(t, err)
-		openConsole(t, c).get("groups").click("app").shows("app streams", "orders 1 counter", "worker – 2")
+		openConsole(t, c).get("groups").click("app").expectText("app streams", "orders 1 counter", "worker – 2")
 	}, ordersTopic, brokertest.Config("group.streams.initial.rebalance.delay.ms=0"))
 }

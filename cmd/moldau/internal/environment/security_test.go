@@ -11,10 +11,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
-// containerWith returns the ConfigSources of a fake container. variables holds NAME=VALUE pairs,
+// fakeContainer returns the ConfigSources of a fake container. variables holds NAME=VALUE pairs,
 // separated by white space. paths lists the container's files; each file contains its own base name
 // and a line break.
-func containerWith(variables string, paths ...string) ConfigSources {
+func fakeContainer(variables string, paths ...string) ConfigSources {
 	files := fstest.MapFS{"empty": {}}
 	for _, path := range paths {
 		files[path[1:]] = &fstest.MapFile{Data: []byte(path[strings.LastIndex(path, "/")+1:] + "\n")}
@@ -36,20 +36,20 @@ func TestSecurityVariables(t *testing.T) {
 		want map[string]string // An empty value means that the setting is missing or empty.
 	}{
 		"Moldau's variables keep the defaults and open the admin listener": {
-			containerWith("MOLDAU_USERS=a:b MOLDAU_TLS=true"),
+			fakeContainer("MOLDAU_USERS=a:b MOLDAU_TLS=true"),
 			map[string]string{"moldau.users": "a:b", "moldau.tls": "true", "moldau.admin.listener": ":9464", "offsets.topic.replication.factor": "1"},
 		},
 		"the admin listener can stay closed": {
-			containerWith("MOLDAU_TLS=true KAFKA_MOLDAU_ADMIN_LISTENER="), map[string]string{"moldau.admin.listener": ""},
+			fakeContainer("MOLDAU_TLS=true KAFKA_MOLDAU_ADMIN_LISTENER="), map[string]string{"moldau.admin.listener": ""},
 		},
 		"users come from a file": {
-			containerWith("MOLDAU_USERS_FILE=/run/a:b", "/run/a:b"), map[string]string{"moldau.users": "a:b", "moldau.admin.listener": ""},
+			fakeContainer("MOLDAU_USERS_FILE=/run/a:b", "/run/a:b"), map[string]string{"moldau.users": "a:b", "moldau.admin.listener": ""},
 		},
 		"the JAAS file may be a quoted URL": {
-			containerWith(`KAFKA_OPTS="-Djava.security.auth.login.config==file:///j.conf"`), map[string]string{"moldau.jaas.file": "/j.conf"},
+			fakeContainer(`KAFKA_OPTS="-Djava.security.auth.login.config==file:///j.conf"`), map[string]string{"moldau.jaas.file": "/j.conf"},
 		},
 		"Apache's variables name files, and a setting's own variable wins": {
-			containerWith(`KAFKA_SSL_KEYSTORE_FILENAME=k.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=word
+			fakeContainer(`KAFKA_SSL_KEYSTORE_FILENAME=k.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=word
 				KAFKA_SSL_KEY_CREDENTIALS=missing KAFKA_SSL_KEY_PASSWORD=own`, secretsDir+"word"),
 			map[string]string{
 				"ssl.keystore.location": "/etc/kafka/secrets/k.jks", "ssl.keystore.password": "word",
@@ -57,7 +57,7 @@ func TestSecurityVariables(t *testing.T) {
 			},
 		},
 		"single underscores are enough in the names of listeners and mechanisms": {
-			containerWith(`KAFKA_LISTENERS=OUT://:1,OUT_SSL://:2,OUT_PLAIN://:3
+			fakeContainer(`KAFKA_LISTENERS=OUT://:1,OUT_SSL://:2,OUT_PLAIN://:3
 				KAFKA_LISTENER_NAME_OUT_SSL_CLIENT_AUTH=1 KAFKA_LISTENER_NAME_OUT_SSL_SSL_CLIENT_AUTH=2
 				KAFKA_LISTENER_NAME_OUT_PLAIN_SASL_JAAS_CONFIG=3 KAFKA_LISTENER_NAME_OUT_PLAIN_SCRAM_SHA_256_SASL_JAAS_CONFIG=4
 				KAFKA_LISTENER_NAME_OUT__SSL_SCRAM-SHA-512_SASL_JAAS_CONFIG=5`),
@@ -71,7 +71,7 @@ func TestSecurityVariables(t *testing.T) {
 			},
 		},
 		"Bitnami's users are valid on their own listeners": {
-			containerWith(`KAFKA_CFG_LISTENERS=CLIENT://:1,INTERNAL://:2 KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
+			fakeContainer(`KAFKA_CFG_LISTENERS=CLIENT://:1,INTERNAL://:2 KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
 				KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
 				KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS=1;2" KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=3;3
 				KAFKA_CONTROLLER_USER=c KAFKA_CONTROLLER_PASSWORD_FILE=/run/4`, "/run/4"),
@@ -85,18 +85,18 @@ func TestSecurityVariables(t *testing.T) {
 			},
 		},
 		"Bitnami's JAAS file replaces the login modules": {
-			containerWith("KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=1", "/opt/bitnami/kafka/config/kafka_jaas.conf"),
+			fakeContainer("KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=1", "/opt/bitnami/kafka/config/kafka_jaas.conf"),
 			map[string]string{"moldau.jaas.file": "/opt/bitnami/kafka/config/kafka_jaas.conf", "listener.name.sasl_plaintext.plain.sasl.jaas.config": ""},
 		},
 		"Bitnami's keystore requires client certificates by default": {
-			containerWith("KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_CERTIFICATE_PASSWORD=p", certs+"keystore.jks", certs+"truststore.jks"),
+			fakeContainer("KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_CERTIFICATE_PASSWORD=p", certs+"keystore.jks", certs+"truststore.jks"),
 			map[string]string{
 				"ssl.keystore.location": certs + "keystore.jks", "ssl.truststore.location": certs + "truststore.jks",
 				"ssl.keystore.password": "p", "ssl.truststore.password": "p", "ssl.client.auth": "required",
 			},
 		},
 		"Bitnami's PEM files become inline settings": {
-			containerWith("KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_TLS_TYPE=PEM KAFKA_TLS_SASL_SSL_CLIENT_AUTH=requested KAFKA_TLS_TRUSTSTORE_FILE=/ca",
+			fakeContainer("KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_TLS_TYPE=PEM KAFKA_TLS_SASL_SSL_CLIENT_AUTH=requested KAFKA_TLS_TRUSTSTORE_FILE=/ca",
 				certs+"keystore.pem", certs+"keystore.key"),
 			map[string]string{
 				"ssl.keystore.key": "kafka.keystore.key\n", "ssl.keystore.certificate.chain": "kafka.keystore.pem\n", "ssl.keystore.location": "",
@@ -132,29 +132,29 @@ func TestSecurityVariablesAreNeverIgnored(t *testing.T) {
 		alice = "KAFKA_CLIENT_USERS=alice KAFKA_CLIENT_PASSWORDS=hunter2 "
 		sasl  = "KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL "
 	)
-	withFile := containerWith(alice)
+	withFile := fakeContainer(alice)
 	withFile.File, withFile.FileAlone = map[string]string{}, true
 	for name, tc := range map[string]struct {
 		src  ConfigSources
 		want string
 	}{
-		"users need a SASL listener":         {containerWith(alice), "does not use SASL"},
+		"users need a SASL listener":         {fakeContainer(alice), "does not use SASL"},
 		"users do not work with a file":      {withFile, "disables the variables"},
-		"there is no default password":       {containerWith(sasl + "KAFKA_CLIENT_USERS=alice"), "one password"},
-		"two lists of users are in conflict": {containerWith(sasl + alice + "MOLDAU_USERS=a:hunter2"), "both list users"},
-		"a comma must not begin a user":      {containerWith(sasl + "KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=hunter2,a:b"), "comma"},
-		"TLS needs a listener":               {containerWith("KAFKA_TLS_TYPE=JKS"), "KAFKA_TLS_TYPE has no effect"},
-		"TLS needs a keystore":               {containerWith(sasl + "KAFKA_CERTIFICATE_PASSWORD=hunter2"), "kafka.keystore.jks"},
-		"a password is not a file name":      {containerWith("KAFKA_SSL_KEY_CREDENTIALS=hunter2"), "KAFKA_SSL_KEY_CREDENTIALS must name"},
-		"a file of users must not be empty":  {containerWith("MOLDAU_USERS_FILE=/empty"), "empty file"},
-		"the JAAS option needs a path":       {containerWith("KAFKA_OPTS=-Djava.security.auth.login.config="), "config=PATH"},
+		"there is no default password":       {fakeContainer(sasl + "KAFKA_CLIENT_USERS=alice"), "one password"},
+		"two lists of users are in conflict": {fakeContainer(sasl + alice + "MOLDAU_USERS=a:hunter2"), "both list users"},
+		"a comma must not begin a user":      {fakeContainer(sasl + "KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=hunter2,a:b"), "comma"},
+		"TLS needs a listener":               {fakeContainer("KAFKA_TLS_TYPE=JKS"), "KAFKA_TLS_TYPE has no effect"},
+		"TLS needs a keystore":               {fakeContainer(sasl + "KAFKA_CERTIFICATE_PASSWORD=hunter2"), "kafka.keystore.jks"},
+		"a password is not a file name":      {fakeContainer("KAFKA_SSL_KEY_CREDENTIALS=hunter2"), "KAFKA_SSL_KEY_CREDENTIALS must name"},
+		"a file of users must not be empty":  {fakeContainer("MOLDAU_USERS_FILE=/empty"), "empty file"},
+		"the JAAS option needs a path":       {fakeContainer("KAFKA_OPTS=-Djava.security.auth.login.config="), "config=PATH"},
 	} {
 		_, err := BuildStartupConfig(tc.src)
 		if err == nil || !strings.Contains(err.Error(), tc.want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: error %v, want one with %q and without the password", name, err, tc.want)
 		}
 	}
-	start, err := BuildStartupConfig(containerWith("KAFKA_OPTS=-Djava.security.auth.login.config=/j.conf"))
+	start, err := BuildStartupConfig(fakeContainer("KAFKA_OPTS=-Djava.security.auth.login.config=/j.conf"))
 	if !strings.Contains(strings.Join(start.Warnings, "\n"), "/j.conf has no effect") {
 		t.Errorf("a JAAS file without a SASL listener: warnings %q, error %v", start.Warnings, err)
 	}

@@ -4,7 +4,7 @@ import "testing"
 
 func TestClientMetrics(t *testing.T) {
 	const tool = "kafka-client-metrics $C "
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	s.expectExactly(tool+"--alter --name a --metrics x,y --metrics z --interval 1000 --match client_id=c", "Altered client metrics config for a.\n")
 	s.expect(tool+"--alter --name a --interval=", 0, "Altered")
 	s.expectExactly(tool+"--describe", "Client metrics configs for a are:\n  interval.ms=300000\n  match=client_id=c\n  metrics=x,y,z\n")

@@ -29,24 +29,24 @@ func TestSessions(t *testing.T) {
 	}
 	for _, file := range files {
 		name, _, _ := strings.Cut(filepath.Base(file), ".")
-		t.Run(name, func(t *testing.T) { playSession(t, name, file) })
+		t.Run(name, func(t *testing.T) { checkSessionFile(t, name, file) })
 	}
 }
 
-func playSession(t *testing.T, name, file string) {
+func checkSessionFile(t *testing.T, name, file string) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=0")).Addr()
 	var got strings.Builder
-	dir := sessionDir(t)
+	dir := newSessionDir(t)
 	for line := range strings.Lines(string(content)) {
 		line, marks, _ := strings.Cut(strings.TrimSpace(line), " ## ")
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		tool, args, stdin := parseLine(t, line, addr, dir)
+		tool, args, stdin := parseSessionLine(t, line, addr, dir)
 		var out, errs bytes.Buffer
 		code := Run(t.Context(), &Env{In: strings.NewReader(stdin), Out: &out, Err: &errs}, ToolNameFromPath(tool), args)
 		text := out.String()
@@ -65,7 +65,7 @@ func playSession(t *testing.T, name, file string) {
 		if rest != "" && !strings.Contains(first, "WARN") {
 			text += "2> " + strings.ReplaceAll(strings.TrimSuffix(rest, "\n"), "\n", "\n2> ") + "\n"
 		}
-		fmt.Fprintf(&got, "$ %s\n%s", line, normalize(text, addr, dir))
+		fmt.Fprintf(&got, "$ %s\n%s", line, normalizeOutput(text, addr, dir))
 		if code != 0 {
 			fmt.Fprintf(&got, "exit %d\n", code)
 		}
@@ -85,9 +85,9 @@ func playSession(t *testing.T, name, file string) {
 	}
 }
 
-// sessionDir creates the directory that $DIR stands for in a session file, and the files that the
+// newSessionDir creates the directory that $DIR stands for in a session file, and the files that the
 // sessions use.
-func sessionDir(t *testing.T) string {
+func newSessionDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	node := "process.roles=broker,controller\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
@@ -108,10 +108,10 @@ func sessionDir(t *testing.T) string {
 	return dir
 }
 
-// parseLine splits a line of a session file into the tool, its arguments and its standard input. Text
+// parseSessionLine splits a line of a session file into the tool, its arguments and its standard input. Text
 // in single quotes is one argument. A prefix of the form "printf 'TEXT' | " provides the standard
 // input.
-func parseLine(t *testing.T, line, addr, dir string) (tool string, args []string, stdin string) {
+func parseSessionLine(t *testing.T, line, addr, dir string) (tool string, args []string, stdin string) {
 	t.Helper()
 	if input, rest, ok := strings.Cut(line, " | "); ok {
 		quoted := strings.Trim(strings.TrimPrefix(input, "printf "), "'")
@@ -142,9 +142,9 @@ var (
 	id         = regexp.MustCompile(`(TopicId: |directory.id=|Cluster ID: |(?m:^))[A-Za-z0-9_-]{22}((?m:$)|[\t,])`)
 )
 
-// normalize replaces the parts of a tool's output that differ between runs, such as addresses, IDs
+// normalizeOutput replaces the parts of a tool's output that differ between runs, such as addresses, IDs
 // and times, with placeholders.
-func normalize(s, addr, dir string) string {
+func normalizeOutput(s, addr, dir string) string {
 	s = quorum.ReplaceAllString(s, "${1}N")
 	s = ago.ReplaceAllString(s, "T")
 	s = portColumn.ReplaceAllString(s, "${1}PORT ")

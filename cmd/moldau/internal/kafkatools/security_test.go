@@ -17,31 +17,31 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// shell runs command lines of Kafka tools, in the syntax of the session files. $C expands to the
+// toolRunner runs command lines of Kafka tools, in the syntax of the session files. $C expands to the
 // options that connect to the broker with the credentials of the last login.
-type shell struct {
+type toolRunner struct {
 	t         *testing.T
 	addr, dir string
 }
 
-// newSecuredShell starts a broker with TLS, SASL, ACLs and tokens, and logs in as its super user.
-func newSecuredShell(t *testing.T) shell {
+// newSecuredToolRunner starts a broker with TLS, SASL, ACLs and tokens, and logs in as its super user.
+func newSecuredToolRunner(t *testing.T) toolRunner {
 	mb := brokertest.Start(t, brokertest.TLS(), brokertest.Users(map[string]string{"admin": "hunter2"}),
 		brokertest.ACLs("User:admin"), brokertest.Config("delegation.token.secret.key=key"), brokertest.Topic("orders", 1))
-	s := shell{t, mb.Addr(), t.TempDir()}
+	s := toolRunner{t, mb.Addr(), t.TempDir()}
 	s.writeFile("ca.pem", string(mb.CACertificate()))
 	s.login("SCRAM-SHA-256", "username=admin password=hunter2")
 	return s
 }
 
-func (s shell) writeFile(name, content string) {
+func (s toolRunner) writeFile(name, content string) {
 	s.t.Helper()
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s shell) login(mechanism, options string, overrides ...string) {
+func (s toolRunner) login(mechanism, options string, overrides ...string) {
 	s.t.Helper()
 	s.writeFile("client", fmt.Sprintf("security.protocol=SASL_SSL\nssl.truststore.location=%s/ca.pem\nsasl.mechanism=%s\nsasl.jaas.config=%s required %s;\n%s\n",
 		filepath.ToSlash(s.dir), mechanism, jaas.SCRAMModule, options, strings.Join(overrides, "\n")))
@@ -49,9 +49,9 @@ func (s shell) login(mechanism, options string, overrides ...string) {
 
 // expect runs a command line and returns its output. It checks the exit code, and that the output
 // contains part and no password.
-func (s shell) expect(line string, code int, part string) string {
+func (s toolRunner) expect(line string, code int, part string) string {
 	s.t.Helper()
-	tool, args, stdin := parseLine(s.t, strings.ReplaceAll(line, "$C", "--bootstrap-server $B --command-config $DIR/client"), s.addr, s.dir)
+	tool, args, stdin := parseSessionLine(s.t, strings.ReplaceAll(line, "$C", "--bootstrap-server $B --command-config $DIR/client"), s.addr, s.dir)
 	var out bytes.Buffer
 	got := Run(s.t.Context(), &Env{In: strings.NewReader(stdin), Out: &out, Err: &out}, tool, args)
 	if got != code || !strings.Contains(out.String(), part) || strings.Contains(out.String(), "hunter") {
@@ -60,7 +60,7 @@ func (s shell) expect(line string, code int, part string) string {
 	return out.String()
 }
 
-func (s shell) expectExactly(line, want string) {
+func (s toolRunner) expectExactly(line, want string) {
 	s.t.Helper()
 	if diff := cmp.Diff(want, s.expect(line, 0, "")); diff != "" {
 		s.t.Errorf("%s (-want +got):\n%s", line, diff)
@@ -68,7 +68,7 @@ func (s shell) expectExactly(line, want string) {
 }
 
 func TestToolsLogIn(t *testing.T) {
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	s.expect("printf 'tea' | kafka-console-producer $C --topic orders", 0, "")
 	s.login("PLAIN", "username=admin password=hunter2")
 	s.expect("kafka-console-consumer $C --topic orders --from-beginning --max-messages 1 --timeout-ms 30000", 0, "tea\n")
@@ -79,7 +79,7 @@ func TestToolsLogIn(t *testing.T) {
 }
 
 func TestToolsReportFailedLogin(t *testing.T) {
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	for name, tc := range map[string]struct{ line, setting, want string }{
 		"an admin tool has a wrong password": {"kafka-topics $C --list", "", "SaslAuthenticationException"},
 		"a producer has a wrong password":    {"kafka-console-producer $C --topic orders", "", "SaslAuthenticationException"},
@@ -89,7 +89,7 @@ func TestToolsReportFailedLogin(t *testing.T) {
 		"the protocol is unknown":            {"kafka-topics $C --list", "security.protocol=TLS", "security.protocol cannot be"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := shell{t, s.addr, s.dir}
+			s := toolRunner{t, s.addr, s.dir}
 			s.login("SCRAM-SHA-256", "username=admin password=hunter3", tc.setting)
 			s.expect(tc.line, 1, tc.want)
 		})
@@ -105,7 +105,7 @@ func TestACLs(t *testing.T) {
 		describe = "\t(principal=User:bob, host=*, operation=DESCRIBE, permissionType=ALLOW)\n"
 		deny     = "\t(principal=User:eve, host=192.0.2.1, operation=ALL, permissionType=DENY)\n"
 	)
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	s.expectExactly("kafka-acls $C --add --consumer --topic orders --group g --allow-principal User:bob",
 		"Adding ACLs for resource "+group+": \n "+read+"\nAdding ACLs for resource "+topic+": \n "+describe+read+"\n")
 	s.expect("kafka-acls $C --add --group g --operation read --allow-principal User:bob", 0, "already exists.")
@@ -122,7 +122,7 @@ func TestACLs(t *testing.T) {
 }
 
 func TestUsersAndQuotas(t *testing.T) {
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	s.expect("kafka-configs $C --alter --user bob --add-config SCRAM-SHA-256=[iterations=4097,password=hunter3]", 0, "for user bob.")
 	s.expect("kafka-configs $C --alter --user bob --add-config producer_byte_rate=10000000,consumer_byte_rate=5", 0, "")
 	s.expect("kafka-configs $C --alter --user bob --delete-config consumer_byte_rate", 0, "")
@@ -139,7 +139,7 @@ func TestUsersAndQuotas(t *testing.T) {
 }
 
 func TestDelegationTokens(t *testing.T) {
-	s := newSecuredShell(t)
+	s := newSecuredToolRunner(t)
 	out := s.expect("kafka-delegation-tokens $C --create --max-life-time-period -1 --renewer-principal User:bob", 0, "")
 	row := regexp.MustCompile(`(?m)^(\S+) +(\S+) +User:admin +User:admin +\[User:bob\] .*`).FindStringSubmatch(out)
 	if row == nil {
@@ -163,7 +163,7 @@ func TestFormatAddsSCRAMCredential(t *testing.T) {
 	}
 	key := scram.SHA256.CredentialFromSaltedPassword("bob", salted, []byte("salt"), scram.MinIterations).StoredKey
 	for _, secret := range []string{`password="hunter2"`, "saltedpassword=" + base64.StdEncoding.EncodeToString(salted)} {
-		s := shell{t: t, dir: sessionDir(t)}
+		s := toolRunner{t: t, dir: newSessionDir(t)}
 		const format = "kafka-storage format -c $DIR/node.properties -t MkU3OEVBNTcwNTJENDM2Qg -S SCRAM-SHA-256=[name=bob,salt=c2FsdA==,"
 		s.expect(format+"password=a,hunter2]", 1, "SCRAM component 4")
 		s.expect(format+secret+"]", 0, "Formatting")

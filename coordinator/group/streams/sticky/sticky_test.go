@@ -38,12 +38,12 @@ func TestAssignmentRules(t *testing.T) {
 				}
 				members[i].Current = a
 			}
-			checkCopies(t, members, subtopologies, standbys)
+			checkTaskReplicas(t, members, subtopologies, standbys)
 		}
 	})
 }
 
-func checkCopies(t *rapid.T, members []Member, subtopologies []Subtopology, standbys int) {
+func checkTaskReplicas(t *rapid.T, members []Member, subtopologies []Subtopology, standbys int) {
 	byProcess, active, all := map[string][]topology.Task{}, map[topology.Task]int{}, map[topology.Task]int{}
 	for _, m := range members {
 		tasks := byProcess[m.ProcessID]

@@ -28,10 +28,10 @@ func fetchFromMemory(maxBatches int, logs ...[]batch.Batch) FetchFunc {
 	}
 }
 
-// drawLog generates a random log with transaction markers and with gaps from compaction. It also
+// generateLog generates a random log with transaction markers and with gaps from compaction. It also
 // returns the offsets in the given range that a search for "hit" must find. The timestamp of each
 // record equals its offset.
-func drawLog(t *rapid.T, within OffsetRange) (log []batch.Batch, hits []int64) {
+func generateLog(t *rapid.T, within OffsetRange) (log []batch.Batch, hits []int64) {
 	for next := int64(0); next < 60; next = log[len(log)-1].NextOffset() {
 		header := batch.DefaultHeaderFields(next+rapid.SampledFrom([]int64{0, 0, 1, 20}).Draw(t, "gap"), 0)
 		values := rapid.SliceOfN(rapid.SampledFrom([]string{"a hit", "miss", "compacted"}), 0, 15).Draw(t, "values")
@@ -66,7 +66,7 @@ func TestPagesReturnEachMatchOnce(t *testing.T) {
 		var want, got [3][]int64
 		for p := range logs {
 			q.Ranges = append(q.Ranges, OffsetRange{int32(p), rapid.Int64Range(0, 30).Draw(t, "start"), 100 - rapid.Int64Range(0, 80).Draw(t, "end")})
-			logs[p], want[p] = drawLog(t, q.Ranges[p])
+			logs[p], want[p] = generateLog(t, q.Ranges[p])
 		}
 		fetch := fetchFromMemory(rapid.IntRange(1, 5).Draw(t, "batches"), logs[:]...)
 		var all []Record
