@@ -42,10 +42,18 @@ func TestFetchAtGap(t *testing.T) {
 	}
 	commitAll(l)
 	compactNow(s)
+	gaps := 0
 	for offset := range l.EndPosition().Offset {
-		if b := firstBatch(t, l, offset); b.NextOffset() <= offset {
+		b := firstBatch(t, l, offset)
+		if b.NextOffset() <= offset {
 			t.Errorf("fetch at %d gave a batch that ends at %d", offset, b.NextOffset())
 		}
+		if b.BaseOffset() > offset {
+			gaps++
+		}
+	}
+	if gaps == 0 {
+		t.Error("compaction removed no offset")
 	}
 }
 

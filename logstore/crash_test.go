@@ -394,8 +394,11 @@ func TestCrashInRecovery(t *testing.T) {
 			}
 		}
 	})
-	s, _ = openLog(t, fs, cfg)
+	s, l = openLog(t, fs, cfg)
 	fs.SetBeforeCallHook(nil)
+	if cuts == 0 || l.SegmentCount() != 2 {
+		t.Errorf("recovery had %d power cuts and left %d segments, want at least 1 cut and 2 segments", cuts, l.SegmentCount())
+	}
 	closeStore(t, s)
 }
 

@@ -117,6 +117,9 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = openStore(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), Config{})
+	if got := len(s.Logs()); got != 10 {
+		t.Errorf("%d logs after the kill, want 10", got)
+	}
 	for _, l := range s.Logs() {
 		if got := l.LastEpoch(); got != 7 {
 			t.Errorf("%s: leader epoch %d, want 7", l.Dir(), got)

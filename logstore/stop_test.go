@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -330,14 +331,15 @@ func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 
 // reopenAndCompare opens the store on disk and compares its logs with want. After a clean shutdown,
 // everything must be equal, except the high watermark and start offset of the metadata log, which
-// have no checkpoint. Otherwise, each log must reach its flushed offset.
+// have no checkpoint, and the start must scan no segment for recovery. After an unclean shutdown,
+// each log must reach its flushed offset.
 func (w *shutdownFixture) reopenAndCompare(disk *vfs.MemFS, want map[string]capturedLog, flushed map[string]int64, clean bool) {
 	w.t.Helper()
-	reads := 0
+	var removed sync.Map // The keys are paths. The store loads its logs concurrently.
 	fs := vfs.NewFaultFS(disk)
 	fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
-		if e.Op == vfs.OpRead && strings.HasSuffix(e.Path, ".log") && e.Len > 64<<10 {
-			reads++
+		if e.Op == vfs.OpRemove {
+			removed.Store(e.Path, true)
 		}
 	})
 	after := *w
@@ -368,8 +370,14 @@ func (w *shutdownFixture) reopenAndCompare(disk *vfs.MemFS, want map[string]capt
 			w.t.Fatalf("%s is gone, flushed up to %d", dir, flushed[dir])
 		}
 	}
-	if clean && reads > 0 {
-		w.t.Fatalf("%d large reads of batches in a start after a clean stop", reads)
+	// A recovery scan first deletes the indexes of the segment. The reads do not reveal a scan, because
+	// the segments are so small that every lookup may read a whole segment.
+	for _, l := range after.store.allLogs() {
+		for _, seg := range l.state.Load().segments {
+			if _, scanned := removed.Load(strings.TrimSuffix(seg.DataFilePath(), ".log") + ".index"); clean && scanned {
+				w.t.Fatalf("the start after a clean stop scanned %s", seg.DataFilePath())
+			}
+		}
 	}
 }
 

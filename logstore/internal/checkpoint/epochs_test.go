@@ -13,7 +13,7 @@ func TestEpochsGolden(t *testing.T) {
 	want := LeaderEpochList{{0, 0}, {3, 17}, {9, 1 << 40}}
 	const golden = "0\n3\n0 0\n3 17\n9 1099511627776\n"
 	if diff := cmp.Diff(golden, string(EncodeLeaderEpochs(want))); diff != "" {
-		t.Errorf("EncodeEpochs (-want +got):\n%s", diff)
+		t.Errorf("EncodeLeaderEpochs (-want +got):\n%s", diff)
 	}
 	m := vfs.NewMemFS()
 	if got, err := ReadLeaderEpochs(m, LeaderEpochs); got != nil || err != nil {
