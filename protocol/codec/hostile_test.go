@@ -15,7 +15,9 @@ import (
 )
 
 // TestDamage checks that a truncated stream, or one with trailing garbage, gives ErrCorrupt. A stream
-// with a changed byte must give ErrCorrupt or no error, and never a panic.
+// with a changed byte must give ErrCorrupt or no error, and never a panic. If gzip or zstd gives no
+// error, the data must be unchanged. Snappy has no checksum, and the LZ4 decoder ignores the content
+// checksum, so these two codecs may return other data.
 func TestDamage(t *testing.T) {
 	src := append(repeatedText(300), randomBytes(200)...)
 	for c := Gzip; c <= Zstd; c++ {
@@ -34,8 +36,12 @@ func TestDamage(t *testing.T) {
 		for at := range packed {
 			damaged := bytes.Clone(packed)
 			damaged[at] ^= 0xff
-			if _, err := decompressAll(c, damaged); err != nil && !errors.Is(err, ErrCorrupt) {
+			got, err := decompressAll(c, damaged)
+			if err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%v: byte %d changed: %v", c, at, err)
+			}
+			if err == nil && (c == Gzip || c == Zstd) && !bytes.Equal(got, src) {
+				t.Errorf("%v: byte %d changed: got other data and no error", c, at)
 			}
 		}
 		if _, err := decompressAll(c, append(bytes.Clone(packed), "garbage"...)); !errors.Is(err, ErrCorrupt) {
