@@ -131,7 +131,11 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 		if resp := mustSend[*kmsg.ControllerRegistrationResponse](c, req); resp.ErrorCode != 0 {
 			t.Fatal(resp)
 		}
-		for ctl := range c.image().Controllers() {
+		controllers := slices.Collect(c.image().Controllers())
+		if len(controllers) != 1 {
+			t.Errorf("%d controllers are registered, want 1", len(controllers))
+		}
+		for _, ctl := range controllers {
 			if ctl.ID != 2 || ctl.Endpoints[0].Host != "c2.example" || ctl.Features[metadata.FeatureTransaction].Max != 2 {
 				t.Errorf("%+v", ctl)
 			}
@@ -143,15 +147,23 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 }
 
 // TestUpdateFeaturesIsAllOrNothing checks that a request writes no records if one of its features is
-// invalid or if it has ValidateOnly set. It also checks that a version 0 response has a result for
-// each feature.
+// invalid or if it has ValidateOnly set. Only the invalid request gets an error. The test also checks
+// that a version 0 response has a result for each feature.
 func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 	c := newCluster(t, 1)
 	end := c.Log.LogEndOffset()
-	c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) {
+	got := c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) {
 		r.FeatureUpdates = append(r.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: "nosuch", MaxVersionLevel: 1, UpgradeType: upgrade})
 	})
-	c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) { r.ValidateOnly = true })
+	want := codeAndMessage{95, "The update failed for all features since the following feature had an error: " +
+		"Invalid update version 1 for feature nosuch. Local controller 1 does not support this feature."}
+	if got != want {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	got = c.updateFeature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) { r.ValidateOnly = true })
+	if got.Code != 0 {
+		t.Errorf("with ValidateOnly: %v", got)
+	}
 	if c.Log.LogEndOffset() != end {
 		t.Error("records were written")
 	}

@@ -47,7 +47,7 @@ func memberOrRegexInKey(k []byte) string {
 
 // TestKafkasConsumerRecords replays the records that Apache Kafka wrote for three consumer groups. It
 // checks that encoding the state after each record gives the same bytes, and that the shard's
-// invariants hold at the end.
+// invariants hold after each current assignment of a member and at the end.
 func TestKafkasConsumerRecords(t *testing.T) {
 	for _, release := range []string{"kafka-4.2", "kafka-4.4"} {
 		t.Run(release, func(t *testing.T) { checkConsumerRecords(t, "testdata/"+release+"/consumer-groups.txt") })
@@ -86,6 +86,13 @@ func checkConsumerRecords(t *testing.T, path string) {
 		seen[typ]++
 		if got := s.groups[words[0]].encodeConsumerRecord(typ, memberOrRegexInKey(r.Key)); !bytes.Equal(got.Key, r.Key) || !bytes.Equal(got.Value, r.Value) {
 			t.Errorf("offset %d: wrote\n%x %x\nKafka wrote\n%x %x", offset, got.Key, got.Value, r.Key, r.Value)
+		}
+		// The invariants need not hold inside a batch. The file does not show where a batch ends, but
+		// Kafka writes the current assignment of a member as the last record of a heartbeat.
+		if typ == keyCurrent {
+			if err := s.checkInvariants(); err != nil {
+				t.Errorf("offset %d: %v", offset, err)
+			}
 		}
 	}
 	for _, typ := range []int16{keyEpoch, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex} {

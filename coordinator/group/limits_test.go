@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -20,18 +19,12 @@ import (
 type testShard struct {
 	t *testing.T
 	*coordtest.ShardSimulator
-	parser  commandParser
-	records int // The number of records written so far.
+	parser commandParser
 }
 
 func newTestShard(t *testing.T, cfg *Config) *testShard {
 	b := &testShard{t: t, parser: commandParser{ids: &memberIDAliases{numbers: make(map[string]string)}}}
 	b.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(*cfg) }, 1)
-	b.OnEvent = func(e coordtest.SimulationEvent) {
-		if e.Record != nil {
-			b.records++
-		}
-	}
 	return b
 }
 
@@ -308,9 +301,6 @@ func TestTooLarge(t *testing.T) {
 	b.expectReply("save o t/0=1", "saved t/0:")
 	b.Log.FailNextAppend(large)
 	b.expectReply("forget o t/0", "forgot UNKNOWN_SERVER_ERROR")
-	if kerr.UnknownServerError.Code != -1 {
-		t.Error("UNKNOWN_SERVER_ERROR is not -1")
-	}
 }
 
 // TestUnreadable checks that Replay skips a record of an unknown type, which a newer release may have

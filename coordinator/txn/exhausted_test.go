@@ -103,7 +103,7 @@ func TestExhausted(t *testing.T) {
 }
 
 // runScriptLines runs the script commands in lines on m. It compares the replies and messages that they cause
-// with the lines that begin with ">".
+// with the lines that begin with ">". A reply or message without such a line is an error.
 func runScriptLines(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
 	t.Helper()
 	var got []string
@@ -138,6 +138,9 @@ func runScriptLines(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSi
 		if err := m.Shard().(*Shard).checkInvariants(); err != nil {
 			t.Fatalf("after %q: %v", line, err)
 		}
+	}
+	if len(got) > 0 {
+		t.Errorf("after the last line: %q is left over", got)
 	}
 	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.ReplayIntoNewShard()); live != replayed {
 		t.Errorf("replayed\n%s, live\n%s", replayed, live)

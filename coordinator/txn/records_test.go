@@ -58,7 +58,7 @@ func TestReplay(t *testing.T) {
 
 // TestSweeps checks the periodic scans for timed-out transactions and expired ids, with 3000 long
 // ids. The shard must split the aborts over several steps without waiting for the next scan, and must
-// later expire every id.
+// later expire every id. No step may write much more than maxStepBytes.
 func TestSweeps(t *testing.T) {
 	const ids = 3000
 	m := coordtest.NewShardSimulator(newScriptRunner(epochBump).NewShard, 1)
@@ -76,15 +76,22 @@ func TestSweeps(t *testing.T) {
 	}
 	m.Failover()
 	var owed []WriteMarkersRequest
-	gone, steps := 0, 0
+	gone, steps, stepBytes, largest := 0, 0, 0, 0
 	m.OnEvent = func(e coordtest.SimulationEvent) {
 		switch {
 		case e.Due != nil:
 			steps++
+			stepBytes = 0
 		case e.Send != nil:
 			owed = append(owed, e.Send.(WriteMarkersRequest))
-		case e.Record != nil && e.Record.Value == nil:
-			gone++
+		case e.Reply != nil:
+			stepBytes = 0
+		case e.Record != nil:
+			stepBytes += len(e.Record.Key) + len(e.Record.Value)
+			largest = max(largest, stepBytes)
+			if e.Record.Value == nil {
+				gone++
+			}
 		}
 	}
 	m.AdvanceClock(70 * time.Second)
@@ -97,6 +104,9 @@ func TestSweeps(t *testing.T) {
 	m.AdvanceClock(170 * time.Hour)
 	if gone != ids {
 		t.Errorf("%d ids of %d expired", gone, ids)
+	}
+	if limit := maxStepBytes + 1000; largest > limit { // The last record of a step may cross maxStepBytes.
+		t.Errorf("a step wrote %d bytes, want at most %d", largest, limit)
 	}
 }
 

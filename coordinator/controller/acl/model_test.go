@@ -136,7 +136,7 @@ func compareDecisions(t *rapid.T, x *Index, list naiveAuthorizer) {
 		for _, name := range []string{base, base + "z"} {
 			want := list.authorize(a, name)
 			if got := x.Authorize(a, name); got != want {
-				t.Fatalf("Decide(%+v, %q) is %d, want %d", a, name, got, want)
+				t.Fatalf("Authorize(%+v, %q) is %d, want %d", a, name, got, want)
 			}
 			wantAny = wantAny || want == Allowed
 		}
@@ -158,7 +158,7 @@ func compareFilterResults(t *rapid.T, x *Index, list naiveAuthorizer) {
 	for _, f := range []*Filter{all, some} {
 		got := naiveAuthorizer(slices.SortedFunc(x.MatchingBindings(f), func(a, b *Binding) int { return bytes.Compare(a.ID[:], b.ID[:]) }))
 		if want := list.filter(f); !slices.Equal(want, got) {
-			t.Fatalf("Select(%+v) (-want +got)\n%s", f, cmp.Diff(want, got))
+			t.Fatalf("MatchingBindings(%+v) (-want +got)\n%s", f, cmp.Diff(want, got))
 		}
 	}
 }
