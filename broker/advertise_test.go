@@ -23,8 +23,15 @@ import (
 func startForAdvertiseTest(t *testing.T, settings map[string]string) (ask func(from, dial string) string, log func() string) {
 	t.Helper()
 	w := &testBroker{t: t, net: memnet.New(), log: &logBuffer{}, done: make(chan error, 1)}
+	listen := func(network, address string) (net.Listener, error) {
+		l, err := w.net.Listen(network, address)
+		if err == nil && address == ":9092" {
+			l = wildcardListener{l}
+		}
+		return l, err
+	}
 	b, err := New(Config{
-		Dir: "/data", Settings: settings, FS: vfs.NewMemFS(), ListenFunc: w.net.Listen,
+		Dir: "/data", Settings: settings, FS: vfs.NewMemFS(), ListenFunc: listen,
 		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
 	})
 	if err != nil {
@@ -50,6 +57,25 @@ func startForAdvertiseTest(t *testing.T, settings map[string]string) (ask func(f
 		}
 		return meta.Brokers[0].Host
 	}, w.log.String
+}
+
+// wildcardListener acts like a TCP listener on port 9092 of all interfaces, which memnet does not
+// simulate. A connection from the address a.b.c.d arrives at the address a.b.c.2.
+type wildcardListener struct{ net.Listener }
+
+func (l wildcardListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return wildcardConn{c}, nil
+}
+
+type wildcardConn struct{ net.Conn }
+
+func (c wildcardConn) LocalAddr() net.Addr {
+	ip := c.RemoteAddr().(*net.TCPAddr).IP.To4()
+	return &net.TCPAddr{IP: net.IPv4(ip[0], ip[1], ip[2], 2), Port: 9092}
 }
 
 const misleading = "a client was told an address that is its own machine's"
@@ -93,8 +119,10 @@ func TestMisledClient(t *testing.T) {
 func TestReachedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask, log := startForAdvertiseTest(t, map[string]string{"listeners": "PLAINTEXT://:9092"})
-		if got := ask("172.31.255.3", ":9092"); got != "" {
-			t.Errorf("told %q, want what was dialled", got)
+		for from, want := range map[string]string{"172.31.255.3": "172.31.255.2", "10.0.0.7": "10.0.0.2"} {
+			if got := ask(from, ":9092"); got != want {
+				t.Errorf("the broker advertises %q to the client at %s, want %s", got, from, want)
+			}
 		}
 		if strings.Contains(log(), misleading) {
 			t.Errorf("it was warned about:\n%s", log())

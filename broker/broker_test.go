@@ -215,8 +215,8 @@ func TestStartWaitsForNoTimer(t *testing.T) {
 	})
 }
 
-// TestRestart checks that topics, acknowledged records and committed offsets survive a clean stop and
-// a kill. With log.flush.interval.messages=1 they also survive a power failure.
+// TestRestart checks that topics, their settings, acknowledged records and committed offsets survive a
+// clean stop and a kill. With log.flush.interval.messages=1 they also survive a power failure.
 func TestRestart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		settings map[string]string
@@ -231,7 +231,10 @@ func TestRestart(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
 				w := startBroker(t, disk, tc.settings)
-				cl := w.groupClient("lines", "g")
+				cl := w.client()
+				createTopicWithConfigs(t, cl, "lines", map[string]string{"retention.ms": "123456789"})
+				cl.Close()
+				cl = w.groupClient("lines", "g")
 				produce(t, cl, "lines", 0, 20)
 				consume(t, cl, 20)
 				if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
@@ -250,6 +253,9 @@ func TestRestart(t *testing.T) {
 				w = startBroker(t, after, tc.settings)
 				cl = w.client(kgo.ConsumeTopics("lines"))
 				consume(t, cl, 20)
+				if got := describeTopicSetting(t, cl, "lines", "retention.ms"); got != "123456789" {
+					t.Errorf("retention.ms is %q after the restart, want 123456789", got)
+				}
 				produce(t, cl, "lines", 20, 21)
 				cl.Close()
 				cl = w.groupClient("lines", "g")
@@ -364,7 +370,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 		}
 		_, err = tryStartBroker(t, memnet.New(), disk, disk, nil)
 		if _, ok := errors.AsType[*quorum.LogOwnerMismatchError](err); !ok {
-			t.Errorf("another directory id: %v, want a *quorum.ForeignLogError", err)
+			t.Errorf("another directory id: %v, want a *quorum.LogOwnerMismatchError", err)
 		}
 		text += directory + "\n"
 		if err := vfs.WriteFileAtomic(disk, path, []byte(text)); err != nil {

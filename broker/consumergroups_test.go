@@ -68,9 +68,18 @@ func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeRespo
 	return resp.Groups[0]
 }
 
+func sortedMemberIDs(g kmsg.ConsumerGroupDescribeResponseGroup) []string {
+	var ids []string
+	for _, m := range g.Members {
+		ids = append(ids, m.MemberID)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // TestConsumerGroup checks that two members of a KIP-848 group share the partitions of the topics
-// that match their pattern. After the broker is killed and restarted, the group must be stable again,
-// and each record must have been read exactly once.
+// that match their pattern. After the broker is killed and restarted, the group must be stable again
+// with the same member ids, and each record must have been read exactly once.
 func TestConsumerGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
@@ -110,8 +119,9 @@ func TestConsumerGroup(t *testing.T) {
 			pollAndCommit(t, one, 5*time.Second, got)
 			pollAndCommit(t, two, 5*time.Second, got)
 		}
-		if g := describeGroup(t, p); g.State != "Stable" || len(g.Members) != 2 {
-			t.Errorf("after the kill the group is %+v", g)
+		ids := sortedMemberIDs(g)
+		if g := describeGroup(t, p); g.State != "Stable" || !slices.Equal(sortedMemberIDs(g), ids) {
+			t.Errorf("after the kill the group is %+v, want a stable group with the members %q", g, ids)
 		}
 		for n := range 60 {
 			if got[n] != 1 {

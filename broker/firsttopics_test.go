@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -41,6 +42,23 @@ func withBroker(t *testing.T, c Config, ask func(*testBroker)) string {
 	return w.log.String()
 }
 
+// describeTopicSetting returns the value of a topic's setting. It fails the test if the broker does not
+// describe the setting.
+func describeTopicSetting(t *testing.T, cl *kgo.Client, topic, key string) string {
+	t.Helper()
+	configs, err := kadm.NewClient(cl).DescribeTopicConfigs(t.Context(), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range configs[0].Configs {
+		if c.Key == key {
+			return c.MaybeValue()
+		}
+	}
+	t.Fatalf("the broker does not describe %s of topic %s: %+v", key, topic, configs)
+	return ""
+}
+
 // TestFirstTopics checks that the topics of Config.Topics exist with their settings when the broker
 // is ready. The broker must log each topic that it cannot create. A second start must not create the
 // topics again.
@@ -67,14 +85,8 @@ func TestFirstTopics(t *testing.T) {
 			if diff := cmp.Diff(map[string]int{"plain": 2, "kept": 3}, got); diff != "" {
 				t.Error(diff)
 			}
-			configs, err := kadm.NewClient(cl).DescribeTopicConfigs(t.Context(), "kept")
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, c := range configs[0].Configs {
-				if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
-					t.Errorf("cleanup.policy %q, want compact", c.MaybeValue())
-				}
+			if got := describeTopicSetting(t, cl, "kept", "cleanup.policy"); got != "compact" {
+				t.Errorf("cleanup.policy %q, want compact", got)
 			}
 		}
 		log := withBroker(t, c, look)

@@ -275,7 +275,8 @@ func TestControllersRegister(t *testing.T) {
 }
 
 // TestDuplicateController checks that a controller logs exactly once that another controller runs
-// with its node.id. The two must not fill the log with registrations.
+// with its node.id. The two must not fill the metadata log with registrations: in the first 30 s, only
+// the new controller registers, and only once.
 func TestDuplicateController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
@@ -289,6 +290,15 @@ func TestDuplicateController(t *testing.T) {
 		if n.describeControllers(1).ControllerID == 2 {
 			id = 3 // A second node with the leader's id would find no leader.
 		}
+		// A registration contains the controller's host name, so count both names in the log of node 1.
+		countRegistrations := func() int {
+			log, err := vfs.ReadFile(n.disks[1], "/data/"+metadataDir+"/00000000000000000000.log")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return strings.Count(string(log), fmt.Sprint("node-", id)) + strings.Count(string(log), "elsewhere")
+		}
+		before := countRegistrations()
 		first := n.all[id]
 		n.all[12], n.disks[id] = first, nil
 		t.Cleanup(func() { n.stopNode(12) })
@@ -298,6 +308,9 @@ func TestDuplicateController(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if count := strings.Count(first.log.String(), "another controller runs with the node.id"); count != 1 {
 			t.Errorf("node %d has reported it %d times\n%s", id, count, first.log)
+		}
+		if count := countRegistrations() - before; count != 1 {
+			t.Errorf("the metadata log has %d new registrations of node %d, want 1", count, id)
 		}
 	})
 }

@@ -210,8 +210,8 @@ func TestEndsAtOnce(t *testing.T) {
 	}
 }
 
-// TestReset checks that Reset restores the records that Start created, removes all hooks and undoes
-// Cut.
+// TestReset checks that Reset restores the records that Start created, deletes later topics, removes
+// all hooks and undoes Cut.
 func TestReset(t *testing.T) {
 	for name, opts := range map[string][]brokertest.Option{"memory": nil, "disk": {brokertest.Disk()}} {
 		t.Run(name, func(t *testing.T) {
@@ -226,6 +226,9 @@ func TestReset(t *testing.T) {
 			mb.Reset()
 			if got := topicValues(mb, "orders"); got != "seed" || mb.Addr() != addr {
 				t.Errorf("topic orders holds %q at %s", got, mb.Addr())
+			}
+			if got := mb.Topics(); len(got) != 1 || got[0] != "orders" {
+				t.Errorf("the topics after Reset are %q, want only orders", got)
 			}
 			dropped := hook.Count()
 			if !isReachable(t, mb) || hook.Count() != dropped {

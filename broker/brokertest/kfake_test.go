@@ -239,13 +239,14 @@ func TestKfakeHostileAnswers(t *testing.T) {
 }
 
 // TestKfakeSilentMember checks that a member whose heartbeats are dropped is removed when its session
-// expires, and that another member gets its partition.
+// expires, and that another member gets its partition. The first member must report the partition as
+// lost.
 func TestKfakeSilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 		var lost, gained atomic.Int32
 		first := groupClient(t, mb, "g", "orders", kgo.ClientID("first"), kgo.SessionTimeout(10*time.Second),
-			kgo.OnPartitionsLost(func(context.Context, *kgo.Client, map[string][]int32) { lost.Add(1) }))
+			kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, p map[string][]int32) { lost.Add(int32(len(p["orders"]))) }))
 		mb.Produce("orders", brokertest.Record{Value: []byte("a")})
 		consume(t, first, 1)
 		// Drop only the group requests of the first member. Its other requests still reach the
@@ -259,6 +260,10 @@ func TestKfakeSilentMember(t *testing.T) {
 		}
 		if took := time.Since(began); took > time.Minute {
 			t.Errorf("that took %v", took)
+		}
+		time.Sleep(time.Minute) // The first member retries its heartbeat before it gives up.
+		if got := lost.Load(); got != 1 {
+			t.Errorf("the first member lost %d partitions, want 1", got)
 		}
 		first.Close()
 	})
@@ -282,10 +287,12 @@ func TestKfakeCoordinatorMoves(t *testing.T) {
 func TestKfakeServeMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
-		const key = kmsg.DescribeClientQuotas
-		req := kmsg.NewPtrDescribeClientQuotasRequest()
-		if _, _, err := timedRequest(t, mb, req); err == nil {
-			t.Skip("the broker serves this API: take another")
+		// The broker will never serve StopReplica, because only clusters with ZooKeeper use it.
+		const key = kmsg.StopReplica
+		req := kmsg.NewPtrStopReplicaRequest()
+		anyAPI := kgo.MaxVersions(nil) // Let the client send APIs that Kafka 4 has removed.
+		if _, _, err := timedRequest(t, mb, req, anyAPI); err == nil {
+			t.Fatal("the broker serves StopReplica without a hook")
 		}
 		mb.On(kmsg.ApiVersions).Handle(func(ctx context.Context, r *brokertest.Request) (kmsg.Response, error) {
 			resp, err := r.Serve(ctx)
@@ -297,12 +304,12 @@ func TestKfakeServeMore(t *testing.T) {
 			return resp, err
 		})
 		mb.On(key).Handle(func(_ context.Context, r *brokertest.Request) (kmsg.Response, error) {
-			resp := r.Body.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
+			resp := r.Body.ResponseKind().(*kmsg.StopReplicaResponse)
 			resp.ErrorCode = 42
 			return resp, nil
 		})
-		resp, _, err := timedRequest(t, mb, req)
-		if err != nil || resp.(*kmsg.DescribeClientQuotasResponse).ErrorCode != 42 {
+		resp, _, err := timedRequest(t, mb, req, anyAPI)
+		if err != nil || resp.(*kmsg.StopReplicaResponse).ErrorCode != 42 {
 			t.Errorf("%v, %v", resp, err)
 		}
 	})

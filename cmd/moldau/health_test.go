@@ -31,12 +31,13 @@ func TestLocalAddress(t *testing.T) {
 	}
 }
 
-// TestHealth checks that "moldau health" succeeds while the broker runs. The command must fail if the
-// settings file is missing, and after the broker has stopped.
+// TestHealth checks that "moldau health" succeeds while the broker runs. If the settings file is
+// missing, the command must fail and name the file. After the broker has stopped, the command must fail
+// and name the broker's address.
 func TestHealth(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "server.properties")
-	if _, errs, code := executeCommand(t, "", "health", "--config", file); code == 0 {
-		t.Errorf("healthy without settings: %s", errs)
+	if _, errs, code := executeCommand(t, "", "health", "--config", file); code == 0 || !strings.Contains(errs, file) {
+		t.Errorf("exit code %d, %q without the settings file, want an error that names the file", code, errs)
 	}
 	var addr string
 	t.Run("serving", func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
 // offsetResult is the result of ListOffsets for one partition.
@@ -31,8 +32,9 @@ func askOffset(t *testing.T, n *testNode, version int16, topic string, timestamp
 	return offsetResult{got.ErrorCode, got.Offset, got.Timestamp}
 }
 
-// TestListOffsets checks lookups by time and by each special timestamp, and their errors. It covers
-// cases F11, F13 and F17 in docs/reports/0004-cases.md.
+// TestListOffsets checks lookups by time and by each special timestamp, and their errors. A lookup
+// must find the exact record also inside a compressed batch. The test covers cases
+// F11, F13 and F17 in docs/reports/0004-cases.md.
 func TestListOffsets(t *testing.T) {
 	n := newNode(t, 2)
 	n.createTopic("t", 1, 1)
@@ -44,6 +46,16 @@ func TestListOffsets(t *testing.T) {
 		b.Append(now-1000+ago, []byte("k"), []byte("v"))
 	}
 	if _, err := n.partition("t", 0).Produce(time.Now(), b.Build(), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
+		t.Fatal(err)
+	}
+	n.createTopic("zstd", 4, 1)
+	zstd := batch.DefaultHeaderFields(0, -1)
+	zstd.Codec = codec.Zstd
+	b = batch.NewBuilder(zstd)
+	for _, ago := range []int64{900, 800, 600, 700} {
+		b.Append(now-ago, []byte("k"), make([]byte, 100))
+	}
+	if _, err := n.partition("zstd", 0).Produce(time.Now(), b.Build(), replica.ProduceOptions{Acks: replica.AcksLeader, AllowZstd: true}); err != nil {
 		t.Fatal(err)
 	}
 	unsupported := offsetResult{kerr.UnsupportedVersion.Code, -1, -1}
@@ -67,6 +79,8 @@ func TestListOffsets(t *testing.T) {
 		"pending, too old":         {10, "t", -6, unsupported},
 		"latest in version 1":      {1, "t", -1, offsetResult{0, 3, -1}},
 		"a time between":           {11, "t", now - 750, offsetResult{0, 0, now - 700}},
+		"a time, compressed":       {11, "zstd", now - 850, offsetResult{0, 1, now - 800}},
+		"newest, compressed":       {11, "zstd", -3, offsetResult{0, 2, now - 600}},
 		"a time past all":          {11, "t", now + 1, none},
 		"a time of nothing":        {11, "empty", now, none},
 		"the end of nothing":       {11, "empty", -1, offsetResult{0, 0, -1}},

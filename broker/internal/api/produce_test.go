@@ -114,7 +114,8 @@ func TestProduceFailsByPartition(t *testing.T) {
 }
 
 // TestProduceSaysWhichRecords checks that the response names every invalid record of a batch, not
-// only the first. It covers case P05 in docs/reports/0004-cases.md.
+// only the first. If any record has an invalid timestamp, the error code is INVALID_TIMESTAMP. The
+// test covers case P05 in docs/reports/0004-cases.md.
 func TestProduceSaysWhichRecords(t *testing.T) {
 	n := newNode(t, 1)
 	cfg := n.topicConfig("")
@@ -131,6 +132,15 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	if p.ErrorCode != kerr.InvalidRecord.Code || len(p.ErrorRecords) != 2 || p.ErrorRecords[0].RelativeOffset != 0 || p.ErrorRecords[1].RelativeOffset != 2 ||
 		p.ErrorMessage == nil || p.LogStartOffset != 0 {
 		t.Errorf("%+v", p)
+	}
+
+	b = batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
+	b.Append(now, nil, []byte("0"))
+	b.Append(now+1000*cfg.Rules.AfterMaxMs, []byte("k"), []byte("1"))
+	b.Append(now, nil, []byte("2"))
+	resp = ask(t, n.HandlerEnv, produceOf(8, -1, "t", [16]byte{}, b.Build())).(*kmsg.ProduceResponse)
+	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.InvalidTimestamp.Code || len(p.ErrorRecords) != 3 {
+		t.Errorf("an invalid timestamp between two missing keys: %+v", p)
 	}
 }
 
@@ -151,14 +161,16 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 }
 
 // TestIdempotentProduce checks that a retry of one of the last five batches gets its original offset.
-// An older batch, a gap in the sequence numbers and an old producer epoch must be rejected. It covers
-// cases P07 and P09 in docs/reports/0004-cases.md.
+// An older batch, a gap in the sequence numbers and an old producer epoch must be rejected. An unknown
+// producer may begin at any sequence number. The test covers cases P07 and P09 in
+// docs/reports/0004-cases.md.
 func TestIdempotentProduce(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 1)
+	producerID := int64(77)
 	send := func(epoch int16, sequence int32) produceOutcome {
 		m := batch.DefaultHeaderFields(0, -1)
-		m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, epoch, sequence
+		m.ProducerID, m.ProducerEpoch, m.BaseSequence = producerID, epoch, sequence
 		return askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x")))[0]
 	}
 	for i := range int32(7) {
@@ -187,6 +199,10 @@ func TestIdempotentProduce(t *testing.T) {
 	}
 	if got := send(0, 7); got.Code != kerr.InvalidProducerEpoch.Code {
 		t.Errorf("the old epoch: %+v", got)
+	}
+	producerID = 78
+	if got := send(0, 42); got != (produceOutcome{0, 8}) {
+		t.Errorf("an unknown producer that begins at sequence 42: %+v", got)
 	}
 }
 

@@ -168,7 +168,9 @@ func checkProduceErrors(t *testing.T, want string, resp *kmsg.ProduceResponse) {
 
 // TestCutShortBatchNeedsNoRight checks that a truncated batch whose length is less than a batch
 // header does not count as transactional, so its transactional id is not authorized. The partition
-// gets CORRUPT_MESSAGE. Apache Kafka returns INVALID_RECORD, as for every truncated batch.
+// gets CORRUPT_MESSAGE, because Moldau checks the length field before it looks for the batch's end.
+// This differs from Apache Kafka, which finds no whole batch and returns INVALID_RECORD (see Kafka's
+// ByteBufferLogInputStream.nextBatch and ProduceRequest.validateRecords).
 func TestCutShortBatchNeedsNoRight(t *testing.T) {
 	n, _ := nodeWithTxn(t)
 	req := produceBatchesRequest(9, -1, "other", topicBatch{"t", batchOf("a")}, topicBatch{"t", withLength(txnBatch(7), 48)[:50]})

@@ -171,7 +171,7 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 				resp, err := c.DoWithMinVersion(t.Context(), req, tc.oldest)
 				if tc.want < 0 {
 					if _, ok := errors.AsType[*UnsupportedVersionError](err); !ok {
-						t.Errorf("%v, want a *VersionError", err)
+						t.Errorf("%v, want an *UnsupportedVersionError", err)
 					}
 					return
 				}

@@ -448,7 +448,7 @@ func TestUnusableDirectories(t *testing.T) {
 	t.Run("not formatted", func(t *testing.T) {
 		_, err := tryStartNode(t, vfs.NewMemFS())
 		if _, ok := errors.AsType[*UnrecoverableLogError](err); !ok {
-			t.Errorf("%v, want a *LostError", err)
+			t.Errorf("%v, want an *UnrecoverableLogError", err)
 		}
 	})
 	t.Run("snapshot without its footer", func(t *testing.T) {
@@ -478,7 +478,7 @@ func TestUnusableDirectories(t *testing.T) {
 		}
 		_, err := tryStartNode(t, mem)
 		if _, ok := errors.AsType[*LogOwnerMismatchError](err); !ok {
-			t.Errorf("%v, want a *ForeignLogError", err)
+			t.Errorf("%v, want a *LogOwnerMismatchError", err)
 		}
 	})
 }

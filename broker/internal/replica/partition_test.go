@@ -374,6 +374,8 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	}
 }
 
+// TestReadLimits checks that a read returns only whole batches within its size limit.
+// HasReadableRecords must tell an empty result at the log end from an empty result due to the limit.
 func TestReadLimits(t *testing.T) {
 	h := newSingleBroker(t)
 	h.c.createTopic()
@@ -381,18 +383,21 @@ func TestReadLimits(t *testing.T) {
 	mustProduce(t, p, strings.Repeat("x", 1000))
 	mustProduce(t, p, "y")
 	for name, tc := range map[string]struct {
+		offset int64
 		max    int
 		minOne bool
 		want   string
 		more   bool
 	}{
-		"nothing":             {0, false, "", true},
-		"one whole batch":     {1, true, strings.Repeat("x", 1000), true},
-		"none, cut":           {1000, false, "", true},
-		"all there is, twice": {1 << 20, false, strings.Repeat("x", 1000) + " y", true},
+		"nothing":             {0, 0, false, "", true},
+		"one whole batch":     {0, 1, true, strings.Repeat("x", 1000), true},
+		"none, cut":           {0, 1000, false, "", true},
+		"all there is, twice": {0, 1 << 20, false, strings.Repeat("x", 1000) + " y", true},
+		"the last record":     {1, 1 << 20, false, "y", true},
+		"at the log end":      {2, 1 << 20, true, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
+			r, err := p.Read(time.Now(), ReadRequest{Offset: tc.offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
 			if err != nil || r.HasReadableRecords != tc.more || r.HighWatermark != 2 || r.End != 2 {
 				t.Fatalf("%+v, %v", r, err)
 			}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -116,19 +118,31 @@ func TestShardLogRefuses(t *testing.T) {
 	}
 }
 
-// TestShardLogFlushesBehind checks that with flush.messages=1 the records of a coordinator shard
-// become committed, although the shard itself does not wait for the disk.
+// TestShardLogFlushesBehind checks that with flush.messages=1 a coordinator shard appends without
+// waiting for a slow disk. Its records become committed only after the sync.
 func TestShardLogFlushesBehind(t *testing.T) {
-	_, p := newFlushingBroker(t)
-	l := p.AsCoordinatorLog(0)
-	committed := make(chan struct{}, 100)
-	l.OnCommit(func() { committed <- struct{}{} })
-	for range 10 {
-		if _, err := l.Append(time.Now(), coordinatorRecords("x")); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		h, p := newFlushingBroker(t)
+		h.fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
+			if strings.HasSuffix(e.Path, ".log") {
+				time.Sleep(time.Second)
+			}
+		})
+		l := p.AsCoordinatorLog(0)
+		committed := make(chan struct{}, 100)
+		l.OnCommit(func() { committed <- struct{}{} })
+		began := time.Now()
+		for range 10 {
+			if _, err := l.Append(time.Now(), coordinatorRecords("x")); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for l.CommittedOffset() < 10 {
-		<-committed
-	}
+		synctest.Wait()
+		if took := time.Since(began); took > 0 || l.CommittedOffset() != 0 {
+			t.Errorf("the appends took %v and the committed offset is %d, want 0s and 0", took, l.CommittedOffset())
+		}
+		for l.CommittedOffset() < 10 {
+			<-committed
+		}
+	})
 }

@@ -392,14 +392,23 @@ func TestDefectCostsOneConnection(t *testing.T) {
 	})
 }
 
+// TestHalfRequestsLeaveNothing checks that a client that disconnects in the middle of a request leaves
+// no connection, goroutine or reserved memory. Only a request of which 64 KiB have arrived reserves
+// memory. The test covers case O09 in docs/reports/0004-cases.md.
 func TestHalfRequestsLeaveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest panics if a goroutine leaks.
 		r := startServer(t, echo, nil)
 		frame := requestFrame(kmsg.Metadata, 1, strings.Repeat("x", 100_000))
+		var reserved int64
 		for i := range 1000 {
 			c := r.dial()
-			c.Write(frame[:i*50])
+			c.Write(frame[:i*100])
+			synctest.Wait()
+			reserved = max(reserved, r.frames.usedBytes())
 			c.Close()
+		}
+		if reserved == 0 {
+			t.Error("no request reserved memory")
 		}
 		synctest.Wait()
 		if n := r.ConnectionCount(); n != 0 {

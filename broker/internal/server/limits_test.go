@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -385,17 +386,29 @@ func TestFatalAt(t *testing.T) {
 	}
 }
 
+// TestIsFatalFindsThePanic checks that the function in which a panic began decides whether the panic
+// is fatal, and not the function that recovers.
 func TestIsFatalFindsThePanic(t *testing.T) {
-	defer func() {
-		if recover() == nil {
-			t.Error("no panic")
-		}
-		if isFatalPanic() {
-			t.Error("a panic of this test is taken for the log store's")
-		}
-	}()
 	write := func(m map[string]int) { m["nil"] = 1 }
-	write(nil)
+	for name, tc := range map[string]struct {
+		cause func()
+		fatal bool
+	}{
+		"a panic in this package is not fatal": {func() { write(nil) }, false},
+		"a panic in the log store is fatal":    {func() { t.Log((*logstore.Log)(nil).Dir()) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if recover() == nil {
+					t.Error("no panic")
+				}
+				if got := isFatalPanic(); got != tc.fatal {
+					t.Errorf("isFatalPanic() = %t, want %t", got, tc.fatal)
+				}
+			}()
+			tc.cause()
+		})
+	}
 }
 
 // TestRoomForTooMuch checks that Reserve fails at once if a handler's reservations together exceed
