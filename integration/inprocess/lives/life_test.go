@@ -171,13 +171,17 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 }
 
 // TestOffsetsExpire checks that committed offsets expire when the group has been empty for
-// offsets.retention.minutes. Restarts must not reset this time (KAFKA-8069, KIP-211).
+// offsets.retention.minutes. This time must not count from the commit, and restarts must not reset it
+// (KAFKA-8069, KIP-211).
 func TestOffsetsExpire(t *testing.T) {
 	runScenario(t, func(l *restartScenario) {
 		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
 		m := l.JoinGroupAsConsumer(group, topic)
+		m.Session = 1800000 // Join again with a session of 30 minutes, which outlasts the sleep below.
+		m.JoinAndSync()
 		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
-		l.sleep(time.Second)
+		// If the retention counted from the commit, the offset would now expire 25 minutes too early.
+		l.sleep(25 * time.Minute)
 		m.Conn = l.Dial()
 		l.RequireNoErrorCode("leave", m.Leave())
 		for range 3 {

@@ -84,7 +84,7 @@ func TestSlowScenarios(t *testing.T) {
 }
 
 // TestKafkasRebalanceDelay checks that no group scenario fails with Kafka's default of 3 s for
-// group.initial.rebalance.delay.ms.
+// group.initial.rebalance.delay.ms. More than half of them must apply and pass.
 func TestKafkasRebalanceDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=3000"))
@@ -94,6 +94,9 @@ func TestKafkasRebalanceDelay(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkNoFailures(t, report)
+		if _, all := report.CountsByCategory(); all.Passed <= len(groups)/2 {
+			t.Errorf("only %d of %d group scenarios passed", all.Passed, len(groups))
+		}
 	})
 }
 
