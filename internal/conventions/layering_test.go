@@ -19,11 +19,11 @@ import (
 
 const module = "github.com/moldau-broker/moldau"
 
-// rooms lists for each folder which other folders of this repository it may import. An
+// allowedImports lists for each folder which other folders of this repository it may import. An
 // entry covers all folders below it, and these may import each other. If several entries
 // cover a folder, the longest one counts. A folder without an entry is a violation, so
 // whoever adds a top folder has to add its rule.
-var rooms = map[string][]string{
+var allowedImports = map[string][]string{
 	"internal/conventions":  {},
 	"cmd/moldau":            {"broker", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"bench"},
@@ -39,9 +39,9 @@ var rooms = map[string][]string{
 	"integration/inprocess": {"broker/brokertest", "compat"},
 }
 
-// walls forbids some imports that the table rooms would allow. Test files are exempt. The field why
-// is printed with each violation.
-var walls = []struct {
+// forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
+// exempt. The field why is printed with each violation.
+var forbiddenImports = []struct {
 	from, to []string
 	why      string
 }{
@@ -77,8 +77,8 @@ var walls = []struct {
 	},
 }
 
-// apart lists folders whose subfolders must not import each other.
-var apart = []string{"compat/scenarios"}
+// isolatedSubfolders lists folders whose subfolders must not import each other.
+var isolatedSubfolders = []string{"compat/scenarios"}
 
 // importRestriction is a rule that only certain folders may import certain packages. The field imports lists the
 // packages, and the field "in" lists the folders.
@@ -88,8 +88,8 @@ type importRestriction struct {
 	tests   bool // Tests in every folder may import them too.
 }
 
-// homes lists the packages that only some folders may import.
-var homes = []importRestriction{
+// restrictedImports lists the packages that only some folders may import.
+var restrictedImports = []importRestriction{
 	{[]string{"github.com/klauspost/compress", "github.com/pierrec/lz4/v4"}, []string{"protocol/codec"}, false},
 	{[]string{"golang.org/x/sys"}, []string{"logstore/internal/mmap", "logstore/vfs", "bench"}, false},
 	{[]string{"unsafe"}, []string{"logstore/internal/mmap"}, true},
@@ -121,9 +121,9 @@ var homes = []importRestriction{
 	},
 }
 
-// pure lists the packages whose results depend only on their arguments (see "Pure" in
+// purePackages lists the packages whose results depend only on their arguments (see "Pure" in
 // docs/ARCHITECTURE.md). The rules for them do not apply to their tests.
-var pure = []string{
+var purePackages = []string{
 	"coordinator/controller",
 	"coordinator/group",
 	"coordinator/share",
@@ -136,19 +136,19 @@ var pure = []string{
 	"logstore/producer",
 }
 
-// A pure package must not import the packages in the list impure, or packages below them. The list
-// harmless has the exceptions. For example, math/rand/v2 and log/slog are allowed because the caller
+// A pure package must not import the packages in the list impureImports, or packages below them. The list
+// pureExceptions has the exceptions. For example, math/rand/v2 and log/slog are allowed because the caller
 // passes in the random source and the logger.
 var (
-	impure   = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand"}
-	harmless = []string{"math/rand/v2", "log/slog", "net/netip"}
+	impureImports  = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand"}
+	pureExceptions = []string{"math/rand/v2", "log/slog", "net/netip"}
 )
 
-// clocks lists the functions of package time that read the clock or wait.
-var clocks = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
+// clockFuncs lists the functions of package time that read the clock or wait.
+var clockFuncs = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
-// seeded lists the functions of math/rand/v2 that do not use the global random source.
-var seeded = []string{"New", "NewPCG", "NewChaCha8", "NewZipf"}
+// seededRandFuncs lists the functions of math/rand/v2 that do not use the global random source.
+var seededRandFuncs = []string{"New", "NewPCG", "NewChaCha8", "NewZipf"}
 
 // goFile describes one Go file. Its path is relative to the root of the repository and uses forward
 // slashes. The field unpure is set only for production code of pure packages: it lists the file's
@@ -194,9 +194,9 @@ func repoDirOfImport(imported string) (dir string, ok bool) {
 	return strings.CutPrefix(imported, module+"/")
 }
 
-// findLayer returns the longest key of the map rooms that is dir or a parent folder of dir.
+// findLayer returns the longest key of the map allowedImports that is dir or a parent folder of dir.
 func findLayer(dir string) (name string, ok bool) {
-	for folder := range rooms {
+	for folder := range allowedImports {
 		if (dir == folder || folder != "." && isWithin(dir, folder)) && len(folder) > len(name) {
 			name, ok = folder, true
 		}
@@ -211,12 +211,12 @@ func checkLayerImport(f goFile, imported string) []string {
 	}
 	from, ok := findLayer(path.Dir(f.path))
 	if !ok {
-		return []string{"its folder has no entry in rooms of layering_test.go"}
+		return []string{"its folder has no entry in allowedImports of layering_test.go"}
 	}
-	if isWithin(to, from) || isWithin(to, rooms[from]...) {
+	if isWithin(to, from) || isWithin(to, allowedImports[from]...) {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s may import %v and itself", from, rooms[from])}
+	return []string{fmt.Sprintf("%s may import %v and itself", from, allowedImports[from])}
 }
 
 func checkForbiddenImport(f goFile, imported string) []string {
@@ -225,7 +225,7 @@ func checkForbiddenImport(f goFile, imported string) []string {
 		return nil
 	}
 	var found []string
-	for _, w := range walls {
+	for _, w := range forbiddenImports {
 		from := path.Dir(f.path)
 		if isWithin(from, w.from...) && slices.ContainsFunc(w.to, func(t string) bool {
 			// If the importing package is itself below the folder t, only the package t is forbidden,
@@ -235,7 +235,7 @@ func checkForbiddenImport(f goFile, imported string) []string {
 			found = append(found, w.why)
 		}
 	}
-	for _, folder := range apart {
+	for _, folder := range isolatedSubfolders {
 		from := path.Dir(f.path)
 		if isWithin(from, folder) && isWithin(to, folder) && from != to {
 			found = append(found, "the folders of "+folder+" do not import each other")
@@ -246,7 +246,7 @@ func checkForbiddenImport(f goFile, imported string) []string {
 
 func checkRestrictedImport(f goFile, imported string) []string {
 	var found []string
-	for _, h := range homes {
+	for _, h := range restrictedImports {
 		if !isWithin(imported, h.imports...) || isWithin(path.Dir(f.path), h.in...) || h.tests && f.isTest() {
 			continue
 		}
@@ -256,13 +256,13 @@ func checkRestrictedImport(f goFile, imported string) []string {
 }
 
 // mustBePure reports whether the file belongs to a pure package and is not a test file.
-func (f goFile) mustBePure() bool { return !f.isTest() && isWithin(path.Dir(f.path), pure...) }
+func (f goFile) mustBePure() bool { return !f.isTest() && isWithin(path.Dir(f.path), purePackages...) }
 
 func checkPureImport(f goFile, imported string) []string {
-	if !f.mustBePure() || slices.Contains(harmless, imported) {
+	if !f.mustBePure() || slices.Contains(pureExceptions, imported) {
 		return nil
 	}
-	if !isWithin(imported, impure...) {
+	if !isWithin(imported, impureImports...) {
 		return nil
 	}
 	return []string{"a pure package does no I/O and uses no lock and no context"}
@@ -303,7 +303,7 @@ func findImpureCode(fset *token.FileSet, parsed *ast.File) []string {
 				report(n, "uses a channel")
 			}
 		case *ast.SelectorExpr:
-			if name, ok := n.X.(*ast.Ident); ok && packages[name.Name] == "time" && slices.Contains(clocks, n.Sel.Name) {
+			if name, ok := n.X.(*ast.Ident); ok && packages[name.Name] == "time" && slices.Contains(clockFuncs, n.Sel.Name) {
 				report(n, "uses time."+n.Sel.Name)
 			}
 		case *ast.CallExpr:
@@ -311,7 +311,7 @@ func findImpureCode(fset *token.FileSet, parsed *ast.File) []string {
 			if !ok {
 				break
 			}
-			if name, ok := f.X.(*ast.Ident); ok && packages[name.Name] == "math/rand/v2" && !slices.Contains(seeded, f.Sel.Name) {
+			if name, ok := f.X.(*ast.Ident); ok && packages[name.Name] == "math/rand/v2" && !slices.Contains(seededRandFuncs, f.Sel.Name) {
 				report(n, "uses the random source of the process: rand."+f.Sel.Name)
 			}
 		}
@@ -386,14 +386,14 @@ func TestLayering(t *testing.T) {
 
 // TestLayeringNamesFolders checks that the folders that the layering rules name exist.
 func TestLayeringNamesFolders(t *testing.T) {
-	named := slices.Concat(slices.Collect(maps.Keys(rooms)), pure)
-	for _, may := range rooms {
+	named := slices.Concat(slices.Collect(maps.Keys(allowedImports)), purePackages, isolatedSubfolders)
+	for _, may := range allowedImports {
 		named = append(named, may...)
 	}
-	for _, w := range walls {
+	for _, w := range forbiddenImports {
 		named = append(slices.Concat(named, w.from), w.to...)
 	}
-	for _, h := range homes {
+	for _, h := range restrictedImports {
 		named = append(named, h.in...)
 	}
 	for _, folder := range slices.Compact(slices.Sorted(slices.Values(named))) {
@@ -459,7 +459,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"the binary reaches past the library": {"cmd/moldau/x.go", module + "/logstore", "cmd/moldau may import"},
 		"the binary imports the library":      {"cmd/moldau/x.go", module + "/broker", ""},
 		"a name that only begins alike":       {"cmd/moldau/x.go", module + "/brokerage", "cmd/moldau may import"},
-		"an unknown top folder":               {"util/x.go", module + "/protocol", "no entry in rooms"},
+		"an unknown top folder":               {"util/x.go", module + "/protocol", "no entry in allowedImports"},
 		"the suite imports a cluster":         {"compat/x.go", module + "/broker/brokertest", "compat may import"},
 		"the suite's test starts a cluster":   {"compat/x_test.go", module + "/broker/brokertest", "compat may import"},
 		"a test of suite and cluster":         {"integration/inprocess/x_test.go", module + "/compat/scenario", ""},
@@ -543,9 +543,9 @@ func writeFile(t *testing.T, root, name, text string) {
 	}
 }
 
-// TestRequirementsHaveAHome checks that the table homes says, for each direct requirement in go.mod,
-// which folders may import it. Every program that imports the broker downloads these requirements, so
-// a new one must be added on purpose.
+// TestRequirementsHaveAHome checks that the table restrictedImports says, for each direct requirement in
+// go.mod, which folders may import it. Every program that imports the broker downloads these
+// requirements, so a new one must be added on purpose.
 func TestRequirementsHaveAHome(t *testing.T) {
 	text, err := os.ReadFile("go.mod")
 	if err != nil {
@@ -556,11 +556,11 @@ func TestRequirementsHaveAHome(t *testing.T) {
 		t.Fatalf("go.mod has %d direct requirements", len(direct))
 	}
 	for _, m := range direct {
-		covered := slices.ContainsFunc(homes, func(h importRestriction) bool {
+		covered := slices.ContainsFunc(restrictedImports, func(h importRestriction) bool {
 			return slices.ContainsFunc(h.imports, func(i string) bool { return isWithin(i, m[1]) || isWithin(m[1], i) })
 		})
 		if !covered && m[1] != "github.com/twmb/franz-go/pkg/kmsg" {
-			t.Errorf("go.mod requires %s, which no entry of homes in layering_test.go names", m[1])
+			t.Errorf("go.mod requires %s, which no entry of restrictedImports in layering_test.go names", m[1])
 		}
 	}
 }
