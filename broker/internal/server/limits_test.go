@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -396,6 +398,9 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 	}{
 		"a panic in this package is not fatal": {func() { write(nil) }, false},
 		"a panic in the log store is fatal":    {func() { t.Log((*logstore.Log)(nil).Dir()) }, true},
+		"a panic in a library that the log store calls is fatal": {func() {
+			logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(nil)}) // The nil source panics.
+		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {

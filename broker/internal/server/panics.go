@@ -12,8 +12,8 @@ const module = "github.com/moldau-broker/moldau/"
 // package closes only the affected connection.
 var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum", module + "broker/internal/share"}
 
-// isFatalPanic reports whether a panic began in one of fatalPackages. Call it from a deferred
-// function while the panic unwinds.
+// isFatalPanic reports whether a panic began in one of fatalPackages, or in a library that such a
+// package has called. Call it from a deferred function while the panic unwinds.
 func isFatalPanic() bool {
 	var pcs [64]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
@@ -23,7 +23,7 @@ func isFatalPanic() bool {
 		switch {
 		case f.Function == "runtime.gopanic":
 			panicking = true
-		case panicking && !strings.HasPrefix(f.Function, "runtime."):
+		case panicking && strings.HasPrefix(f.Function, module):
 			return isPanicFatalInFunction(f.Function)
 		}
 		if !more {
