@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// maxRestored limits the partition count of a restored topic, because the count is derived
-	// from directory names, which can contain any number. A topic with more directories may exceed it.
-	maxRestored = 10_000
+	// maxMissingDirs limits how many partitions of a restored topic may lack a directory, as empty
+	// partitions do. The limit is necessary because a directory name can contain any partition number.
+	maxMissingDirs = 10_000
 	// restoreBatch is how many metadata records are appended at once.
 	restoreBatch = 1_000
 )
@@ -66,7 +66,7 @@ func (c *controlPlane) restoreLostTopics(ctx context.Context, store *logstore.St
 		return nil
 	}
 	c.log.Error("the metadata log had lost topics, they were restored from their partitions: "+
-		"set their settings again, until then they keep all records",
+		"check their partition counts and set their settings again, until then they keep all records",
 		slog.Any("topics", r.names), slog.String("metadata_log", c.metadataLog.Dir()), slog.Int64("metadata_end", im.Offset))
 	return c.appendMetadataRepairRecords(ctx, r.records)
 }
@@ -145,7 +145,7 @@ type lostTopicRestorer struct {
 // missing from the cluster metadata: the whole topic, some partitions, or newer leader epochs.
 func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
 	// Ignore a directory such as "orders-20261225", because it is a backup and not a partition.
-	limit := int32(max(maxRestored, len(found)))
+	limit := int32(len(found) + maxMissingDirs)
 	found = slices.DeleteFunc(slices.Clone(found), func(p partitionDirInfo) bool { return p.number >= limit })
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
