@@ -201,8 +201,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	return eff
 }
 
-// notifyWatchersLocked reports changes to the fetch sessions that watch the partition. It reports the
-// flags in the argument, and the offsets that have changed since the last call.
+// notifyWatchersLocked reports changes to the fetch sessions and share groups that watch the partition.
+// It reports the flags in the argument, and the offsets that have changed since the last call. If the
+// high watermark has changed, it also calls the coordinator's onCommit callback.
 func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 	m, was := p.watchedOffsets(), p.owner.marks
 	p.owner.marks = m

@@ -43,8 +43,8 @@ type Config struct {
 	//   - Decoded requests may use QueuedBytes/2.
 	//   - Raw request bytes may use QueuedBytes/2, but at least 4 MiB and at least the maximum
 	//     request size.
-	//   - Decoding small requests may use an additional QueuedBytes/16, so that they need not wait
-	//     for large requests.
+	//   - Decoding small requests may use an additional QueuedBytes/16, but at least 1 MiB, so that
+	//     they need not wait for large requests.
 	//   - A request other than Produce may have at most QueuedBytes / 2 / protocol.DecodeFactor
 	//     bytes, which is 1.4 MiB by default.
 	//   - Responses that clients have not read yet may use an additional QueuedBytes/4.

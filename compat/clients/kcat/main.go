@@ -123,7 +123,7 @@ func canSendRecordAsTextLine(r script.Record) bool {
 
 // canBatchTogether reports whether one kcat invocation can send both records. kcat reads records
 // either from text lines or from files, so both records must use the same input form. Records read
-// from files must also have no key, a non-null value and the same headers.
+// from files must also have no key, a non-empty value and the same headers.
 func canBatchTogether(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
