@@ -242,10 +242,30 @@ func (s *requestFuzzer) fail(f hostile.EncodedRequest, format string, args ...an
 }
 
 func (s *requestFuzzer) checkResponse(f hostile.EncodedRequest, resp kmsg.Response) {
-	if found := api.FindUnknownServerErrors(resp); found != nil {
+	if found := api.FindUnknownServerErrors(resp); len(found) > countUninitializedSharePartitions(resp) {
 		s.fail(f, "UNKNOWN_SERVER_ERROR: %v", found)
 	}
 	s.fill.RememberIDsFromResponse(resp)
+}
+
+// countUninitializedSharePartitions counts the errors in a ShareFetch response that are about
+// partitions for which the group has no state. Kafka answers UNKNOWN_SERVER_ERROR for them too
+// (SharePartition.fetchPersisterError).
+func countUninitializedSharePartitions(resp kmsg.Response) (n int) {
+	fetched, ok := resp.(*kmsg.ShareFetchResponse)
+	if !ok {
+		return 0
+	}
+	for _, topic := range fetched.Topics {
+		for _, p := range topic.Partitions {
+			for _, message := range []*string{p.ErrorMessage, p.AcknowledgeErrorMessage} {
+				if message != nil && strings.Contains(*message, "uninitialized share partition") {
+					n++
+				}
+			}
+		}
+	}
+	return n
 }
 
 // decodeResponse decodes a response as a client would. It fails the test if that is not possible.
