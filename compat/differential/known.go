@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -179,6 +180,15 @@ var known = []KnownDifference{
 		},
 	},
 	{
+		Name:      "Kafka lists an aborted transaction that begins after the fetched records",
+		Reference: deviations + "later-aborted-transaction", // Kafka's AbstractIndex.indexSlotRangeFor skips the first index entry if it equals the target.
+		is: func(d *ResponseDifference) bool {
+			here, ok := d.answers[0].(*kmsg.FetchResponse)
+			there, answered := d.answers[1].(*kmsg.FetchResponse)
+			return ok && answered && strings.HasSuffix(d.Path, ".AbortedTransactions") && hasOnlyLaterAbortedTxnsInAddition(there, here)
+		},
+	},
+	{
 		Name:      "DescribeTopicPartitions of a topic with an empty name",
 		Reference: "Kafka throws IllegalArgumentException for a resource without a name, and all topics fail",
 		is: func(d *ResponseDifference) bool {
@@ -260,7 +270,9 @@ func memberHasLeftGroup(d *ResponseDifference) bool {
 	return who != nil && slices.ContainsFunc(d.groupRequestIndexes(), func(i int) bool {
 		l := d.Lines[i]
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
-		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
+		// The response may have an error for another member of the same request.
+		accepted := !strings.Contains(l.Answer, "ErrorCode:") || strings.Contains(l.Answer, "{MemberID:"+who[1]+"}")
+		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && accepted &&
 			slices.ContainsFunc(memberOf.FindAllStringSubmatch(l.Request, -1), leaves)
 	})
 }
@@ -336,6 +348,44 @@ func producedBatchHeaders(sent kmsg.Request) []kmsg.RecordBatch {
 		}
 	}
 	return all
+}
+
+// hasOnlyLaterAbortedTxnsInAddition reports whether the response "more" lists the aborted transactions of the
+// response "fewer" and at least one other. Each other transaction must begin after the fetched records.
+func hasOnlyLaterAbortedTxnsInAddition(more, fewer *kmsg.FetchResponse) bool {
+	type txn struct {
+		topic       int
+		partition   int32
+		firstOffset int64
+	}
+	list := func(resp *kmsg.FetchResponse) (fetched, later []txn) {
+		for i, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				end := endOffsetOfBatches(p.RecordBatches)
+				for _, a := range p.AbortedTransactions {
+					if found := (txn{i, p.Partition, a.FirstOffset}); a.FirstOffset < end {
+						fetched = append(fetched, found)
+					} else {
+						later = append(later, found)
+					}
+				}
+			}
+		}
+		return fetched, later
+	}
+	fetched, later := list(more)
+	fetchedInFewer, laterInFewer := list(fewer)
+	return slices.Equal(fetched, fetchedInFewer) && len(later) > len(laterInFewer)
+}
+
+// endOffsetOfBatches returns the offset after the last whole batch, or math.MaxInt64 if there is none.
+func endOffsetOfBatches(batches []byte) int64 {
+	const bytesBeforeLength = 12 // The length of a batch does not include its base offset and the length field.
+	end := int64(math.MaxInt64)
+	for b := (kmsg.RecordBatch{}); b.ReadFrom(batches) == nil; batches = batches[bytesBeforeLength+b.Length:] {
+		end = b.FirstOffset + int64(b.LastOffsetDelta) + 1
+	}
+	return end
 }
 
 // findKnownDifference returns the entry in the list of known differences that matches d, or nil.

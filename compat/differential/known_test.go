@@ -148,11 +148,12 @@ func TestSyncOfWhoLeaves(t *testing.T) {
 		after TranscriptEntry
 		want  bool
 	}{
-		"it leaves":                  {leave("member-2", "{Members:[{MemberID:member-2}]}"), true},
-		"another leaves":             {leave("member-22", "{Members:[{MemberID:member-22}]}"), false},
-		"its leave is refused":       {leave("member-2", "{Members:[{MemberID:member-2 ErrorCode:UNKNOWN_MEMBER_ID}]}"), false},
-		"it leaves in another group": {TranscriptEntry{Request: `LeaveGroup v0 {Group:"g1" MemberID:member-2}`, Answer: "{}"}, false},
-		"it does not leave":          {TranscriptEntry{Request: `Heartbeat v0 {Group:"g0" MemberID:member-2}`, Answer: "{}"}, false},
+		"only another member is refused": {leave("member-2", `{Members:[{MemberID:"other" ErrorCode:UNKNOWN_MEMBER_ID} {MemberID:member-2}]}`), true},
+		"it leaves":                      {leave("member-2", "{Members:[{MemberID:member-2}]}"), true},
+		"another leaves":                 {leave("member-22", "{Members:[{MemberID:member-22}]}"), false},
+		"its leave is refused":           {leave("member-2", "{Members:[{MemberID:member-2 ErrorCode:UNKNOWN_MEMBER_ID}]}"), false},
+		"it leaves in another group":     {TranscriptEntry{Request: `LeaveGroup v0 {Group:"g1" MemberID:member-2}`, Answer: "{}"}, false},
+		"it does not leave":              {TranscriptEntry{Request: `Heartbeat v0 {Group:"g0" MemberID:member-2}`, Answer: "{}"}, false},
 	} {
 		d := &ResponseDifference{
 			API: kmsg.SyncGroup, Here: `{ErrorCode:UNKNOWN_MEMBER_ID MemberAssignment:""}`, There: "no answer yet",
@@ -326,6 +327,36 @@ func TestSessionsThatGoBack(t *testing.T) {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.SessionEpoch = c.version, c.epoch
 		d := &ResponseDifference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []TranscriptEntry{{Request: c.before}, {Request: "Fetch"}}}
+		if k := findKnownDifference(d); (k != nil) != c.want {
+			t.Errorf("%s: explained by %v", name, k)
+		}
+	}
+}
+
+// TestLaterAbortedTransaction checks that the rule matches only if Kafka's additional transaction
+// contains none of the fetched records.
+func TestLaterAbortedTransaction(t *testing.T) {
+	const emptyBatchLength = 49
+	fetched := func(firstOffsets ...int64) kmsg.Response {
+		p := kmsg.FetchResponseTopicPartition{RecordBatches: (&kmsg.RecordBatch{FirstOffset: 3, LastOffsetDelta: 1, Length: emptyBatchLength}).AppendTo(nil)}
+		for _, first := range firstOffsets {
+			p.AbortedTransactions = append(p.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{FirstOffset: first})
+		}
+		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}}
+	}
+	for name, c := range map[string]struct {
+		here, there kmsg.Response
+		want        bool
+	}{
+		"it begins after the last record": {fetched(1), fetched(1, 5), true},
+		"it begins at the last record":    {fetched(1), fetched(1, 4), false},
+		"an earlier one is missing too":   {fetched(), fetched(1, 5), false},
+		"this broker lists the later one": {fetched(5), fetched(), false},
+	} {
+		d := &ResponseDifference{
+			API: kmsg.Fetch, Path: ".Topics[].Partitions[].AbortedTransactions", Lines: []TranscriptEntry{{}},
+			sent: &kmsg.FetchRequest{}, answers: [2]kmsg.Response{c.here, c.there},
+		}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
