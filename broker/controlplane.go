@@ -398,7 +398,7 @@ func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req con
 }
 
 // CallControllerAndAwaitApply sends a request to the controller and waits until this broker has
-// applied the result. appliedWait limits that wait.
+// applied the result. It stops waiting after the timeout appliedWait.
 func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	resp, err := c.callLocalControllerWithRetry(ctx, req)
 	if err != nil {

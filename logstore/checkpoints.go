@@ -83,9 +83,9 @@ func (s *Store) writeOffsetCheckpoints() error {
 	return s.writeRecoveryPointsLocked()
 }
 
-// writeStartOffsetsLocked writes the checkpoint of log start offsets. Kafka omits a start offset that
-// equals the base offset of the log's first segment. This function includes it, because older
-// segments that were deleted may reappear after a power failure.
+// writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it also writes a
+// start offset that equals the base offset of the log's first segment. Deleted segments may reappear
+// after a power failure, and the stored start offset then keeps their records hidden.
 func (s *Store) writeStartOffsetsLocked() error {
 	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
 		func(p checkpointOffsets) int64 { return p.start }))

@@ -307,8 +307,9 @@ func (s *Store) checkSameBootAndSaveID() bool {
 	return false
 }
 
-// errIfCheckpointCorrupt returns err if it means that a checkpoint file is damaged, and nil
-// otherwise. Such an error is not fatal, because the store can recompute the offsets.
+// errIfCheckpointCorrupt returns err if a checkpoint file is damaged or has an unknown version. It
+// returns nil for any other error. The caller can continue after these two errors, because the store
+// can recompute the offsets.
 func errIfCheckpointCorrupt(err error) error {
 	_, damaged := errors.AsType[*checkpoint.CorruptFileError](err)
 	_, version := errors.AsType[*checkpoint.UnknownVersionError](err)

@@ -213,9 +213,9 @@ func (e *HandlerEnv) liveBrokers(c *Conn, im *controller.Image) []*controller.Br
 	return out
 }
 
-// controllerIDForClients returns the broker that responses name as the controller, so that clients send
-// admin requests to it. Any live broker will do, because every broker serves admin requests. Kafka
-// picks one at random. controllerIDForClients prefers this broker, and returns -1 if no broker is alive.
+// controllerIDForClients returns the broker id to put into the controller field of a response.
+// Clients send admin requests to that broker. Every live broker can serve them, and Kafka picks one
+// at random. controllerIDForClients prefers this broker, and returns -1 if no broker is alive.
 func (e *HandlerEnv) controllerIDForClients(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {

@@ -18,10 +18,10 @@ import (
 // This file has safety checks. They prevent a node from starting or voting when doing so could
 // destroy committed metadata.
 
-// conflictFile is the name of a marker file that prevents the node from starting. If a node finds
-// that the leader lacks committed records, the node writes this file and stops. A restart would be
-// unsafe, because the node would forget which records were committed and could delete the last copy
-// of them.
+// conflictFile is the name of a marker file that prevents the node from starting. A node writes this
+// file and stops if it has committed records that the leader lacks. After a restart, the node would
+// no longer know that these records were committed. It could then truncate its log and delete the
+// last copy of them.
 const conflictFile = "quorum-conflict"
 
 // writeFatalErrorMarker writes the text of the given error to conflictFile. It returns that error,

@@ -125,8 +125,8 @@ type Status struct {
 // ErrStopped means that the node's event loop has exited. Run returns the reason.
 var ErrStopped = errors.New("the metadata quorum has stopped")
 
-// LogOwnerMismatchError means that the metadata log names another node as the only voter, and this
-// node knows no controller address to contact.
+// LogOwnerMismatchError means that the metadata log seems to belong to another node. That node is the
+// only voter in the log, and this node knows no controller address to contact.
 type LogOwnerMismatchError struct {
 	Dir    string
 	NodeID int32

@@ -40,9 +40,10 @@ func (c *conn) stopAuthTimer() {
 // would make logins very slow on a busy broker.
 const maxLoginTurns = 16
 
-// yieldCPUIfUnauthenticated yields the CPU to other goroutines if the client is not authenticated yet. Without
-// this, a burst of logins would delay the requests of other clients. The function holds a semaphore
-// only while it yields, so a slow client or handler cannot block other logins.
+// yieldCPUIfUnauthenticated yields the CPU to other goroutines if the client is not authenticated
+// yet. Without this, a burst of logins would delay the requests of other clients. The semaphore
+// loginTurns limits how many logins wait in Go's run queue. It is held only during the yield, so a
+// slow client or handler cannot block other logins.
 func (c *conn) yieldCPUIfUnauthenticated() {
 	if !c.info.Authenticated {
 		c.server.loginTurns <- struct{}{}

@@ -165,8 +165,9 @@ func (gs *Manager) finishInitializeShareState(c group.PluginContext, result Init
 	return current
 }
 
-// DeleteShareStateRequest asks the broker to delete a group's state for some topics at the share coordinator. The
-// broker then sends a DeleteShareStateResult to the group coordinator.
+// DeleteShareStateRequest is a message from the group coordinator. It asks for the deletion of a
+// share group's state for some topics. The broker forwards the request to the share coordinator, and
+// answers with a DeleteShareStateResult.
 type DeleteShareStateRequest struct {
 	Group  string
 	Topics []assign.TopicID

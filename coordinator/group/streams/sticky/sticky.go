@@ -173,7 +173,7 @@ func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member,
 }
 
 // stickyTaskQuota limits the number of tasks per member in the sticky phase of the assignment. In
-// that phase, tasks go to the members that already have their state.
+// that phase, a task goes to a member that already has the task's state.
 type stickyTaskQuota struct {
 	perMember int
 	remainder int // How many members may still get one task more than perMember.
