@@ -154,6 +154,7 @@ func (s *idleListener) Close() error {
 	}
 	return nil
 }
+
 func (s *idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
 
 // advertisedAPIs returns the APIs and versions that the broker advertises.

@@ -24,7 +24,9 @@ func (g unavailableGroups) CallShard(context.Context, string, any) (any, error) 
 func (g unavailableGroups) CallAllShards(context.Context, func() any) ([]any, error) {
 	return nil, g.err
 }
+
 func (g unavailableGroups) FindCoordinator(context.Context, string) (int32, error) { return 0, g.err }
+
 func (g unavailableGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error {
 	return g.err
 }
@@ -32,9 +34,11 @@ func (g unavailableGroups) WriteTxnMarker(context.Context, int32, coordinator.Tx
 // unavailableTxns is a transaction coordinator whose calls fail with err.
 type unavailableTxns struct{ err error }
 
-func (x unavailableTxns) CallShard(context.Context, string, any) (any, error)      { return nil, x.err }
+func (x unavailableTxns) CallShard(context.Context, string, any) (any, error) { return nil, x.err }
+
 func (x unavailableTxns) CallAllShards(context.Context, func() any) ([]any, error) { return nil, x.err }
-func (x unavailableTxns) FindCoordinator(context.Context, string) (int32, error)   { return 0, x.err }
+
+func (x unavailableTxns) FindCoordinator(context.Context, string) (int32, error) { return 0, x.err }
 
 // unanswered has the expected responses to requests of rightsTable when the coordinator fails. CODE
 // is a placeholder for the error code. The parts of a request that need no coordinator get their
