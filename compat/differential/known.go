@@ -380,12 +380,11 @@ func hasOnlyLaterAbortedTxnsInAddition(more, fewer *kmsg.FetchResponse) bool {
 
 // endOffsetOfBatches returns the offset after the last whole batch, or math.MaxInt64 if there is none.
 func endOffsetOfBatches(batches []byte) int64 {
-	const bytesBeforeLength = 12 // The length of a batch does not include its base offset and the length field.
-	end := int64(math.MaxInt64)
-	for b := (kmsg.RecordBatch{}); b.ReadFrom(batches) == nil; batches = batches[bytesBeforeLength+b.Length:] {
-		end = b.FirstOffset + int64(b.LastOffsetDelta) + 1
+	var last kmsg.RecordBatch
+	if all := splitBatches(batches); len(all) == 0 || last.ReadFrom(all[len(all)-1]) != nil {
+		return math.MaxInt64
 	}
-	return end
+	return last.FirstOffset + int64(last.LastOffsetDelta) + 1
 }
 
 // findKnownDifference returns the entry in the list of known differences that matches d, or nil.

@@ -161,16 +161,23 @@ func compress(b []byte, codec int16) []byte {
 	return bytes.Clone(out)
 }
 
-// normaliseBatches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
-func (v *brokerState) normaliseBatches(in []byte) *messageTreeNode {
-	list := &messageTreeNode{list: true, zero: len(in) == 0}
+// splitBatches returns the bytes of each record batch. Like clients, it ignores an incomplete batch at the end.
+func splitBatches(in []byte) (batches [][]byte) {
 	for len(in) >= 12 {
 		size := 12 + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < 61 || size > len(in) {
 			break
 		}
-		list.inside = append(list.inside, v.normaliseBatch(in[:size]))
-		in = in[size:]
+		batches, in = append(batches, in[:size]), in[size:]
+	}
+	return batches
+}
+
+// normaliseBatches decodes a list of record batches.
+func (v *brokerState) normaliseBatches(in []byte) *messageTreeNode {
+	list := &messageTreeNode{list: true, zero: len(in) == 0}
+	for _, b := range splitBatches(in) {
+		list.inside = append(list.inside, v.normaliseBatch(b))
 	}
 	return list
 }
