@@ -375,7 +375,8 @@ func hasOnlyLaterAbortedTxnsInAddition(more, fewer *kmsg.FetchResponse) bool {
 	}
 	fetched, later := list(more)
 	fetchedInFewer, laterInFewer := list(fewer)
-	return slices.Equal(fetched, fetchedInFewer) && len(later) > len(laterInFewer)
+	isMissing := func(t txn) bool { return !slices.Contains(later, t) }
+	return slices.Equal(fetched, fetchedInFewer) && len(later) > len(laterInFewer) && !slices.ContainsFunc(laterInFewer, isMissing)
 }
 
 // endOffsetOfBatches returns the offset after the last whole batch, or math.MaxInt64 if there is none.

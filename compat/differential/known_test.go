@@ -348,10 +348,11 @@ func TestLaterAbortedTransaction(t *testing.T) {
 		here, there kmsg.Response
 		want        bool
 	}{
-		"it begins after the last record": {fetched(1), fetched(1, 5), true},
-		"it begins at the last record":    {fetched(1), fetched(1, 4), false},
-		"an earlier one is missing too":   {fetched(), fetched(1, 5), false},
-		"this broker lists the later one": {fetched(5), fetched(), false},
+		"it begins after the last record":        {fetched(1), fetched(1, 5), true},
+		"Kafka lacks one that this broker lists": {fetched(5), fetched(6, 7), false},
+		"it begins at the last record":           {fetched(1), fetched(1, 4), false},
+		"an earlier one is missing too":          {fetched(), fetched(1, 5), false},
+		"this broker lists the later one":        {fetched(5), fetched(), false},
 	} {
 		d := &ResponseDifference{
 			API: kmsg.Fetch, Path: ".Topics[].Partitions[].AbortedTransactions", Lines: []TranscriptEntry{{}},
