@@ -125,11 +125,15 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		if end != start || x.last < end {
 			return &UnexpectedAppendOffsetError{x.first, end}
 		}
-		if err := l.resetToEmptyAt(now, x.first); err != nil {
-			return err
-		}
+		err = l.resetToEmptyAt(now, x.first)
 	}
-	if err := l.writeBatches(now, batches, x); err != nil {
+	if err == nil {
+		err = l.writeBatches(now, batches, x)
+	}
+	if err != nil {
+		if x.first < end { // A failed append must not move the start or the end of the log.
+			err = errors.Join(err, l.resetToEmptyAt(now, start))
+		}
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
