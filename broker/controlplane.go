@@ -192,7 +192,7 @@ func (c *controlPlane) voterIDs() []int32 {
 func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 	defer close(c.ended)
 	reader := c.node.NewCommittedLogReader()
-	var replica *controller.ImageBuilder
+	replica := controller.NewImageBuilder(c.clusterID, controller.SupportedFeatures())
 	var leads *quorum.LeaderHandle
 	defer func() {
 		if leads != nil {
@@ -202,7 +202,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 	last := int64(-1) // Offset of the newest image.
 	for {
 		st, err := reader.Next(ctx,
-			func() { replica = controller.NewImageBuilder(c.clusterID, controller.SupportedFeatures()) },
+			replica.Reset,
 			func(b batch.Batch) error {
 				c.activity.ObserveAppliedBatch(time.Now(), b.MaxTimestamp())
 				_, err := coordinator.ReplayBatch(replica, b)

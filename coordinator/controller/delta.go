@@ -12,8 +12,8 @@ type MetadataDelta struct {
 	// Since is the offset of the metadata image to which this delta applies. A reader that is at a
 	// different offset has missed updates, and must process the whole new image instead.
 	Since int64
-	// Full is true for the first metadata image. The lists of changes are then empty, and the caller
-	// must process the whole image.
+	// Full is true for the first metadata image, and for the first one after a snapshot. The caller must
+	// then process the whole image. The lists of changes are empty, except for Deleted.
 	Full bool
 	// Created, Changed and Deleted list the affected topics. A topic that was deleted and
 	// recreated with the same name is in both Deleted and Created. Deleted holds the last

@@ -9,6 +9,7 @@ type ImageBuilder struct {
 	clusterID string
 	journal   *metadataReplayer
 	published int64
+	last      *Image // The newest image, or nil.
 }
 
 // NewImageBuilder returns an ImageBuilder that has not replayed any records. supported holds the
@@ -19,6 +20,10 @@ func NewImageBuilder(clusterID string, supported map[string]FeatureLevelRange) *
 	}
 	return &ImageBuilder{clusterID: clusterID, journal: newMetadataReplayer(supported), published: -1}
 }
+
+// Reset forgets the replayed records, because the records of a snapshot follow. The next image still
+// lists the topics that were deleted since the last one.
+func (r *ImageBuilder) Reset() { r.journal = newMetadataReplayer(r.journal.supported) }
 
 // Replay applies one metadata record. After an error, the builder must not be used any more.
 func (r *ImageBuilder) Replay(at coordinator.RecordMetadata, rec coordinator.Record) error {
@@ -42,8 +47,15 @@ func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, b
 	}
 	im := &Image{Offset: offset, Epoch: epoch, ClusterID: r.clusterID, controller: controllerID, state: j.readOnlyCopy()}
 	im.delta = j.changes.build(r.published, &im.state)
+	if im.delta.Full && r.last != nil {
+		for t := range r.last.Topics() {
+			if _, ok := im.TopicByID(t.ID); !ok {
+				im.delta.Deleted = append(im.delta.Deleted, t)
+			}
+		}
+	}
 	j.changes = newDeltaBuilder()
-	r.published = offset
+	r.published, r.last = offset, im
 	return im, true
 }
 

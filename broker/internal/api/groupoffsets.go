@@ -259,6 +259,10 @@ func (e *HandlerEnv) filterOffsetFetchTopics(call *RawRequest, version int16, g 
 			} else {
 				errorCode = kerr.UnknownTopicID.Code
 			}
+		} else if topic, ok := im.Topic(t.Topic); ok {
+			// The id hides the offsets of an earlier topic with this name. They still exist if no
+			// coordinator saw the deletion.
+			t.TopicID = topic.ID
 		}
 		if errorCode == 0 && !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			errorCode = kerr.TopicAuthorizationFailed.Code
