@@ -39,7 +39,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.recordFollowerFetch(now, q, r.End) }; CODE"},
 	}},
 	{"broker epochs of ISR members are not compared", []sourceEdit{
-		{stateDir + "isr.go", "p.BrokerEpoch == -1", "FAULT || CODE"},
+		{stateDir + "isr.go", "p.BrokerEpoch == b.Epoch", "(FAULT || CODE)"},
 		{controllerDir + "isr.go", "m.BrokerEpoch != -1", "!FAULT && CODE"},
 	}},
 	{"a follower truncates at the leader's end of an epoch, ignoring its own", []sourceEdit{
@@ -54,7 +54,7 @@ var faults = []injectedBug{
 			"s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1",
 			"s.isr, s.pending, s.epochStart = nil, nil, -1; if !FAULT { s.followers = nil }",
 		},
-		{stateDir + "leader.go", "s.resetFollowerProgress(now, anew)", "s.resetFollowerProgress(now, anew && !FAULT)"},
+		{stateDir + "leader.go", "*p = FollowerProgress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}", "if !FAULT { CODE }"},
 	}},
 	{"a follower takes a response from an earlier leader epoch", []sourceEdit{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},

@@ -34,7 +34,7 @@ func (s *ReplicaStateMachine) maximalISRSize() int {
 // (KIP-903).
 func (s *ReplicaStateMachine) isISREligible(p *FollowerProgress) bool {
 	b, ok := s.brokers.find(p.ID)
-	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
+	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && p.BrokerEpoch == b.Epoch
 }
 
 // expandISR proposes adding a follower to the ISR if the follower has all committed records. The
@@ -127,7 +127,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 			return newEmptyEffects()
 		}
 		s.pending = nil
-		s.isr = slices.Clone(ev.ISR)
+		s.setISR(ev.ISR)
 		s.known.ISR = s.isr
 		s.known.PartitionEpoch = ev.PartitionEpoch
 		eff := s.updateWatermarks(now)

@@ -10,7 +10,7 @@ import (
 type FollowerProgress struct {
 	ID int32
 	// End is the end of the follower's log: the offset of its last fetch. It is -1 if the
-	// follower has not fetched since this broker became leader.
+	// follower has not fetched in this leader epoch.
 	End int64
 	// LogStart is the start of the follower's log; -1 if unknown.
 	LogStart int64
@@ -21,7 +21,7 @@ type FollowerProgress struct {
 	// LastCaughtUp is the last time at which the follower had all of the leader's records.
 	LastCaughtUp time.Time
 	// BrokerEpoch is the broker epoch in the follower's last fetch request. HasEpoch is false
-	// until the follower's first fetch.
+	// until the follower's first fetch in this leader epoch, and again after it has left the ISR.
 	BrokerEpoch int64
 	HasEpoch    bool
 }
@@ -62,36 +62,39 @@ func laterTime(a, b time.Time) time.Time {
 func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataReceived) Effects {
 	eff := newEmptyEffects()
 	eff.View = true
-	// If the leader epoch grew by more than 1, act as a newly elected leader. One metadata update can
-	// cover several elections. Another broker may have been the leader in between, and the followers
-	// may have truncated their logs.
-	anew := s.role != Leader || a.LeaderEpoch > s.known.LeaderEpoch+1
-	same := a.PartitionEpoch == s.known.PartitionEpoch && a.LeaderEpoch == s.known.LeaderEpoch && !anew
-	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch
-
-	s.role = Leader
-	s.known = a
-	s.fetch = followerFetchState{}
-	s.isr = slices.Clone(a.ISR)
-	if !same {
+	newEpoch := s.role != Leader || a.LeaderEpoch > s.known.LeaderEpoch
+	if newEpoch || a.PartitionEpoch != s.known.PartitionEpoch {
 		// The partition epoch has changed, so forget the pending ISR change. The controller has either
 		// applied it already or will reject it as stale.
 		s.pending = nil
 	}
+	s.role = Leader
+	s.known = a
+	s.fetch = followerFetchState{}
 	s.rebuildFollowerList(a.Replicas)
-	if newEpoch || anew {
+	s.setISR(a.ISR)
+	if newEpoch {
 		// Record the start of the new leader epoch now, before any record is written. The leader needs it
 		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
 		eff.AssignEpoch = a.LeaderEpoch
-		s.resetFollowerProgress(now, anew)
+		s.resetFollowerProgress(now)
 	}
 	s.advanceHighWatermark(now, &eff)
 	s.completeLowWatermarkWaiters(&eff)
-	if !newEpoch && !anew {
-		s.retryISRExpansion(&eff) // The metadata update may arrive before the AlterPartition response.
-	}
+	s.retryISRExpansion(&eff) // The metadata update may arrive before the AlterPartition response.
 	return eff
+}
+
+// setISR adopts the ISR that the controller has committed. A follower that has left the ISR must fetch
+// again before it can return, because the controller may have removed it for a loss of records.
+func (s *ReplicaStateMachine) setISR(isr []int32) {
+	for i := range s.followers {
+		if p := &s.followers[i]; slices.Contains(s.isr, p.ID) && !slices.Contains(isr, p.ID) {
+			p.HasEpoch = false
+		}
+	}
+	s.isr = slices.Clone(isr)
 }
 
 // rebuildFollowerList rebuilds the follower list from the partition's replicas. Existing followers keep
@@ -111,26 +114,18 @@ func (s *ReplicaStateMachine) rebuildFollowerList(replicas []int32) {
 	}
 }
 
-// resetFollowerProgress resets the followers' progress at the start of a leader epoch. In-sync followers
-// then have Config.LagTime to send a fetch.
+// resetFollowerProgress forgets the followers' progress at the start of a leader epoch. In-sync
+// followers then have Config.LagTime to send a fetch.
 //
-// If anew is true, this broker has just become the leader, and it discards the followers' offsets.
-// Otherwise it was also the leader in the previous epoch. It then keeps the offsets, because they are
-// still valid.
-func (s *ReplicaStateMachine) resetFollowerProgress(now time.Time, anew bool) {
+// It does so even if this broker was also the leader in the previous epoch, because one metadata update
+// can cover any number of changes. A follower may have been removed, have deleted its log, and have
+// been added again. Or another broker has led in between, and the followers have truncated their logs.
+func (s *ReplicaStateMachine) resetFollowerProgress(now time.Time) {
 	for i := range s.followers {
 		p := &s.followers[i]
-		if anew {
-			*p = FollowerProgress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}
-		} else {
-			p.LeaderEnd = s.end
-			p.LastFetch, p.LastCaughtUp = time.Time{}, time.Time{}
-		}
+		*p = FollowerProgress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}
 		if slices.Contains(s.isr, p.ID) {
 			p.LastCaughtUp = now
-			if !anew {
-				p.LastFetch = now
-			}
 		}
 	}
 }
@@ -265,6 +260,11 @@ func (s *ReplicaStateMachine) onFollowerFetchServed(now time.Time, ev FollowerFe
 	if ok && !b.Fenced && ev.BrokerEpoch != -1 && b.Epoch > ev.BrokerEpoch {
 		eff.Err = &StaleBrokerEpochError{Replica: ev.Replica, Got: ev.BrokerEpoch, Have: b.Epoch}
 		return eff
+	}
+	if ok && ev.BrokerEpoch == -1 {
+		// Before version 15 a fetch has no broker epoch. It counts only for the present registration,
+		// because the follower may return from a restart with fewer records.
+		ev.BrokerEpoch = b.Epoch
 	}
 	p := &s.followers[i]
 	before := p.End

@@ -38,8 +38,8 @@ func followerFetchEvent(id int32, offset, leaderEnd int64) FollowerFetchServed {
 	return FollowerFetchServed{Replica: id, BrokerEpoch: int64(10 + id), Offset: offset, LeaderEnd: leaderEnd, HasEpoch: true}
 }
 
-func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
-	for epoch, want := range map[int32]int64{2: 5, 3: -1} {
+func TestLeaderForgetsProgressInEachEpoch(t *testing.T) {
+	for epoch, want := range map[int32]int64{1: 5, 2: -1, 3: -1} {
 		s := newLeaderState(t, testConfig(), 3, 1, 2, 3)
 		s.Step(epoch0, LeaderLogAppended{End: 5})
 		s.Step(epoch0, followerFetchEvent(2, 5, 5))
@@ -47,6 +47,37 @@ func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
 		if eff.HighWatermark != want {
 			t.Errorf("from epoch 1 to %d: high watermark %d, want %d", epoch, eff.HighWatermark, want)
 		}
+	}
+}
+
+func TestFollowerJoinsOnlyByAFetchOfItsOwn(t *testing.T) {
+	outOfISR := func(epoch int32) Event {
+		return PartitionMetadataReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2}, ISR: []int32{1}}
+	}
+	withoutBrokerEpoch := followerFetchEvent(2, 5, 5)
+	withoutBrokerEpoch.BrokerEpoch = -1
+	for name, tt := range map[string]struct {
+		isr    []int32
+		events []Event
+	}{
+		"it was removed and added again":  {[]int32{1, 2}, []Event{followerFetchEvent(2, 5, 5), outOfISR(2)}},
+		"it has reported its log as lost": {[]int32{1, 2}, []Event{followerFetchEvent(2, 5, 5), outOfISR(1)}},
+		"it has restarted, and its fetches have no broker epoch": {[]int32{1}, []Event{
+			RegisteredBrokers{alive[0], {ID: 2, Epoch: 7, Fenced: true}}, withoutBrokerEpoch, alive,
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLeaderState(t, testConfig(), 2, tt.isr...)
+			s.Step(epoch0, LeaderLogAppended{End: 5})
+			for _, ev := range append(tt.events, ISRCheckTick{}, alive) {
+				if eff := s.Step(epoch0, ev); eff.Propose != nil {
+					t.Fatalf("%T makes the leader propose %+v", ev, eff.Propose)
+				}
+			}
+			if s.Step(epoch0, withoutBrokerEpoch).Propose == nil {
+				t.Error("the follower is not proposed after its fetch")
+			}
+		})
 	}
 }
 
