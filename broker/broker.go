@@ -194,10 +194,11 @@ type runningNode struct {
 
 	telemetry *telemetry.Receiver // Nil unless the node is a broker with an admin listener.
 
-	neighbours *interBrokerClients
-	lagClients *interBrokerClients // For lag metrics, so that scrapes do not delay transactions. May be nil.
-	fetchers   *replication.FetcherManager
-	proposals  *replication.ISRChangeSender
+	neighbours  *interBrokerClients
+	lagClients  *interBrokerClients // For lag metrics, so that scrapes do not delay transactions. May be nil.
+	fetchers    *replication.FetcherManager
+	proposals   *replication.ISRChangeSender
+	directories *replication.DirectorySender
 
 	adminRouter      *admin.Router     // Nil without an admin listener.
 	metricsNode      *metrics.Exporter // Nil until the admin listener serves metrics.
@@ -425,9 +426,10 @@ func (r *runningNode) createReplicaManagerAndCoordinators() {
 			LagTime: r.settings.values.DurationFromMillis("replica.lag.time.max.ms"),
 			Backoff: r.settings.values.DurationFromMillis("replica.fetch.backoff.ms"),
 		},
-		Metrics: replica.NewMetrics(r.cfg.Metrics),
-		Fetch:   r.fetchers.OnPartitionChanged,
-		Propose: func(p *replica.Partition, change state.ISRProposal) { r.proposals.Propose(p, change) },
+		Metrics:         replica.NewMetrics(r.cfg.Metrics),
+		Fetch:           r.fetchers.OnPartitionChanged,
+		Propose:         func(p *replica.Partition, change state.ISRProposal) { r.proposals.Propose(p, change) },
+		AssignDirectory: r.directories.Notify,
 		Leadership: func(l replica.LeadershipChange) {
 			r.groups.onLeadershipChange(l)
 			r.txns.onLeadershipChange(l)
@@ -462,13 +464,8 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
 	r.loops.Go(func() { r.applyMetadataImagesLoop(lctx) })
-	r.loops.Go(func() { r.proposals.Run(lctx) })
-	if !r.settings.isSingleNode() {
-		// Open the listeners now, because followers start fetching from this broker as soon as
-		// it is unfenced.
-		if err := r.openListeners(); err != nil {
-			return err
-		}
+	if err := r.startReplication(ctx, lctx); err != nil {
+		return err
 	}
 	r.member.sendEvent(lifecycle.LogsLoaded{})
 	if err := r.member.awaitState(ctx, lifecycle.Running); err != nil {

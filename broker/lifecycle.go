@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -69,6 +70,9 @@ func brokerRegistrationRequest(s *settings, meta logstore.MetaProperties, endpoi
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID, req.ClusterID, req.IncarnationID = meta.NodeID, meta.ClusterID, newRandomUUID()
+	if !s.isSingleNode() {
+		req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, meta.DirectoryID)
+	}
 	req.LogDirs = [][16]byte{meta.DirectoryID}
 	if s.rack != "" {
 		req.Rack = &s.rack

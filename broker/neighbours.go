@@ -104,8 +104,8 @@ func findBrokerEndpoint(im *controller.Image, id int32, listener string) (peer.E
 	return peer.Endpoint{}, false
 }
 
-// setUpReplication creates the replica fetchers, the clients for other brokers, and the sender of
-// ISR changes.
+// setUpReplication creates the replica fetchers, the clients for other brokers, and the senders of
+// ISR changes and directories.
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
 	r.neighbours = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
@@ -117,6 +117,11 @@ func (r *runningNode) setUpReplication() {
 		MaxBytes: int32(v.Int("replica.fetch.response.max.bytes")), PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
 		Backoff: v.DurationFromMillis("replica.fetch.backoff.ms"),
 	})
+	r.directories = replication.NewDirectorySender(
+		func() *kmsg.AssignReplicasToDirsRequest {
+			return r.replicas.DirectoryAssignments(r.member.brokerEpoch())
+		},
+		r.control.sendToController, r.log)
 	r.proposals = replication.NewISRChangeSender(r.meta.NodeID, func() int64 { return r.member.brokerEpoch() }, r.log,
 		func(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
 			resp, err := r.control.sendToController(ctx, req)
@@ -125,6 +130,28 @@ func (r *runningNode) setUpReplication() {
 			}
 			return resp.(*kmsg.AlterPartitionResponse), nil
 		})
+}
+
+// startReplication starts the requests that replicas send to the controller. In a cluster it waits until
+// the controller knows which replicas have lost records, because it could elect them once this broker is
+// unfenced. Then it opens the listeners, because followers fetch as soon as this broker is unfenced.
+func (r *runningNode) startReplication(starting, running context.Context) error {
+	r.loops.Go(func() { r.proposals.Run(running) })
+	r.loops.Go(func() { r.directories.Run(running) })
+	if r.settings.isSingleNode() {
+		return nil
+	}
+	for {
+		_, moved := r.control.appliedOffset()
+		if r.replicas.ConfirmStart() {
+			return r.openListeners()
+		}
+		select {
+		case <-moved:
+		case <-starting.Done():
+			return starting.Err()
+		}
+	}
 }
 
 // updateFetcherEndpoints gives the replica fetchers the addresses of the other brokers in im.

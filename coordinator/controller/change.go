@@ -57,11 +57,7 @@ func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitio
 // newLeaderCandidateFilter returns a function that reports whether a broker can lead the partition:
 // active(broker) must be true, and the replica's log directory must be online.
 func (s *Shard) newLeaderCandidateFilter(p *Partition, active func(int32) bool) func(int32) bool {
-	return func(broker int32) bool {
-		b, registered := s.brokers.Get(broker)
-		dir, assigned := p.replicaLogDir(broker)
-		return registered && assigned && active(broker) && b.isDirOnline(dir)
-	}
+	return func(broker int32) bool { return active(broker) && s.isReplicaDirOnline(p, broker) }
 }
 
 // toRecord returns the change as a record, or nil if nothing changes.
@@ -97,6 +93,11 @@ func (c *partitionChange) completeReassignment() {
 	}
 	isr, replicas := sliceDifference(c.isr, c.removing), sliceDifference(c.replicas, c.removing)
 	if len(replicas) == 0 || !containsAll(isr, replicas) {
+		return
+	}
+	if c.p.Leader == metadata.NoLeader && !slices.ContainsFunc(isr, c.canHostLeader) {
+		// The last member of an ISR stays in it even if it has lost its disk. The replicas that would be
+		// removed may have the only copies of the records.
 		return
 	}
 	c.isr, c.replicas, c.adding, c.removing = isr, replicas, nil, nil

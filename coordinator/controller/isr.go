@@ -122,6 +122,11 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 		if !ok || !b.IsActive() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}
+		// A replica joins only after it has claimed its directory, so that a full ISR means that every
+		// replica can lead. An eligible leader replica claims its directory after it has joined.
+		if !slices.Contains(p.ISR, b.ID) && !slices.Contains(p.ELR, b.ID) && !s.isReplicaDirOnline(p, b.ID) {
+			return kerr.IneligibleReplica
+		}
 	}
 	return nil
 }
@@ -131,8 +136,8 @@ func hasDuplicates(ids []int32) bool {
 	return len(slices.Compact(sorted)) != len(ids)
 }
 
-// assignReplicasToDirs handles AssignReplicasToDirs, with which a broker with several log
-// directories reports where its replicas are (KIP-858).
+// assignReplicasToDirs handles AssignReplicasToDirs, with which a broker reports where its replicas
+// are, or that they are lost (KIP-858).
 func (s *Shard) assignReplicasToDirs(_ *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
@@ -188,11 +193,14 @@ func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int
 	c.dirs = map[int32][16]byte{b.ID: dir}
 	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
-		c.isr = sliceDifference(p.ISR, []int32{b.ID})
+		c.isr, c.unclean = sliceDifference(p.ISR, []int32{b.ID}), b.ID
 		c.canHostLeader = s.newLeaderCandidateFilter(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
 		if s.isUncleanElectionAllowed(t) {
 			c.election = electUnclean
 		}
+	} else {
+		others := c.canHostLeader
+		c.canHostLeader = func(id int32) bool { return id == b.ID && b.IsActive() || others(id) }
 	}
 	if r := c.toRecord(); r != nil {
 		return r, nil

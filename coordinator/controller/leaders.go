@@ -271,6 +271,7 @@ func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (
 	c.election = electPreferred
 	if kind == uncleanElection {
 		c.election = electUnclean
+		s.acceptLossOfAllReplicas(c)
 	}
 	if r := c.toRecord(); r != nil {
 		return r, nil
@@ -279,4 +280,19 @@ func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (
 		return nil, newAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	}
 	return nil, newAPIError(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+}
+
+// acceptLossOfAllReplicas lets an operator's unclean election choose a replica that has lost its
+// directory, if every registered replica has. Without this, the partition could never get a leader again.
+func (s *Shard) acceptLossOfAllReplicas(c *partitionChange) {
+	p := c.p
+	if slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.isReplicaDirOnline(p, id) }) {
+		return
+	}
+	if i := slices.IndexFunc(p.Replicas, s.isBrokerActive); i >= 0 {
+		leader := p.Replicas[i]
+		c.isr, c.unclean = nil, leader // The election must count as unclean.
+		c.dirs = map[int32][16]byte{leader: s.defaultLogDir(leader)}
+		c.canHostLeader = func(id int32) bool { return id == leader }
+	}
 }

@@ -17,6 +17,12 @@ var (
 	dirLost       = [16]byte{15: 2} // The directory failed.
 )
 
+// LostDirID returns the directory id with which a broker reports that a replica has lost its records.
+func LostDirID() [16]byte { return dirLost }
+
+// IsUnassignedDirID reports whether id stands for a replica whose broker has not named a directory yet.
+func IsUnassignedDirID(id [16]byte) bool { return id == dirMigrating || id == dirUnassigned }
+
 func isReservedDirID(id [16]byte) bool {
 	return [15]byte(id[:15]) == [15]byte{} && id[15] < 100
 }

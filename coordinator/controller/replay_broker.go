@@ -36,6 +36,11 @@ func (j *metadataReplayer) applyBrokerRecord(r metadata.Record) error {
 }
 
 func (j *metadataReplayer) setBroker(b *Broker) {
+	if !b.Fenced || b.ShuttingDown {
+		b.lastActive = Registration{b.Epoch, b.Incarnation}
+	} else if before, ok := j.brokers.Get(b.ID); ok {
+		b.lastActive = before.lastActive
+	}
 	j.brokers.Set(b.ID, b)
 	j.changes.markBrokerChanged(b.ID)
 }

@@ -61,7 +61,19 @@ type Broker struct {
 	// registered is the offset of the broker's registration record in the metadata log. This offset
 	// may be greater than the broker epoch. The broker stays fenced until it has applied the record.
 	registered int64
+	// lastActive is the broker's newest registration that was unfenced, which may be this one.
+	lastActive Registration
 }
+
+// Registration identifies one registration of a broker.
+type Registration struct {
+	Epoch       int64
+	Incarnation [16]byte
+}
+
+// LastActive returns the broker's newest registration that was ever unfenced. It is zero if there is
+// none, or if the image was built from a snapshot that does not tell.
+func (b *Broker) LastActive() Registration { return b.lastActive }
 
 // IsActive reports whether the broker may be in an ISR and lead partitions.
 func (b *Broker) IsActive() bool { return !b.Fenced && !b.ShuttingDown }
@@ -198,6 +210,13 @@ func (s *clusterState) featureLevel(name string) int16 {
 
 // isELREnabled reports whether the feature eligible.leader.replicas.version is on (KIP-966).
 func (s *clusterState) isELREnabled() bool { return s.featureLevel(metadata.FeatureELR) >= 1 }
+
+// isReplicaDirOnline reports whether a broker is registered with the directory of its replica.
+func (s *clusterState) isReplicaDirOnline(p *Partition, broker int32) bool {
+	b, registered := s.brokers.Get(broker)
+	dir, assigned := p.replicaLogDir(broker)
+	return registered && assigned && b.isDirOnline(dir)
+}
 
 // isBrokerActive reports whether a broker may be in an ISR and lead partitions.
 func (s *clusterState) isBrokerActive(id int32) bool {

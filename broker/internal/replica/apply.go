@@ -35,6 +35,7 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 		a.applyDelta(d)
 	}
 	m.apply.offset = im.Offset
+	a.logLostRecords()
 	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
 }
@@ -52,6 +53,7 @@ type metadataImageApplier struct {
 	// newest records cannot be committed before that sync.
 	unflushed []*Partition
 	errs      []error
+	losses    lossReport
 	// unseen is true while the applier removes topics whose deletion this broker did not see: the
 	// topics are simply missing from the metadata. Their log directories are not deleted, but renamed
 	// with the suffix "-stray".
@@ -137,6 +139,11 @@ func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 	}
 	for _, t := range d.Changed {
 		a.reconcileTopicReplicas(t)
+	}
+	if d.Features { // A new metadata.version may bring directories.
+		for t := range a.im.Topics() {
+			a.reconcileTopicReplicas(t)
+		}
 	}
 	a.applyConfigChanges(d.Configs)
 }
@@ -254,17 +261,20 @@ func (a *metadataImageApplier) reportLogOpenFailureIfLeader(p *controller.Partit
 // becomeLeaderOrFollower makes the replica a leader or a follower, as the metadata requires. It calls
 // Options.Leadership when this broker starts or stops leading in a leader epoch.
 func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *controller.Partition) {
-	if p.assigned == want {
+	dir := a.directoryOf(want)
+	if p.assigned == want && p.directory == dir {
 		return // This partition is unchanged.
 	}
-	p.assigned = want
+	p.assigned, p.directory = want, dir
 	before := p.LeaderAndISR()
 	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
-		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding,
+		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
+		Directory: dir, Unclean: want.Recovering,
 	}) {
 		a.unflushed = append(a.unflushed, p)
 	}
+	a.noteLostRecords(p, want)
 	after := p.LeaderAndISR()
 	if before.Role == after.Role && before.LeaderEpoch == after.LeaderEpoch {
 		return
@@ -290,6 +300,9 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	}
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	p.stepStateMachine(a.now, a.m.apply.brokers)
+	if a.m.apply.offset < 0 && a.m.start.lost[logstore.PartitionDir{Topic: t.Name, Partition: n}] {
+		p.MarkRecordsLost(a.now)
+	}
 	into.partitions[n] = p
 }
 

@@ -35,6 +35,9 @@ type Options struct {
 	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR.
 	// If it is nil, followers do not fetch.
 	Fetch func(*Partition)
+	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
+	// request to send. It runs under a partition's lock and must not block.
+	AssignDirectory func()
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
@@ -89,6 +92,8 @@ type Manager struct {
 	// history holds the traffic samples that TrafficHistory returns. Only Manager.Run changes it.
 	history atomic.Pointer[[]TrafficSample]
 
+	start startState
+
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
 		offset  int64 // Offset of the last applied image; -1 before the first.
 		brokers state.RegisteredBrokers
@@ -137,12 +142,15 @@ func New(o Options) *Manager {
 // If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
 // the same name.
 func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
+	expected := m.store.ExpectedLogEnds()
+	var strays sync.Map
 	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		t, ok := im.TopicByID(id)
 		if named, exists := im.Topic(topic); exists && isCorruptedTopicID(id, named.ID) {
 			t, ok = named, true
 		}
 		if !ok || t.Name != topic {
+			strays.Store(logstore.PartitionDir{Topic: topic, Partition: n}, true)
 			return logstore.Config{}, logstore.KeepStray
 		}
 		if p, ok := t.Partition(n); !ok || !slices.Contains(p.Replicas, m.opt.NodeID) {
@@ -153,6 +161,9 @@ func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(t
 	if err != nil {
 		return err
 	}
+	// The checkpoints know partitions only by name, so they say nothing about a topic that was made again.
+	strays.Range(func(dir, _ any) bool { delete(expected, dir.(logstore.PartitionDir)); return true })
+	m.findLostRecords(im, expected)
 	for _, log := range m.store.Logs() {
 		if t, ok := im.Topic(log.Topic()); ok && log.TopicID() != t.ID {
 			if err := log.SetTopicID(t.ID); err != nil {
@@ -307,6 +318,9 @@ func (m *Manager) ShrinkISRsIfLagging(now time.Time) {
 // Close stops serving all partitions and closes the log store cleanly. It writes brokerEpoch to the
 // file that marks a clean shutdown.
 func (m *Manager) Close(brokerEpoch int64) error {
+	if m.hasUnreportedLoss() {
+		return m.CloseUncleanly() // New checkpoints would hide the loss from the next start.
+	}
 	m.stopAllReplicas()
 	return m.store.Close(brokerEpoch)
 }

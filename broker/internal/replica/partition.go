@@ -35,6 +35,8 @@ type Partition struct {
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
+	// directory is the replica's directory in assigned. Only Manager.ApplyMetadataImage uses it.
+	directory state.Directory
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
@@ -196,6 +198,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	}
 	if eff.Fetch && p.opt.Fetch != nil {
 		p.opt.Fetch(p)
+	}
+	if _, send := p.owner.state.DirectoryToAssign(); send && p.opt.AssignDirectory != nil {
+		p.opt.AssignDirectory()
 	}
 	p.notifyWatchersLocked(what)
 	return eff

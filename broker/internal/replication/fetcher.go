@@ -22,6 +22,8 @@ import (
 // and their producers would have to wait until the old fetch returns.
 var errNews = errors.New("more partitions are fetched, or the leader has moved")
 
+var errNoAddress = errors.New("the leader has no listener with the name in inter.broker.listener.name")
+
 // gather is how long a fetcher waits after a partition is added, before it restarts the in-flight
 // fetch. One metadata update often adds thousands of partitions. With this delay, one restart covers
 // many of them.
@@ -55,6 +57,7 @@ type fetcher struct {
 	resume  time.Time // When the next paused partition resumes; zero if none is paused.
 	backoff peer.Backoff
 	failing bool
+	stalls  stallLog
 }
 
 func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
@@ -62,6 +65,7 @@ func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop contex
 		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: session.NewFollowerFetchSession(),
 		parts: map[session.PartitionKey]*replica.Partition{}, asked: map[session.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
+		stalls:  stallLog{logger: opt.Logger, leader: leader, stalls: map[session.PartitionKey]stall{}},
 	}
 	f.mu.at, f.mu.news = at, map[*replica.Partition]struct{}{}
 	return f
@@ -146,6 +150,7 @@ func (f *fetcher) connect() bool {
 	}
 	f.session.OnFetchFailed()
 	if at.Host == "" {
+		f.warnOnce(errNoAddress)
 		return false
 	}
 	f.client = peer.NewClient(f.opt.Peers, at)
@@ -187,7 +192,9 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 			delete(f.asked, key)
 			f.session.RemovePartition(key)
 		}
-		if retry.After(now) && p.LeaderAndISR().Leader == f.leader {
+		if p.LeaderAndISR().Leader != f.leader {
+			f.stalls.forget(key)
+		} else if retry.After(now) {
 			f.paused[p] = retry
 		}
 		return
@@ -237,12 +244,17 @@ func (f *fetcher) fetch(ctx context.Context) {
 		return
 	}
 	f.session.OnFetchFailed()
+	f.warnOnce(err)
+	f.waitForBackoff(ctx)
+}
+
+// warnOnce logs err, unless a failure was logged since the last successful fetch.
+func (f *fetcher) warnOnce(err error) {
 	if !f.failing {
 		f.failing = true
 		f.opt.Logger.Warn("records cannot be fetched from the leader, this is tried until it works or another broker leads",
 			slog.Int("leader", int(f.leader)), slog.Any("err", err))
 	}
-	f.waitForBackoff(ctx)
 }
 
 // waitForBackoff sleeps after a failed request, and returns early if the leader's address changes.
@@ -331,12 +343,14 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 			if !ok {
 				continue
 			}
+			f.stalls.observe(now, key, p.Topic(), rp)
 			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
 			f.updateSessionPartition(now, p)
 		}
 	}
+	f.stalls.flush()
 	if len(outside) > 0 {
 		f.listLeaderStartAndEndOffsets(ctx, outside)
 	}

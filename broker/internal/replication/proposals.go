@@ -59,10 +59,15 @@ func (p *ISRChangeSender) Propose(r LeaderReplica, change state.ISRProposal) {
 	}
 }
 
+// patientAttempts is the number of failed requests to the controller after which the broker logs a
+// warning. A few failures are normal, for example while the active controller changes.
+const patientAttempts = 5
+
 // Run sends the queued ISR changes until ctx ends. A change whose outcome is unknown is sent
 // again after a backoff, unless its partition has proposed a newer change.
 func (p *ISRChangeSender) Run(ctx context.Context) {
 	backoff := peer.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	failures := 0
 	for {
 		select {
 		case <-p.news:
@@ -73,12 +78,16 @@ func (p *ISRChangeSender) Run(ctx context.Context) {
 			open, err := p.sendBatch(ctx, batch)
 			if len(open) == 0 {
 				backoff.Reset()
+				failures = 0
 				continue
 			}
 			if ctx.Err() != nil {
 				return
 			}
-			p.logger.Debug("changes of in-sync replicas are proposed again", slog.Int("partitions", len(open)), slog.Any("err", err))
+			if failures++; failures == patientAttempts {
+				p.logger.Warn("the controller does not accept changes of in-sync replicas, this is tried until it works",
+					slog.Int("partitions", len(open)), slog.Any("err", err))
+			}
 			p.requeue(open)
 			select {
 			case <-time.After(backoff.Next()):

@@ -25,6 +25,11 @@ type PartitionMetadataReceived struct {
 	Replicas       []int32 // The preferred leader first. Includes Adding.
 	ISR            []int32
 	Adding         []int32 // Replicas that a reassignment is adding.
+	ELR            []int32 // Eligible leader replicas (KIP-966).
+	// Directory is where the controller believes this broker's replica to be.
+	Directory Directory
+	// Unclean is true if the leader was chosen although it may lack committed records.
+	Unclean bool
 }
 
 // RegisteredBrokers is the event that lists all registered brokers, ordered by id. All partitions
@@ -49,6 +54,10 @@ func (b RegisteredBrokers) find(id int32) (BrokerRegistration, bool) {
 
 // ConfigChanged is the event that replaces the replication configuration.
 type ConfigChanged struct{ Config }
+
+// RecordsLost reports that the log may lack committed records that it once had. The replica is then no
+// candidate for leadership until it has copied them again. See directory.go.
+type RecordsLost struct{}
 
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
@@ -179,6 +188,7 @@ func (PartitionMetadataReceived) isEvent()      {}
 func (RegisteredBrokers) isEvent()              {}
 func (ConfigChanged) isEvent()                  {}
 func (LeaderLogAppended) isEvent()              {}
+func (RecordsLost) isEvent()                    {}
 func (LogFlushed) isEvent()                     {}
 func (LogStartAdvanced) isEvent()               {}
 func (CommitWaitRequested) isEvent()            {}

@@ -256,6 +256,9 @@ func (s *ReplicaStateMachine) onFollowerAppendFailed(now time.Time, ev FollowerA
 // them beyond the end of the follower's log.
 func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(eff *Effects) {
 	s.adoptLeaderHighWatermark(eff)
+	if s.loss == lacking && s.end >= s.fetch.leaderHW {
+		s.loss = copied
+	}
 	// The log start offset must not pass the high watermark, because records above the high
 	// watermark may still be truncated.
 	if s.fetch.leaderStart > s.start && s.fetch.leaderStart <= s.hw {

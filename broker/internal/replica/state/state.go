@@ -81,6 +81,7 @@ type ReplicaStateMachine struct {
 	proposals  uint64
 
 	fetch followerFetchState // Used by a follower.
+	loss  lossState
 }
 
 // New returns the initial replication state of a replica. node is this broker's id. The last two
@@ -98,6 +99,7 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 // perform.
 func (s *ReplicaStateMachine) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
+	s.endLossIfRepaired()
 	s.checkInvariants()
 	return eff
 }
@@ -124,6 +126,9 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		eff := s.updateWatermarks(now)
 		eff.Flush = s.needsFlush()
 		return eff
+	case RecordsLost:
+		s.loss = lacking
+		return newEmptyEffects()
 	case LogStartAdvanced:
 		return s.onLogStartAdvanced(ev)
 	case LowWatermarkWaitRequested:
@@ -156,6 +161,7 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 	if a.PartitionEpoch < s.known.PartitionEpoch || a.LeaderEpoch < s.known.LeaderEpoch {
 		return newEmptyEffects()
 	}
+	s.onDirectoryReceived(a)
 	var eff Effects
 	if a.Leader == s.node {
 		eff = s.becomeLeader(now, a)
