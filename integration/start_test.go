@@ -9,9 +9,11 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -57,6 +59,22 @@ func TestStartAndStop(t *testing.T) {
 				t.Errorf("%s start: no line %s in\n%s", start, want, log)
 			}
 		}
+	}
+}
+
+// TestHangupStopsCleanly sends SIGHUP, as a terminal does when it closes.
+func TestHangupStopsCleanly(t *testing.T) {
+	skipUnlessMoldau(t)
+	if signal.Ignored(syscall.SIGHUP) {
+		t.Skip("SKIP nohup: the broker would ignore SIGHUP, too")
+	}
+	b := NewMoldauBroker(t)
+	b.Start(t)
+	if err := b.signalAndWait(t, syscall.SIGHUP); err != nil {
+		t.Errorf("the broker ended with %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(b.Dir(), ".kafka_cleanshutdown")); err != nil {
+		t.Errorf("the stop was not clean: %v", err)
 	}
 }
 

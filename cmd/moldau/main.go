@@ -21,7 +21,7 @@ func main() {
 // run runs a command line and returns the exit code. Package cli lists the exit codes. If the program
 // was started under the name of a Kafka tool, such as kafka-topics, run runs that tool.
 func run(argv []string) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	defer stop()
 	if name, args, ok := parseKafkaToolInvocation(argv); ok {
 		return runKafkaTool(ctx, name, args)
@@ -33,4 +33,13 @@ func run(argv []string) int {
 		return cli.ExitCode(err)
 	}
 	return 0
+}
+
+// stopSignals returns the signals that stop the program cleanly.
+func stopSignals() []os.Signal {
+	// A handler for SIGHUP would undo nohup, which starts the program with that signal ignored.
+	if signal.Ignored(syscall.SIGHUP) {
+		return []os.Signal{os.Interrupt, syscall.SIGTERM}
+	}
+	return []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP}
 }

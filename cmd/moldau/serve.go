@@ -8,7 +8,9 @@ import (
 	"maps"
 	"net"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +48,7 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a broker",
-		Long: "Run a broker until SIGTERM or SIGINT.\n\n" +
+		Long: "Run a broker until SIGTERM, SIGINT or SIGHUP.\n\n" +
 			"Without flags it listens on localhost:9092 and keeps its data in ./" + defaultDataDir + ".\n" +
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
 			"those of the files that Kafka ships; with --config they are Kafka's documented\n" +
@@ -89,6 +91,9 @@ func serveCommand() *cobra.Command {
 }
 
 func serve(ctx context.Context, f serveFlags) error {
+	// Go ends a program that writes to a closed standard output. The reader of the log, such as tee,
+	// often gets the same SIGHUP as the broker, and the broker must still finish its stop.
+	signal.Ignore(syscall.SIGPIPE)
 	if err := f.testAPI.validate(); err != nil {
 		return err
 	}
