@@ -21,16 +21,21 @@ import (
 const recreateDelay = 200 * time.Millisecond
 
 // autoCreateTopic creates a topic that a Metadata request asks for. As in Kafka, it uses
-// num.partitions and default.replication.factor of this broker, not those of the controller. An
-// internal topic, such as __consumer_offsets, gets its own settings instead.
+// num.partitions and default.replication.factor of this broker if they are set, and otherwise those
+// of the controller. An internal topic, such as __consumer_offsets, gets its own settings instead.
 func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send api.ControllerSender) error {
 	if r.control.deletions.contains(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
 	}
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic = topic
-	t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
-	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
+	t.NumPartitions, t.ReplicationFactor = -1, -1 // The controller chooses.
+	if r.settings.static["num.partitions"] != "" {
+		t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
+	}
+	if r.settings.static["default.replication.factor"] != "" {
+		t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
+	}
 	for _, c := range []*shardedCoordinator{r.groups.shardedCoordinator, r.txns.shardedCoordinator, r.shareCoordinator.shardedCoordinator} {
 		if c.topic.Topic == topic {
 			t = c.internalTopicSpec()
