@@ -140,6 +140,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	for _, w := range b.settings.warnings {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
+	b.warnIfAloneByMistake()
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
 	r.setHealthState(admin.Starting, "the check of its settings")
 	if err := r.openAdminListener(); err != nil {
@@ -299,6 +300,7 @@ func (r *runningNode) finishControllerOnlyStartup(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
 	r.loops.Go(func() { r.metadataSnapshotLoop(ctx) })
+	r.warnIfMinISROverridden()
 	r.serveMetricsAndConsole()
 	r.setHealthState(admin.Running, "")
 	r.logKafkaStyleStartupMessages()
@@ -354,6 +356,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	if len(r.settings.controllers) > 0 {
 		r.quorum.Go(func() { r.keepControllerRegistered(qctx) })
 		r.quorum.Go(func() { r.updateVoterEndpointsLoop(qctx) })
+		r.quorum.Go(func() { r.watchForSecondCluster(qctx) })
 	}
 	return nil
 }
@@ -495,6 +498,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 // broker is ready.
 func (r *runningNode) startServingClients(ctx context.Context) error {
 	r.createConfiguredTopics(ctx)
+	r.warnIfMinISROverridden()
 	r.warnIfConfiguredUsersDiffer(ctx)
 	if err := r.openListeners(); err != nil {
 		return err

@@ -66,8 +66,16 @@ func (r *runningNode) checkVotersMatchQuorum(ctx context.Context) error {
 	if !r.settings.roles.Controller {
 		return nil
 	}
+	if err := r.checkNoSecondCluster(ctx); err != nil {
+		return err
+	}
 	if st.KRaftVersion == 0 {
 		return r.checkStaticVoters(ctx)
+	}
+	if static := r.settings.quorum.Voters; len(static) > len(st.Voters) {
+		r.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: "+
+			"set controller.quorum.bootstrap.servers instead, and add the others with kafka-metadata-quorum add-controller",
+			slog.Any("voters", r.control.voterIDs()))
 	}
 	for _, v := range st.Voters {
 		if v.ID == r.meta.NodeID && v.DirectoryID != r.meta.DirectoryID {

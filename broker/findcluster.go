@@ -43,10 +43,8 @@ type storageFormatConfig struct {
 //
 // The method depends on the kind of node:
 //   - A broker waits until a controller reports the cluster id.
-//   - A controller with static voters asks the other controllers once. If none answers, it computes
-//     the cluster id from the voter list, so every controller gets the same id.
-//   - A controller with bootstrap servers negotiates with those servers whether to create a cluster
-//     or to join one (see package formation).
+//   - A controller negotiates with the other controllers whether to create a cluster or to join one
+//     (see package formation). With static voters it skips this if the user has given a cluster id.
 func (r *runningNode) discoverCluster(ctx context.Context) (storageFormatConfig, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
@@ -60,10 +58,10 @@ func (r *runningNode) discoverCluster(ctx context.Context) (storageFormatConfig,
 		return storageFormatConfig{}, err
 	}
 	r.setHealthState(admin.Starting, "a controller that knows its cluster")
-	if dynamic {
+	if s.roles.Controller {
 		return r.negotiateClusterBootstrap(ctx)
 	}
-	_, err := r.chooseBootstrapPlan(ctx, nil, !s.roles.Controller)
+	_, err := r.chooseBootstrapPlan(ctx, nil)
 	return storageFormatConfig{}, err
 }
 
@@ -85,9 +83,13 @@ func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f storageF
 		return f, err
 	}
 	defer r.shutdownServer(srv)
-	plan, err := r.chooseBootstrapPlan(ctx, &self, true)
-	if plan.Found == nil {
+	plan, err := r.chooseBootstrapPlan(ctx, &self)
+	if plan.Found == nil || len(s.quorum.Voters) > 0 { // Static voters derive the cluster id from their list.
 		return f, err
+	}
+	if len(plan.Found) == 1 {
+		r.log.Warn("this node forms a cluster of its own, because all addresses in controller.quorum.bootstrap.servers lead to itself: "+
+			"if the cluster should have several controllers, list the address of each", slog.Any("addresses", s.quorum.Servers))
 	}
 	f.voters = &metadata.VotersRecord{}
 	for _, v := range plan.Found {
@@ -121,15 +123,15 @@ func loadOrCreateDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 const reservedIDFile = ".moldau_directory_id"
 
 // chooseBootstrapPlan queries the other controllers to decide whether this node creates a cluster or
-// joins one. If repeat is true, it retries until there is a decision. If the node joins a cluster and
+// joins one. It retries until there is a decision. If the node joins a cluster and
 // r.cfg.ClusterID is empty, chooseBootstrapPlan stores the cluster's id there. Pass nil for self if
 // this node cannot create a cluster.
-func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.UnformattedController, repeat bool) (formation.BootstrapPlan, error) {
+func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.UnformattedController) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)
 	for {
 		servers, answers := r.fetchControllerIdentities(ctx)
-		if self != nil && r.settings.quorum.ListsSelf {
+		if self != nil && (r.settings.quorum.ListsSelf || len(r.settings.quorum.Voters) > 0) {
 			servers, answers["this node"] = append(servers, "this node"), formation.ClusterIDProbeResponse{Node: *self}
 		}
 		plan, err := formation.ChooseBootstrapPlan(self, servers, answers)
@@ -137,12 +139,13 @@ func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.U
 			r.log.Info("joining a cluster", slog.String("cluster_id", plan.Join))
 			r.cfg.ClusterID = plan.Join
 		}
-		if err != nil || len(plan.Wait) == 0 || !repeat {
+		if err != nil || len(plan.Wait) == 0 {
 			return plan, err
 		}
 		select {
 		case <-warn:
-			r.log.Warn("this node has an empty data directory and waits for controllers: start them, or correct their addresses",
+			r.log.Warn("this node has an empty data directory and waits for controllers: start them, or correct their addresses. "+
+				"A new cluster needs all its controllers once, because a missing one may have the data of an existing cluster",
 				slog.Any("controllers", plan.Wait))
 		case <-time.After(backoff.Next()):
 		case <-ctx.Done():

@@ -44,7 +44,7 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 		launch(1)
 		time.Sleep(time.Second)
 		expect("/livez", 200, "ok")
-		expect("/readyz", 503, "the metadata log")
+		expect("/readyz", 503, "a controller that knows its cluster")
 		expect("/metrics", 503, "starting")
 		expect("/v1/broker-state", 200, `{"brokerState":1}`)
 

@@ -288,6 +288,7 @@ func TestDirectoryWithoutID(t *testing.T) {
 func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
+		n.cluster = givenClusterID
 		n.launch(1, "broker,controller")
 		n.launch(2, "broker,controller")
 		n.awaitReady(1, 2)

@@ -28,8 +28,7 @@ func (n *testCluster) expectTopicLayout(at int, topic string, partitions, replic
 func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		n.launch(1, "controller")
-		n.launch(2, "controller")
+		n.launchThreeNodes("controller")
 		n.extra["num.partitions"], n.extra["default.replication.factor"] = "4", "2"
 		n.launch(7, "broker")
 		n.launch(8, "broker")
@@ -44,6 +43,7 @@ func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 func TestAutoCreateUsesSettingsOfInternalTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
+		n.cluster = givenClusterID
 		for _, prefix := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			n.extra[prefix+".num.partitions"], n.extra[prefix+".replication.factor"] = "5", "2"
 		}

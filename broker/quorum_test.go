@@ -33,6 +33,9 @@ type testCluster struct {
 	topics  []Topic // Config.Topics of the nodes that start later.
 }
 
+// givenClusterID lets a majority of the voters form a cluster. Without a cluster id, they wait for all.
+const givenClusterID = "firstClusterId00000000"
+
 // testNode is one running node of a test cluster.
 type testNode struct {
 	*Broker

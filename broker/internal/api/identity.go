@@ -55,6 +55,9 @@ func ParseControllerIdentity(resp *kmsg.DescribeClusterResponse) (id ControllerI
 	if resp.ClusterID != "" || len(resp.Brokers) != 1 {
 		id = ControllerIdentity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // A node that lists controllers has read them from its log.
 		resp.UnknownTags.Each(func(tag uint32, _ []byte) { id.HasLog = id.HasLog || tag == hasLogTag })
+		if id.HasLog && resp.ControllerID >= 0 {
+			id.Leader, id.HasLeader = resp.ControllerID, true
+		}
 		return id, resp.ClusterID != ""
 	}
 	self := resp.Brokers[0]

@@ -1,10 +1,11 @@
 // Package formation decides which cluster a node with an empty data directory belongs to, so that
 // users need not format directories by hand.
 //
-// The node queries each address in controller.quorum.bootstrap.servers. If one of those servers
-// belongs to a cluster, the node joins that cluster. If all of them are also controllers with empty
-// data directories, they create a new cluster together: each computes the same voters and the same
-// cluster id independently. Otherwise the node waits.
+// The node queries each controller that its settings name. If one of them belongs to a cluster, the
+// node joins that cluster. If all of them are also controllers with empty data directories, they
+// create a new cluster together: each computes the same voters and the same cluster id
+// independently. Otherwise the node waits. A majority of empty controllers is not enough, because
+// the missing controller may have the data of an existing cluster.
 //
 // The package does no I/O. The caller sends the queries and passes the responses to
 // ChooseBootstrapPlan.
@@ -31,6 +32,9 @@ type ClusterIDProbeResponse struct {
 	ClusterID string
 	Node      UnformattedController
 	HasLog    bool // The node has metadata records.
+	// Leader is the id of the active controller that the node follows. It is valid only if HasLeader is true.
+	Leader    int32
+	HasLeader bool
 }
 
 // BootstrapPlan tells a node with an empty data directory whether to join a cluster, create one or
@@ -66,7 +70,7 @@ func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers 
 		case a.ClusterID != cluster:
 			return BootstrapPlan{}, &BootstrapConflictError{
 				fmt.Sprintf("%s belongs to cluster %s, and %s to cluster %s", at, cluster, server, a.ClusterID),
-				"name only controllers of one cluster in controller.quorum.bootstrap.servers",
+				"name only controllers of one cluster in controller.quorum.voters or controller.quorum.bootstrap.servers",
 			}
 		}
 	}
@@ -100,6 +104,29 @@ func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers 
 	}
 	slices.SortFunc(voters, func(a, b UnformattedController) int { return cmp.Compare(a.ID, b.ID) })
 	return BootstrapPlan{Found: voters}, nil
+}
+
+// CheckNoSecondCluster returns a *BootstrapConflictError if one of the servers belongs to a second
+// cluster. The caller is the only voter of its quorum, so it needs no answer from them to serve and
+// would not notice them otherwise.
+func CheckNoSecondCluster(self int32, clusterID string, servers []string, answers map[string]ClusterIDProbeResponse) error {
+	for _, server := range servers {
+		var found string
+		switch a := answers[server]; {
+		case a.ClusterID != "" && a.ClusterID != clusterID:
+			found = "belongs to cluster " + a.ClusterID
+		case a.HasLeader && a.Leader != self:
+			found = fmt.Sprintf("has the same cluster id, but follows controller %d", a.Leader)
+		default:
+			continue
+		}
+		return &BootstrapConflictError{
+			fmt.Sprintf("there are two clusters: this node is the only voter of cluster %s, and the controller at %s %s", clusterID, server, found),
+			"to keep this node's data, stop the other nodes, empty their data directories, start this node first and then the others; " +
+				"to keep their data, empty the data directory of this node",
+		}
+	}
+	return nil
 }
 
 // DeriveClusterID derives the id of a new cluster from its voter list, so that every voter computes
