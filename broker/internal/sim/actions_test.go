@@ -35,6 +35,15 @@ var actions = map[coveragePoint]func(action){
 	"straggle":     action.delaySomeMessages,
 	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
 	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
+
+	// The following actions are in operator_test.go.
+	"late images":            action.holdImages,
+	"replace disk":           action.replaceDisk,
+	"roll back disk":         action.rollBackDisk,
+	"delete log":             action.deleteLog,
+	"remove and add replica": action.removeAndAddReplica,
+	"make topic again":       action.makeTopicAgain,
+	"remove and add node":    action.removeAndAddNode,
 }
 
 // runOperation selects the target node of an operation and runs the operation. It does nothing if that
@@ -148,9 +157,14 @@ func (a action) reassignPartition(nodes []int32) {
 		return
 	}
 	a.dice.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	w.reassignAndElect(a.Part, nodes[:min(len(nodes), replicationFactor)])
+}
+
+// reassignAndElect requests a reassignment and then a preferred leader election. Either request may get lost.
+func (w *simulation) reassignAndElect(k partitionIndex, replicas []int32) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-		Topic: parts[a.Part], Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: nodes[:replicationFactor]}},
+		Topic: parts[k], Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}},
 	}}
 	w.clients.askController(w.history.controller, requestTraffic, req, func(kmsg.Response) {
 		w.clients.askController(w.history.controller, requestTraffic, &kmsg.ElectLeadersRequest{Version: 2}, func(kmsg.Response) {})

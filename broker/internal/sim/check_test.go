@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -21,10 +22,14 @@ type commitHistory struct {
 	parts     [partCount]committedLog
 	sequences map[sequenceKey]int32 // The next sequence of each producer.
 
-	images     *controller.ImageBuilder
-	assigned   [partCount]*controller.Partition // The last committed state; nil before the topic exists.
-	controller int32                            // The leader of the quorum that was elected last.
-	leaders    map[int32]int32                  // The leaders of the quorum, by epoch.
+	images   *controller.ImageBuilder
+	assigned [partCount]*controller.Partition // The last committed state; nil before the topic exists.
+	topicIDs [partCount][16]byte              // Zero while the topic is deleted.
+	image    *controller.Image                // The last committed metadata.
+	// forced is true for a partition for which the operator has asked for an unclean election.
+	forced     [partCount]bool
+	controller int32           // The leader of the quorum that was elected last.
+	leaders    map[int32]int32 // The leaders of the quorum, by epoch.
 }
 
 type sequenceKey struct {
@@ -126,7 +131,7 @@ func (w *simulation) checkQuorum(p *process) {
 	}
 	copies := 0
 	for _, n := range w.nodes[:voterCount] {
-		if n.syncedMetadata >= h.metadata.end {
+		if max(n.syncedMetadata, n.lostMetadata) >= h.metadata.end {
 			copies++
 		}
 	}
@@ -144,9 +149,18 @@ func (w *simulation) onMetadataCommitted(b batch.Batch) {
 	if !ok {
 		return
 	}
+	h.image = im
 	for k, was := range h.assigned {
-		now, ok := im.Partition(parts[k], 0)
-		if !ok || now == was {
+		t, ok := im.Topic(parts[k])
+		if !ok {
+			h.topicIDs[k] = [16]byte{}
+			continue
+		}
+		if t.ID != h.topicIDs[k] {
+			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{}, nil
+		}
+		now := t.Partitions[0]
+		if now == was {
 			continue
 		}
 		w.tracef("%s: leader %d, epochs %d/%d, replicas %v, ISR %v, ELR %v, unclean %v",
@@ -181,8 +195,13 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 		w.countCoverage(leaderFromISR)
 	case slices.Contains(was.ELR, now.Leader):
 		w.countCoverage(leaderFromELR)
-	case slices.Contains(was.LastKnownELR, now.Leader):
+	case slices.Contains(was.LastKnownELR, now.Leader) && w.hasDirectory(was, now.Leader):
 		w.countCoverage(lastLeaderElected)
+	case now.Recovering && w.history.forced[k]:
+		w.countCoverage(operatorElected)
+		if !w.hasDirectory(was, now.Leader) && slices.ContainsFunc(was.Replicas, func(id int32) bool { return w.hasDirectory(was, id) }) {
+			failInvariant("complete leaders", "node %d leads %s without its records, although another replica has kept them", now.Leader, parts[k])
+		}
 	case now.Recovering:
 		failInvariant("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
 	}
@@ -204,7 +223,8 @@ func (w *simulation) checkISRProposal(k partitionIndex, change state.ISRProposal
 
 // allowedLoss is the panic value that ends a run early without a failure, because Kafka's design
 // allows the data loss. If all replicas that could lead have crashed, the controller elects the last
-// known leader (KIP-966). After a power cut, that replica may lack committed records.
+// known leader (KIP-966). After a power cut, that replica may lack committed records. So may the replica
+// that the operator elects if the last known leader has lost its disk.
 var allowedLoss = &violation{}
 
 func (w *simulation) checkReplica(p *process, k partitionIndex) {
@@ -212,7 +232,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		return
 	}
 	log, ok := p.store.Log(parts[k], 0)
-	if !ok {
+	if !ok || log.TopicID() != w.history.topicIDs[k] {
 		return
 	}
 	must(log.Err())
@@ -226,7 +246,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
 	}
-	if a.Recovering && p.hadPowerCut {
+	if a.Recovering && (p.hadPowerCut || w.history.forced[k]) {
 		panic(allowedLoss)
 	}
 	failInvariant("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
@@ -267,6 +287,7 @@ func (w *simulation) runUntilHealthy() {
 		if w.now() > limit {
 			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
 		}
+		w.electWhereLastLeaderIsLost()
 	}
 }
 
@@ -296,11 +317,61 @@ func (w *simulation) unhealthyReason() string {
 	return ""
 }
 
+// checkEveryReplicaLeads makes each replica the leader in turn, and reads all committed records from it.
+func (w *simulation) checkEveryReplicaLeads() {
+	assigned := w.history.assigned
+	for turn := range nodeCount {
+		var waiting []partitionIndex
+		for k, a := range assigned {
+			if turn < len(a.Replicas) {
+				waiting = append(waiting, partitionIndex(k))
+			}
+		}
+		for limit := w.now() + healingTime; len(waiting) > 0; w.runFor(100 * time.Millisecond) {
+			waiting = slices.DeleteFunc(waiting, func(k partitionIndex) bool {
+				replicas := assigned[k].Replicas
+				if w.servesHistory(replicas[turn], k) {
+					return true
+				}
+				if w.now() > limit {
+					failInvariant("every replica leads", "after %v node %d does not lead %s with all records: %+v", healingTime, replicas[turn], parts[k], w.history.assigned[k])
+				}
+				w.reassignAndElect(k, slices.Concat(replicas[turn:], replicas[:turn]))
+				return false
+			})
+		}
+	}
+	w.runUntilHealthy()
+}
+
+// servesHistory reports whether a node leads a partition and gives a consumer all committed batches.
+func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
+	r, history := w.nodes[id-1].running.replica(k), &w.history.parts[k]
+	if r == nil || r.LeaderAndISR().Role != state.Leader || r.HighWatermark() < history.end {
+		return false
+	}
+	for offset := int64(0); offset < history.end; {
+		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
+		must(res.err)
+		if len(res.records) == 0 {
+			return false
+		}
+		for _, b := range splitBatches(res.records) {
+			if !bytes.Equal(b, history.batches[offset]) {
+				failInvariant("every replica leads", "node %d serves another batch in %s at offset %d than was committed", id, parts[k], offset)
+			}
+			offset = b.NextOffset()
+		}
+	}
+	return true
+}
+
 // checkDisks compares all logs with the committed batches again from the start. It also stops each
 // node cleanly and verifies its files.
 func (w *simulation) checkDisks() {
 	for _, n := range w.nodes {
 		p := n.running
+		p.whileDown = nil
 		p.checked, p.checkedMetadata = [partCount]verifyCursor{}, verifyCursor{}
 		w.checkInvariants(p)
 		logs := append(p.store.Logs(), p.quorum.log)

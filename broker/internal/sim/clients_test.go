@@ -46,6 +46,9 @@ func (w *simulation) startClients() {
 			c.poll()
 		}
 	}
+	w.repeatClientWork(func(done func()) {
+		w.produceWithAcksOne(sparePart, func() { w.clients.after(w.randomDuration(5*time.Second), done) })
+	})
 	w.repeatClientWork((&offsetCommitter{w: w}).commit)
 	for _, id := range []string{"x", "y"} {
 		w.repeatClientWork((&txnProducer{w: w, id: id}).runTransaction)

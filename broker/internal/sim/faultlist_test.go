@@ -157,6 +157,30 @@ var faults = []injectedBug{
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
 	}},
+	{"a leader keeps the followers' progress if it also led the epoch before", []sourceEdit{
+		{stateDir + "leader.go", "s.role = Leader\n", "keep := FAULT && s.role == Leader && a.LeaderEpoch == s.known.LeaderEpoch+1; CODE"},
+		{stateDir + "leader.go", "s.resetFollowerProgress(now)", "if !keep { CODE }"},
+		{stateDir + "leader.go", "p.HasEpoch = false", "if !FAULT { CODE }"},
+	}},
+	{"a replica on a new disk never claims its directory", []sourceEdit{
+		{stateDir + "directory.go", "s.role != Idle", "CODE && !(FAULT && d == DirHere)"},
+		{controllerDir + "isr.go", "!s.isReplicaDirOnline(p, b.ID)", "!FAULT && CODE"},
+	}},
+	{"a replica on a new disk claims its directory at once", []sourceEdit{
+		{stateDir + "directory.go", "s.known.PartitionEpoch < 0", "!FAULT && CODE"},
+	}},
+	{"an older copy of a disk is not noticed", []sourceEdit{
+		{replicaDir + "lostrecords.go", "last.Epoch > epoch", "!FAULT && CODE"},
+	}},
+	{"a missing log is not noticed", []sourceEdit{
+		{replicaDir + "lostrecords.go", "rolledBack || end < expected[dir]", "rolledBack || !FAULT && end < expected[dir]"},
+	}},
+	{"a broker is unfenced before the controller knows of its lost records", []sourceEdit{
+		{replicaDir + "lostrecords.go", "if m.hasUnreportedLoss() {", "if !FAULT && m.hasUnreportedLoss() {"},
+	}},
+	{"a replica keeps its log when its topic is made again", []sourceEdit{
+		{replicaDir + "apply.go", "if p.id != id {", "if !FAULT && p.id != id {"},
+	}},
 	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},
 	}},

@@ -48,12 +48,15 @@ const (
 	dataParts                  = 2 // Partitions 0 and 1 hold the clients' records.
 	offsetsPart partitionIndex = 2
 	txnPart     partitionIndex = 3
-	partCount   partitionIndex = 4
-	minISR                     = 2
+	// sparePart gets records only now and then. Its topic is the one that the operator deletes and
+	// creates again.
+	sparePart partitionIndex = 4
+	partCount partitionIndex = 5
+	minISR                   = 2
 )
 
 // parts holds the topic name of each simulated partition. Each topic has only one partition.
-var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state"}
+var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state", "spare"}
 
 func partitionIndexOf(r *replica.Partition) partitionIndex {
 	return partitionIndex(slices.Index(parts[:], r.Topic()))
@@ -77,8 +80,14 @@ type node struct {
 	election kraft.ElectionState // The content of the file quorum-state.
 	running  *process            // Nil while the node is down.
 
+	// The operator uses these fields.
+	disks     byte             // How often the disk was replaced.
+	backup    *backup          // The disk before the last start; nil if there is none.
+	whileDown func(clean bool) // Runs once, when the process has ended; may be nil.
+
 	// Only the invariant checks and fault actions use these fields.
 	syncedMetadata int64
+	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
 	hadPowerCut    bool
 }
 
@@ -98,14 +107,17 @@ type process struct {
 	quorum quorumNode
 	shards coordinators
 
-	life      *lifecycle.StateMachine
-	lifeAlarm *event
-	image     *controller.Image   // The newest metadata image, or nil if there is none yet.
-	unapplied []*controller.Image // Images that the replicas have not seen yet.
+	life          *lifecycle.StateMachine
+	lifeAlarm     *event
+	image         *controller.Image   // The newest metadata image, or nil if there is none yet.
+	unapplied     []*controller.Image // Images that the replicas have not seen yet.
+	noImagesUntil time.Duration       // The next image has all changes up to this time.
 
-	replicas *replica.Manager // Nil until the logs are loaded.
-	fetching [partCount]*state.FetchRequest
-	parked   []*waitingFetch
+	replicas  *replica.Manager // Nil until the logs are loaded.
+	fetching  [partCount]*state.FetchRequest
+	parked    []*waitingFetch
+	confirmed bool // The broker has asked to be unfenced.
+	assigning bool // The broker is sending AssignReplicasToDirs requests.
 
 	checked         [partCount]verifyCursor
 	checkedMetadata verifyCursor
@@ -114,6 +126,7 @@ type process struct {
 // startProcess starts a process on a node that is down.
 func (w *simulation) startProcess(n *node) {
 	w.tracef("node %d starts", n.id)
+	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election}
 	store, err := logstore.Open(logstore.Options{
 		Dir: "/data", FS: n.disk, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
 		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
@@ -122,6 +135,10 @@ func (w *simulation) startProcess(n *node) {
 	if _, formatted := store.MetaProperties(); !formatted {
 		must(store.WriteMetaProperties(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
 	}
+	if _, _, ok := store.LastStart(); ok {
+		n.backup = before
+	}
+	store.ForgetBrokerEpochIfLogsChanged()
 	p := &process{node: n, w: w, store: store}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.startCoordinators()
@@ -137,7 +154,7 @@ func (w *simulation) startProcess(n *node) {
 	p.startQuorum()
 }
 
-func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id)} }
+func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} }
 
 func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := &kmsg.BrokerRegistrationRequest{
@@ -145,6 +162,7 @@ func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
 	}
 	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
+	req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, p.directoryID())
 	features := controller.SupportedFeatures()
 	for _, name := range slices.Sorted(maps.Keys(features)) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
@@ -200,15 +218,14 @@ func (p *process) loadReplicas() {
 		Propose: func(r *replica.Partition, change state.ISRProposal) {
 			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.proposeISR(r, change) })
 		},
-		Leadership: p.onLeadershipChange,
+		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
+		Leadership:      p.onLeadershipChange,
 	})
 	must(p.replicas.LoadLogs(p.ctx, p.image, topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
 	for len(p.unapplied) > 0 {
 		p.applyImage()
 	}
-	p.stepLifecycle(lifecycle.LogsLoaded{})
-	p.runMaintenance()
 }
 
 func (p *process) applyImage() {
@@ -217,6 +234,11 @@ func (p *process) applyImage() {
 	must(p.replicas.ApplyMetadataImage(im, topicConfig))
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
+	if !p.confirmed && p.replicas.ConfirmStart() {
+		p.confirmed = true
+		p.stepLifecycle(lifecycle.LogsLoaded{})
+		p.runMaintenance()
+	}
 }
 
 func (p *process) runMaintenance() {
@@ -258,10 +280,16 @@ func (p *process) stopAndScheduleRestart(clean bool) {
 	p.stopGoroutines()
 	if clean && p.replicas != nil {
 		must(p.replicas.Close(p.life.BrokerEpoch()))
-		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
-		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
 	} else {
 		must(p.store.CloseWithoutFlush())
+	}
+	if clean && p.confirmed {
+		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
+		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
+	}
+	if change := p.whileDown; change != nil {
+		p.whileDown = nil
+		change(clean && p.confirmed)
 	}
 	p.w.schedule(nil, p.downtime, func() { p.w.startProcess(p.node) })
 }

@@ -54,6 +54,9 @@ func (p *process) startQuorum() {
 			stored.Epochs = append(stored.Epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		}
 	}
+	if cfg.Controller && stored.End == 0 && p.disks > 0 {
+		p.election.CatchingUp, cfg.OthersHaveLog = true, true
+	}
 	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.PersistedState{Election: p.election, Log: stored})
 	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.RequestID]func(quorumResponse){}, images: controller.NewImageBuilder(clusterID, nil)}
 	p.applyQuorumEffects(eff, nil)
@@ -162,10 +165,16 @@ func (p *process) applyCommittedMetadata() {
 		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.SnapshotClusterState()}
 		p.becomeShardLeader(p.shards.controller, q.leads.epoch, q.leads)
 	}
-	if q.images.IsEmpty() {
+	p.buildImage()
+}
+
+// buildImage publishes an image with all changes since the last one, unless a fault holds images back.
+func (p *process) buildImage() {
+	q := &p.quorum
+	if q.images.IsEmpty() || p.w.now() < p.noImagesUntil || p.image != nil && p.image.Offset == q.read {
 		return
 	}
-	if im, ok := q.images.Image(committed, q.state.Leader().ID, q.state.Epoch()); ok {
+	if im, ok := q.images.Image(q.read, q.state.Leader().ID, q.state.Epoch()); ok {
 		p.publishImage(im)
 	}
 }

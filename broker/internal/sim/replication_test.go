@@ -54,6 +54,10 @@ func (p *process) sendFollowerFetch(k partitionIndex) {
 		Follower: &replica.FollowerFetchInfo{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
 	}
 	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
+		if leader := at.replica(k); leader != nil && leader.TopicID() != r.TopicID() {
+			reply(nil)
+			return
+		}
 		at.serveFetch(k, req, reply)
 	}, func(res *readResult) {
 		if p.fetching[k] == &f {
@@ -156,7 +160,9 @@ func splitBatches(records []byte) (all []batch.Batch) {
 // response to the replica.
 func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 	p.w.tracef("node %d proposes for %s: %+v", p.id, r.Topic(), change)
-	p.w.checkISRProposal(partitionIndexOf(r), change)
+	if k := partitionIndexOf(r); r.TopicID() == p.w.history.topicIDs[k] {
+		p.w.checkISRProposal(k, change)
+	}
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
 	for _, m := range change.ISR {
 		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
@@ -182,6 +188,27 @@ func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 			pause = retryPause
 		}
 		p.after(pause, func() { r.OnAlterPartitionResponse(time.Now(), a) })
+	})
+}
+
+// assignDirectories sends AssignReplicasToDirs requests until the metadata has the right directories.
+func (p *process) assignDirectories() {
+	req := p.replicas.DirectoryAssignments(p.life.BrokerEpoch())
+	if req == nil || p.assigning {
+		return
+	}
+	p.w.tracef("node %d assigns %d partitions to the directory %x", p.id, len(req.Directories[0].Topics), req.Directories[0].ID)
+	if req.Directories[0].ID == p.directoryID() {
+		p.w.countCoverage(directoryClaimed)
+	} else {
+		p.w.countCoverage(lossReported)
+	}
+	p.assigning = true
+	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(kmsg.Response) {
+		p.after(retryPause, func() {
+			p.assigning = false
+			p.assignDirectories()
+		})
 	})
 }
 

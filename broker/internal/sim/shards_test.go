@@ -88,7 +88,7 @@ func (p *process) becomeShardLeader(rt *coordinator.Runtime, epoch int32, log co
 
 func (p *process) onLeadershipChange(l replica.LeadershipChange) {
 	k, rt := partitionIndexOf(l.Partition), p.shards.groups
-	if p.dead || k < dataParts {
+	if p.dead || k != offsetsPart && k != txnPart {
 		return
 	}
 	if k == txnPart {

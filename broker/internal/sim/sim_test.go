@@ -46,7 +46,7 @@ func TestSeeds(t *testing.T) {
 			early++
 		}
 	}
-	t.Logf("%d seeds; %d ended early, because the last known leader was elected after it had lost records", *seeds, early)
+	t.Logf("%d seeds; %d ended early, because every replica that could be elected had lost records", *seeds, early)
 	reportCoverage(t, counts, *seeds >= coveringSeeds)
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")

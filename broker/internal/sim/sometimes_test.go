@@ -39,6 +39,13 @@ var (
 	leaderFromELR        = newCoveragePoint("an eligible leader replica is elected")
 	lastLeaderElected    = newCoveragePoint("the last known leader is elected")
 	replicaMoved         = newCoveragePoint("a reassignment completes")
+	lossReported         = newCoveragePoint("a replica reports lost records")
+	directoryClaimed     = newCoveragePoint("a replica claims its directory")
+	diskRolledBack       = newCoveragePoint("a disk is rolled back")
+	logDeleted           = newCoveragePoint("a partition's directory is deleted")
+	topicMadeAgain       = newCoveragePoint("a topic is made again")
+	nodeRemoved          = newCoveragePoint("a node is unregistered and returns empty")
+	operatorElected      = newCoveragePoint("the operator replaces a last leader that has lost records")
 )
 
 func (w *simulation) countCoverage(s coveragePoint) { w.counts[s]++ }
