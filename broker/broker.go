@@ -34,6 +34,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/dynamic"
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
@@ -49,10 +50,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
-
-// firstRetention is the delay between startup and the first retention check. It corresponds to
-// Kafka's log.initial.task.delay.ms.
-const firstRetention = 30 * time.Second
 
 // Broker is one node, which can be both controller and broker. It opens no ports and no
 // data directory until Run is called.
@@ -138,7 +135,7 @@ func (b *Broker) Waiting() string {
 // returns an error with a one-line message. Run must be called only once.
 func (b *Broker) Run(ctx context.Context) error {
 	for _, w := range b.settings.warnings {
-		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
+		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("instead", w.Instead))
 	}
 	b.warnIfAloneByMistake()
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
@@ -191,7 +188,8 @@ type runningNode struct {
 	metrics     *server.Metrics // Shared by the client and controller servers.
 	clientEnv   *api.HandlerEnv // The handler of the client listeners.
 	// connSettings holds the latest values of the connection limit settings, such as max.connections.
-	connSettings map[string]string
+	connSettings   map[string]string
+	storedSettings *dynamic.Watcher
 
 	telemetry *telemetry.Receiver // Nil unless the node is a broker with an admin listener.
 
@@ -238,7 +236,7 @@ func (r *runningNode) openDataDirectory(f storageFormatConfig) error {
 		HighWatermarkInterval: r.settings.values.DurationFromMillis("replica.high.watermark.checkpoint.interval.ms"),
 		PointsInterval:        r.settings.values.DurationFromMillis("log.flush.offset.checkpoint.interval.ms"),
 		RetentionInterval:     r.settings.values.DurationFromMillis("log.retention.check.interval.ms"),
-		FirstRetention:        firstRetention,
+		FirstRetention:        r.settings.values.DurationFromMillis("log.initial.task.delay.ms"),
 		SkippedSince:          r.cfg.Harness.SkippedSince,
 	})
 	if err != nil {
@@ -275,9 +273,9 @@ func (r *runningNode) run(ctx context.Context) error {
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	r.abort = abort
-	steps := []func(context.Context) error{r.generateCertificate, r.startController, r.setUpAndRegisterBroker, r.loadReplicas, r.joinCluster, r.startServingClients}
+	steps := []func(context.Context) error{r.generateCertificate, r.startController, r.setUpAndRegisterBroker, r.checkStoredSettings, r.loadReplicas, r.joinCluster, r.startServingClients}
 	if !r.settings.roles.Broker {
-		steps = []func(context.Context) error{r.generateCertificate, r.startController, r.finishControllerOnlyStartup}
+		steps = []func(context.Context) error{r.generateCertificate, r.startController, r.checkStoredSettings, r.finishControllerOnlyStartup}
 	}
 	for _, step := range steps {
 		if err := step(starting); err != nil {
@@ -548,6 +546,7 @@ func (r *runningNode) applyMetadataImagesLoop(ctx context.Context) {
 func (r *runningNode) applyMetadataImages() {
 	for _, im := range r.control.takePendingMetadataImages() {
 		r.updateConnLimits(im)
+		r.storedSettings.Observe(im)
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		r.shareCoordinator.countPartitions(im)

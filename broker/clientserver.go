@@ -71,6 +71,9 @@ func (r *runningNode) newClientServer() (*server.Server, error) {
 		Metrics: r.serverMetrics(), Buffers: buffers, Quotas: r.control.quotas,
 		Limits:      protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.maxRequestBytesBeforeAuth()},
 		IdleTimeout: v.DurationFromMillis("connections.max.idle.ms"),
+
+		SendBufferBytes:    r.settings.socketBufferBytes("socket.send.buffer.bytes"),
+		ReceiveBufferBytes: r.settings.socketBufferBytes("socket.receive.buffer.bytes"),
 	}
 	if n := v.Int("queued.max.request.bytes"); n > 0 {
 		cfg.QueuedBytes = n

@@ -7,9 +7,9 @@ import (
 )
 
 // runLogCleaner runs the log cleaner until ctx ends. All its settings except log.cleaner.enable
-// can be changed while it runs.
+// and log.cleaner.threads can be changed while it runs.
 func (r *runningNode) runLogCleaner(ctx context.Context) {
-	if !r.settings.values.Bool("log.cleaner.enable") {
+	if !r.settings.values.Bool("log.cleaner.enable") || r.settings.values.Int("log.cleaner.threads") == 0 {
 		return
 	}
 	r.store.RunCleaner(ctx, r.cleanerConfig)

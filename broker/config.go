@@ -21,8 +21,8 @@ type Config struct {
 	// Listen is the HOST:PORT of a single client listener; port 0 takes a free port. If
 	// set, it overrides Kafka's listeners and advertised.listeners.
 	Listen string
-	// Settings are broker settings with Kafka's names, as in server.properties. Unknown
-	// names are ignored with a warning.
+	// Settings are broker settings with Kafka's names, as in server.properties. A setting that
+	// the broker does not apply causes a warning, or an error if ignoring it is unsafe.
 	Settings map[string]string
 	// ClusterID is the cluster id. An empty data directory is formatted with this id. An already
 	// formatted directory must have the same id. If ClusterID is empty, the broker generates the id of
@@ -53,6 +53,9 @@ type Config struct {
 	Harness Harness
 	// Logger receives the broker's log. Default: none.
 	Logger *slog.Logger
+	// LogLevel is the variable from which Logger takes its level. If it is set, clients with the right
+	// to alter the cluster's settings can change the level (KIP-412).
+	LogLevel *slog.LevelVar
 	// Metrics registers the broker's metrics. Default: a new registry, which the admin
 	// listener serves.
 	Metrics prometheus.Registerer

@@ -34,6 +34,9 @@ func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *prot
 		Listen: r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
 		Limits:      protocol.FrameSizeLimits{Unauthenticated: r.settings.maxRequestBytesBeforeAuth()},
 		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
+
+		SendBufferBytes:    r.settings.socketBufferBytes("socket.send.buffer.bytes"),
+		ReceiveBufferBytes: r.settings.socketBufferBytes("socket.receive.buffer.bytes"),
 	}
 	for _, l := range r.settings.controllers {
 		cfg.Listeners = append(cfg.Listeners, r.serverListenerConfig(l, true))

@@ -125,6 +125,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				Voters:            c.voterIDs,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
 				BalanceInterval:   s.leaderRebalanceInterval(),
+				UncleanInterval:   s.values.DurationFromMillis("unclean.leader.election.interval.ms"),
 			}, c.seed.Load())
 		},
 	})

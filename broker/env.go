@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,7 +41,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 		slots = -1 // In session.Config, 0 would select the default number of slots.
 	}
 	env := &api.HandlerEnv{
-		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, Buffers: buffers,
+		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, LogLevel: r.cfg.LogLevel, Buffers: buffers,
 		Image:    r.control.image.Load,
 		Reached:  func(listener string) bool { return reached[listener] },
 		Misled:   (&loopbackAddressWarner{log: r.log, listeners: r.settings.listeners}).warnOncePerListener,
@@ -74,6 +76,8 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 		CheckDynamicSettings: r.checkDynamicSettings,
 		Cordoned:             func() bool { return r.settings.isDirCordoned(r.control.image.Load()) },
 	}
+	protocols := config.SplitList(strings.ToLower(r.settings.values("group.coordinator.rebalance.protocols")))
+	env.NoConsumerProtocol, env.NoStreamsProtocol = !slices.Contains(protocols, "consumer"), !slices.Contains(protocols, "streams")
 	if r.security.Authorizer != nil {
 		env.Authorizer = r.security.Authorizer
 	}
@@ -122,6 +126,7 @@ func (r *runningNode) peerConnectionOptions() peer.Options {
 	return peer.Options{
 		Dial: r.cfg.DialFunc, Credentials: r.security.PeerCredentials, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
 		RequestTimeout: r.settings.values.DurationFromMillis("replica.socket.timeout.ms"),
+		SetupTimeout:   r.settings.values.DurationFromMillis("socket.connection.setup.timeout.ms"),
 	}
 }
 

@@ -43,18 +43,21 @@ type groupCoordinator struct {
 var _ api.GroupCoordinator = (*groupCoordinator)(nil)
 
 // parseAssignors parses group.consumer.assignors. It also accepts Java class names, because
-// configuration files for Kafka before 4.0 list the assignors that way.
+// configuration files for Kafka before 4.0 list the assignors that way. It leaves out other classes;
+// the review of the settings warns about them.
 func parseAssignors(list string) []string {
 	const classes = "org.apache.kafka.coordinator.group.assignor."
 	var names []string
 	for _, name := range dropEmptyStrings(config.SplitList(list)) {
 		switch name {
-		case classes + "UniformAssignor":
-			name = "uniform"
-		case classes + "RangeAssignor":
-			name = "range"
+		case "uniform", classes + "UniformAssignor":
+			names = append(names, "uniform")
+		case "range", classes + "RangeAssignor":
+			names = append(names, "range")
 		}
-		names = append(names, name)
+	}
+	if names == nil {
+		return group.DefaultConfig().Consumer.Assignors
 	}
 	return names
 }
@@ -78,7 +81,7 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 			Assignors:          parseAssignors(s.values("group.consumer.assignors")),
 			Upgrade:            policy == "bidirectional" || policy == "upgrade",
 			Downgrade:          policy == "bidirectional" || policy == "downgrade",
-			RegexRefresh:       group.DefaultConfig().Consumer.RegexRefresh,
+			RegexRefresh:       s.values.DurationFromMillis("group.consumer.regex.refresh.interval.ms"),
 		},
 		NewTypes: func() []group.ProtocolPlugin {
 			return []group.ProtocolPlugin{newShareGroupManager(s, control), streams.New(s.values)}

@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"context"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
 
+	"github.com/moldau-broker/moldau/broker/internal/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -20,12 +23,40 @@ func staticAndDynamicSettings(static map[string]string, im *controller.Image, no
 	}
 }
 
-// checkDynamicSettings returns an error if this node cannot run with the given dynamic settings.
-func (r *runningNode) checkDynamicSettings(dynamic map[string]string) error {
-	if err := r.settings.checkCordonedDirs(dynamic[config.CordonedLogDirs]); err != nil {
-		return err
+// checkDynamicSettings returns an error if a node cannot run with the given dynamic settings. The node is
+// a node id, or "" for all brokers. For other nodes than this one, it assumes the same static settings.
+func (r *runningNode) checkDynamicSettings(node string, after map[string]string) error {
+	layers := staticAndDynamicSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID)
+	before := r.control.image.Load().ResourceConfig(controller.KindBroker, node)
+	switch node {
+	case "":
+		layers.ClusterDefault = after
+	case strconv.Itoa(int(r.meta.NodeID)):
+		layers.Broker = after
+		if err := r.settings.checkCordonedDirs(after[config.CordonedLogDirs]); err != nil {
+			return err
+		}
+		if err := r.security.ValidateDynamicSettings(after); err != nil {
+			return err
+		}
 	}
-	return r.security.ValidateDynamicSettings(dynamic)
+	if !maps.Equal(connLimitSettings(before), connLimitSettings(after)) {
+		ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
+		defer cancel()
+		if _, err := parseConnLimits(ctx, connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker), nil); err != nil {
+			return err
+		}
+	}
+	return dynamic.CheckChange(r.settings.static, before, after)
+}
+
+// checkStoredSettings stops the start if the metadata log has a setting that this node must not ignore.
+// The node must have caught up with the log, because a later record may delete the setting.
+func (r *runningNode) checkStoredSettings(context.Context) error {
+	r.storedSettings = &dynamic.Watcher{
+		NodeID: r.meta.NodeID, Static: r.settings.static, NoTelemetry: r.settings.roles.Broker && r.telemetry == nil, Logger: r.log,
+	}
+	return r.storedSettings.CheckAtStart(r.control.image.Load())
 }
 
 // checkCordonedDirs validates a value of cordoned.log.dirs.

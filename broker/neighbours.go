@@ -109,10 +109,12 @@ func findBrokerEndpoint(im *controller.Image, id int32, listener string) (peer.E
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
 	r.neighbours = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
+	followers := r.peerConnectionOptions()
+	followers.Dial = r.dialAsFollower
 	r.fetchers = replication.NewFetcherManager(replication.FetcherOptions{
 		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.brokerEpoch() },
 		Level: func() metadata.VersionLevel { return r.control.image.Load().MetadataVersion() },
-		Peers: r.peerConnectionOptions(), Logger: r.log,
+		Peers: followers, Logger: r.log,
 		MaxWait: v.DurationFromMillis("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
 		MaxBytes: int32(v.Int("replica.fetch.response.max.bytes")), PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
 		Backoff: v.DurationFromMillis("replica.fetch.backoff.ms"),

@@ -86,13 +86,15 @@ func (s *settings) warnUnusedSecuritySettings() {
 	}
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(s.static)) {
-		if d, ok := config.LookupBrokerSetting(name); ok && config.IsSecuritySetting(name) && s.static[name] != d.Default {
+		if d, ok := config.LookupBrokerSetting(name); ok && config.IsSecuritySetting(name) && s.static[name] != d.Default && d.Class == config.Works {
 			names = append(names, name)
 		}
 	}
+	// One warning for each setting is enough.
+	s.warnings = slices.DeleteFunc(s.warnings, func(f config.Finding) bool { return slices.Contains(names, f.Name) })
 	if len(names) > 0 {
-		s.warnings = append(s.warnings, ignoredSettingWarning{
-			strings.Join(names, ", "), "every listener is PLAINTEXT: there is no encryption (TLS) and no authentication (SASL)",
+		s.warnings = append(s.warnings, config.Finding{
+			Name: strings.Join(names, ", "), Instead: "every listener is PLAINTEXT: there is no encryption (TLS) and no authentication (SASL)",
 		})
 	}
 }

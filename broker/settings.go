@@ -27,11 +27,8 @@ type settings struct {
 	users       []security.User // From moldau.users.
 	static      map[string]string
 	values      config.SettingValueGetter
-	warnings    []ignoredSettingWarning
+	warnings    []config.Finding
 }
-
-// ignoredSettingWarning says why a setting has no effect.
-type ignoredSettingWarning struct{ Name, Reason string }
 
 // A SettingError says which broker setting is invalid, and how to correct it.
 type SettingError struct {
@@ -88,6 +85,9 @@ func resolveSettings(c Config) (*settings, error) {
 		}
 	}
 	s.values = config.LayeredSettings{Static: s.static}.BrokerSettingGetter()
+	if err := s.reviewSettings(given); err != nil {
+		return nil, err
+	}
 	if err := s.parseNodeSettings(c); err != nil {
 		return nil, err
 	}
@@ -103,35 +103,37 @@ func resolveSettings(c Config) (*settings, error) {
 	return s, nil
 }
 
-// addSetting validates and stores one broker setting that the user has configured.
+// addSetting validates and stores one broker setting that the user has configured. It skips unknown
+// names; reviewSettings reports them.
 func (s *settings) addSetting(name, value string) error {
 	d, ok := config.LookupBrokerSetting(name)
-	switch {
-	case ok && d.Class == config.Rejected && value != d.Default:
-		return &SettingError{name, value, "this release does not have it; take the line out"}
-	case ok:
-		// Drop empty list items, because Kafka accepts a trailing comma in advertised.listeners.
-		if d.Type == config.List {
-			value = strings.Join(dropEmptyStrings(config.SplitList(value)), ",")
-		}
-		normal, err := d.NormalizeValue(value)
-		if err != nil {
-			return fmt.Errorf("broker setting: %w", err)
-		}
-		s.static[name] = normal
-		if d.Class == config.Ignored && normal != d.Default {
-			s.warnings = append(s.warnings, ignoredSettingWarning{name, "this release does not have it: " + d.Instead})
-		}
-	case strings.HasPrefix(name, "moldau."): // A misspelled moldau.users would leave the broker open.
-		return fmt.Errorf("setting %s does not exist; `moldau config` lists the settings", name)
-	case config.IsRemovedBrokerSetting(name):
-		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it was taken out of Kafka in 4.0"})
-	case config.PluginForSetting(name) != "":
-		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is for " + config.PluginForSetting(name) + ", which this release does not have"})
-	default:
-		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is not one of Kafka's"})
+	if !ok {
+		return nil
 	}
+	// Drop empty list items, because Kafka accepts a trailing comma in advertised.listeners.
+	if d.Type == config.List {
+		value = strings.Join(dropEmptyStrings(config.SplitList(value)), ",")
+	}
+	normal, err := d.NormalizeValue(value)
+	if err != nil {
+		return fmt.Errorf("broker setting: %w", err)
+	}
+	s.static[name] = normal
 	return nil
+}
+
+// reviewSettings collects the warnings for the given settings that the broker does not apply. It returns
+// an error if ignoring one of them is unsafe and the user has not accepted that.
+func (s *settings) reviewSettings(given map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if f, found := config.ReviewStaticBrokerSetting(name, given[name], s.static); found {
+			s.warnings = append(s.warnings, f)
+			if f.Severity == config.Unsafe {
+				delete(s.static, name) // If it is accepted, the broker must act as if it were not set.
+			}
+		}
+	}
+	return config.RefuseUnsafe(s.warnings, s.values(config.AcceptUnsupported))
 }
 
 // parseNodeSettings reads this node's id, rack, role in the cluster and data directory.

@@ -141,18 +141,18 @@ func TestResolveSettings(t *testing.T) {
 		"ranges are Kafka's": {
 			map[string]string{"num.partitions": "0"}, "Value must be at least 1", "",
 		},
-		"an unknown name warns":       {map[string]string{"heap.opts": "x"}, "", "heap.opts it is not one of Kafka's"},
-		"a setting of tiered storage": {map[string]string{"rsm.config.dir": "/x"}, "", "it is for tiered storage"},
+		"an unknown name warns":       {map[string]string{"heap.opts": "x"}, "", "heap.opts has no effect in Moldau: the name is unknown"},
+		"a setting of tiered storage": {map[string]string{"rsm.config.dir": "/x"}, "", "there is no tiered storage"},
 		"settings of TLS and SASL warn together": {
 			map[string]string{
 				"ssl.keystore.location": "/k", "sasl.enabled.mechanisms": "PLAIN", "ssl.client.auth": "none",
 				"listener.name.plaintext.plain.sasl.jaas.config": "x;",
 			},
 			"",
-			"listener.name.plaintext.plain.sasl.jaas.config, sasl.enabled.mechanisms, ssl.keystore.location every listener is PLAINTEXT",
+			"listener.name.plaintext.plain.sasl.jaas.config, sasl.enabled.mechanisms, ssl.keystore.location has no effect in Moldau: every listener is PLAINTEXT",
 		},
 		"a default of TLS stays unspoken": {map[string]string{"ssl.client.auth": "none"}, "", ""},
-		"a name of old warns":             {map[string]string{"zookeeper.connect": "zk:2181"}, "", "zookeeper.connect it was taken out"},
+		"a name of old warns":             {map[string]string{"zookeeper.connect": "zk:2181"}, "", "it was taken out"},
 		"the settings of the authorizer cause no warning": {
 			map[string]string{
 				"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -169,7 +169,7 @@ func TestResolveSettings(t *testing.T) {
 		},
 		"the replica selector of compose files": {
 			map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"},
-			"", "replica.selector.class this release does not have it: every consumer reads from the leader",
+			"", "replica.selector.class has no effect in Moldau: every consumer reads from the leader",
 		},
 		"tiered storage": {
 			map[string]string{"remote.log.storage.system.enable": "true"}, "", "all records stay in the data directory",
@@ -182,10 +182,23 @@ func TestResolveSettings(t *testing.T) {
 		"a policy for new topics is refused": {
 			map[string]string{"create.topic.policy.class.name": "org.example.Names"}, "create.topic.policy.class.name", "",
 		},
-		"an empty authorizer is none":     {map[string]string{"authorizer.class.name": ""}, "", ""},
-		"broker.id names the node":        {map[string]string{"broker.id": "7", "controller.quorum.voters": "7@h:9093"}, "", ""},
-		"another node's voter":            {map[string]string{"controller.quorum.voters": "2@h:9093"}, "has to be in the list", ""},
-		"a controller without a listener": {map[string]string{"controller.quorum.voters": "1@a:1,2@b:1,3@c:1"}, "add CONTROLLER://:9093", ""},
+		"a principal builder is refused without TLS and SASL too": {
+			map[string]string{"principal.builder.class": "a.B"}, "moldau.accept.unsupported=principal.builder.class", "",
+		},
+		"the user accepts one of two": {
+			map[string]string{"principal.builder.class": "a.B", "sasl.login.class": "a.B", "moldau.accept.unsupported": "sasl.login.class"},
+			"moldau.accept.unsupported=sasl.login.class,principal.builder.class", "",
+		},
+		"the user accepts it": {
+			map[string]string{"principal.builder.class": "a.B", "moldau.accept.unsupported": "principal.builder.class"}, "", "its SASL user",
+		},
+		"a file that relies on Kerberos":   {map[string]string{"listeners": "SASL_PLAINTEXT://:9092", "sasl.kerberos.service.name": "kafka"}, "", "no Kerberos"},
+		"the classic protocol is required": {map[string]string{"group.coordinator.rebalance.protocols": "consumer"}, "must contain classic", ""},
+		"a misspelled migration policy":    {map[string]string{"group.consumer.migration.policy": "both"}, "must be one of", ""},
+		"an empty authorizer is none":      {map[string]string{"authorizer.class.name": ""}, "", ""},
+		"broker.id names the node":         {map[string]string{"broker.id": "7", "controller.quorum.voters": "7@h:9093"}, "", ""},
+		"another node's voter":             {map[string]string{"controller.quorum.voters": "2@h:9093"}, "has to be in the list", ""},
+		"a controller without a listener":  {map[string]string{"controller.quorum.voters": "1@a:1,2@b:1,3@c:1"}, "add CONTROLLER://:9093", ""},
 		"one of three controllers": {
 			map[string]string{"controller.quorum.voters": "1@a:1,2@b:1,3@c:1", "listeners": "PLAINTEXT://a:9092,CONTROLLER://a:1"}, "", "",
 		},

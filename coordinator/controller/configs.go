@@ -89,7 +89,7 @@ func (s *Shard) applyConfigAlterations(r ConfigResource, ops []ConfigAlteration)
 	maps.Copy(after, before)
 	var recs []metadata.Record
 	for _, op := range ops {
-		if s.cfg.Schema.IsIgnoredConfig(r.Kind, op.Key) {
+		if op.Op == kmsg.IncrementalAlterConfigOpSet && s.cfg.Schema.IsIgnoredConfig(r.Kind, op.Key, *op.Value) {
 			continue
 		}
 		old, had := before[op.Key]

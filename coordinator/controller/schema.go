@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,14 +28,45 @@ var _ ConfigSchema = KafkaConfigSchema{}
 func (s KafkaConfigSchema) ValidateChange(r ConfigResource, before, after map[string]string) error {
 	switch r.Kind {
 	case KindTopic:
-		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicSettingGetter())
-		return err
+		return s.checkTopicConfigs(before, after)
 	case KindGroup:
-		return config.LayeredSettings{Group: after, Static: s.Static}.ValidateGroupSettings()
+		if err := (config.LayeredSettings{Group: after, Static: s.Static}).ValidateGroupSettings(); err != nil {
+			return err
+		}
+		return refuseWithoutEffect(config.ReviewGroupSetting, before, after)
 	case KindClientMetrics:
 		return checkClientMetricsConfigs(r.Name, after)
 	}
 	return checkBrokerConfigs(r.Name != "", before, after)
+}
+
+// checkTopicConfigs validates the settings of a topic. It skips unknown settings that the topic already
+// has, because another release of Kafka wrote them and they must not block every change.
+func (s KafkaConfigSchema) checkTopicConfigs(before, after map[string]string) error {
+	after = maps.Clone(after)
+	maps.DeleteFunc(after, func(name, value string) bool {
+		_, known := config.LookupTopicSetting(name)
+		old, had := before[name]
+		return !known && had && old == value
+	})
+	normal, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicSettingGetter())
+	if err != nil {
+		return err
+	}
+	if normal["remote.storage.enable"] == "true" {
+		return errors.New("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.") //nolint:revive,staticcheck // Kafka's words.
+	}
+	return refuseWithoutEffect(config.ReviewTopicSetting, before, after)
+}
+
+// refuseWithoutEffect returns an error if a changed setting asks for a behaviour that will not happen.
+func refuseWithoutEffect(review func(name, value string) (config.Finding, bool), before, after map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		if f, found := review(name, after[name]); found && f.Severity != config.Harmless && before[name] != after[name] {
+			return errors.New(f.String())
+		}
+	}
+	return nil
 }
 
 // checkBrokerConfigs validates the dynamic broker settings that differ between before and after. The
@@ -141,8 +173,8 @@ func (s KafkaConfigSchema) DefaultValue(kind ConfigResourceType, key string) str
 }
 
 // IsIgnoredConfig implements ConfigSchema.
-func (s KafkaConfigSchema) IsIgnoredConfig(kind ConfigResourceType, key string) bool {
-	return kind == KindTopic && config.IsRemovedTopicSetting(key)
+func (s KafkaConfigSchema) IsIgnoredConfig(kind ConfigResourceType, key, value string) bool {
+	return kind == KindTopic && config.IsObsoleteTopicSetting(key, value)
 }
 
 // EffectiveTopicConfigValue implements ConfigSchema.

@@ -40,48 +40,29 @@ func stripListenerPrefix(name string) string {
 	return base
 }
 
-// removed lists the broker settings that Kafka removed in 4.0. Old configuration files may still
-// contain them, and Moldau then logs a warning, as Kafka 4 does for unknown settings.
-var removed = map[string]bool{
-	"advertised.host.name":                    true,
-	"advertised.port":                         true,
-	"broker.id.generation.enable":             true,
-	"delegation.token.master.key":             true,
-	"host.name":                               true,
-	"inter.broker.protocol.version":           true,
-	"jmx.port":                                true,
-	"leader.imbalance.per.broker.percentage":  true,
-	"log.message.downconversion.enable":       true,
-	"log.message.format.version":              true,
-	"log.message.timestamp.difference.max.ms": true,
-	"offsets.commit.required.acks":            true,
-	"port":                                    true,
-	"reserved.broker.max.id":                  true,
-}
+// What the broker does instead, for families of settings.
+const (
+	noTiering    = "there is no tiered storage: all records stay in the data directory until retention.ms or retention.bytes deletes them"
+	noThrottle   = "replication is not throttled: a new replica copies at full speed"
+	noKerberos   = "there is no Kerberos: a SASL listener offers sasl.enabled.mechanisms, by default PLAIN and SCRAM"
+	noAssertions = "a node requests its bearer tokens with a client id and secret, or reads them from a file"
+	noReporters  = "metrics are served only at /metrics of " + AdminListener
+	noWarmup     = "tasks move at once, without warm-up tasks"
+	onlySticky   = "every streams group uses the assignor sticky"
+	uncompressed = "the coordinator writes its records without compression"
+	goTLS        = "TLS uses the cryptography of Go's standard library"
+	ownLogin     = "a node logs in with the credentials of its JAAS settings or with a token from sasl.oauthbearer.token.endpoint.url"
+	tokenRequest = "a request for a bearer token has 8 s, and is repeated at most once a second"
+	tokenRenewal = "a bearer token is renewed by the first login after 80% of its lifetime"
+	jwksFetch    = "the broker fetches keys when a login needs them, at most once a second"
+)
 
-// IsRemovedBrokerSetting reports whether Kafka removed a broker setting in 4.0.
-func IsRemovedBrokerSetting(name string) bool {
-	return removed[name] || strings.HasPrefix(name, "zookeeper.")
-}
-
-// plugins maps a prefix of setting names to the Kafka plugin that reads those settings. Kafka ships
-// these plugins, but does not list their settings among the broker settings. Moldau does not have
-// these plugins.
-var plugins = []struct{ prefix, plugin string }{
-	{"metrics.jmx.", "metrics by JMX"},
-	{"remote.log.metadata.", "tiered storage"},
-	{"rlmm.config.", "tiered storage"},
-	{"rsm.config.", "tiered storage"},
-}
-
-// PluginForSetting returns the plugin that a setting belongs to, or an empty string.
-func PluginForSetting(name string) string {
-	for _, p := range plugins {
-		if strings.HasPrefix(name, p.prefix) {
-			return p.plugin
-		}
+// securityClasses returns the full names of classes in Kafka's package for security.
+func securityClasses(names ...string) []string {
+	for i := range names {
+		names[i] = "org.apache.kafka.common.security." + names[i]
 	}
-	return ""
+	return names
 }
 
 // IsSecuritySetting reports whether a broker setting is about TLS or SASL.
@@ -104,11 +85,17 @@ const (
 	ConsolePassword   = "moldau.console.password"
 	ConsoleRemote     = "moldau.console.remote"
 	ConsoleListener   = "moldau.console.listener"
+	AcceptUnsupported = "moldau.accept.unsupported"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
 func moldauOnlySettings() []*SettingDefinition {
 	return []*SettingDefinition{
+		{
+			Name: AcceptUnsupported, Type: List, Class: Works,
+			Doc: "Names of settings, environment variables and JVM options that would stop the start. " +
+				"The broker starts without their effect, and logs a warning for each.",
+		},
 		{
 			Name: ProduceValidation, Type: String, Default: "full", Class: Works,
 			Doc: "How a produced batch is checked: full reads every record, as Kafka does; " +
@@ -167,7 +154,7 @@ func moldauOnlySettings() []*SettingDefinition {
 // settingsTable holds setting definitions, both in a map by name and in a sorted list.
 type settingsTable struct {
 	byName map[string]*SettingDefinition
-	sorted []*SettingDefinition
+	sorted []*SettingDefinition // Without the internal settings.
 }
 
 func newSettingsTable(defs []*SettingDefinition) settingsTable {
@@ -183,6 +170,18 @@ func newSettingsTable(defs []*SettingDefinition) settingsTable {
 	}
 	slices.SortFunc(t.sorted, func(a, b *SettingDefinition) int { return strings.Compare(a.Name, b.Name) })
 	return t
+}
+
+// AllSettings returns every definition, including the internal ones, by kind of resource: broker, topic,
+// group or client-metrics. Each list is sorted by name.
+func AllSettings() map[string][]*SettingDefinition {
+	all := map[string][]*SettingDefinition{}
+	for kind, t := range map[string]settingsTable{"broker": brokerDefs, "topic": topicDefs, "group": groupDefs, "client-metrics": clientMetricsDefs} {
+		for _, name := range slices.Sorted(maps.Keys(t.byName)) {
+			all[kind] = append(all[kind], t.byName[name])
+		}
+	}
+	return all
 }
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }

@@ -5,15 +5,18 @@ func clusterSettings() []*SettingDefinition {
 	return []*SettingDefinition{
 		{
 			Name: "alter.config.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
-			Doc: "A Java class that may refuse settings; no Java runs here.",
+			Doc:     "A Java class that may refuse settings; no Java runs here.",
+			Instead: "every valid change of settings is allowed",
 		},
 		{
-			Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: "11",
-			Doc: "Quota of moves between data directories, which are not served yet.",
+			Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: "11", Class: Ignored,
+			Doc:     "Quota of moves between data directories, which are not served yet.",
+			Instead: noThrottle,
 		},
 		{
-			Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Quota of moves between data directories, which are not served yet.",
+			Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
+			Doc:     "Quota of moves between data directories, which are not served yet.",
+			Instead: noThrottle,
 		},
 		{
 			Name: "auto.create.topics.enable", Type: Boolean, Default: "true", Class: Works,
@@ -48,7 +51,7 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "The listeners that the controller uses; clients are not served there.", check: listValidator(false),
 		},
 		{
-			Name: "controller.quorum.append.linger.ms", Type: Int, Default: "25",
+			Name: "controller.quorum.append.linger.ms", Type: Int, Default: "25", Class: Inert,
 			Doc: "How long the active controller collects records before it writes them; here it does not wait.",
 		},
 		{
@@ -69,11 +72,11 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How long an election of the quorum's leader may take, and up to twice as long by chance.",
 		},
 		{
-			Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: "1048576", check: minValidator(1),
+			Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: "1048576", Class: Inert, check: minValidator(1),
 			Doc: "The most bytes of the metadata log that Kafka asks for in one request.",
 		},
 		{
-			Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: "1048576", check: minValidator(1),
+			Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: "1048576", Class: Inert, check: minValidator(1),
 			Doc: "The most bytes of a metadata snapshot that Kafka asks for in one request.",
 		},
 		{
@@ -101,12 +104,14 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "The length of each period over which usage is averaged.",
 		},
 		{
-			Name: "controller.socket.timeout.ms", Type: Int, Default: "30000",
-			Doc: "Timeout of requests to the controller; here each kind of request has its own.",
+			Name: "controller.socket.timeout.ms", Type: Int, Default: "30000", Class: Ignored,
+			Doc:     "Timeout of requests to the controller; here each kind of request has its own.",
+			Instead: "each kind of request to the controller has a fixed timeout",
 		},
 		{
 			Name: "create.topic.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
-			Doc: "A Java class that may refuse new topics; no Java runs here.",
+			Doc:     "A Java class that may refuse new topics; no Java runs here.",
+			Instead: "every valid topic can be created",
 		},
 		{
 			Name: "default.replication.factor", Type: Int, Default: "1", Class: Works,
@@ -117,8 +122,14 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "Whether topics can be deleted.",
 		},
 		{
-			Name: "early.start.listeners", Type: List, NoDefault: true,
-			Doc: "Listeners that open before the broker is ready; only the controller's does.",
+			Name: "early.start.listeners", Type: List, NoDefault: true, Class: Ignored,
+			Doc:     "Listeners that open before the broker is ready; only the controller's does.",
+			Instead: "only the controller listeners open before the node has read its metadata",
+		},
+		{
+			Name: "follower.replication.throttled.rate", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
+			Doc: "How many bytes a second the throttled followers of a broker fetch.", check: minValidator(0),
+			Instead: noThrottle, Tolerated: true,
 		},
 		{
 			Name: "initial.broker.registration.timeout.ms", Type: Int, Default: "60000", Class: Works,
@@ -133,8 +144,14 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How often the controller moves leaderships back to the preferred replicas.",
 		},
 		{
-			Name: "metadata.log.dir", Type: String, NoDefault: true,
-			Doc: "Setting of the metadata log.",
+			Name: "leader.replication.throttled.rate", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
+			Doc: "How many bytes a second a broker sends to throttled followers.", check: minValidator(0),
+			Instead: noThrottle, Tolerated: true,
+		},
+		{
+			Name: "metadata.log.dir", Type: String, NoDefault: true, Class: Rejected,
+			Doc:     "Setting of the metadata log.",
+			Instead: "the metadata log is read from the data directory",
 		},
 		{
 			Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: "20971520", Class: Works,
@@ -153,8 +170,10 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How old a segment of the metadata log grows.",
 		},
 		{
-			Name: "metadata.max.idle.interval.ms", Type: Int, Default: "500",
-			Doc: "Setting of the metadata log.",
+			Name: "metadata.max.idle.interval.ms", Type: Int, Default: "500", Class: Ignored,
+			Doc:     "How often an idle controller writes an empty record.",
+			Instead: "an idle controller writes no records",
+			Same:    []string{"0"},
 		},
 		{
 			Name: "metadata.max.retention.bytes", Type: Long, Default: "104857600", Class: Works,
@@ -173,12 +192,17 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How many partitions a topic made without a count gets.", check: minValidator(1),
 		},
 		{
-			Name: "num.replica.fetchers", Type: Int, Default: "1", Update: ClusterWide,
+			Name: "num.replica.fetchers", Type: Int, Default: "1", Class: Inert, Update: ClusterWide,
 			Doc: "Size of a thread pool that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
 			Doc: "What this node is: broker, controller, or both.", check: listValidator(false, "broker", "controller"),
+		},
+		{
+			Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
+			Doc: "How many bytes a second a broker moves between its data directories.", check: minValidator(0),
+			Instead: noThrottle, Tolerated: true,
 		},
 		{
 			Name: "replica.fetch.backoff.ms", Type: Int, Default: "1000", Class: Works,
@@ -214,20 +238,26 @@ func clusterSettings() []*SettingDefinition {
 			Instead: "every consumer reads from the leader",
 		},
 		{
-			Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: "65536",
-			Doc: "The socket buffer of a follower; here the operating system chooses it.",
+			Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: "65536", Class: Works,
+			Doc: "The receive buffer of a follower's socket. If it is not set or -1, the operating system adapts the size.",
 		},
 		{
 			Name: "replica.socket.timeout.ms", Type: Int, Default: "30000", Class: Works,
 			Doc: "How long a request of a follower may take.",
 		},
 		{
-			Name: "replication.quota.window.num", Type: Int, Default: "11",
+			Name: "replication.quota.window.num", Type: Int, Default: "11", Class: Ignored,
 			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
+			Instead: noThrottle,
 		},
 		{
-			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1",
+			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
 			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
+			Instead: noThrottle,
+		},
+		{
+			Name: "unclean.leader.election.interval.ms", Type: Long, Default: "300000", Class: Works, Internal: true, check: minValidator(1),
+			Doc: "How often the controller tries unclean elections for partitions without a leader.",
 		},
 	}
 }

@@ -1,5 +1,10 @@
 package config
 
+import (
+	"slices"
+	"strings"
+)
+
 // coordinatorSettings lists the settings of groups, offsets, transactions and producer ids.
 func coordinatorSettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -16,12 +21,14 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a consumer group.",
 		},
 		{
-			Name: "group.consumer.assignor.offload.enable", Type: Boolean, Default: "true", Update: ClusterWide, Internal: true,
+			Name: "group.consumer.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Update: ClusterWide, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
 			Name: "group.consumer.assignors", Type: List, Default: "uniform,range", Class: Works,
-			Doc: "The assignors that members of consumer groups may ask for; the first is the default. Only uniform and range are known.",
+			Doc:     "The assignors that members of consumer groups may ask for; the first is the default. Only uniform and range are known.",
+			Instead: "only the assignors uniform and range are offered",
+			Same:    []string{"org.apache.kafka.coordinator.group.assignor.UniformAssignor", "org.apache.kafka.coordinator.group.assignor.RangeAssignor"},
 		},
 		{
 			Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
@@ -45,7 +52,8 @@ func coordinatorSettings() []*SettingDefinition {
 		},
 		{
 			Name: "group.consumer.migration.policy", Type: String, Default: "bidirectional", Class: Works,
-			Doc: "Whether classic groups become consumer groups when a member of the new protocol joins, and classic ones again when the last has gone: bidirectional, upgrade, downgrade or disabled.",
+			Doc:   "Whether classic groups become consumer groups when a member of the new protocol joins, and classic ones again when the last has gone: bidirectional, upgrade, downgrade or disabled.",
+			check: anyCaseEnumValidator("bidirectional", "upgrade", "downgrade", "disabled"),
 		},
 		{
 			Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: "0", Class: Works, check: minValidator(0),
@@ -60,27 +68,32 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "The shortest session timeout that may be set for a single consumer group.",
 		},
 		{
+			Name: "group.consumer.regex.refresh.interval.ms", Type: Int, Default: "600000", Class: Works, Internal: true, check: minValidator(10000),
+			Doc: "How often the topics that a group's regular expressions match are looked up again.",
+		},
+		{
 			Name: "group.consumer.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "After how long without a heartbeat a member of a consumer group is removed.",
 		},
 		{
-			Name: "group.coordinator.append.linger.ms", Type: Int, Default: "-1",
+			Name: "group.coordinator.append.linger.ms", Type: Int, Default: "-1", Class: Inert,
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
-			Name: "group.coordinator.background.threads", Type: Int, Default: "2", check: minValidator(1),
+			Name: "group.coordinator.background.threads", Type: Int, Default: "2", Class: Inert, check: minValidator(1),
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
-			Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Update: ClusterWide, check: minValidator(524288),
+			Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Class: Inert, Update: ClusterWide, check: minValidator(524288),
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
-			Name: "group.coordinator.rebalance.protocols", Type: List, Default: "classic,consumer,streams",
-			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
+			Name: "group.coordinator.rebalance.protocols", Type: List, Default: "classic,consumer,streams", Class: Works,
+			Doc:   "The group protocols that clients may use: classic, which is required, consumer and streams.",
+			check: rebalanceProtocolsValidator(),
 		},
 		{
-			Name: "group.coordinator.threads", Type: Int, Default: "4",
+			Name: "group.coordinator.threads", Type: Int, Default: "4", Class: Inert,
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
@@ -108,7 +121,7 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "How long a request to a group waits until its records are committed.", check: minValidator(1),
 		},
 		{
-			Name: "offsets.load.buffer.size", Type: Int, Default: "5242880",
+			Name: "offsets.load.buffer.size", Type: Int, Default: "5242880", Class: Inert,
 			Doc: "Setting of how Kafka loads and writes committed offsets.",
 		},
 		{
@@ -120,8 +133,9 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "How long the committed offsets of an empty group are kept.", check: minValidator(1),
 		},
 		{
-			Name: "offsets.topic.compression.codec", Type: Int, Default: "0",
-			Doc: "Setting of how Kafka loads and writes committed offsets.",
+			Name: "offsets.topic.compression.codec", Type: Int, Default: "0", Class: Ignored,
+			Doc:     "The codec of the batches in __consumer_offsets.",
+			Instead: uncompressed,
 		},
 		{
 			Name: "offsets.topic.num.partitions", Type: Int, Default: "50", Class: Works,
@@ -156,7 +170,7 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "How often the broker checks for expired transactional ids.", check: minValidator(1),
 		},
 		{
-			Name: "transaction.state.log.load.buffer.size", Type: Int, Default: "5242880",
+			Name: "transaction.state.log.load.buffer.size", Type: Int, Default: "5242880", Class: Inert,
 			Doc: "How much of the topic of transactions is read at once at start; batches are read one by one here.",
 		},
 		{
@@ -185,4 +199,17 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "How long a transactional id is remembered after its last transaction.", check: minValidator(1),
 		},
 	}
+}
+
+// rebalanceProtocolsValidator validates group.coordinator.rebalance.protocols. As in Kafka, the item
+// share is valid, but only the feature share.version controls share groups.
+func rebalanceProtocolsValidator() valueValidator {
+	v := anyCaseEnumValidator("classic", "consumer", "share", "streams")
+	v.list = func(items []string) string {
+		if !slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "classic") }) {
+			return "must contain classic, because that protocol cannot be turned off."
+		}
+		return ""
+	}
+	return v
 }

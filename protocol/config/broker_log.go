@@ -17,8 +17,9 @@ func logSettings() []*SettingDefinition {
 			Doc: "The data directories that get no new replicas; * means all.",
 		},
 		{
-			Name: "follower.fetch.last.tiered.offset.enable", Type: Boolean, Default: "false", Update: ClusterWide,
-			Doc: "Setting of tiered storage, which this broker does not have.",
+			Name: "follower.fetch.last.tiered.offset.enable", Type: Boolean, Default: "false", Class: Ignored, Update: ClusterWide,
+			Doc:     "Setting of tiered storage, which this broker does not have.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
 			Name: "log.cleaner.backoff.ms", Type: Long, Default: "15000", Class: Works, Update: ClusterWide,
@@ -38,7 +39,7 @@ func logSettings() []*SettingDefinition {
 			Doc: "Which part of the memory for keys is filled.",
 		},
 		{
-			Name: "log.cleaner.io.buffer.size", Type: Int, Default: "524288", Update: ClusterWide,
+			Name: "log.cleaner.io.buffer.size", Type: Int, Default: "524288", Class: Inert, Update: ClusterWide,
 			Doc: "Kafka's buffers of compaction; here they are of 1 MiB.", check: minValidator(0),
 		},
 		{
@@ -49,8 +50,8 @@ func logSettings() []*SettingDefinition {
 		{Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: "0.5", Class: Works, Update: ClusterWide, check: rangeValidator(0, 1)},
 		{Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: "0", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{
-			Name: "log.cleaner.threads", Type: Int, Default: "1", Update: ClusterWide,
-			Doc: "How many threads compact; here one does.", check: minValidator(0),
+			Name: "log.cleaner.threads", Type: Int, Default: "1", Class: Works, Update: ClusterWide,
+			Doc: "0 turns compaction off. With every other value, one log is compacted at a time.", check: minValidator(0),
 		},
 		{Name: "log.cleanup.policy", Type: List, Default: "delete", Class: Works, Update: ClusterWide, check: listValidator(true, "compact", "delete")},
 		{
@@ -58,8 +59,9 @@ func logSettings() []*SettingDefinition {
 			Doc: "The data directory, when log.dirs is not set.",
 		},
 		{
-			Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000",
-			Doc: "How long a broker waits to report a failed directory; with one directory the broker stops serving it.",
+			Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000", Class: Ignored,
+			Doc:     "How long a broker waits to report a failed directory; with one directory the broker stops serving it.",
+			Instead: "a broker stops at once if a failed disk keeps it from leading a partition",
 		},
 		{
 			Name: "log.dirs", Type: List, NoDefault: true, Class: Works,
@@ -73,24 +75,37 @@ func logSettings() []*SettingDefinition {
 		},
 		{Name: "log.flush.scheduler.interval.ms", Type: Long, Default: maxLong, Class: Works},
 		{
-			Name: "log.flush.start.offset.checkpoint.interval.ms", Type: Int, Default: "60000", Class: Works,
+			Name: "log.flush.start.offset.checkpoint.interval.ms", Type: Int, Default: "60000", Class: Ignored,
 			Doc: "How often the log start offsets are written.", check: minValidator(0),
+			Instead: "log start offsets are written with the recovery points, every log.flush.offset.checkpoint.interval.ms",
 		},
 		{Name: "log.index.interval.bytes", Type: Int, Default: "4096", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{Name: "log.index.size.max.bytes", Type: Int, Default: "10485760", Class: Works, Update: ClusterWide, check: minValidator(4)},
-		{Name: "log.local.retention.bytes", Type: Long, Default: "-2", Update: ClusterWide, check: minValidator(-2)},
-		{Name: "log.local.retention.ms", Type: Long, Default: "-2", Update: ClusterWide, check: minValidator(-2)},
+		{
+			Name: "log.initial.task.delay.ms", Type: Long, Default: "30000", Class: Works, Internal: true, check: minValidator(0),
+			Doc: "How long after the start the broker first checks logs for segments to delete.",
+		},
+		{
+			Name: "log.local.retention.bytes", Type: Long, Default: "-2", Class: Ignored, Update: ClusterWide, check: minValidator(-2),
+			Instead: noTiering, Tolerated: true,
+		},
+		{
+			Name: "log.local.retention.ms", Type: Long, Default: "-2", Class: Ignored, Update: ClusterWide, check: minValidator(-2),
+			Instead: noTiering, Tolerated: true,
+		},
 		{Name: "log.message.timestamp.after.max.ms", Type: Long, Default: "3600000", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{Name: "log.message.timestamp.before.max.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{Name: "log.message.timestamp.type", Type: String, Default: "CreateTime", Class: Works, Update: ClusterWide, check: enumValidator("CreateTime", "LogAppendTime")},
 		{Name: "log.preallocate", Type: Boolean, Default: "false", Class: Works, Update: ClusterWide},
 		{
-			Name: "log.remote.copy.lag.bytes", Type: Long, Default: "-1", Update: ClusterWide, check: minValidator(-1),
-			Doc: "Setting of tiered storage, which this broker does not have.",
+			Name: "log.remote.copy.lag.bytes", Type: Long, Default: "-1", Class: Ignored, Update: ClusterWide, check: minValidator(-1),
+			Doc:     "Setting of tiered storage, which this broker does not have.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
-			Name: "log.remote.copy.lag.ms", Type: Long, Default: "0", Update: ClusterWide, check: minValidator(-1),
-			Doc: "Setting of tiered storage, which this broker does not have.",
+			Name: "log.remote.copy.lag.ms", Type: Long, Default: "0", Class: Ignored, Update: ClusterWide, check: minValidator(-1),
+			Doc:     "Setting of tiered storage, which this broker does not have.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{Name: "log.retention.bytes", Type: Long, Default: "-1", Class: Works, Update: ClusterWide},
 		{
@@ -111,113 +126,130 @@ func logSettings() []*SettingDefinition {
 		{Name: "min.insync.replicas", Type: Int, Default: "1", Class: Works, Update: ClusterWide, check: minValidator(1)},
 		{
 			Name: "num.recovery.threads.per.data.dir", Type: Int, Default: "2", Class: Works, Update: ClusterWide,
-			Doc: "How many logs are loaded, or recovered, at a time.", check: minValidator(1),
+			Doc: "How many logs are loaded, or recovered, at a time. Only the static value counts.", check: minValidator(1),
 		},
 		{
-			Name: "num.replica.alter.log.dirs.threads", Type: Int, NoDefault: true,
+			Name: "num.replica.alter.log.dirs.threads", Type: Int, NoDefault: true, Class: Inert,
 			Doc: "Size of a thread pool or queue that does not exist here.",
 		},
 		{
-			Name: "remote.fetch.max.wait.ms", Type: Int, Default: "500", Update: ClusterWide,
+			Name: "remote.fetch.max.wait.ms", Type: Int, Default: "500", Class: Ignored, Update: ClusterWide,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering, Tolerated: true,
+		},
+		{
+			Name: "remote.list.offsets.request.timeout.ms", Type: Long, Default: "30000", Class: Ignored, Update: ClusterWide,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering, Tolerated: true,
+		},
+		{
+			Name: "remote.log.index.file.cache.total.size.bytes", Type: Long, Default: "1073741824", Class: Inert, Update: ClusterWide,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.list.offsets.request.timeout.ms", Type: Long, Default: "30000", Update: ClusterWide,
+			Name: "remote.log.manager.copier.thread.pool.size", Type: Int, Default: "10", Class: Inert, Update: ClusterWide,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.index.file.cache.total.size.bytes", Type: Long, Default: "1073741824", Update: ClusterWide,
+			Name: "remote.log.manager.copy.max.bytes.per.second", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering, Tolerated: true,
+		},
+		{
+			Name: "remote.log.manager.copy.quota.window.num", Type: Int, Default: "11", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.manager.copy.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.manager.expiration.thread.pool.size", Type: Int, Default: "10", Class: Inert, Update: ClusterWide,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.manager.copier.thread.pool.size", Type: Int, Default: "10", Update: ClusterWide,
+			Name: "remote.log.manager.fetch.max.bytes.per.second", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering, Tolerated: true,
+		},
+		{
+			Name: "remote.log.manager.fetch.quota.window.num", Type: Int, Default: "11", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.manager.fetch.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.manager.follower.thread.pool.size", Type: Int, Default: "2", Class: Inert, Update: ClusterWide,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.manager.copy.max.bytes.per.second", Type: Long, Default: maxLong, Update: ClusterWide,
+			Name: "remote.log.manager.task.interval.ms", Type: Long, Default: "30000", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.manager.thread.pool.size", Type: Int, Default: "2", Class: Inert,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.manager.copy.quota.window.num", Type: Int, Default: "11",
+			Name: "remote.log.metadata.custom.metadata.max.bytes", Type: Int, Default: "128", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.metadata.manager.class.name", Type: String, Default: "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.metadata.manager.class.path", Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.metadata.manager.impl.prefix", Type: String, Default: "rlmm.config.", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.metadata.manager.listener.name", Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
+		},
+		{
+			Name: "remote.log.reader.max.pending.tasks", Type: Int, Default: "100", Class: Inert,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.manager.copy.quota.window.size.seconds", Type: Int, Default: "1",
+			Name: "remote.log.reader.threads", Type: Int, Default: "10", Class: Inert, Update: ClusterWide,
 			Doc: "Tiered storage setting; tiered storage is not served yet.",
 		},
 		{
-			Name: "remote.log.manager.expiration.thread.pool.size", Type: Int, Default: "10", Update: ClusterWide,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
+			Name: "remote.log.storage.manager.class.name", Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
 		},
 		{
-			Name: "remote.log.manager.fetch.max.bytes.per.second", Type: Long, Default: maxLong, Update: ClusterWide,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
+			Name: "remote.log.storage.manager.class.path", Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
 		},
 		{
-			Name: "remote.log.manager.fetch.quota.window.num", Type: Int, Default: "11",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.manager.fetch.quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.manager.follower.thread.pool.size", Type: Int, Default: "2", Update: ClusterWide,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.manager.task.interval.ms", Type: Long, Default: "30000",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.manager.thread.pool.size", Type: Int, Default: "2",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.metadata.custom.metadata.max.bytes", Type: Int, Default: "128",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.metadata.manager.class.name", Type: String, Default: "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.metadata.manager.class.path", Type: String, NoDefault: true,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.metadata.manager.impl.prefix", Type: String, Default: "rlmm.config.",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.metadata.manager.listener.name", Type: String, NoDefault: true,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.reader.max.pending.tasks", Type: Int, Default: "100",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.reader.threads", Type: Int, Default: "10", Update: ClusterWide,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.storage.manager.class.name", Type: String, NoDefault: true,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.storage.manager.class.path", Type: String, NoDefault: true,
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
-		},
-		{
-			Name: "remote.log.storage.manager.impl.prefix", Type: String, Default: "rsm.config.",
-			Doc: "Tiered storage setting; tiered storage is not served yet.",
+			Name: "remote.log.storage.manager.impl.prefix", Type: String, Default: "rsm.config.", Class: Ignored,
+			Doc:     "Tiered storage setting; tiered storage is not served yet.",
+			Instead: noTiering,
 		},
 		{
 			Name: "remote.log.storage.system.enable", Type: Boolean, Default: "false", Class: Ignored,
 			Doc:     "Whether tiered storage is on; it is not served yet.",
 			Instead: "all records stay in the data directory, and topics with remote.storage.enable=true are refused",
 		},
-		{Name: "unclean.leader.election.enable", Type: Boolean, Default: "false", Update: ClusterWide},
+		{Name: "unclean.leader.election.enable", Type: Boolean, Default: "false", Class: Works, Update: ClusterWide},
 	}
 }

@@ -8,7 +8,7 @@ func networkSettings() []*SettingDefinition {
 			Doc: "The addresses handed to clients, one a listener; without it, what the listener is bound to.",
 		},
 		{
-			Name: "background.threads", Type: Int, Default: "10", Update: ClusterWide,
+			Name: "background.threads", Type: Int, Default: "10", Class: Inert, Update: ClusterWide,
 			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
@@ -25,15 +25,15 @@ func networkSettings() []*SettingDefinition {
 			Doc: "The most bytes that one fetch answers, whatever the client asks.", check: minValidator(1024),
 		},
 		{
-			Name: "fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000",
+			Name: "fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000", Class: Inert,
 			Doc: "Setting of Kafka's purgatories, which do not exist here.",
 		},
 		{
-			Name: "listener.security.protocol.map", Type: String, Default: "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Class: Works, Update: PerBroker,
+			Name: "listener.security.protocol.map", Type: String, Default: "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Class: Works, FileOnly: true, Update: PerBroker,
 			Doc: "Which security protocol each listener speaks.",
 		},
 		{
-			Name: "listeners", Type: List, Default: "PLAINTEXT://:9092", Class: Works, Update: PerBroker,
+			Name: "listeners", Type: List, Default: "PLAINTEXT://:9092", Class: Works, FileOnly: true, Update: PerBroker,
 			Doc: "The addresses to bind, as NAME://HOST:PORT; an empty host binds every interface.",
 		},
 		{
@@ -61,11 +61,11 @@ func networkSettings() []*SettingDefinition {
 			Doc: "The most partitions that one DescribeTopicPartitions answer holds.", check: minValidator(1),
 		},
 		{
-			Name: "num.io.threads", Type: Int, Default: "8", Update: ClusterWide,
+			Name: "num.io.threads", Type: Int, Default: "8", Class: Inert, Update: ClusterWide,
 			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
-			Name: "num.network.threads", Type: Int, Default: "3", Update: ClusterWide,
+			Name: "num.network.threads", Type: Int, Default: "3", Class: Inert, Update: ClusterWide,
 			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
@@ -73,7 +73,7 @@ func networkSettings() []*SettingDefinition {
 			Doc: "The memory that requests being decoded may take together; -1 is 256 MiB.",
 		},
 		{
-			Name: "queued.max.requests", Type: Int, Default: "500",
+			Name: "queued.max.requests", Type: Int, Default: "500", Class: Inert,
 			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
@@ -86,31 +86,33 @@ func networkSettings() []*SettingDefinition {
 		},
 		{
 			Name: "request.timeout.ms", Type: Int, Default: "30000", Class: Works,
-			Doc: "How long a request between brokers may take.",
+			Doc: "How long a request to the transaction coordinator waits until its records are committed.",
 		},
 		{
-			Name: "socket.connection.setup.timeout.max.ms", Type: Long, Default: "30000",
-			Doc: "Size of a socket's buffers or queue; the system's own defaults are used.",
+			Name: "socket.connection.setup.timeout.max.ms", Type: Long, Default: "30000", Class: Ignored,
+			Doc:     "How far the timeout of a new connection grows after failed attempts.",
+			Instead: "every attempt to connect has the timeout socket.connection.setup.timeout.ms",
 		},
 		{
-			Name: "socket.connection.setup.timeout.ms", Type: Long, Default: "10000",
-			Doc: "Size of a socket's buffers or queue; the system's own defaults are used.",
+			Name: "socket.connection.setup.timeout.ms", Type: Long, Default: "10000", Class: Works,
+			Doc: "How long a node waits for a new connection to another node.",
 		},
 		{
-			Name: "socket.listen.backlog.size", Type: Int, Default: "50",
-			Doc: "Size of a socket's buffers or queue; the system's own defaults are used.",
+			Name: "socket.listen.backlog.size", Type: Int, Default: "50", Class: Ignored,
+			Doc:     "How many connections may wait to be accepted.",
+			Instead: "the queue has the operating system's largest size (net.core.somaxconn on Linux)",
 		},
 		{
-			Name: "socket.receive.buffer.bytes", Type: Int, Default: "102400",
-			Doc: "Size of a socket's buffers or queue; the system's own defaults are used.",
+			Name: "socket.receive.buffer.bytes", Type: Int, Default: "102400", Class: Works,
+			Doc: "The receive buffer of an accepted socket. If it is not set or -1, the operating system adapts the size.",
 		},
 		{
 			Name: "socket.request.max.bytes", Type: Int, Default: "104857600", Class: Works,
 			Doc: "The largest request that is read.", check: minValidator(1),
 		},
 		{
-			Name: "socket.send.buffer.bytes", Type: Int, Default: "102400",
-			Doc: "Size of a socket's buffers or queue; the system's own defaults are used.",
+			Name: "socket.send.buffer.bytes", Type: Int, Default: "102400", Class: Works,
+			Doc: "The send buffer of an accepted socket. If it is not set or -1, the operating system adapts the size.",
 		},
 	}
 }

@@ -17,12 +17,14 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a share group.",
 		},
 		{
-			Name: "group.share.assignor.offload.enable", Type: Boolean, Default: "true", Update: ClusterWide, Internal: true,
+			Name: "group.share.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Update: ClusterWide, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
-			Name: "group.share.assignors", Type: List, Default: "simple",
-			Doc: "The assignor of share groups. Only simple is known.",
+			Name: "group.share.assignors", Type: List, Default: "simple", Class: Ignored,
+			Doc:     "The assignor of share groups. Only simple is known.",
+			Instead: "every share group uses the assignor simple",
+			Same:    []string{"org.apache.kafka.coordinator.group.assignor.SimpleAssignor"},
 		},
 		{
 			Name: "group.share.delivery.count.limit", Type: Int, Default: "5", Class: Works, check: rangeValidator(2, 10),
@@ -105,11 +107,11 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "After how long without a heartbeat a member of a share group is removed.",
 		},
 		{
-			Name: "share.coordinator.append.linger.ms", Type: Int, Default: "-1", check: minValidator(-1),
+			Name: "share.coordinator.append.linger.ms", Type: Int, Default: "-1", Class: Inert, check: minValidator(-1),
 			Doc: "Setting of the threads and batches of Kafka's share coordinator.",
 		},
 		{
-			Name: "share.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Update: ClusterWide, check: minValidator(524288),
+			Name: "share.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Class: Inert, Update: ClusterWide, check: minValidator(524288),
 			Doc: "Setting of the threads and batches of Kafka's share coordinator.",
 		},
 		{
@@ -117,7 +119,7 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "How often the share coordinator writes a snapshot of a share partition that does not change.",
 		},
 		{
-			Name: "share.coordinator.load.buffer.size", Type: Int, Default: "5242880", check: minValidator(1),
+			Name: "share.coordinator.load.buffer.size", Type: Int, Default: "5242880", Class: Inert, check: minValidator(1),
 			Doc: "Setting of the threads and batches of Kafka's share coordinator.",
 		},
 		{
@@ -125,8 +127,9 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "How many updates of a share partition the share coordinator writes between two snapshots.",
 		},
 		{
-			Name: "share.coordinator.state.topic.compression.codec", Type: Int, Default: "0",
-			Doc: "Setting of the threads and batches of Kafka's share coordinator.",
+			Name: "share.coordinator.state.topic.compression.codec", Type: Int, Default: "0", Class: Ignored,
+			Doc:     "The codec of the batches in __share_group_state.",
+			Instead: uncompressed,
 		},
 		{
 			Name: "share.coordinator.state.topic.min.isr", Type: Short, Default: "2", Class: Works, check: minValidator(1),
@@ -149,7 +152,7 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "segment.bytes of __share_group_state.",
 		},
 		{
-			Name: "share.coordinator.threads", Type: Int, Default: "1", check: minValidator(1),
+			Name: "share.coordinator.threads", Type: Int, Default: "1", Class: Inert, check: minValidator(1),
 			Doc: "Setting of the threads and batches of Kafka's share coordinator.",
 		},
 		{
@@ -157,7 +160,7 @@ func shareGroupSettings() []*SettingDefinition {
 			Doc: "How long a request to the share coordinator waits until its records are committed.",
 		},
 		{
-			Name: "share.fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000",
+			Name: "share.fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000", Class: Inert,
 			Doc: "Setting of Kafka's purgatories, which do not exist here.",
 		},
 	}

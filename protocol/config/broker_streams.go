@@ -12,12 +12,13 @@ func streamsGroupSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a streams group.",
 		},
 		{
-			Name: "group.streams.assignor.offload.enable", Type: Boolean, Default: "true", Update: ClusterWide, Internal: true,
+			Name: "group.streams.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Update: ClusterWide, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
-			Name: "group.streams.assignors", Type: List, Default: "sticky",
-			Doc: "The task assignors that streams groups may use. Only sticky is known.",
+			Name: "group.streams.assignors", Type: List, Default: "sticky", Class: Ignored,
+			Doc:     "The task assignors that streams groups may use. Only sticky is known.",
+			Instead: onlySticky,
 		},
 		{
 			Name: "group.streams.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
@@ -72,8 +73,10 @@ func streamsGroupSettings() []*SettingDefinition {
 			Doc: "How many standby copies of each task a streams group keeps.",
 		},
 		{
-			Name: "group.streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: minValidator(0),
-			Doc: "How many warm-up tasks a streams group may have at the same time.",
+			Name: "group.streams.num.warmup.replicas", Type: Int, Default: "2", Class: Ignored, Internal: true, check: minValidator(0),
+			Doc:     "How many warm-up tasks a streams group may have at the same time.",
+			Instead: noWarmup, Tolerated: true,
+			Same: []string{"0"},
 		},
 		{
 			Name: "group.streams.rack.aware.assignment.tags", Type: List, Class: Works, check: listValidator(true),

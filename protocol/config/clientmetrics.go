@@ -2,15 +2,15 @@ package config
 
 var clientMetricsDefs = newSettingsTable([]*SettingDefinition{
 	{
-		Name: "interval.ms", Type: Int, Default: "300000",
+		Name: "interval.ms", Type: Int, Default: "300000", Class: Works,
 		Doc: "How often the clients that a subscription selects push their metrics.",
 	},
 	{
-		Name: "match", Type: List, Default: "",
+		Name: "match", Type: List, Default: "", Class: Works,
 		Doc: "Which clients a subscription selects: patterns of their ids, software and addresses. Empty selects all.",
 	},
 	{
-		Name: "metrics", Type: List, Default: "",
+		Name: "metrics", Type: List, Default: "", Class: Works,
 		Doc: "Prefixes of the names of the metrics that are pushed. Empty pushes none.",
 	},
 })

@@ -33,28 +33,28 @@ func (t ValueType) String() string {
 	}[t]
 }
 
-// SettingSupportLevel is Moldau's level of support for a setting.
+// SettingSupportLevel is Moldau's level of support for a setting. Every setting has one of the four
+// levels; the zero value is none of them. review.go turns the levels into warnings and refusals.
 type SettingSupportLevel int8
 
 const (
-	// Inert settings are accepted, validated and returned by DescribeConfigs, but have no
-	// effect, because they configure components that Moldau does not have (thread pools, JMX).
-	Inert SettingSupportLevel = iota
 	// Works means that the setting does what Kafka's documentation says.
-	Works
-	// Ignored marks the settings of a feature that this release lacks. If such a setting is set, the
-	// broker logs a warning and starts anyway, because ignoring it cannot lose data or weaken
-	// security.
+	Works SettingSupportLevel = iota + 1
+	// Inert settings tune only the insides of Kafka's JVM: thread pools, purgatories, buffers. They are
+	// validated and described, and cause no warning.
+	Inert
+	// Ignored settings would change the broker's behaviour. The broker logs a warning that says what it
+	// does instead, and AlterConfigs refuses them.
 	Ignored
-	// Rejected marks the settings of a protection that this release lacks. If such a setting is set,
-	// the broker refuses to start, because the user would otherwise rely on that protection.
+	// Rejected settings stop the start, because ignoring them could lose data, open access or split a
+	// cluster. The user can accept that with the setting AcceptUnsupported.
 	Rejected
 )
 
 // String returns the support level as `moldau config` prints it, for example "ignored with a
 // warning".
 func (c SettingSupportLevel) String() string {
-	return [...]string{"accepted without effect", "works", "ignored with a warning", "rejected"}[c]
+	return [...]string{"", "works", "only tunes the JVM", "ignored with a warning", "stops the start"}[c]
 }
 
 // UpdateMode says how a broker setting may change while the broker runs.
@@ -77,16 +77,25 @@ type SettingDefinition struct {
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     SettingSupportLevel
-	// Instead is set only if the broker ignores the setting. The text tells the user what the broker
-	// does instead of applying the setting.
+	// Instead tells the user what the broker does if it cannot apply a value of the setting.
 	Instead string
-	Update  UpdateMode
+	// Same lists the values, or items of a list, that ask for what the broker does anyway. The default
+	// is always such a value.
+	Same []string
+	// Tolerated lets AlterConfigs store an Ignored setting, with a warning in the log. It is for settings
+	// that do nothing in Kafka either without a feature that Moldau refuses, and for replication
+	// throttles, without which Kafka's tools could not reassign partitions.
+	Tolerated bool
+	// Update is Kafka's update mode.
+	Update UpdateMode
+	// FileOnly means that Kafka can change the setting at run time, but Moldau reads only its static value.
+	FileOnly bool
 	// Doc describes the setting in one sentence.
 	Doc string
 	// Synonyms lists the broker settings that provide a topic setting's default, highest
 	// precedence first.
 	Synonyms []Synonym
-	// Internal settings work, but DescribeConfigs does not return them.
+	// Internal settings are not among those that DescribeConfigs lists by default.
 	Internal bool
 
 	check valueValidator
@@ -320,4 +329,9 @@ func listValidator(emptyAllowed bool, words ...string) valueValidator {
 		c.text = enumValidator(words...).text
 	}
 	return c
+}
+
+// anyCaseEnumValidator is like enumValidator, but ignores the case of the value. The words are in lower case.
+func anyCaseEnumValidator(words ...string) valueValidator {
+	return valueValidator{text: func(v string) string { return enumValidator(words...).text(strings.ToLower(v)) }}
 }

@@ -4,8 +4,9 @@
 // all use these definitions.
 //
 // Begin with def.go (definitions and the parsing of values), then topic.go and broker.go (the
-// tables), then resolve.go (which value wins if a setting is set in several places). The package
-// keeps no state. Only ResolveProviderReferences reads files and environment variables.
+// tables), then resolve.go (which value wins if a setting is set in several places) and review.go (which
+// values cause a warning or a refusal). The package keeps no state.
+// Only ResolveProviderReferences reads files and environment variables.
 //
 // This package does not apply settings (see package broker) or store dynamic settings (see
 // coordinator/controller).

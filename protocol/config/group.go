@@ -19,7 +19,7 @@ func groupSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a consumer group.",
 		},
 		{
-			Name: "consumer.assignor.offload.enable", Type: Boolean, Default: "true", Internal: true,
+			Name: "consumer.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
@@ -43,7 +43,7 @@ func groupSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a share group.",
 		},
 		{
-			Name: "share.assignor.offload.enable", Type: Boolean, Default: "true", Internal: true,
+			Name: "share.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
@@ -87,11 +87,13 @@ func groupSettings() []*SettingDefinition {
 			Doc: "The minimum time between two computations of the assignment of a streams group.",
 		},
 		{
-			Name: "streams.assignor.name", Type: String, NoDefault: true, Class: Works,
-			Doc: "The task assignor of a streams group; it must be listed in group.streams.assignors.",
+			Name: "streams.assignor.name", Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "The task assignor of a streams group; it must be listed in group.streams.assignors.",
+			Instead: onlySticky,
+			Same:    []string{"sticky"},
 		},
 		{
-			Name: "streams.assignor.offload.enable", Type: Boolean, Default: "true", Internal: true,
+			Name: "streams.assignor.offload.enable", Type: Boolean, Default: "true", Class: Inert, Internal: true,
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
@@ -107,8 +109,10 @@ func groupSettings() []*SettingDefinition {
 			Doc: "How many standby copies of each task a streams group keeps.",
 		},
 		{
-			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: minValidator(0),
-			Doc: "How many warm-up tasks a streams group may have at the same time.",
+			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Class: Ignored, Internal: true, check: minValidator(0),
+			Doc:     "How many warm-up tasks a streams group may have at the same time.",
+			Instead: noWarmup, Tolerated: true,
+			Same: []string{"0"},
 		},
 		{
 			Name: "streams.rack.aware.assignment.tags", Type: List, Class: Works, check: listValidator(true),

@@ -13,6 +13,9 @@ import (
 // providerReference matches ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY}.
 var providerReference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}:]*):)?([^}]*)\}`)
 
+// providerSetting matches the settings of providers that this file reads.
+var providerSetting = regexp.MustCompile(`^config\.providers\..+\.(class|param\.allowed\.paths|param\.allowlist\.pattern)$`)
+
 // ResolveProviderReferences returns a copy of the settings in which references such as
 // ${env:PASSWORD} are replaced by their values (KIP-421). It supports Kafka's providers for files,
 // directories and environment variables. config.providers must declare each provider.
@@ -25,7 +28,7 @@ var providerReference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}:]*):)?([^}]*)\}
 func ResolveProviderReferences(settings map[string]string) (map[string]string, error) {
 	declared := SplitList(settings["config.providers"])
 	out := maps.Clone(settings)
-	maps.DeleteFunc(out, func(name, _ string) bool { return strings.HasPrefix(name, "config.providers.") })
+	maps.DeleteFunc(out, func(name, _ string) bool { return providerSetting.MatchString(name) })
 	for _, name := range sortedKeys(out) {
 		var failure error
 		out[name] = providerReference.ReplaceAllStringFunc(out[name], func(reference string) string {
@@ -36,7 +39,7 @@ func ResolveProviderReferences(settings map[string]string) (map[string]string, e
 				}
 				return reference
 			}
-			value, err := readFromProvider(settings["config.providers."+m[1]+".class"], m[2], m[3])
+			value, err := readFromProvider(settings, "config.providers."+m[1], m[2], m[3])
 			if err != nil {
 				failure = fmt.Errorf("setting %s: %s: %w", name, reference, err)
 			}
@@ -49,17 +52,22 @@ func ResolveProviderReferences(settings map[string]string) (map[string]string, e
 	return out, nil
 }
 
-func readFromProvider(class, path, key string) (string, error) {
+// readFromProvider returns the value of one reference. The settings of the provider begin with prefix.
+func readFromProvider(settings map[string]string, prefix, path, key string) (string, error) {
+	class := settings[prefix+".class"]
 	var value string
 	var found bool
 	switch strings.TrimPrefix(strings.TrimSpace(class), "org.apache.kafka.common.config.provider.") {
 	case "EnvVarConfigProvider":
+		if err := checkVariableAllowed(settings, prefix+".param.allowlist.pattern", key); err != nil {
+			return "", err
+		}
 		value, found = os.LookupEnv(key)
 	case "DirectoryConfigProvider":
-		text, err := os.ReadFile(filepath.Join(path, key))
+		text, err := readAllowedFile(settings, prefix+".param.allowed.paths", filepath.Join(path, key))
 		return string(text), err
 	case "FileConfigProvider":
-		text, err := os.ReadFile(path)
+		text, err := readAllowedFile(settings, prefix+".param.allowed.paths", path)
 		if err != nil {
 			return "", err
 		}
@@ -75,4 +83,50 @@ func readFromProvider(class, path, key string) (string, error) {
 		return "", fmt.Errorf("%s is not set", key)
 	}
 	return value, nil
+}
+
+// checkVariableAllowed returns an error if the setting limit has a pattern that does not match the
+// whole name of the variable.
+func checkVariableAllowed(settings map[string]string, limit, variable string) error {
+	pattern, limited := settings[limit]
+	if !limited {
+		return nil
+	}
+	switch allowed, err := regexp.MatchString("^(?:"+pattern+")$", variable); {
+	case err != nil:
+		return fmt.Errorf("%s: %w", limit, err)
+	case !allowed:
+		return fmt.Errorf("%s does not allow the variable %s", limit, variable)
+	}
+	return nil
+}
+
+// readAllowedFile reads a file, unless the setting limit lists paths and the file is under none of
+// them. It compares real paths, because ".." or a symbolic link could lead out of an allowed directory.
+func readAllowedFile(settings map[string]string, limit, path string) ([]byte, error) {
+	if settings[limit] == "" {
+		return os.ReadFile(path)
+	}
+	path, err := realPath(path)
+	if err != nil {
+		return nil, err
+	}
+	for _, item := range SplitList(settings[limit]) {
+		allowed, err := realPath(item)
+		if err != nil || !filepath.IsAbs(item) {
+			return nil, fmt.Errorf("%s has %q, which is not an absolute path that exists", limit, item)
+		}
+		if below, err := filepath.Rel(allowed, path); err == nil && filepath.IsLocal(below) {
+			return os.ReadFile(path)
+		}
+	}
+	return nil, fmt.Errorf("%s does not allow the file %s", limit, path)
+}
+
+func realPath(path string) (string, error) {
+	absolute, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(absolute)
 }

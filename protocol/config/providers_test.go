@@ -1,9 +1,11 @@
 package config_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -50,6 +52,37 @@ func TestResolveProviders(t *testing.T) {
 		}
 		if diff := cmp.Diff(before, settings); diff != "" {
 			t.Errorf("%s: the argument changed\n%s", name, diff)
+		}
+	}
+}
+
+func TestProvidersKeepToTheirLimits(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("TEST_PASSWORD", "hunter2")
+	for _, name := range []string{"open", "open2"} {
+		if err := errors.Join(os.Mkdir(name, 0o700), os.WriteFile(filepath.Join(name, "f"), []byte("a=b"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cases := map[string]bool{
+		"${file:open/f:a}": true, "${file:open2/f:a}": false, "${file:open/../open2/f:a}": false,
+		"${dir:open:f}": true, "${dir:open2:f}": false, "${dir:open:../open2/f}": false,
+		"${env:TEST_PASSWORD}": true, "${env:PATH}": false,
+	}
+	if os.Symlink(filepath.Join(dir, "open2"), filepath.Join("open", "link")) == nil { // Windows may refuse.
+		cases["${file:open/link/f:a}"] = false
+	}
+	for reference, allowed := range cases {
+		const kafka = "org.apache.kafka.common.config.provider."
+		_, err := config.ResolveProviderReferences(map[string]string{
+			"ssl.key.password": reference, "config.providers": "env,file,dir",
+			"config.providers.env.class": kafka + "EnvVarConfigProvider", "config.providers.env.param.allowlist.pattern": "TEST_.*|PAT",
+			"config.providers.file.class": kafka + "FileConfigProvider", "config.providers.file.param.allowed.paths": filepath.Join(dir, "open"),
+			"config.providers.dir.class": kafka + "DirectoryConfigProvider", "config.providers.dir.param.allowed.paths": filepath.Join(dir, "open"),
+		})
+		if allowed && err != nil || !allowed && !strings.Contains(fmt.Sprint(err), "does not allow") {
+			t.Errorf("%s: error %v, want allowed=%t", reference, err, allowed)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -70,7 +71,7 @@ func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource 
 	var out []ValueWithSource
 	add := func(layer map[string]string, source ValueSource) {
 		for _, name := range names {
-			if v, ok := layer[name]; ok {
+			if v, ok := layer[name]; ok && (source == SourceStatic || isUsableDynamicValue(name, v)) {
 				out = append(out, ValueWithSource{Name: name, Value: v, Source: source})
 			}
 		}
@@ -84,6 +85,18 @@ func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource 
 		}
 	}
 	return out
+}
+
+// isUsableDynamicValue reports whether a broker setting of the metadata log counts. Kafka's controller
+// can store invalid values and read-only settings. Kafka's brokers skip them, so Moldau must not,
+// for example, delete records because of such a log.retention.hours.
+func isUsableDynamicValue(name, value string) bool {
+	d, ok := LookupBrokerSetting(name)
+	if !ok {
+		return true
+	}
+	_, err := d.NormalizeValue(value)
+	return err == nil && d.Update != ReadOnly
 }
 
 // EffectiveTopicValue returns the effective value of a topic setting. A value inherited from a broker
@@ -129,7 +142,7 @@ func (l LayeredSettings) TopicSettingGetter() SettingValueGetter {
 		if !ok {
 			panic("BUG: no topic setting " + name)
 		}
-		return l.EffectiveTopicValue(d)
+		return d.canonicalForm(l.EffectiveTopicValue(d))
 	}
 }
 
@@ -140,8 +153,22 @@ func (l LayeredSettings) BrokerSettingGetter() SettingValueGetter {
 		if !ok {
 			panic("BUG: no broker setting " + name)
 		}
-		return l.EffectiveBrokerValue(d)
+		return d.canonicalForm(l.EffectiveBrokerValue(d))
 	}
+}
+
+// canonicalForm returns a value in the form that the methods of SettingValueGetter parse. The metadata log
+// has each value as the client wrote it, for example " 5000" or "TRUE". The function checks no range,
+// because a topic can inherit a value from a broker setting with a wider range.
+func (d *SettingDefinition) canonicalForm(value string) string {
+	value = strings.TrimSpace(value)
+	switch d.Type {
+	case Boolean:
+		return strings.ToLower(value)
+	case Double:
+		return strings.TrimRight(value, "fFdD")
+	}
+	return value
 }
 
 // brokerSynonymNames lists all names of a broker setting, highest precedence first.

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"regexp"
+	"strings"
 )
 
 // Names of the topic settings that other packages use. topicSettings lists all topic settings.
@@ -17,6 +18,7 @@ const (
 	FlushMessages            = "flush.messages"
 	FlushMs                  = "flush.ms"
 	IndexIntervalBytes       = "index.interval.bytes"
+	InternalSegmentBytes     = "internal.segment.bytes"
 	MaxCompactionLagMs       = "max.compaction.lag.ms"
 	MaxDecompressedBytes     = "max.decompressed.message.bytes"
 	MaxMessageBytes          = "max.message.bytes"
@@ -53,16 +55,18 @@ func LookupTopicSetting(name string) (*SettingDefinition, bool) {
 // TopicSettings lists the topic settings, sorted by name.
 func TopicSettings() []*SettingDefinition { return topicDefs.sorted }
 
-// dropped lists the topic settings that Kafka removed in 4.0. Old tools still send them, so they
-// are accepted and ignored (docs/deviations.md#removed-topic-settings).
-var dropped = map[string]bool{
-	"message.format.version":              true,
-	"message.timestamp.difference.max.ms": true,
-	"message.downconversion.enable":       true,
+// IsObsoleteTopicSetting reports whether Kafka removed a topic setting in 4.0, and the value asks for
+// nothing. Old tools still send such settings, so they are accepted and not stored
+// (docs/deviations.md#removed-topic-settings).
+func IsObsoleteTopicSetting(name, value string) bool {
+	switch name {
+	case "message.format.version", "message.downconversion.enable": // Kafka 4 has only one format.
+		return true
+	case "message.timestamp.difference.max.ms":
+		return strings.TrimSpace(value) == maxLong
+	}
+	return false
 }
-
-// IsRemovedTopicSetting reports whether Kafka removed a topic setting in 4.0.
-func IsRemovedTopicSetting(name string) bool { return dropped[name] }
 
 // ValidateTopicSettings validates the names and values of one topic's settings, and returns the
 // normalized settings. It also checks for conflicts between settings; for that check, it calls def to
@@ -90,10 +94,6 @@ func ValidateTopicSettings(set map[string]string, def func(name string) string) 
 	if least > most {
 		return nil, &ConflictingSettingsError{fmt.Sprintf("conflict topic config setting %s (%d) > %s (%d)",
 			MinCompactionLagMs, least, MaxCompactionLagMs, most)}
-	}
-	if value("remote.storage.enable") == "true" {
-		return nil, &ConflictingSettingsError{"Tiered Storage functionality is disabled in the broker. " +
-			"Topic cannot be configured with remote log storage."}
 	}
 	return out, nil
 }
@@ -186,24 +186,28 @@ func topicSettings() []*SettingDefinition {
 			Doc: "Whether share groups may use the topic as their dead-letter topic.",
 		},
 		{
-			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
+			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Ignored,
 			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: throttledReplicasValidator(),
+			Instead: noThrottle, Tolerated: true,
 		},
 		{
-			Name: "leader.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
+			Name: "leader.replication.throttled.replicas", Type: List, Default: "", Class: Ignored,
 			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: throttledReplicasValidator(),
+			Instead: noThrottle, Tolerated: true,
 		},
 		{
 			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: logPrefixedSynonym(IndexIntervalBytes),
 			Doc: "How many bytes of log lie between two entries of the offset index.", check: minValidator(0),
 		},
 		{
-			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Inert, Synonyms: logPrefixedSynonym("local.retention.bytes"),
+			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Ignored, Synonyms: logPrefixedSynonym("local.retention.bytes"),
 			Doc: "What tiered storage keeps locally, by size; -2 follows retention.bytes.", check: minValidator(-2),
+			Instead: noTiering, Tolerated: true,
 		},
 		{
-			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Inert, Synonyms: logPrefixedSynonym("local.retention.ms"),
+			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Ignored, Synonyms: logPrefixedSynonym("local.retention.ms"),
 			Doc: "What tiered storage keeps locally, by age; -2 follows retention.ms.", check: minValidator(-2),
+			Instead: noTiering, Tolerated: true,
 		},
 		{
 			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: logCleanerPrefixedSynonym(MaxCompactionLagMs),
@@ -252,24 +256,29 @@ func topicSettings() []*SettingDefinition {
 			Doc: "Whether a new segment's space is reserved on disk at once.",
 		},
 		{
-			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.bytes"),
-			Doc: "Setting of tiered storage, which this broker does not have.",
+			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", Class: Ignored, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.bytes"),
+			Doc:     "Setting of tiered storage, which this broker does not have.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
-			Name: "remote.copy.lag.ms", Type: Long, Default: "0", check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.ms"),
-			Doc: "Setting of tiered storage, which this broker does not have.",
+			Name: "remote.copy.lag.ms", Type: Long, Default: "0", Class: Ignored, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.ms"),
+			Doc:     "Setting of tiered storage, which this broker does not have.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
-			Name: "remote.log.copy.disable", Type: Boolean, Default: "false", Class: Inert,
-			Doc: "Whether tiered storage stops copying.",
+			Name: "remote.log.copy.disable", Type: Boolean, Default: "false", Class: Ignored,
+			Doc:     "Whether tiered storage stops copying.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
-			Name: "remote.log.delete.on.disable", Type: Boolean, Default: "false", Class: Inert,
-			Doc: "Whether turning tiered storage off deletes what it holds.",
+			Name: "remote.log.delete.on.disable", Type: Boolean, Default: "false", Class: Ignored,
+			Doc:     "Whether turning tiered storage off deletes what it holds.",
+			Instead: noTiering, Tolerated: true,
 		},
 		{
 			Name: "remote.storage.enable", Type: Boolean, Default: "false", Class: Rejected,
-			Doc: "Whether the topic uses tiered storage, which this broker does not have.",
+			Doc:     "Whether the topic uses tiered storage, which this broker does not have.",
+			Instead: "records that are only in the remote storage cannot be read",
 		},
 		{
 			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: logPrefixedSynonym(RetentionBytes),
@@ -308,8 +317,8 @@ func topicSettings() []*SettingDefinition {
 		{
 			// Kafka's own tests use this setting to get small segments. DescribeConfigs never
 			// returns it.
-			Name: "internal.segment.bytes", Type: Int, NoDefault: true, Class: Works, Internal: true,
-			Doc: "How large a segment grows, without a lower bound; for tests.",
+			Name: InternalSegmentBytes, Type: Int, NoDefault: true, Class: Works, Internal: true,
+			Doc: "Replaces segment.bytes; for Kafka's tests.", check: minValidator(14),
 		},
 	}
 }

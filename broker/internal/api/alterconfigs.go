@@ -15,7 +15,7 @@ import (
 // replace all old ones.
 func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	resp.Resources = alterResourceConfigs(env, call, req.Resources, true,
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, true, req.ValidateOnly,
 		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
 			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -48,7 +48,7 @@ func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 // or deletes single settings, and adds or removes items of lists.
 func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = alterResourceConfigs(env, call, req.Resources, false,
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
 			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -80,7 +80,7 @@ func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *Ra
 // alterResourceConfigs validates the config changes for each resource of a request and sends the valid
 // ones to the controller. It returns the results in request order, even if the controller uses
 // another order.
-func alterResourceConfigs[Q, R any](env *HandlerEnv, call *RawRequest, asked []Q, older bool, of func(Q) resourceConfigChanges,
+func alterResourceConfigs[Q, R any](env *HandlerEnv, call *RawRequest, asked []Q, older, validateOnly bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]resourceConfigChanges, len(asked)), make(map[configResource]int)
@@ -93,7 +93,14 @@ func alterResourceConfigs[Q, R any](env *HandlerEnv, call *RawRequest, asked []Q
 	var places []int // Indexes in out of the resources sent to the controller.
 	for i, q := range asked {
 		r := resources[i]
-		err := env.checkAlterConfigsResource(call.Conn, r, times[r.configResource], older)
+		err := env.checkAlterConfigsResource(call, r, times[r.configResource], older)
+		if err == nil && r.kind == kmsg.ConfigResourceTypeBrokerLogger { // The controller does not store log levels.
+			if !validateOnly {
+				env.changeLogLevel(call.Conn, r)
+			}
+			out[i] = refusal(r.configResource, 0, nil)
+			continue
+		}
 		if err == nil {
 			rest, places = append(rest, q), append(places, i)
 			continue
@@ -137,7 +144,8 @@ type resourceConfigChanges struct {
 // checkAlterConfigsResource returns an error if the configs of a resource cannot be changed through
 // this broker. Like Kafka, it validates the request before it checks authorization. The parameter
 // times counts how often the resource appears in the request.
-func (e *HandlerEnv) checkAlterConfigsResource(c *Conn, r resourceConfigChanges, times int, older bool) *controller.APIError {
+func (e *HandlerEnv) checkAlterConfigsResource(call *RawRequest, r resourceConfigChanges, times int, older bool) *controller.APIError {
+	c := call.Conn
 	if times > 1 {
 		return newConfigError(kerr.InvalidRequest, "Each resource must appear at most once.")
 	}
@@ -153,9 +161,9 @@ func (e *HandlerEnv) checkAlterConfigsResource(c *Conn, r resourceConfigChanges,
 			return &controller.APIError{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no error message.
 		}
 		if logger {
-			return e.rejectLogLevelChange(r.name)
+			return e.checkLogLevelChange(r)
 		}
-		return e.checkBrokerConfigChange(c, r, older)
+		return e.checkBrokerConfigChange(call, r, older)
 	}
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }
@@ -163,11 +171,11 @@ func (e *HandlerEnv) checkAlterConfigsResource(c *Conn, r resourceConfigChanges,
 // checkBrokerConfigChange validates changes to broker configs. It rejects unknown operations and
 // dynamic settings that this broker cannot run with. It also rejects changes to another broker's
 // configs, unless the request arrived on a controller listener.
-func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
+func (e *HandlerEnv) checkBrokerConfigChange(call *RawRequest, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	if r.name != "" {
 		if id, refusal := parseNodeID(r.name); refusal != nil {
 			return refusal
-		} else if id != e.NodeID && !c.Controller {
+		} else if id != e.NodeID && !call.Conn.Controller {
 			return newConfigError(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", e.NodeID, r.name)
 		}
 	}
@@ -176,7 +184,8 @@ func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, r
 			return newConfigError(kerr.InvalidRequest, "Unknown operations type %d", int8(o.Op))
 		}
 	}
-	if e.CheckDynamicSettings == nil || r.name != strconv.Itoa(int(e.NodeID)) {
+	// The broker that forwarded a request has checked it against its own settings.
+	if e.CheckDynamicSettings == nil || call.forwarded && r.name != strconv.Itoa(int(e.NodeID)) {
 		return nil
 	}
 	after := map[string]string{}
@@ -193,23 +202,10 @@ func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, r
 			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
 		}
 	}
-	if err := e.CheckDynamicSettings(after); err != nil {
+	if err := e.CheckDynamicSettings(r.name, after); err != nil {
 		return newConfigError(kerr.InvalidRequest, "%v", err)
 	}
 	return nil
-}
-
-// rejectLogLevelChange rejects all changes to broker loggers, because Moldau has a single log level,
-// which is fixed at startup.
-func (e *HandlerEnv) rejectLogLevelChange(name string) *controller.APIError {
-	id, refusal := parseNodeID(name)
-	switch {
-	case refusal != nil:
-		return refusal
-	case id != e.NodeID:
-		return newConfigError(kerr.InvalidRequest, "Unexpected node id. Expected %d, but received %d", e.NodeID, id)
-	}
-	return newConfigError(kerr.InvalidRequest, "This broker's loggers have no levels of their own.")
 }
 
 func parseNodeID(name string) (int32, *controller.APIError) {

@@ -194,16 +194,16 @@ func TestClientsWithoutAnID(t *testing.T) {
 	}
 }
 
-// TestLogLevel checks that log4jLevelName returns the log4j name of the lowest level that a logger
+// TestLogLevel checks that logLevelName returns the log4j name of the lowest level that a logger
 // has enabled.
 func TestLogLevel(t *testing.T) {
-	for want, level := range map[string]slog.Level{"DEBUG": -9, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn, "ERROR": slog.LevelError, "OFF": slog.LevelError + 1} {
+	for want, level := range map[string]slog.Level{"DEBUG": -9, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn, "ERROR": slog.LevelError, "OFF": slog.LevelError + 5} {
 		l := slog.New(slog.NewTextHandler(&strings.Builder{}, &slog.HandlerOptions{Level: level}))
-		if got := log4jLevelName(l); got != want {
+		if got := (&HandlerEnv{Logger: l}).logLevelName(); got != want {
 			t.Errorf("%v: %s, want %s", level, got, want)
 		}
 	}
-	if got := log4jLevelName(nil); got != "OFF" {
+	if got := new(HandlerEnv).logLevelName(); got != "OFF" {
 		t.Errorf("no logger: %s", got)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -171,8 +170,9 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 }
 
 // placeholderConfigDefinitions creates definitions for broker settings that are configured but have
-// no definition in Kafka: per-listener settings and settings with unknown names. DescribeConfigs must
-// list these settings, because admin tools refuse to delete a setting that is not listed.
+// no definition in Kafka: per-listener settings and settings with unknown names. It adds the internal
+// dynamic settings that are configured, such as throttle rates. DescribeConfigs must list all these
+// settings, because admin tools refuse to delete a setting that is not listed.
 func placeholderConfigDefinitions(layers config.LayeredSettings) []*config.SettingDefinition {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
@@ -188,6 +188,8 @@ func placeholderConfigDefinitions(layers config.LayeredSettings) []*config.Setti
 			out = append(out, &config.SettingDefinition{Name: name, Type: config.Unknown, NoDefault: true})
 		case base.Name != name:
 			out = append(out, &config.SettingDefinition{Name: name, Type: base.Type, NoDefault: true})
+		case base.Internal && base.Update != config.ReadOnly:
+			out = append(out, base)
 		}
 	}
 	return out
@@ -213,25 +215,12 @@ func (d *configDescriber) describeLoggers(name string) ([]kmsg.DescribeConfigsRe
 	if err := d.checkLocalBrokerID(name, ""); err != nil {
 		return nil, err
 	}
-	if !d.isConfigRequested("root") {
+	if !d.isConfigRequested(rootLogger) {
 		return nil, nil
 	}
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
-	e.Name, e.Value, e.Source = "root", kmsg.StringPtr(log4jLevelName(d.env.Logger)), kmsg.ConfigSourceDynamicBrokerLoggerConfig
+	e.Name, e.Value, e.Source = rootLogger, kmsg.StringPtr(d.env.logLevelName()), kmsg.ConfigSourceDynamicBrokerLoggerConfig
 	return []kmsg.DescribeConfigsResponseResourceConfig{e}, nil
-}
-
-// log4jLevelName returns the log4j name of the lowest level that is enabled in the logger.
-func log4jLevelName(l *slog.Logger) string {
-	if l == nil {
-		return "OFF"
-	}
-	for _, level := range []slog.Level{slog.LevelDebug, slog.LevelInfo, slog.LevelWarn, slog.LevelError} {
-		if l.Enabled(context.Background(), level) {
-			return level.String()
-		}
-	}
-	return "OFF"
 }
 
 func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {

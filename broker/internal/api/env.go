@@ -43,9 +43,14 @@ type HandlerEnv struct {
 	Telemetry *telemetry.Receiver
 	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
 	TokenSecret string
-	// CheckDynamicSettings returns an error if this node cannot use the given dynamic settings
-	// instead of its current ones. It may be nil.
-	CheckDynamicSettings func(map[string]string) error
+	// CheckDynamicSettings returns an error if a node cannot use the given dynamic settings instead of
+	// its current ones. The node is a node id, or "" for all brokers. The function may be nil.
+	CheckDynamicSettings func(node string, after map[string]string) error
+	// LogLevel is the level of Logger. If it is nil, clients cannot change the level.
+	LogLevel *slog.LevelVar
+	// NoConsumerProtocol and NoStreamsProtocol are set if group.coordinator.rebalance.protocols
+	// lacks consumer or streams.
+	NoConsumerProtocol, NoStreamsProtocol bool
 	// Features returns the cluster's feature levels. If this function is nil, the broker reports no
 	// features and an unknown feature epoch.
 	Features func() Features

@@ -239,7 +239,7 @@ func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *Raw
 
 // isConsumerProtocolEnabled reports whether the consumer group protocol of KIP-848 is enabled.
 func (e *HandlerEnv) isConsumerProtocolEnabled() bool {
-	return e.features().Finalized[groupFeature] >= 1
+	return !e.NoConsumerProtocol && e.features().Finalized[groupFeature] >= 1
 }
 
 // newGroupCoordinatorRequest wraps a request for the group coordinator.

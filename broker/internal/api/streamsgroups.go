@@ -18,7 +18,7 @@ import (
 )
 
 func (e *HandlerEnv) isStreamsProtocolEnabled() bool {
-	return e.features().Finalized[records.FeatureStreams] >= 1
+	return !e.NoStreamsProtocol && e.features().Finalized[records.FeatureStreams] >= 1
 }
 
 // serveStreamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A Kafka

@@ -62,6 +62,9 @@ func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 			MaxRecordBytes: zeroLimitToOne(v.Int(config.MaxDecompressedBytes)),
 		},
 	}
+	if v(config.InternalSegmentBytes) != "" {
+		c.Log.SegmentBytes = v.Int(config.InternalSegmentBytes)
+	}
 	if d := v.DurationFromMillis(config.FlushMs); d < math.MaxInt64 {
 		c.Log.FlushInterval = zeroLimitToOne(d)
 	}

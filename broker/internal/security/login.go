@@ -42,9 +42,6 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 	if enabled := cmp.Or(s.getOrEmpty("sasl.enabled.mechanisms"), defaultMechanisms); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
 		return l, fmt.Errorf("%s is %s; use one of sasl.enabled.mechanisms, which has %s", setting, s.mechanism, enabled)
 	}
-	if err := s.rejectCustomJavaClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
-		return l, err
-	}
 	options, err := s.jaasOptions()
 	if err != nil {
 		return l, err

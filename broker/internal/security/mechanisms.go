@@ -50,9 +50,6 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 // saslExchangeFactory returns a function that starts a new SASL authentication with the mechanism
 // s.mechanism.
 func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.AuthExchange, error) {
-	if err := s.rejectCustomJavaClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
-		return nil, err
-	}
 	options, err := s.jaasOptions()
 	if err != nil {
 		return nil, err

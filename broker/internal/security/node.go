@@ -102,12 +102,6 @@ func New(cfg Config) (*Manager, error) {
 }
 
 func (n *Manager) addListener(s listenerSettings) (err error) {
-	if s.Protocol == "PLAINTEXT" && n.Authorizer == nil {
-		return nil
-	}
-	if err := s.rejectCustomJavaClasses("principal.builder.class"); err != nil {
-		return err
-	}
 	if s.Protocol.UsesTLS() {
 		if n.tls[s.Name], err = n.newListenerTLSConfig(s); err != nil {
 			return err

@@ -63,32 +63,6 @@ func (s listenerSettings) getOrEmpty(name string) string {
 	return value
 }
 
-// builtInClasses lists the Java classes of Kafka whose behaviour Moldau implements. The names omit
-// the package org.apache.kafka.common.security.
-var builtInClasses = []string{
-	"authenticator.DefaultKafkaPrincipalBuilder",
-	"ssl.DefaultSslEngineFactory",
-	"plain.internals.PlainServerCallbackHandler",
-	"scram.internals.ScramServerCallbackHandler",
-	"oauthbearer.OAuthBearerValidatorCallbackHandler",
-	"oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
-	"oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
-	"oauthbearer.DefaultJwtValidator",
-	"oauthbearer.BrokerJwtValidator",
-}
-
-// rejectCustomJavaClasses returns an error if one of the settings names a Java class for which Moldau
-// has no built-in implementation.
-func (s listenerSettings) rejectCustomJavaClasses(names ...string) error {
-	for _, name := range names {
-		class := s.getOrDefault(name)
-		if class != "" && !slices.Contains(builtInClasses, strings.TrimPrefix(class, "org.apache.kafka.common.security.")) {
-			return fmt.Errorf("%s names the Java class %s, which Moldau cannot run; remove the setting to use Kafka's default", name, class)
-		}
-	}
-	return nil
-}
-
 // jaasOptions returns the options of the mechanism's JAAS login module, or nil if no module is
 // configured. It reads listener.name.LISTENER.MECHANISM.sasl.jaas.config, or else the JAAS file. As
 // in Kafka, sasl.jaas.config without that prefix is ignored.

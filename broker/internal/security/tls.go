@@ -33,9 +33,6 @@ type loadedTLSStores struct {
 }
 
 func (n *Manager) newListenerTLSConfig(s listenerSettings) (*listenerTLSConfig, error) {
-	if err := s.rejectCustomJavaClasses("ssl.engine.factory.class"); err != nil {
-		return nil, err
-	}
 	rules, err := certs.ParsePrincipalMappingRules(s.getOrDefault("ssl.principal.mapping.rules"))
 	if err != nil {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)

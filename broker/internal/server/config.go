@@ -71,6 +71,10 @@ type Config struct {
 	// read from a response, before it closes the connection. Default 10 min; a negative value
 	// disables the timeout. Kafka's connections.max.idle.ms.
 	IdleTimeout time.Duration
+	// SendBufferBytes and ReceiveBufferBytes are the sizes of the kernel's buffers for each accepted
+	// socket. By default the kernel adapts them. Kafka's socket.send.buffer.bytes and
+	// socket.receive.buffer.bytes.
+	SendBufferBytes, ReceiveBufferBytes int
 	// UpgradeTimeout limits the total time that a TLS handshake (Listener.Upgrade) waits for the
 	// client. Default 10 s. Kafka has no such setting and applies only its idle timeout.
 	UpgradeTimeout time.Duration

@@ -236,8 +236,26 @@ func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 			continue
 		}
 		failures = 0
+		if err := s.setSocketBuffers(nc); err != nil {
+			s.warner.Warn(s.ctx, "the buffers of a socket were not set; lower socket.send.buffer.bytes and socket.receive.buffer.bytes", slog.Any("err", err))
+		}
 		s.serveOrRejectConn(l, nc)
 	}
+}
+
+// setSocketBuffers applies the configured buffer sizes to a connection that is a socket.
+func (s *Server) setSocketBuffers(nc net.Conn) (err error) {
+	socket, ok := nc.(interface {
+		SetReadBuffer(int) error
+		SetWriteBuffer(int) error
+	})
+	if ok && s.cfg.SendBufferBytes > 0 {
+		err = socket.SetWriteBuffer(s.cfg.SendBufferBytes)
+	}
+	if ok && s.cfg.ReceiveBufferBytes > 0 {
+		err = errors.Join(err, socket.SetReadBuffer(s.cfg.ReceiveBufferBytes))
+	}
+	return err
 }
 
 // backOffAfterAcceptError logs an Accept error and backs off before the next attempt. The most common
