@@ -99,3 +99,16 @@ func TestClusterByFlagsReplicatesInternalTopics(t *testing.T) {
 		}
 	}
 }
+
+// TestServeWithoutTheContainersVariables checks the variables of a start without --from-environment,
+// which kafka-server-start is too.
+func TestServeWithoutTheContainersVariables(t *testing.T) {
+	t.Setenv("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas")
+	if cfg, err := new(serveFlags).loadConfig(); err != nil || cfg.Settings["moldau.jaas.file"] != "/jaas" {
+		t.Errorf("settings %v and error %v, want the JAAS file", cfg.Settings, err)
+	}
+	t.Setenv("MOLDAU_USERS", "a:b")
+	if _, err := new(serveFlags).loadConfig(); err == nil {
+		t.Error("the broker would start without the users")
+	}
+}

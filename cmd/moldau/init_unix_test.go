@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestMain runs the moldau command instead of the tests if MOLDAU_TEST_AS_COMMAND is set. Tests use
+// TestMain runs the moldau command instead of the tests if TEST_AS_MOLDAU_COMMAND is set. Tests use
 // this to start the command as a child process.
 func TestMain(m *testing.M) {
-	if os.Getenv("MOLDAU_TEST_AS_COMMAND") != "" {
+	if os.Getenv("TEST_AS_MOLDAU_COMMAND") != "" {
 		os.Exit(run(os.Args))
 	}
 	os.Exit(m.Run())
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 func newInitProcess(t *testing.T, script string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "init", "sh", "-c", script)
-	cmd.Env = append(os.Environ(), "MOLDAU_TEST_AS_COMMAND=1")
+	cmd.Env = append(os.Environ(), "TEST_AS_MOLDAU_COMMAND=1")
 	return cmd
 }
 

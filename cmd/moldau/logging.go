@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
 
-// newLogger returns the logger that --log-format and --log-level ask for.
-func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
-	var level slog.Level
+// newLogger returns the logger that --log-format and --log-level ask for. It stores the level in the
+// given variable, through which the broker can change it.
+func (f *serveFlags) newLogger(out io.Writer, level *slog.LevelVar) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
 		return nil, &cli.UsageError{Err: fmt.Errorf("--log-level %s: use debug, info, warn or error", f.logLevel)}
 	}
@@ -67,9 +67,9 @@ func newKafkaLogHandler(out io.Writer, level slog.Leveler) *kafkaLogHandler {
 // newContainerLogHandler returns the log handler for the container image. root is the root logger's
 // level from the environment variables. As in Kafka's images, the kafka.* loggers write INFO
 // lines even if the root level is higher, because test tools wait for those lines.
-func newContainerLogHandler(out io.Writer, root slog.Level) *kafkaLogHandler {
+func newContainerLogHandler(out io.Writer, root slog.Leveler) *kafkaLogHandler {
 	h := newKafkaLogHandler(out, root)
-	h.kafka = min(root, slog.LevelInfo)
+	h.kafka = slog.LevelInfo
 	return h
 }
 
@@ -105,7 +105,7 @@ func (h *kafkaLogHandler) Handle(_ context.Context, r slog.Record) error {
 
 func (h *kafkaLogHandler) levelForLogger(logger string) slog.Level {
 	if strings.HasPrefix(logger, "kafka.") {
-		return h.kafka.Level()
+		return min(h.kafka.Level(), h.level.Level())
 	}
 	return h.level.Level()
 }

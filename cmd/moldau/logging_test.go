@@ -65,7 +65,7 @@ func TestLogFormats(t *testing.T) {
 		"kafka": `^\[.+\] WARN slow err="a\\nb" limit=1s\n$`,
 	} {
 		var out bytes.Buffer
-		log, err := (&serveFlags{logFormat: format, logLevel: "warn"}).newLogger(&out)
+		log, err := (&serveFlags{logFormat: format, logLevel: "warn"}).newLogger(&out, new(slog.LevelVar))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -101,7 +101,8 @@ func serve(ctx context.Context, f serveFlags) error {
 	if err != nil {
 		return err
 	}
-	if cfg.Logger, err = f.newLogger(os.Stdout); err != nil {
+	cfg.LogLevel = new(slog.LevelVar)
+	if cfg.Logger, err = f.newLogger(os.Stdout, cfg.LogLevel); err != nil {
 		return err
 	}
 	for _, w := range f.warnings {
@@ -170,7 +171,17 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 		return cfg, err
 	}
 	cfg.Dir, cfg.Listen = f.dataDir, f.listen
+	if !f.fromEnvironment { // BuildStartupConfig has done this for a container.
+		if err := environment.ApplyJVMOptions(os.Environ(), cfg.Settings); err != nil {
+			return cfg, err
+		}
+	}
 	maps.Copy(cfg.Settings, set)
+	warnings, err := environment.ReviewVariables(environment.ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}, f.fromEnvironment, cfg.Settings)
+	if err != nil {
+		return cfg, err
+	}
+	f.warnings = append(f.warnings, warnings...)
 	if cfg.Dir == "" && cfg.Settings["log.dirs"] == "" && cfg.Settings["log.dir"] == "" {
 		cfg.Dir = defaultDataDir
 	}

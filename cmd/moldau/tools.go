@@ -53,7 +53,7 @@ func runKafkaTool(ctx context.Context, name string, args []string) int {
 	return kafkatools.Run(ctx, &kafkatools.Env{
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 		Serve: func(ctx context.Context, file string, overrides map[string]string) error {
-			f := serveFlags{configFile: file, logLevel: "info"}
+			f := serveFlags{configFile: file, logLevel: "info", logFormat: os.Getenv("MOLDAU_LOG_FORMAT")}
 			f.testAPI.defineFlags() // Reads the environment variables.
 			for key, value := range overrides {
 				f.set = append(f.set, key+"="+value)

@@ -16,7 +16,7 @@ import (
 
 // insideVariable is the environment variable that marks the test process that runs inside the
 // new Linux namespaces.
-const insideVariable = "MOLDAU_INSIDE_TESTBED"
+const insideVariable = "INSIDE_MOLDAU_TESTBED"
 
 // EnsureLinuxNamespaces returns true if the test already runs in its own Linux namespaces. Otherwise
 // it reruns the test in a child process, in new namespaces and with the given extra flags. It then

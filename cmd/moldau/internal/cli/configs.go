@@ -135,14 +135,14 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config [NAME...]",
 		Short: "List the settings of this release and their effect",
+		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
+			"is ignored with a warning, or stops the start. See docs/settings.md.",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			t := newTable("SETTING", "OF", "CLASS", "DEFAULT", "DOCUMENTATION")
 			found := map[string]bool{}
-			for _, kind := range []struct {
-				of   string
-				defs []*config.SettingDefinition
-			}{{"broker", config.BrokerSettings()}, {"topic", config.TopicSettings()}, {"group", config.GroupSettings()}} {
-				for _, d := range kind.defs {
+			all := config.AllSettings()
+			for _, kind := range []string{"broker", "topic", "group", "client-metrics"} {
+				for _, d := range all[kind] {
 					if len(names) > 0 && !slices.Contains(names, d.Name) {
 						continue
 					}
@@ -151,7 +151,7 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 					if d.NoDefault {
 						value = nil
 					}
-					t.addRow(d.Name, kind.of, d.Class.String(), value, d.Doc)
+					t.addRow(d.Name, kind, d.Class.String(), value, documentSetting(d))
 				}
 			}
 			for _, name := range names {
@@ -163,4 +163,15 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 		},
 	}
 	return a.addFormatFlag(c)
+}
+
+// documentSetting describes a setting and the limits of Moldau's support for it.
+func documentSetting(d *config.SettingDefinition) string {
+	switch {
+	case d.Instead != "":
+		return d.Doc + " In Moldau, " + d.Instead + "."
+	case d.FileOnly:
+		return d.Doc + " A change needs a restart."
+	}
+	return d.Doc
 }

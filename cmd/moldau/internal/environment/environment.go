@@ -5,6 +5,7 @@
 // Start reading at BuildStartupConfig, which converts a ConfigSources into broker settings. names.go
 // maps environment variable names to setting names. security.go and bitnami.go convert the variables
 // for users and certificates. mounted.go builds the ConfigSources for the current container.
+// review.go and jvm.go find the variables and JVM options that have no effect.
 //
 // This package does not interpret or validate the settings; package broker does that.
 package environment
@@ -69,12 +70,12 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	start := StartupConfig{ClusterID: clusterIDFromEnv(env), Topics: topics}
 	start.LogLevel, start.Warnings = log4jToSlogLevel(env["KAFKA_LOG4J_ROOT_LOGLEVEL"])
 
-	var named map[string]string
-	if !src.FileAlone {
-		var warnings []string
-		named, warnings = settingsFromEnv(env)
-		start.Warnings = append(start.Warnings, warnings...)
+	named, warnings := settingsFromEnv(env)
+	if src.FileAlone && len(named) > 0 {
+		warnings = []string{"the variables for " + strings.Join(slices.Sorted(maps.Keys(named)), ", ") + " have no effect, because " + bitnamiFile + " disables them"}
+		named = nil
 	}
+	start.Warnings = append(start.Warnings, warnings...)
 	switch {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)
@@ -86,7 +87,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	maps.Copy(start.Settings, named)
 	addDefaultListeners(start.Settings)
 	normalizeListenerSettingNames(named, start.Settings)
-	warnings, err := src.addSecuritySettings(env, named, start.Settings)
+	warnings, err = src.addSecuritySettings(env, named, start.Settings)
 	if err != nil {
 		return StartupConfig{}, err
 	}

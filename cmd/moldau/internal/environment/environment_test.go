@@ -96,7 +96,10 @@ func TestRead(t *testing.T) {
 				File: map[string]string{"num.partitions": "2"}, FileAlone: true,
 				Mounts: []string{"/var/lib/kafka/data", "/bitnami/kafka"},
 			},
-			want: StartupConfig{Settings: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092", "log.dirs": "/bitnami/kafka/data"}},
+			want: StartupConfig{
+				Settings: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092", "log.dirs": "/bitnami/kafka/data"},
+				Warnings: []string{"the variables for num.partitions have no effect, because " + bitnamiFile + " disables them"},
+			},
 		},
 		"variables of the JVM and of scripts": {
 			environ: []string{

@@ -101,8 +101,8 @@ func isIgnoredVariable(variable string) bool {
 }
 
 // serviceLink matches the variables that Kubernetes sets in each pod if there is a service
-// called kafka or kafka-something.
-var serviceLink = regexp.MustCompile(`^KAFKA_([A-Z0-9_]+_)?(SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)|PORT(_[0-9]+_(TCP|UDP)(_(PROTO|PORT|ADDR))?)?)$`)
+// called kafka or moldau, or one whose name begins with kafka- or moldau-.
+var serviceLink = regexp.MustCompile(`^(KAFKA|MOLDAU)_([A-Z0-9_]+_)?(SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)|PORT(_[0-9]+_(TCP|UDP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 // isKubernetesServiceVariable reports whether Kubernetes injected an environment variable for a service.
 // KAFKA_PORT and KAFKA_ADVERTISED_PORT can also be legacy Kafka settings, so they count as

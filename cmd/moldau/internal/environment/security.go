@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -31,9 +30,6 @@ var secretFileVariables = map[string]string{
 	"KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
 
-// jaasOption matches the JVM option that names the JAAS file. Java also accepts "==" and a file URL.
-var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?["']?(?:file:(?://)?)?([^\s"']+)`)
-
 // securityEnvConverter converts special environment variables for TLS and SASL, such as MOLDAU_USERS,
 // to broker settings.
 type securityEnvConverter struct {
@@ -54,7 +50,7 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
 		settings[config.AdminListener] = defaultAdminListener
 	}
-	for _, step := range []func() error{c.setJAASFileFromJVMOptions, c.convertSecretFileVariables, c.convertBitnamiVariables} {
+	for _, step := range []func() error{c.convertJVMOptions, c.convertSecretFileVariables, c.convertBitnamiVariables} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -73,17 +69,12 @@ func (c securityEnvConverter) setUnlessConfiguredByEnv(name, value string) {
 	}
 }
 
-func (c securityEnvConverter) setJAASFileFromJVMOptions() error {
-	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "KAFKA_OPTS"} { // As in the JVM, the last option wins.
-		matches := jaasOption.FindAllStringSubmatch(c.env[variable], -1)
-		if len(matches) != strings.Count(c.env[variable], "java.security.auth.login.config") {
-			return fmt.Errorf("%s has an invalid option for the JAAS file; write -Djava.security.auth.login.config=PATH", variable)
-		}
-		for _, m := range matches {
-			c.setUnlessConfiguredByEnv(config.JAASFile, m[1])
-		}
+func (c securityEnvConverter) convertJVMOptions() error {
+	settings, err := settingsFromJVMOptions(c.env)
+	for name, value := range settings {
+		c.setUnlessConfiguredByEnv(name, value)
 	}
-	return nil
+	return err
 }
 
 func (c securityEnvConverter) convertSecretFileVariables() (err error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const oneController = "Moldau cannot change the controllers of a cluster"
+const useKafkasTool = "use Apache Kafka's kafka-metadata-quorum, which also works with Moldau"
 
 var quorumCommand = &commandSpec{
 	prog: "kafka-metadata-quorum", help: "Show the quorum of the metadata log.",
@@ -30,8 +30,8 @@ var quorumCommand = &commandSpec{
 				{long: "--human-readable", flag: true, help: "with --replication: show how long ago each time was"},
 			},
 		},
-		{prog: "kafka-metadata-quorum add-controller", refused: oneController},
-		{prog: "kafka-metadata-quorum remove-controller", refused: oneController},
+		{prog: "kafka-metadata-quorum add-controller", refused: useKafkasTool},
+		{prog: "kafka-metadata-quorum remove-controller", refused: useKafkasTool},
 	},
 }
 

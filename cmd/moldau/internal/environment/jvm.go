@@ -1,0 +1,137 @@
+package environment
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// jvmVariables lists the variables whose options reach Kafka's JVM, in the order of its command line.
+var jvmVariables = []string{
+	"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS",
+	"KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS",
+}
+
+const jaasProperty = "java.security.auth.login.config"
+
+// propertySettings maps the Java system properties that work to the broker settings that they set.
+var propertySettings = map[string]string{
+	jaasProperty: config.JAASFile,
+}
+
+// A jvmOption is one option of the JVM. The name of a system property has no -D.
+type jvmOption struct{ variable, name, value string }
+
+// jvmWord matches one option. White space in quotes does not end it.
+var jvmWord = regexp.MustCompile(`(?:=(?:"[^"]*"|'[^']*')|\S)+`)
+
+// parseJVMOptions returns the options in all variables. As in the JVM, a later option wins.
+func parseJVMOptions(env map[string]string) (options []jvmOption) {
+	for _, variable := range jvmVariables {
+		for _, word := range jvmWord.FindAllString(env[variable], -1) {
+			word = strings.NewReplacer(`"`, "", "'", "").Replace(word)
+			name, value, _ := strings.Cut(word, "=")
+			if property, ok := strings.CutPrefix(name, "-D"); ok {
+				options = append(options, jvmOption{variable, property, value})
+			} else if strings.HasPrefix(name, "-") || name == jaasProperty { // Other words are arguments of options.
+				name, _, _ = strings.Cut(name, ":")
+				options = append(options, jvmOption{variable: variable, name: name})
+			}
+		}
+	}
+	return options
+}
+
+// settingsFromJVMOptions returns the broker settings that system properties set.
+func settingsFromJVMOptions(env map[string]string) (map[string]string, error) {
+	settings := map[string]string{}
+	for _, o := range parseJVMOptions(env) {
+		if o.name == jaasProperty { // Java also accepts "==" and a file URL.
+			o.value = strings.TrimPrefix(o.value, "=")
+			if path, ok := strings.CutPrefix(o.value, "file:"); ok {
+				o.value = strings.TrimPrefix(path, "//")
+			}
+		}
+		if strings.HasSuffix(o.name, jaasProperty) && o.value == "" {
+			return nil, fmt.Errorf("%s has an invalid option for the JAAS file; write -D%s=PATH", o.variable, jaasProperty)
+		}
+		if setting, ok := propertySettings[o.name]; ok {
+			settings[setting] = o.value
+		}
+	}
+	return settings, nil
+}
+
+// ApplyJVMOptions adds the settings that KAFKA_OPTS and the other variables for the JVM ask for, such
+// as the JAAS file. It does not replace a setting. environ has the format of os.Environ.
+func ApplyJVMOptions(environ []string, settings map[string]string) error {
+	fromOptions, err := settingsFromJVMOptions(parseEnviron(environ))
+	for name, value := range fromOptions {
+		if _, set := settings[name]; !set {
+			settings[name] = value
+		}
+	}
+	return err
+}
+
+const (
+	noJMX        = "there is no JMX, and metrics are served at /metrics of " + config.AdminListener
+	oneLogger    = "the log goes to standard output and has one level, which --log-level or KAFKA_LOG4J_ROOT_LOGLEVEL sets"
+	onlySettings = "only the ssl.* settings restrict TLS, and certificates are not checked for revocation"
+)
+
+// jvmOptionClasses classifies the options that do not work, by the beginning of their names. The first
+// match counts. An option without the text instead only tunes the JVM.
+var jvmOptionClasses = []struct {
+	prefixes []string
+	instead  string
+	severity config.Severity
+	needsTLS bool // Without TLS, ignoring the option is harmless.
+}{
+	{prefixes: []string{
+		"-X", "-server", "-verbose", "-ea", "-da", "--add-", "--enable-", "file.encoding", "java.awt.", "java.io.tmpdir", "java.net.prefer",
+		"java.security.egd", "user.", "sun.", "networkaddress.", "jdk.nio.", "log4j2.formatMsgNoLookups", "zookeeper.",
+		"com.sun.management.jmxremote.", "java.rmi.", // They only configure JMX, which has its own warning.
+	}},
+	{prefixes: []string{"com.sun.management.jmxremote"}, instead: noJMX},
+	{prefixes: []string{"-javaagent", "-agent"}, instead: "no Java agent runs, and metrics are served at /metrics of " + config.AdminListener},
+	{prefixes: []string{"log4j", "kafka.logs.dir"}, instead: oneLogger},
+	{prefixes: []string{"java.security.krb5."}, instead: "there is no Kerberos"},
+	{
+		prefixes: []string{"javax.net.ssl.", "jdk.tls.", "jdk.certpath.", "com.sun.net.ssl.", "com.sun.security.", "ocsp.", "java.security.properties"},
+		instead:  onlySettings, severity: config.Unsafe, needsTLS: true,
+	},
+	{prefixes: []string{"java.security.manager", "java.security.policy"}, instead: "only the operating system restricts the process", severity: config.Unsafe},
+	{prefixes: []string{"org.apache.kafka.automatic.config.providers"}, instead: "every provider in config.providers is used", severity: config.Unsafe},
+	{
+		prefixes: []string{"org.apache.kafka.allowed.login.modules", "org.apache.kafka.disallowed.login.modules"},
+		instead:  "exactly Kafka's login modules for PLAIN, SCRAM and OAUTHBEARER are allowed",
+	},
+}
+
+// reviewJVMOptions returns a finding for each JVM option that would change Kafka's behaviour, but not Moldau's.
+func reviewJVMOptions(env, settings map[string]string) (findings []config.Finding) {
+	hasTLS := slices.ContainsFunc(slices.Collect(maps.Keys(settings)), func(name string) bool { return strings.Contains(name, "ssl.") })
+	for _, o := range parseJVMOptions(env) {
+		if _, works := propertySettings[o.name]; works {
+			continue
+		}
+		f := config.Finding{Name: o.name, Instead: "there is no JVM that could read this option of " + o.variable}
+		for _, c := range jvmOptionClasses {
+			if slices.ContainsFunc(c.prefixes, func(prefix string) bool { return strings.HasPrefix(o.name, prefix) }) {
+				if f.Instead = c.instead; hasTLS || !c.needsTLS {
+					f.Severity = c.severity
+				}
+				break
+			}
+		}
+		if f.Instead != "" && !slices.Contains(findings, f) {
+			findings = append(findings, f)
+		}
+	}
+	return findings
+}

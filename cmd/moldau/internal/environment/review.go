@@ -1,0 +1,101 @@
+package environment
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// ownVariables lists the MOLDAU_ variables that need no --from-environment. Some are for other commands
+// or for compose files, and are listed because a broker often runs in the same shell.
+var ownVariables = []string{
+	"MOLDAU_LOG_FORMAT", "MOLDAU_IN_CONTAINER",
+	"MOLDAU_TEST_API", "MOLDAU_TEST_API_ALLOW_REMOTE", "MOLDAU_TEST_KEEP_DATA", "MOLDAU_TEST_NODES", "MOLDAU_TEST_SEED",
+	"MOLDAU_ADMIN", "MOLDAU_PASSWORD", "MOLDAU_IMAGE",
+}
+
+// protectingVariables maps the variables that protect a broker, but only with --from-environment, to
+// their settings.
+var protectingVariables = map[string]string{
+	"MOLDAU_USERS": config.FirstUsers, "MOLDAU_USERS_FILE": config.FirstUsers, "MOLDAU_TLS": config.GenerateTLS,
+	"KAFKA_MOLDAU_USERS": config.FirstUsers, "KAFKA_MOLDAU_TLS": config.GenerateTLS,
+}
+
+const noNodeIDCommand = "no command runs, and node.id is 1 unless it is set"
+
+// scriptVariables classifies the variables that change what the scripts of another image do. A variable
+// is silent if it is empty or has the value same.
+var scriptVariables = map[string]struct {
+	severity      config.Severity
+	instead, same string
+}{
+	"KAFKA_JMX_PORT":                {instead: noJMX},
+	"JMX_PORT":                      {instead: noJMX},
+	"BROKER_ID_COMMAND":             {instead: noNodeIDCommand},
+	"HOSTNAME_COMMAND":              {instead: "no command runs, and only advertised.listeners gives the host name"},
+	"CUSTOM_INIT_SCRIPT":            {instead: "no script runs"},
+	"KAFKA_LOG4J_LOGGERS":           {instead: oneLogger},
+	"KAFKA_INITIAL_CONTROLLERS":     {instead: "the controllers in controller.quorum.bootstrap.servers form the quorum"},
+	"KAFKA_SKIP_KRAFT_STORAGE_INIT": {instead: "an empty data directory is always formatted", same: "false"},
+	"KAFKA_EXTRA_FLAGS":             {severity: config.Unsafe, instead: "only variables and the mounted server.properties give settings"},
+	"KAFKA_NODE_ID_COMMAND":         {severity: config.Unsafe, instead: noNodeIDCommand},
+	"KAFKA_CONF_FILE": {
+		severity: config.Unsafe, instead: "the settings file is " + bitnamiFile + " or " + apacheFile,
+		same: "/opt/bitnami/kafka/config/server.properties",
+	},
+}
+
+// ReviewVariables returns warnings for the environment variables and JVM options that have no effect on a
+// broker with the given final settings. It returns an error if ignoring one of them is unsafe and the
+// settings do not accept that. fromEnvironment tells whether BuildStartupConfig has read the variables.
+func ReviewVariables(src ConfigSources, fromEnvironment bool, settings map[string]string) (warnings []string, err error) {
+	env := parseEnviron(src.Environ)
+	if path := env["KAFKA_OPTS_FILE"]; path != "" && fromEnvironment {
+		if env["KAFKA_OPTS"], err = src.readSecret(path); err != nil {
+			return nil, err
+		}
+	}
+	findings := reviewJVMOptions(env, settings)
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if f := src.reviewVariable(name, env[name], fromEnvironment, settings); f.Instead != "" {
+			findings = append(findings, f)
+		}
+	}
+	for _, f := range findings {
+		warnings = append(warnings, f.String())
+	}
+	return warnings, config.RefuseUnsafe(findings, settings[config.AcceptUnsupported])
+}
+
+// reviewVariable returns the finding for one variable, or the zero value if there is none.
+func (src ConfigSources) reviewVariable(name, value string, fromEnvironment bool, settings map[string]string) config.Finding {
+	const notRead = "only `moldau serve --from-environment` reads it"
+	script, isScript := scriptVariables[name]
+	switch setting, protects := protectingVariables[name]; {
+	case slices.Contains(ownVariables, name), isKubernetesServiceVariable(name, value):
+	case protects:
+		if strings.HasSuffix(name, "_FILE") {
+			value, _ = src.readSecret(value) // An unreadable file counts as another value.
+		}
+		asksForNothing := setting == config.GenerateTLS && strings.EqualFold(value, "false")
+		// With --from-environment, only a KAFKA_ variable can be unread: a mounted file disables those.
+		if !asksForNothing && (settings[setting] == "" || !fromEnvironment && settings[setting] != value) {
+			return config.Finding{Name: name, Severity: config.Unsafe, Instead: notRead + ", and only the setting " + setting + " counts here"}
+		}
+	case strings.HasPrefix(name, "MOLDAU_"): // A misspelled MOLDAU_USERS would leave the broker open.
+		return config.Finding{
+			Name: name, Severity: config.Unsafe,
+			Instead: "there is no such variable; MOLDAU_USERS and MOLDAU_TLS exist, and a setting such as moldau.console is KAFKA_MOLDAU_CONSOLE",
+		}
+	case isScript && value != "" && value != script.same && (fromEnvironment || script.severity != config.Unsafe):
+		return config.Finding{Name: name, Severity: script.severity, Instead: script.instead}
+	case !fromEnvironment && strings.HasPrefix(name, prefix):
+		setting := envVarToSettingName(strings.Replace(name, bitnamiPrefix, prefix, 1))
+		if _, known := config.LookupBrokerSetting(setting); known && settings[setting] != value || name == "KAFKA_LOG4J_ROOT_LOGLEVEL" || name == "KAFKA_CREATE_TOPICS" {
+			return config.Finding{Name: name, Instead: notRead}
+		}
+	}
+	return config.Finding{}
+}
