@@ -106,6 +106,13 @@ func featureRangesFromRecord(in []metadata.SupportedFeatureRange) map[string]Fea
 	return out
 }
 
+// HasDirOf reports whether the broker is registered with the log directory that holds its replica of
+// p. If it is not, as after a change of its disk, the replica cannot lead.
+func (b *Broker) HasDirOf(p *Partition) bool {
+	dir, assigned := p.replicaLogDir(b.ID)
+	return assigned && b.isDirOnline(dir)
+}
+
 // isDirOnline reports whether the broker's log directory dir is considered online.
 func (b *Broker) isDirOnline(dir [16]byte) bool {
 	switch dir {

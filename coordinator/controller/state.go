@@ -214,8 +214,7 @@ func (s *clusterState) isELREnabled() bool { return s.featureLevel(metadata.Feat
 // isReplicaDirOnline reports whether a broker is registered with the directory of its replica.
 func (s *clusterState) isReplicaDirOnline(p *Partition, broker int32) bool {
 	b, registered := s.brokers.Get(broker)
-	dir, assigned := p.replicaLogDir(broker)
-	return registered && assigned && b.isDirOnline(dir)
+	return registered && b.HasDirOf(p)
 }
 
 // isBrokerActive reports whether a broker may be in an ISR and lead partitions.

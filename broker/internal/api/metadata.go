@@ -252,7 +252,7 @@ func (m *topicMetadataBuilder) removeOfflineReplicas(rp *kmsg.MetadataResponseTo
 	rp.Replicas, rp.ISR = alive(rp.Replicas), alive(rp.ISR)
 }
 
-// offlineReplicas lists the replicas of a partition that clients cannot reach.
+// offlineReplicas lists the replicas of a partition that clients cannot reach, or whose directory is lost.
 func (e *HandlerEnv) offlineReplicas(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
 	var out []int32
 	for _, id := range p.Replicas {
@@ -260,7 +260,7 @@ func (e *HandlerEnv) offlineReplicas(c *Conn, im *controller.Image, p *controlle
 		if ok {
 			_, _, ok = e.advertisedEndpoint(c, b)
 		}
-		if !ok || b.Fenced {
+		if !ok || b.Fenced || !b.HasDirOf(p) {
 			out = append(out, id)
 		}
 	}

@@ -94,6 +94,17 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 	}
 }
 
+func TestReplicaInLostDirectoryIsOffline(t *testing.T) {
+	n := newMixedClusterNode(t)
+	n.commitMetadata(&record.TopicRecord{Name: "t", TopicID: [16]byte{9}}, &record.PartitionRecord{
+		TopicID: [16]byte{9}, Replicas: []int32{1, 4}, ISR: []int32{1, 4}, Leader: 1, Directories: [][16]byte{{}, {15: 2}}, // Kafka's DirectoryId.LOST.
+	})
+	resp := ask(t, n.HandlerEnv, metadataRequest(12, "t")).(*kmsg.MetadataResponse)
+	if got := resp.Topics[0].Partitions[0].OfflineReplicas; !slices.Equal(got, []int32{4}) {
+		t.Errorf("the offline replicas are %v, want [4]", got)
+	}
+}
+
 // TestMetadataOfVersion0 checks that Metadata version 0 lists only the replicas that the client can
 // reach, and reports REPLICA_NOT_AVAILABLE if it omits any.
 func TestMetadataOfVersion0(t *testing.T) {

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -22,7 +23,8 @@ func clusterCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "cluster", Short: "Show the nodes, the quorum and partitions with problems", Args: requireArgs(),
 		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, and the\n" +
-			"partitions that are offline (no leader) or under-replicated (a replica is not in sync).",
+			"partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
+			"have an offline replica (it cannot lead). The exit code is 1 if the cluster has a problem.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
 				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
@@ -31,7 +33,11 @@ func clusterCommand(a *app) *cobra.Command {
 				if watch {
 					return a.watchClusterHealth(cmd, cl, interval)
 				}
-				return a.printClusterHealth(ctx, cmd.OutOrStdout(), cl)
+				problem, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl)
+				if err == nil && problem != "" {
+					return errors.New("the cluster is not healthy: " + problem)
+				}
+				return err
 			})
 		},
 	}
@@ -47,7 +53,7 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *cluster.Client, interva
 	ctx := cmd.Context()
 	for last := ""; ; {
 		var state bytes.Buffer
-		err := a.printClusterHealth(ctx, &state, cl)
+		_, err := a.printClusterHealth(ctx, &state, cl)
 		text, to := state.String(), cmd.OutOrStdout()
 		if err != nil {
 			text, to = a.addErrorHint(err).Error()+"\n", cmd.ErrOrStderr()
@@ -69,16 +75,25 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *cluster.Client, interva
 	}
 }
 
-func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.Client) error {
+// printClusterHealth prints the state of the cluster, and returns its worst problem or "".
+func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.Client) (problem string, err error) {
 	h, err := cl.Health(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
+	cl.ProbeBrokers(ctx, h)
 	if a.format == "json" {
-		return writeJSON(w, h)
+		return h.WorstProblem(), writeJSON(w, h)
 	}
+	return h.WorstProblem(), printHealthTables(w, h)
+}
+
+func printHealthTables(w io.Writer, h *cluster.Health) error {
 	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d offline\n",
 		h.ID, h.Brokers, h.Topics, h.UnderReplicated, h.Offline)
+	if h.OfflineReplicas > 0 {
+		fmt.Fprintf(w, "%d replicas cannot lead although their broker is up\n", h.OfflineReplicas)
+	}
 	if h.QuorumError != "" {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
 	}
@@ -92,14 +107,17 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.C
 	}
 	problems := newTable("TOPIC", "PARTITION", "PROBLEM", "LEADER", "REPLICAS", "ISR")
 	for _, p := range h.Problems[:min(len(h.Problems), shownProblems)] {
-		if p.Leader < 0 {
-			problems.addRow(p.Topic, p.Partition, "offline", nil, p.Replicas, p.ISR)
-		} else {
-			problems.addRow(p.Topic, p.Partition, "under-replicated", p.Leader, p.Replicas, p.ISR)
+		var leader any
+		if p.Leader >= 0 {
+			leader = p.Leader
 		}
+		if len(p.OfflineReplicas) > 0 {
+			p.Problem += fmt.Sprintf(", %v cannot lead", p.OfflineReplicas)
+		}
+		problems.addRow(p.Topic, p.Partition, p.Problem, leader, p.Replicas, p.ISR)
 	}
 	fmt.Fprintln(w)
-	err = problems.writeText(w)
+	err := problems.writeText(w)
 	if more := len(h.Problems) - shownProblems; more > 0 {
 		fmt.Fprintf(w, "and %d more; --format json lists all\n", more)
 	}

@@ -70,6 +70,37 @@ func TestWatchCluster(t *testing.T) {
 	})
 }
 
+func TestClusterFailsUnlessAllIsWell(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 3))
+		want := func(problem, pattern string) {
+			t.Helper()
+			var out strings.Builder
+			cmd := clusterCommand(&app{bootstrap: mb.Addrs()[0], timeout: 30 * time.Second, dial: mb.Dial})
+			cmd.SetArgs([]string{})
+			cmd.SetOut(&out)
+			cmd.SetErr(&out)
+			err := cmd.ExecuteContext(t.Context())
+			if (err == nil) != (problem == "") || err != nil && !strings.Contains(err.Error(), problem) {
+				t.Errorf("got the error %v, want %q", err, problem)
+			}
+			if !regexp.MustCompile(pattern).MatchString(out.String()) {
+				t.Errorf("no %q in:\n%s", pattern, &out)
+			}
+		}
+		want("", "3 brokers")
+		mb.Kill(2, 3) // No controller is left to fence them.
+		time.Sleep(30 * time.Second)
+		want("no active controller answers", `(?s): 1 brokers.*\n1 [^\n]* up .*\n2 [^\n]* no answer .*\n3 [^\n]* no answer `)
+		mb.Restart(2)
+		time.Sleep(30 * time.Second)
+		want("broker 3 is down", "3 partitions under-replicated")
+		mb.Restart(3)
+		time.Sleep(30 * time.Second)
+		want("", "3 brokers")
+	})
+}
+
 // TestConsumeWaitsForNewLeader checks that "consume" waits for a new leader if the metadata still
 // names a killed leader when the command starts.
 func TestConsumeWaitsForNewLeader(t *testing.T) {

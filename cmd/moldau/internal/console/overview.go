@@ -37,7 +37,7 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 	shown, pageLinks := paginate(v, health.Problems)
 	for _, p := range shown {
 		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
-			renderStateBadge(partitionHealth(p.Leader, p.Replicas, p.ISR)), renderReplicaBadges(p.Replicas, p.ISR))
+			renderStateBadge(p.Problem), renderReplicaBadges(p.Replicas, p.ISR))
 	}
 	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
 		renderHealthNotices(health, mayDescribeCluster),
@@ -73,7 +73,9 @@ func renderHealthNotices(health *cluster.Health, mayDescribeCluster bool) g.Node
 	for _, n := range health.Nodes {
 		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.FormatCountWithNoun(n.Replicas, "replica")))
 		addIf(n.Quorum == "silent voter", ui.Warning, fmt.Sprintf("Controller %d does not follow the metadata log.", n.ID))
+		addIf(n.Quorum == "lost disk", ui.Warning, fmt.Sprintf("Controller %d has a new disk and does not vote. Its log says what to do.", n.ID))
 	}
+	addIf(health.OfflineReplicas > 0, ui.Warning, ui.FormatCountWithNoun(health.OfflineReplicas, "replica")+" of running brokers cannot lead.")
 	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.FormatCountWithNoun(health.UnderReplicated, "partition")+".")
 	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
 	return notices
