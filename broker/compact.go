@@ -21,6 +21,6 @@ func (r *runningNode) cleanerConfig() logstore.CleanerConfig {
 		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
 		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
 		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
-		Backoff:        v.DurationFromMillis("log.cleaner.backoff.ms"),
+		Backoff:        v.NonZeroDuration("log.cleaner.backoff.ms"),
 	}
 }

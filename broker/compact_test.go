@@ -72,6 +72,7 @@ func TestCleanerSettings(t *testing.T) {
 		"not at all":              {map[string]string{"log.cleaner.enable": "false"}, time.Hour, 0, 0},
 		"no threads":              {map[string]string{"log.cleaner.threads": "0"}, time.Hour, 0, 0},
 		"backoff":                 {map[string]string{"log.cleaner.backoff.ms": "600000"}, 9 * time.Minute, 0, 0},
+		"no backoff":              {map[string]string{"log.cleaner.backoff.ms": "0"}, time.Second, 1, 100},
 		"backoff is over":         {map[string]string{"log.cleaner.backoff.ms": "600000"}, 11 * time.Minute, 1, 1},
 		"ratio that is not met":   {map[string]string{"log.cleaner.min.cleanable.ratio": "1"}, time.Hour, 0, 0},
 		"records are too young":   {map[string]string{"log.cleaner.min.compaction.lag.ms": "1800000"}, 29 * time.Minute, 0, 0},

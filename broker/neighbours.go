@@ -115,9 +115,9 @@ func (r *runningNode) setUpReplication() {
 		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.brokerEpoch() },
 		Level: func() metadata.VersionLevel { return r.control.image.Load().MetadataVersion() },
 		Peers: followers, Logger: r.log,
-		MaxWait: v.DurationFromMillis("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
+		MaxWait: v.NonZeroDuration("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
 		MaxBytes: int32(v.Int("replica.fetch.response.max.bytes")), PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
-		Backoff: v.DurationFromMillis("replica.fetch.backoff.ms"),
+		Backoff: v.NonZeroDuration("replica.fetch.backoff.ms"),
 	})
 	r.directories = replication.NewDirectorySender(
 		func() *kmsg.AssignReplicasToDirsRequest {

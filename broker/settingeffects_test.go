@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -195,4 +196,33 @@ func TestSocketBuffers(t *testing.T) {
 			t.Cleanup(func() { time.Sleep(time.Minute) }) // The broker stops meanwhile.
 		})
 	}
+}
+
+func TestConnectionSetupTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var first sync.Once
+		b, err := New(Config{
+			Dir: "/data", Listen: memAddr, FS: vfs.NewMemFS(), ListenFunc: memnet.New().Listen,
+			Settings: map[string]string{"process.roles": "broker", "controller.quorum.voters": "2@h:9093", "socket.connection.setup.timeout.ms": "70"},
+			DialFunc: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				began := time.Now()
+				<-ctx.Done()
+				first.Do(func() {
+					if waited := time.Since(began); waited != 70*time.Millisecond {
+						t.Errorf("the node waited %v for a connection", waited)
+					}
+					stop()
+				})
+				return nil, ctx.Err()
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := b.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -218,6 +218,12 @@ func (v SettingValueGetter) Float(name string) float64 {
 // Bool returns the named setting as a boolean.
 func (v SettingValueGetter) Bool(name string) bool { return v(name) == "true" }
 
+// NonZeroDuration is like DurationFromMillis, but returns at least a millisecond. It is for options in
+// which 0 would select the default.
+func (v SettingValueGetter) NonZeroDuration(name string) time.Duration {
+	return max(v.DurationFromMillis(name), time.Millisecond)
+}
+
 // DurationFromMillis converts the named setting from milliseconds to a Duration, capped at the maximum
 // Duration.
 func (v SettingValueGetter) DurationFromMillis(name string) time.Duration {

@@ -110,7 +110,21 @@ func ReviewStaticBrokerSetting(name, value string, static map[string]string) (Fi
 	if instead := reviewListenerPrefix(name, d, static); instead != "" && d.Class == Works {
 		return Finding{name, Harmless, instead}, true
 	}
+	if instead := reviewDependency(name, d.canonicalForm(value), static); instead != "" {
+		return Finding{name, Harmless, instead}, true
+	}
 	return Finding{}, false
+}
+
+// reviewDependency says why a setting that works has no effect beside the other static settings, or returns "".
+func reviewDependency(name, value string, static map[string]string) string {
+	switch {
+	case name == "broker.id" && value != "-1" && value != static["node.id"]:
+		return "node.id counts"
+	case static["authorizer.class.name"] == "" && (name == "super.users" && value != "" || name == "allow.everyone.if.no.acl.found" && value == "false"):
+		return "every client may do everything, because authorizer.class.name is not set"
+	}
+	return ""
 }
 
 // ReviewDynamicBrokerSetting reports whether a broker with the given static settings fails to apply a

@@ -40,6 +40,22 @@ func TestTopicSettingsHaveTheClassOfTheirDefaults(t *testing.T) {
 	}
 }
 
+// TestTopicsInheritOnlyValidValues checks that a broker setting refuses the small numbers that its topic
+// setting refuses. For retention, every negative number means "no limit".
+func TestTopicsInheritOnlyValidValues(t *testing.T) {
+	for _, d := range config.TopicSettings() {
+		for _, synonym := range d.Synonyms {
+			inherited, _ := config.LookupBrokerSetting(synonym.Name)
+			for _, value := range []string{"-5", "0"} {
+				_, ofTopic := d.NormalizeValue(value)
+				if _, err := inherited.NormalizeValue(value); err == nil && ofTopic != nil && d.Name != config.RetentionMs {
+					t.Errorf("%s accepts %s, but: %v", inherited.Name, value, ofTopic)
+				}
+			}
+		}
+	}
+}
+
 // composedNames lists the settings whose names the code puts together, each with a string of that code.
 var composedNames = []struct{ names, part string }{
 	{`^(controller\.)?quota\.window\.`, "quota.window."},
@@ -190,7 +206,7 @@ func TestReviewBrokerSettings(t *testing.T) {
 
 func TestDefaultsAreSilent(t *testing.T) {
 	for _, d := range config.AllSettings()["broker"] {
-		if f, found := config.ReviewStaticBrokerSetting(d.Name, d.Default, nil); found && !d.NoDefault {
+		if f, found := config.ReviewStaticBrokerSetting(d.Name, d.Default, map[string]string{"authorizer.class.name": "a"}); found && !d.NoDefault {
 			t.Error(f)
 		}
 	}

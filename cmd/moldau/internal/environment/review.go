@@ -63,6 +63,9 @@ func ReviewVariables(src ConfigSources, fromEnvironment bool, settings map[strin
 			findings = append(findings, f)
 		}
 	}
+	if !fromEnvironment {
+		warnings = unusedJAASFileWarnings(settings)
+	}
 	for _, f := range findings {
 		warnings = append(warnings, f.String())
 	}

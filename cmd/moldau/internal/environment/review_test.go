@@ -31,6 +31,7 @@ func TestReviewVariables(t *testing.T) {
 			variables: "MOLDAU_PORT=tcp://10.0.0.1:9092|MOLDAU_SERVICE_HOST=10.0.0.1|MOLDAU_SERVICE_PORT_CLIENT=9092|MOLDAU_PORT_9092_TCP_PROTO=tcp|" +
 				"MOLDAU_HEADLESS_SERVICE_PORT=9092|MOLDAU_0_EXTERNAL_PORT_9094_TCP=tcp://10.0.0.2:9094",
 		},
+		"a JAAS file without SASL":   {settings: settings{"moldau.jaas.file": "/j"}, warned: "/j has no effect"},
 		"a port is no service":       {variables: "MOLDAU_PORT=9092", refused: "MOLDAU_PORT"},
 		"a setting is not read":      {variables: "KAFKA_NUM_PARTITIONS=3|KAFKA_BOOTSTRAP_SERVERS=h:1", warned: "KAFKA_NUM_PARTITIONS has no effect"},
 		"flags of bitnami's image":   {variables: "KAFKA_EXTRA_FLAGS=--override a=hunter2", fromEnvironment: true, refused: "KAFKA_EXTRA_FLAGS"},

@@ -55,10 +55,14 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 			return nil, err
 		}
 	}
+	return unusedJAASFileWarnings(settings), nil
+}
+
+func unusedJAASFileWarnings(settings map[string]string) []string {
 	if path := settings[config.JAASFile]; path != "" && settings[config.FirstUsers] == "" && len(saslListeners(settings)) == 0 {
-		warnings = []string{"the JAAS file " + path + " has no effect, because no listener uses SASL; see listener.security.protocol.map"}
+		return []string{"the JAAS file " + path + " has no effect, because no listener uses SASL; see listener.security.protocol.map"}
 	}
-	return warnings, nil
+	return nil
 }
 
 // setUnlessConfiguredByEnv changes a broker setting. It does nothing if the value is empty, or if an environment
