@@ -20,6 +20,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/dynamic"
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
@@ -154,7 +156,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	if err := r.openDataDirectory(founding); err != nil {
+	if err := r.openDataDirectory(ctx, founding); err != nil {
 		return err
 	}
 	failure := r.run(ctx)
@@ -171,6 +173,7 @@ type runningNode struct {
 	security *security.Manager
 	store    *logstore.Store
 	meta     logstore.MetaProperties
+	findings datadir.Findings
 	control  *controlPlane
 	replicas *replica.Manager
 	loaded   bool // The logs of replicas are open.
@@ -208,8 +211,9 @@ type runningNode struct {
 	// connections, so that a slow dead-letter topic does not delay transaction markers.
 	deadLetterClients *interBrokerClients
 
-	fatal chan error // An error that stops the broker, such as a failed metadata log.
-	abort func()     // Cancels startup after a fatal error.
+	fatal  chan error // An error that stops the broker, such as a failed metadata log.
+	tiered error      // Set once this broker has a replica of a topic with tiered storage.
+	abort  func()     // Cancels startup after a fatal error.
 
 	quorum struct {
 		stop context.CancelCauseFunc
@@ -221,13 +225,21 @@ type runningNode struct {
 	}
 }
 
-// openDataDirectory opens the data directory. It checks the ports first, so that the directory stays
-// untouched if a port is in use.
-func (r *runningNode) openDataDirectory(f storageFormatConfig) error {
+// openDataDirectory opens the data directory. All checks come first, so that the directory stays
+// untouched if the node cannot start.
+func (r *runningNode) openDataDirectory(ctx context.Context, f storageFormatConfig) error {
 	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
 	r.setHealthState(admin.Starting, "opening the data directory")
+	if err := r.checkDataDirectory(); err != nil {
+		return err
+	}
+	if r.findings.OnlyVoter { // Before the quorum runs, because a leader with the same cluster id could overwrite this log.
+		if err := r.checkNoSecondCluster(ctx); err != nil {
+			return err
+		}
+	}
 	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
@@ -310,7 +322,7 @@ func (r *runningNode) finishControllerOnlyStartup(context.Context) error {
 func (r *runningNode) startController(ctx context.Context) error {
 	r.setHealthState(admin.Starting, "the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.anyOtherControllerHasMetadata(ctx) }); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), r.findings, func() bool { return r.anyOtherControllerHasMetadata(ctx) }); err != nil {
 		return err
 	}
 	if err := r.openControllerListeners(); err != nil {
@@ -341,9 +353,8 @@ func (r *runningNode) startController(ctx context.Context) error {
 	if err == nil {
 		err = r.checkVotersMatchQuorum(ctx)
 	}
-	if err == nil && r.settings.isSingleNode() {
-		err = r.control.restoreLostTopics(ctx, r.store, r.meta,
-			offsetsTopicSpec(r.settings), txnStateTopicSpec(r.settings), shareStateTopicSpec(r.settings))
+	if err == nil && r.settings.roles.Broker { // Before the broker registers and gets replicas.
+		err = datadir.CheckNoTieredTopic(r.control.image.Load())
 	}
 	if errors.Is(err, errNoMetadata) || errors.Is(err, quorum.ErrStopped) {
 		return <-r.fatal // The error from node.Run or followMetadataLog.
@@ -448,12 +459,15 @@ func (r *runningNode) createReplicaManagerAndCoordinators() {
 func (r *runningNode) loadReplicas(ctx context.Context) error {
 	r.setHealthState(admin.Recovery, "loading logs")
 	im := r.control.startTrackingAppliedOffset()
-	r.loaded = true
-	r.updateFetcherEndpoints(im)
-	if err := r.replicas.LoadLogs(ctx, im, r.newTopicConfigLookup(im)); err != nil || !r.settings.isSingleNode() {
+	if err := datadir.CheckNoTieredTopic(im); err != nil {
 		return err
 	}
-	return r.control.restoreEpochsAndProducerID(ctx, r.store.Logs(), r.meta)
+	r.loaded = true
+	r.updateFetcherEndpoints(im)
+	if err := r.replicas.LoadLogs(ctx, im, r.newTopicConfigLookup(im)); err != nil || !r.findings.OnlyVoter {
+		return err
+	}
+	return datadir.CheckLeaderEpochs(r.settings.dir, im, r.store.Logs())
 }
 
 // joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
@@ -545,6 +559,11 @@ func (r *runningNode) applyMetadataImagesLoop(ctx context.Context) {
 // wait for a coordinator or a disk sync, because that would delay the next image.
 func (r *runningNode) applyMetadataImages() {
 	for _, im := range r.control.takePendingMetadataImages() {
+		// The error stays, because later images list only their own changes and must not be applied either.
+		if r.tiered = cmp.Or(r.tiered, datadir.CheckNoTieredReplica(im, r.meta.NodeID)); r.tiered != nil {
+			r.stopWithError(r.tiered)
+			return
+		}
 		r.updateConnLimits(im)
 		r.storedSettings.Observe(im)
 		r.groups.countPartitions(im)

@@ -21,7 +21,7 @@ func (r *runningNode) warnNoQuorum() {
 	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllerEndpoints())
 	switch {
 	case r.settings.isSingleNode(): // A single node is just replaying a long log.
-	case st.CatchingUp && st.Epoch > 0:
+	case st.CatchingUp && (st.Epoch > 0 || r.findings.LostRecords):
 		r.log.Warn("this controller started with a missing or shortened metadata log and cannot vote until it has copied the log: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
 			others, slog.String("metadata_log", r.control.metadataLog.Dir()))
@@ -65,9 +65,6 @@ func (r *runningNode) checkVotersMatchQuorum(ctx context.Context) error {
 	st := r.control.node.Status()
 	if !r.settings.roles.Controller {
 		return nil
-	}
-	if err := r.checkNoSecondCluster(ctx); err != nil {
-		return err
 	}
 	if st.KRaftVersion == 0 {
 		return r.checkStaticVoters(ctx)

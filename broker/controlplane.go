@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
@@ -36,7 +37,7 @@ type controlPlane struct {
 	remote      *peer.ControllerClient // The active controller in another process.
 	forClients  *peer.ControllerClient // Like remote, but for requests that clients cause. They must not delay heartbeats.
 	listener    string                 // The name of the controllers' listener.
-	single      bool                   // The cluster is configured with only this node.
+	findings    datadir.Findings
 	image       atomic.Pointer[controller.Image]
 	peers       peer.Options   // For connections to controllers.
 	quotas      *quota.Manager // Has the quotas of the newest image.
@@ -77,9 +78,9 @@ type controlPlane struct {
 // Because of this wait, a client can use a topic right after creating it.
 const appliedWait = time.Second
 
-func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, peers peer.Options, othersHaveLog func() bool) (*controlPlane, error) {
+func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, peers peer.Options, found datadir.Findings, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
-		log: cfg.Logger, clusterID: meta.ClusterID, single: s.isSingleNode(),
+		log: cfg.Logger, clusterID: meta.ClusterID, findings: found,
 		listener: s.controllerListener(), othersHaveLog: othersHaveLog, peers: peers, quotas: s.newQuotaManager(),
 		published: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
@@ -147,7 +148,7 @@ func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta 
 	peers.RequestTimeout = s.values.DurationFromMillis("controller.quorum.request.timeout.ms")
 	c.node, err = quorum.Open(quorum.Options{
 		Log: c.metadataLog, FS: cfg.FS, Logger: cfg.Logger, ClusterID: meta.ClusterID,
-		Quorum: s.kraftConfig(meta), OthersHaveLog: c.othersHaveLog,
+		Quorum: s.kraftConfig(meta), OthersHaveLog: c.othersHaveLog, LostRecords: c.findings.LostRecords,
 		Peers:          peers,
 		RetentionBytes: s.values.Int("metadata.max.retention.bytes"),
 		RetentionAge:   s.values.DurationFromMillis("metadata.max.retention.ms"),
@@ -156,18 +157,19 @@ func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta 
 }
 
 // replaceUnusableMetadataLog moves an unusable metadata log aside, without deleting its files, and
-// starts a new log. This node then fetches the records from the other controllers. If there are no
-// other controllers, restoreLostTopics later recreates the topics from the partitions on disk.
+// starts a new log. This node then fetches the records from the other controllers. The only voter gets
+// a new log only if it never had one, as after kafka-storage format of Apache Kafka.
 func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogError, s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
+	if c.findings.OnlyVoter && c.findings.HasRecords {
+		return &datadir.DamagedError{Dir: s.dir, Reason: lost.Reason}
+	}
 	if err := store.MarkLogAsStray(c.metadataLog); err != nil {
 		return err
 	}
 	kept := c.metadataLog.Dir()
-	attrs := []any{slog.String("reason", lost.Reason), slog.String("dir", lost.Dir), slog.String("kept_files", kept)}
-	if c.single {
-		c.log.Error("metadata log lost, restoring topics from their partitions: set ACLs, quotas, users and settings again", attrs...)
-	} else {
-		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
+	if c.findings.HasRecords {
+		c.log.Error("metadata log lost, copying it from the other controllers",
+			slog.String("reason", lost.Reason), slog.String("dir", lost.Dir), slog.String("kept_files", kept))
 	}
 	if err := writeInitialMetadataSnapshot(cfg, s, meta, storageFormatConfig{}); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -21,7 +22,7 @@ import (
 )
 
 // metadataDir is the directory of the metadata log within a data directory.
-const metadataDir = "__cluster_metadata-0"
+const metadataDir = datadir.MetadataDir
 
 // A ForeignDirectoryError means that a data directory belongs to another node or cluster.
 type ForeignDirectoryError struct {
@@ -115,6 +116,10 @@ func formatDataDirectory(cfg Config, s *settings, f storageFormatConfig, store *
 	if err := writeInitialMetadataSnapshot(cfg, s, meta, f); err != nil {
 		return meta, err
 	}
+	// `rm -r DIR/*` leaves hidden files, so the offset of an earlier log may still be there.
+	if err := quorum.WriteSyncedEnd(cfg.FS, filepath.Join(s.dir, metadataDir), 0); err != nil {
+		return meta, err
+	}
 	if err := store.WriteMetaProperties(meta); err != nil || f.directory == [16]byte{} {
 		return meta, err
 	}
@@ -199,4 +204,15 @@ func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 		return &NotEmptyError{dir, other}
 	}
 	return nil
+}
+
+// checkMetadataLogDir refuses a metadata log outside the data directory. The node would not find that
+// log, and with it the ACLs and users.
+func (s *settings) checkMetadataLogDir() error {
+	dir := s.values("metadata.log.dir")
+	if dir == "" || filepath.Clean(dir) == filepath.Clean(s.dir) {
+		return nil
+	}
+	return &SettingError{"metadata.log.dir", dir, "this release keeps the metadata log in the data directory " + s.dir +
+		"; take the line out for a new node, and keep Apache Kafka on a node that has its metadata log there"}
 }

@@ -40,16 +40,10 @@ func (r *runningNode) isOnlyVoterAmongOthers() bool {
 	return !r.settings.isSingleNode() && slices.Equal(r.control.voterIDs(), []int32{r.meta.NodeID})
 }
 
-// checkNoSecondCluster returns an error if this node is the only voter, and the other controllers in
-// its settings have formed a cluster without it.
+// checkNoSecondCluster returns an error if the other controllers in the settings have formed a
+// cluster without this node, which is the only voter of its own cluster.
 func (r *runningNode) checkNoSecondCluster(ctx context.Context) error {
-	if !r.isOnlyVoterAmongOthers() {
-		return nil
-	}
 	servers, answers := r.fetchControllerIdentities(ctx)
-	if !r.isOnlyVoterAmongOthers() { // A voter that was added in the meantime may lead by now.
-		return nil
-	}
 	return formation.CheckNoSecondCluster(r.meta.NodeID, r.meta.ClusterID, servers, answers)
 }
 
@@ -62,7 +56,8 @@ func (r *runningNode) watchForSecondCluster(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if err := r.checkNoSecondCluster(ctx); err != nil {
+		// Look at the voters again, because a voter that was added in the meantime may lead by now.
+		if err := r.checkNoSecondCluster(ctx); err != nil && r.isOnlyVoterAmongOthers() {
 			r.stopWithError(err)
 			return
 		}

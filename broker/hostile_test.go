@@ -107,7 +107,7 @@ func serveInMemory(t *testing.T, log *logBuffer) (r *runningNode, stop func()) {
 	if err := r.setUpSecurity(); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.openDataDirectory(storageFormatConfig{}); err != nil {
+	if err := r.openDataDirectory(t.Context(), storageFormatConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -59,7 +59,7 @@ func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ..
 }
 
 // TestDamagedMetadataFiles checks that a cluster of one node serves all topics, whatever happens
-// to the files of its metadata log. The second start must find nothing left to repair.
+// to the files of its metadata log. If records are lost, it must refuse to start until it is repaired.
 func TestDamagedMetadataFiles(t *testing.T) {
 	for name, settings := range map[string]map[string]string{
 		"whole log":          nil,
@@ -82,6 +82,13 @@ func TestDamagedMetadataFiles(t *testing.T) {
 						disk := whole.SimulateCrash(nil, vfs.CrashKeepAll)
 						if !damageMetadataFiles(t, disk, harm, files...) {
 							t.Fatalf("there is no file %s", files)
+						}
+						// The snapshot can replace the log and the log the bootstrap snapshot, but not the other way round.
+						if lost := map[string]string{"whole log": "*.log", "log after snapshot": "*.checkpoint"}[name]; slices.Contains(files, lost) && harm+lost != "longer*.log" {
+							expectRefusal(t, disk, settings, "moldau repair-metadata")
+						}
+						if _, err := repairMetadata(disk, true); err != nil {
+							t.Fatal(err)
 						}
 						if problem := checkTwoStarts(t, disk, settings); problem != "" {
 							t.Errorf("%s %s: %s", files, harm, problem)
@@ -154,6 +161,71 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 		delete(n.all, 2)
 		if err := <-m.done; err == nil || !strings.Contains(err.Error(), "quorum-state is damaged") {
 			t.Errorf("a controller without its vote started: %v", err)
+		}
+	})
+}
+
+// TestHoleInMetadataLogOfVoter deletes a middle segment of a voter's log, or flips a bit after a kill.
+// The voter must not help to elect a leader until it has copied the records again.
+func TestHoleInMetadataLogOfVoter(t *testing.T) {
+	for _, killed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestCluster(t)
+			n.extra["metadata.log.segment.ms"] = "1000"
+			n.launchThreeNodes("broker,controller")
+			n.stopNode(3)
+			for _, topic := range []string{"before", "in-the-hole", "after"} {
+				time.Sleep(2 * time.Second)
+				_, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, topic)
+				mustSucceed(t, err)
+			}
+			time.Sleep(time.Second)
+			atKill := n.disks[2].SimulateCrash(nil, vfs.CrashKeepAll)
+			n.stopNode(2)
+			n.stopNode(1)
+			if killed {
+				n.disks[2] = atKill
+			}
+			for name, content := range readTree(t, n.disks[2], metadataPath) {
+				switch at := strings.Index(content, "in-the-hole"); {
+				case at >= 0 && killed:
+					mustSucceed(t, editFile(n.disks[2], metadataPath+"/"+name, func(b []byte) []byte { b[at] ^= 1; return b }))
+				case at >= 0:
+					mustSucceed(t, n.disks[2].Remove(metadataPath+"/"+name))
+				}
+			}
+			holed := n.launch(2, "broker,controller")
+			n.launch(3, "broker,controller")
+			time.Sleep(30 * time.Second)
+			if holed.Waiting() == "" || !strings.Contains(holed.log.String(), "cannot vote") {
+				t.Fatalf("killed %v: the node serves, or does not say why it waits:\n%s", killed, holed.log)
+			}
+			n.launch(1, "broker,controller")
+			n.awaitReady(1, 2, 3)
+			if topics, err := n.admin(2).ListTopics(t.Context()); err != nil || len(topics) != 3 {
+				t.Errorf("killed %v: topics %v, %v", killed, topics.Names(), err)
+			}
+		})
+	}
+}
+
+// TestAllVotersLoseTheirLogs checks that the voters do not begin a new log, which would have no ACLs.
+func TestAllVotersLoseTheirLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.launchThreeNodes("controller")
+		for life := range 2 {
+			for id := 1; id <= 3; id++ {
+				n.stopNode(id)
+				mustSucceed(t, n.disks[id].RemoveAll(metadataPath))
+			}
+			for id := 1; id <= 3; id++ {
+				n.launch(id, "controller")
+			}
+			time.Sleep(time.Minute)
+			if m := n.all[1]; m.Waiting() == "" || !strings.Contains(m.log.String(), "cannot vote") {
+				t.Fatalf("start %d: the node serves, or does not say why it waits:\n%s", life, m.log)
+			}
 		}
 	})
 }

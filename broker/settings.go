@@ -156,6 +156,9 @@ func (s *settings) parseNodeSettings(c Config) error {
 		}
 		s.dir = dirs[0]
 	}
+	if err := s.checkMetadataLogDir(); err != nil {
+		return err
+	}
 	return s.checkCordonedDirs(s.values(config.CordonedLogDirs))
 }
 

@@ -32,7 +32,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		if err := r.setUpSecurity(); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.openDataDirectory(storageFormatConfig{}); err != nil {
+		if err := r.openDataDirectory(t.Context(), storageFormatConfig{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())

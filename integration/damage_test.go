@@ -52,7 +52,7 @@ var partitionFiles = []string{
 // directoryFiles lists the files that affect the whole broker. Each combination of file and kind of
 // damage needs its own broker start.
 var directoryFiles = []string{
-	"*-offset-checkpoint", "meta.properties", ".kafka_cleanshutdown", ".moldau_manifest",
+	"*-offset-checkpoint", "meta.properties", ".kafka_cleanshutdown", ".moldau_manifest", ".moldau_metadata_end",
 	"__cluster_metadata-0/*.log", "__cluster_metadata-0/*.checkpoint", "__cluster_metadata-0/quorum-state",
 }
 
@@ -185,7 +185,7 @@ func (s damageRunner) damageBrokerFiles(files []string) {
 		topics = append(topics, damagedTopicName("partition.metadata", harm))
 	}
 	for _, file := range files {
-		if s.name == "Apache" && file == ".moldau_manifest" {
+		if s.name == "Apache" && strings.HasPrefix(file, ".moldau_") {
 			continue // Apache Kafka does not read it.
 		}
 		for _, harm := range harmNames {
@@ -193,9 +193,35 @@ func (s damageRunner) damageBrokerFiles(files []string) {
 				continue
 			}
 			if dir := copyDir(s.t, s.base); damageFile(s.t, dir, file, harm) { // Some files exist only after a clean stop.
-				s.table.add(file, harm, s.stop, s.name, s.measureRecovery(dir, topics).sumOfTopics())
+				got := s.measureRecovery(dir, topics).sumOfTopics()
+				if !got.started && s.name == "Moldau" && strings.HasPrefix(file, "__cluster_metadata") {
+					playMetadataRepair(s.t, dir)
+					got = s.measureRecovery(dir, topics).sumOfTopics()
+					got.notes = append(got.notes, "only after `repair-metadata`")
+				}
+				s.table.add(file, harm, s.stop, s.name, got)
 				s.table.writeReport(s.t)
 			}
+		}
+	}
+}
+
+// playMetadataRepair runs the commands of "Repair the metadata log" in docs/operations.md.
+func playMetadataRepair(t *testing.T, dir string) {
+	t.Helper()
+	for _, step := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"serve", "--listen", "127.0.0.1:0"}, "`moldau repair-metadata --data-dir " + dir + "`"},
+		{[]string{"repair-metadata"}, "Nothing was changed"},
+		{[]string{"repair-metadata", "--apply"}, "The metadata log was repaired"},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), readyIn)
+		out, err := exec.CommandContext(ctx, brokerBinaryPath(t), append(step.args, "--data-dir", dir)...).CombinedOutput()
+		cancel()
+		if !strings.Contains(string(out), step.want) || (err != nil) != (step.args[0] == "serve") {
+			t.Fatalf("moldau %v: %v, want %q in:\n%s", step.args, err, step.want, out)
 		}
 	}
 }

@@ -50,8 +50,8 @@ func parseDirName(name string) (topic string, partition int32, kind partitionDir
 	for suffix, k := range map[string]partitionDirKind{deleteSuffix: deletedDir, straySuffix: strayDir, futureSuffix: futureDir} {
 		if rest, ok := strings.CutSuffix(name, suffix); ok {
 			dot := strings.LastIndexByte(rest, '.')
-			if dot < 0 {
-				break // Without the ".<id>" part, this is not a special suffix.
+			if id, err := hex.DecodeString(rest[dot+1:]); dot < 0 || err != nil || len(id) != 16 {
+				break // Without the ".<id>" part, a person chose this name, and the directory must not be deleted.
 			}
 			name, kind = rest[:dot], k
 			break
@@ -65,7 +65,8 @@ func parseDirName(name string) (topic string, partition int32, kind partitionDir
 		return "", 0, kind, "no topic"
 	}
 	n, err := strconv.ParseInt(name[dash+1:], 10, 32)
-	if err != nil || n < 0 {
+	// A name such as orders-01 must not stand for orders-1, which is another directory.
+	if err != nil || n < 0 || strconv.FormatInt(n, 10) != name[dash+1:] {
 		return "", 0, kind, fmt.Sprintf("%q is not a partition number", name[dash+1:])
 	}
 	return name[:dash], int32(n), kind, ""

@@ -21,7 +21,7 @@ import (
 
 // manifestName is the file name of the manifest. A clean shutdown saves the state of all logs in this
 // file, so that the next startup need not read each log. If the file is missing, startup only takes
-// longer. It is the only file that Moldau adds to Kafka's layout of a data directory.
+// longer. Apache Kafka has no such file.
 //
 // Startup uses the manifest only after a clean shutdown. It uses the saved state of a partition only
 // if all files of the partition still have the saved sizes and modification times.

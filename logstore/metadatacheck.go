@@ -14,8 +14,11 @@ import (
 // If a batch has a damaged offset or leader epoch, this function truncates the segment at that batch.
 // It cannot leave this to crash recovery, because crash recovery accepts gaps between offsets.
 func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) (intact bool, err error) {
-	for _, seg := range segs {
-		position, reason := findBatchWithBadOffsetOrEpoch(seg, cleanShutdown)
+	for i, seg := range segs {
+		position, end, reason := findBatchWithBadOffsetOrEpoch(seg, cleanShutdown)
+		if reason == nil && i+1 < len(segs) && segs[i+1].BaseOffset() > end { // Crash recovery truncates the log at this gap.
+			reason = fmt.Errorf("the records from offset %d to %d are missing", end, segs[i+1].BaseOffset())
+		}
 		if reason == nil {
 			continue
 		}
@@ -34,7 +37,8 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 // offset, or whose leader epoch is out of order. The batch checksum cannot detect damage in these two
 // fields. The function returns the file position of the batch and an error that describes the damage.
 // The position is -1 if the segment is intact, or if another kind of damage comes first.
-func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (position int64, reason error) {
+// end is the offset after the last intact batch.
+func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (position, end int64, reason error) {
 	position = -1
 	nextOffset, epoch, epochBefore, previousPosition := seg.BaseOffset(), int32(-1), int32(-1), int64(0)
 	reason = seg.ForEachValidBatch(0, seg.Size(), false, func(b batch.Batch, at int64) (bool, error) {
@@ -52,5 +56,5 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 		return false, &CorruptSegmentError{Path: seg.DataFilePath(), Position: at, Reason: fmt.Sprintf(
 			"offset %d with leader epoch %d follows offset %d with leader epoch %d", b.BaseOffset(), b.LeaderEpoch(), nextOffset-1, epoch)}
 	})
-	return position, reason
+	return position, nextOffset, reason
 }

@@ -79,7 +79,12 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 	}
 	var found []partitionKey
 	for _, e := range entries {
-		if !e.IsDir() || isIgnoredDir(e.Name()) {
+		if e.Name() == "lost+found" {
+			if files, _ := s.fs.ReadDir(s.pathInDataDir(e.Name())); len(files) > 0 {
+				s.logger.Warn("directory ignored: a file system check has put files there", slog.String("path", s.pathInDataDir(e.Name())))
+			}
+		}
+		if !isDirOrLinkToDir(s.fs, s.dir, e) || isIgnoredDir(e.Name()) {
 			continue
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
@@ -92,6 +97,8 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 			s.logger.Warn("directory of an unassigned partition found, delete it if you do not need its records", slog.String("path", path))
 		case kind == futureDir:
 			s.logger.Warn("directory of an unfinished partition move ignored", slog.String("path", path))
+		case topic == metadataTopic && partition != 0:
+			s.logger.Warn("directory ignored: the metadata log has only partition 0", slog.String("path", path))
 		case topic == metadataTopic:
 		default:
 			found = append(found, partitionKey{topic, partition})
@@ -117,9 +124,17 @@ type logLoadFailure struct {
 // partition stays offline. A later CreateLog call for the partition returns the load error.
 func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) error {
 	path := s.pathInDataDir(partitionDirName(key.topic, key.partition))
+	// An unreadable directory, such as a copy that belongs to root, stops the start only if it is needed.
+	failIfAssigned := func(err error) error {
+		if _, keep := cfg(key.topic, key.partition, [16]byte{}); keep != KeepLog && errors.Is(err, fs.ErrPermission) {
+			s.logger.Warn("directory ignored: it is not readable, and its partition is not assigned to this broker", slog.String("path", path))
+			return nil
+		}
+		return err
+	}
 	files, unsettled, err := listFiles(s.fs, path)
 	if err != nil {
-		return err
+		return failIfAssigned(err)
 	}
 	r, known := s.manifest[key]
 	same := known && !unsettled && maps.Equal(files, r.files)
@@ -130,7 +145,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 			recorded = r.topicID
 		}
 		if id, err = s.readTopicID(path, recorded); err != nil {
-			return err
+			return failIfAssigned(err)
 		}
 	}
 	c, keep := cfg(key.topic, key.partition, id)

@@ -21,7 +21,7 @@ func rootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &cli.UsageError{Err: fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	})
-	root.AddCommand(serveCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
+	root.AddCommand(serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
 	root.AddCommand(cli.Commands()...)
 	return root
 }

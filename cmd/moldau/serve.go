@@ -75,19 +75,25 @@ func serveCommand() *cobra.Command {
 			return err
 		},
 	}
+	f.defineSettingFlags(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.configFile, "config", "", "a Kafka server.properties `file`")
-	flags.BoolVar(&f.fromEnvironment, "from-environment", false,
-		"read settings from KAFKA_ variables, as Kafka's container images do (they override the file)")
 	flags.StringVar(&f.writeConfig, "write-config", "", "write the settings to this `file`, for information only")
-	flags.StringVar(&f.dataDir, "data-dir", "", "the data `directory` (overrides log.dirs)")
 	flags.StringVar(&f.listen, "listen", "", "`HOST:PORT` to listen on and to advertise; port 0 chooses a free one (overrides listeners)")
-	flags.StringArrayVar(&f.set, "set", nil, "a broker setting as `key=value` (overrides the file; may be repeated)")
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", cmp.Or(os.Getenv("MOLDAU_LOG_FORMAT"), "kafka"), "text, json or kafka; MOLDAU_LOG_FORMAT sets the default")
 	flags.AddGoFlagSet(f.testAPI.defineFlags())
 	return cmd
+}
+
+// defineSettingFlags defines the flags from which loadConfig reads the settings of a node.
+func (f *serveFlags) defineSettingFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.configFile, "config", "", "a Kafka server.properties `file`")
+	flags.BoolVar(&f.fromEnvironment, "from-environment", false,
+		"read settings from KAFKA_ variables, as Kafka's container images do (they override the file)")
+	flags.StringVar(&f.dataDir, "data-dir", "", "the data `directory` (overrides log.dirs)")
+	flags.StringArrayVar(&f.set, "set", nil, "a broker setting as `key=value` (overrides the file; may be repeated)")
 }
 
 func serve(ctx context.Context, f serveFlags) error {

@@ -25,7 +25,7 @@ func NewImageBuilder(clusterID string, supported map[string]FeatureLevelRange) *
 // lists the topics that were deleted since the last one.
 func (r *ImageBuilder) Reset() { r.journal = newMetadataReplayer(r.journal.supported) }
 
-// Replay applies one metadata record. After an error, the builder must not be used any more.
+// Replay applies one metadata record. After an error, the metadata lacks that record, so only a repair may go on.
 func (r *ImageBuilder) Replay(at coordinator.RecordMetadata, rec coordinator.Record) error {
 	return r.journal.replay(at.Offset, rec.Value)
 }

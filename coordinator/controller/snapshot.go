@@ -111,6 +111,11 @@ func (s *clusterState) yieldTopicRecords(yield func(metadata.Record) bool) bool 
 	return true
 }
 
+// PartitionRecord returns the record that rebuilds a partition of the given topic.
+func (im *Image) PartitionRecord(topic [16]byte, p *Partition) *metadata.PartitionRecord {
+	return im.state.partitionRecord(topic, p)
+}
+
 // partitionRecord returns the whole state of a partition as a record.
 func (s *clusterState) partitionRecord(topic [16]byte, p *Partition) *metadata.PartitionRecord {
 	r := &metadata.PartitionRecord{

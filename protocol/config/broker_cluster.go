@@ -149,9 +149,8 @@ func clusterSettings() []*SettingDefinition {
 			Instead: noThrottle, Tolerated: true,
 		},
 		{
-			Name: "metadata.log.dir", Type: String, NoDefault: true, Class: Rejected,
-			Doc:     "Setting of the metadata log.",
-			Instead: "the metadata log is read from the data directory",
+			Name: "metadata.log.dir", Type: String, NoDefault: true, Class: Works,
+			Doc: "The directory of the metadata log. The start is refused unless it is the data directory.",
 		},
 		{
 			Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: "20971520", Class: Works,

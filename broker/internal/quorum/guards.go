@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -73,46 +72,36 @@ func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.Voter
 		"start it with its own settings; if the old list was wrong, delete %s", before, path)
 }
 
-// logEndFile is the name of the file in which a voter saves the end offset of its metadata log at
-// shutdown. At the next start, the voter uses it to detect whether the log has lost records.
-const logEndFile = "quorum-log-end"
-
-// writeLogEndOffsetFile saves the end offset of the synced records in logEndFile. It does nothing if
-// this node has failed or is not a controller, or if the quorum has fewer than two voters.
-func (n *Node) writeLogEndOffsetFile() error {
-	if n.failed != nil || !n.opts.Quorum.Controller || len(n.state.Voters().Voters) < 2 {
-		return nil
-	}
-	end := min(n.log.FlushedOffset(), n.log.EndPosition().Offset)
-	return vfs.WriteFileAtomic(n.opts.FS, filepath.Join(n.log.Dir(), logEndFile), strconv.AppendInt(nil, end, 10))
-}
-
-// suspendVotingIfRecordsLost checks whether the log lost records while the node was stopped. If
-// so, it persists election.CatchingUp, so that the node does not vote until it has caught up.
-//
-// The check uses the end offset that was saved in logEndFile at shutdown. The file is then deleted,
-// so that a later, normal truncation is not mistaken for data loss.
-func suspendVotingIfRecordsLost(opts Options, log kraft.LogSummary, election *kraft.ElectionState) error {
+// suspendVotingIfRecordsLost checks whether the log lost synced records while the node was stopped.
+// If so, it persists election.CatchingUp, so that the node does not vote until it has caught up. The
+// only voter cannot catch up, so it gets an error. The result is the offset in syncedEndFile afterwards.
+func suspendVotingIfRecordsLost(opts Options, log kraft.LogSummary, election *kraft.ElectionState) (syncedEnd int64, err error) {
 	dir := opts.Log.Dir()
-	path := filepath.Join(dir, logEndFile)
-	text, err := vfs.ReadFile(opts.FS, path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	if syncedEnd, err = readSyncedEnd(opts.FS, dir); err != nil {
+		return 0, err
 	}
-	if err != nil {
-		return err
+	if log.End >= syncedEnd && !opts.LostRecords {
+		if syncedEnd < 0 {
+			return 0, WriteSyncedEnd(opts.FS, dir, 0)
+		}
+		return syncedEnd, nil
 	}
-	if endAtStop, err := strconv.ParseInt(string(text), 10, 64); err == nil && log.End < endAtStop {
-		opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
-			slog.String("dir", dir), slog.Int64("from_offset", log.End), slog.Int64("to_offset", endAtStop))
+	if voters := latestVoterSet(log, opts.Quorum); len(voters) == 1 && voters[0].ID == opts.Quorum.Replica.ID {
+		return 0, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d on are missing", log.End)}
+	}
+	opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
+		slog.String("dir", dir), slog.Int64("from_offset", log.End))
+	if opts.Quorum.Controller {
 		election.CatchingUp = true
 		var kraftVersion int16
 		if sets := log.VoterSets; len(sets) > 0 {
 			kraftVersion = sets[len(sets)-1].KRaftVersion
 		}
 		if err := writeElectionState(opts.FS, dir, *election, kraftVersion, opts.Quorum.StaticVoters...); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return errors.Join(opts.FS.Remove(path), opts.FS.SyncDir(dir))
+	// The offset stays above 0, so that the node remembers after a restart that its cluster is not new.
+	syncedEnd = max(log.Flushed, 1)
+	return syncedEnd, WriteSyncedEnd(opts.FS, dir, syncedEnd)
 }

@@ -31,6 +31,8 @@ type Options struct {
 	// OthersHaveLog reports whether any other controller has metadata records. Open calls it
 	// if this controller's log is empty. It may be nil.
 	OthersHaveLog func() bool
+	// LostRecords says that the log was damaged before it was opened (see ScanLog).
+	LostRecords bool
 	// RetentionBytes and RetentionAge limit the size and age of the retained log and
 	// snapshots. The newest snapshot is always kept. A negative value means no limit. They are
 	// Kafka's metadata.max.retention.bytes and metadata.max.retention.ms.
@@ -87,6 +89,7 @@ type Node struct {
 	lastTicket kraft.RequestID
 	download   *snapshotDownload // Nil while no snapshot is being fetched.
 	failed     error             // The first error from applying effects; it stops the event loop.
+	syncedEnd  int64             // The offset in syncedEndFile.
 	background sync.WaitGroup
 
 	mu struct {
@@ -171,21 +174,23 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := suspendVotingIfRecordsLost(opts, log, &stored); err != nil {
+	syncedEnd, err := suspendVotingIfRecordsLost(opts, log, &stored)
+	if err != nil {
 		return nil, err
 	}
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
 	if opts.Quorum.Controller && log.End == 0 && len(latestVoterSet(log, opts.Quorum)) != 1 {
 		stored.CatchingUp = true
-		opts.Quorum.OthersHaveLog = opts.OthersHaveLog != nil && opts.OthersHaveLog()
+		// A node that once had records must not help to begin a new log, which would lack all ACLs.
+		opts.Quorum.OthersHaveLog = syncedEnd > 0 || opts.OthersHaveLog != nil && opts.OthersHaveLog()
 	}
 	n := &Node{
 		opts: opts, log: opts.Log, wire: kraft.MessageCodec{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
-		foreign: map[kraft.Endpoint]bool{},
+		foreign: map[kraft.Endpoint]bool{}, syncedEnd: syncedEnd,
 	}
 	n.opts.Peers.Traffic = &n.activity.Traffic
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log})
@@ -235,8 +240,8 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.background.Wait()
 		n.abortSnapshotDownload()
-		if err := n.writeLogEndOffsetFile(); err != nil {
-			n.opts.Logger.Warn("the end offset of the metadata log was not stored", slog.Any("err", err))
+		if n.failed == nil && !errors.Is(context.Cause(ctx), ErrNoHandover) && n.log.Flush() == nil { // An observer has not synced yet.
+			n.raiseSyncedEnd()
 		}
 	}()
 	n.failed = n.applyEffects(n.begin, fetchResponsePayload{})
@@ -321,6 +326,9 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 		}
 	}
 	if eff.Truncate != nil {
+		if err := n.lowerSyncedEnd(*eff.Truncate); err != nil {
+			return err
+		}
 		if err := n.log.Truncate(*eff.Truncate); err != nil {
 			return err
 		}
@@ -386,6 +394,9 @@ func (n *Node) startLogSync() {
 		n.postToEventLoop(func() {
 			if err != nil && n.failed == nil {
 				n.failed = err
+			}
+			if n.failed == nil {
+				n.raiseSyncedEnd() // Before the step, which may commit the records.
 			}
 			n.stepStateMachine(kraft.LogSynced{}, fetchResponsePayload{})
 		})
@@ -483,10 +494,4 @@ func (n *Node) WaitForStatus(ctx context.Context, wanted func(Status) bool) (Sta
 			return st, context.Cause(ctx)
 		}
 	}
-}
-
-// WaitForLeadership waits until this node is the leader and has committed a record in its epoch.
-func (n *Node) WaitForLeadership(ctx context.Context) (*LeaderHandle, error) {
-	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
-	return st.Leadership, err
 }

@@ -393,6 +393,12 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 				}
 			}
 		}
+		if _, err := tryStartNode(t, mem); err == nil {
+			t.Fatal("the only voter started although it had synced records after the snapshot")
+		}
+		if err := WriteSyncedEnd(mem, metaDir, at); err != nil {
+			t.Fatal(err)
+		}
 		k := startNode(t, mem)
 		l = k.waitForLeader(t)
 		if got := k.committedLevels(t); !slices.Equal(got, []int{42}) {
@@ -525,4 +531,10 @@ func TestStatusIsNotBehindTheController(t *testing.T) {
 	if published < seen {
 		t.Errorf("the controller sees offset %d as committed, but Status has %d", seen, published)
 	}
+}
+
+// WaitForLeadership waits until this node is the leader and has committed a record in its epoch.
+func (n *Node) WaitForLeadership(ctx context.Context) (*LeaderHandle, error) {
+	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
+	return st.Leadership, err
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -194,7 +195,7 @@ func TestRun(t *testing.T) {
 	})
 }
 
-// TestDamagedID checks that isCorruptedTopicID distinguishes a corrupt topic id from the id of
+// TestDamagedID checks that logstore.IsCorruptedTopicID distinguishes a corrupt topic id from the id of
 // another topic.
 func TestDamagedID(t *testing.T) {
 	want := [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
@@ -204,7 +205,7 @@ func TestDamagedID(t *testing.T) {
 		id   [16]byte
 		want bool
 	}{"none": {[16]byte{}, true}, "one character": {flipped, true}, "another topic": {other, false}, "the same": {want, false}} {
-		if got := isCorruptedTopicID(tc.id, want); got != tc.want {
+		if got := logstore.IsCorruptedTopicID(tc.id, want); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

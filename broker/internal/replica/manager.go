@@ -5,7 +5,6 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
-	"math/bits"
 	"slices"
 	"strings"
 	"sync"
@@ -146,7 +145,7 @@ func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(t
 	var strays sync.Map
 	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		t, ok := im.TopicByID(id)
-		if named, exists := im.Topic(topic); exists && isCorruptedTopicID(id, named.ID) {
+		if named, exists := im.Topic(topic); exists && logstore.IsCorruptedTopicID(id, named.ID) {
 			t, ok = named, true
 		}
 		if !ok || t.Name != topic {
@@ -172,19 +171,6 @@ func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(t
 		}
 	}
 	return nil
-}
-
-// isCorruptedTopicID reports whether id looks like a corrupted copy of want. id is the topic id that
-// was read from a partition's directory. It counts as corrupted if it is zero, or if it differs from
-// want in only a few bits. The ids of two different topics differ in many bits, because topic ids are
-// random.
-func isCorruptedTopicID(id, want [16]byte) bool {
-	const oneCharacter = 6 // Bits per character; the file stores the id in base64.
-	differ := 0
-	for i := range id {
-		differ += bits.OnesCount8(id[i] ^ want[i])
-	}
-	return id == [16]byte{} || differ > 0 && differ <= oneCharacter
 }
 
 // Partition returns this broker's replica of partition n of a topic. It returns

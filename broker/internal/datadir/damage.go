@@ -1,0 +1,112 @@
+package datadir
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// DamagedError means that the metadata log of the only voter has lost records.
+type DamagedError struct{ Dir, Reason string }
+
+func (e *DamagedError) Error() string {
+	return fmt.Sprintf("metadata log %s is damaged: %s. The node does not start, because it might serve without some topics, ACLs or users. "+
+		"Restore the whole data directory from a backup, or see what can be saved with `moldau repair-metadata --data-dir %s` (add the node's --config)",
+		filepath.Join(e.Dir, MetadataDir), e.Reason, e.Dir)
+}
+
+// findLogDamage says why the metadata log has lost records. It returns "" if there is no sign of that.
+func (d *directory) findLogDamage() string {
+	switch l := d.log; {
+	case l.End == 0 && l.Highest > 0 && !d.Reader.Has(MetadataDir):
+		return "its directory is missing"
+	case l.Damage != "":
+		return l.Damage
+	case l.End > 0 || l.SyncedEnd == 0:
+		return ""
+	case len(d.partitions) > 0:
+		return "it has no records, but there are partitions such as " + d.partitions[0].Name +
+			" (Apache Kafka keeps it elsewhere with ZooKeeper, metadata.log.dir or several log.dirs)"
+	}
+	return ""
+}
+
+// findDamage is findLogDamage for the only voter. Such a node commits a change before its partitions
+// see it, so partitions that are newer than the log show damage, too. If thorough is false, it reads
+// batches only to confirm a suspicion.
+func (d *directory) findDamage(thorough bool) string {
+	l := d.log
+	formattedByKafka := d.Reader.Has("bootstrap.checkpoint")
+	switch reason := d.findLogDamage(); {
+	case reason != "":
+		return reason
+	case l.End == 0 && l.SyncedEnd < 0 && l.Epoch > 0:
+		return "it has no records, but quorum-state shows that the node has run"
+	case l.End == 0 && !l.HasSnapshot && !formattedByKafka:
+		return "it has neither records nor a snapshot"
+	case l.End > 0 && l.Voters == nil && !d.StaticVoters:
+		return "it names no voters (if the node has run with controller.quorum.voters, set that again)"
+	}
+	im := d.metadata.image()
+	for _, p := range d.partitions {
+		if reason := d.findNewerPartition(im, p, thorough); reason != "" {
+			return "it is older than the partitions beside it: " + reason
+		}
+	}
+	return ""
+}
+
+// findNewerPartition says why a partition's directory is newer than the metadata, or returns "".
+func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundDir, thorough bool) string {
+	// If the log ends where this node left it, a directory of an unknown topic was copied here from elsewhere.
+	if d.log.SyncedEnd < 0 {
+		id := d.Reader.TopicID(dir)
+		if _, known := im.TopicByID(id); !known && id != [16]byte{} && !d.metadata.deleted[id] && !d.belongsToTopic(im, dir) {
+			return "it does not have the topic of " + dir.Name + " (if that is a copy, move it out of the data directory)"
+		}
+	}
+	p, ok := im.Partition(dir.Topic, dir.Partition)
+	if !ok {
+		return ""
+	}
+	// No checksum covers the epochs, so a start needs both the epoch file and the batches as evidence.
+	epoch := d.Reader.CheckpointedEpoch(dir)
+	switch {
+	case thorough:
+		epoch = max(epoch, d.Reader.Summarize(dir).LastEpoch)
+	case epoch > p.LeaderEpoch:
+		epoch = d.Reader.Summarize(dir).LastEpoch
+	}
+	if epoch <= p.LeaderEpoch || !d.belongsToTopic(im, dir) {
+		return ""
+	}
+	return describeNewerEpoch(dir.Name, epoch, p.LeaderEpoch)
+}
+
+// belongsToTopic reports whether a start would take the directory for a part of the topic of its name.
+func (d *directory) belongsToTopic(im *controller.Image, dir logstore.FoundDir) bool {
+	t, ok := im.Topic(dir.Topic)
+	if !ok {
+		return false
+	}
+	id := d.Reader.TopicID(dir)
+	return id == t.ID || logstore.IsCorruptedTopicID(id, t.ID)
+}
+
+// CheckLeaderEpochs returns a *DamagedError if an open log of the only voter has a higher leader epoch
+// than the metadata. Check can miss this after a crash, because the epoch file is written late. The node
+// must not append with the lower epoch, because recovery would drop those batches as damaged.
+func CheckLeaderEpochs(dir string, im *controller.Image, logs []*logstore.Log) error {
+	for _, l := range logs {
+		if p, ok := im.Partition(l.Topic(), l.Partition()); ok && l.LastEpoch() > p.LeaderEpoch {
+			return &DamagedError{dir, describeNewerEpoch(filepath.Base(l.Dir()), l.LastEpoch(), p.LeaderEpoch)}
+		}
+	}
+	return nil
+}
+
+func describeNewerEpoch(partition string, found, known int32) string {
+	return fmt.Sprintf("%s has leader epoch %d, the metadata only %d", partition, found, known)
+}

@@ -1,0 +1,140 @@
+package datadir
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// States of a migration from ZooKeeper in which ZooKeeper still holds metadata (KIP-866).
+const (
+	zkMigration    = 1
+	zkPreMigration = 2
+)
+
+// TieredError means that the cluster has a topic with tiered storage.
+type TieredError struct{ Topic string }
+
+func (e *TieredError) Error() string {
+	return fmt.Sprintf("topic %s has remote.storage.enable=true, and this release has no tiered storage: it would report the oldest local record "+
+		"as the start of the log, and Apache Kafka would then delete the remote segments; run Apache Kafka on this node, "+
+		"or first turn tiered storage off for all topics", e.Topic)
+}
+
+func isTiered(im *controller.Image, topic string) bool {
+	return strings.EqualFold(strings.TrimSpace(im.ResourceConfig(controller.KindTopic, topic)["remote.storage.enable"]), "true")
+}
+
+// CheckNoTieredTopic returns a *TieredError if any topic has tiered storage.
+func CheckNoTieredTopic(im *controller.Image) error {
+	for r := range im.ConfigResources() {
+		if r.Kind == controller.KindTopic && isTiered(im, r.Name) {
+			return &TieredError{r.Name}
+		}
+	}
+	return nil
+}
+
+// CheckNoTieredReplica returns a *TieredError if the changes in an image give a running broker a replica
+// of a topic with tiered storage. Tiered topics on other brokers are no reason to stop.
+func CheckNoTieredReplica(im *controller.Image, broker int32) error {
+	d := im.DeltaFromPreviousImage()
+	topics := slices.Concat(d.Created, d.Changed)
+	if d.Full {
+		topics = slices.Collect(im.Topics())
+	}
+	for _, r := range d.Configs {
+		if t, ok := im.Topic(r.Name); ok && r.Kind == controller.KindTopic {
+			topics = append(topics, t)
+		}
+	}
+	for _, t := range topics {
+		if isTiered(im, t.Name) && slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return slices.Contains(p.Replicas, broker) }) {
+			return &TieredError{t.Name}
+		}
+	}
+	return nil
+}
+
+// checkSupported returns an error if the directory needs a feature that this release lacks.
+func (d *directory) checkSupported() error {
+	if err := d.metadata.unsupported; err != nil {
+		return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", d.logDir(), err)
+	}
+	if s := d.metadata.zkMigration; s == zkMigration || s == zkPreMigration {
+		return fmt.Errorf("metadata log %s belongs to a cluster that is migrating from ZooKeeper; finish the migration with Apache Kafka 3.9", d.logDir())
+	}
+	if d.Controller && d.metadata.builder.IsEmpty() {
+		if err := d.checkBootstrapRecords(); err != nil {
+			return err
+		}
+	}
+	im := d.metadata.image()
+	// If Moldau wrote the log last, it may have stopped because of a tiered topic that is gone by now.
+	// The node then checks the metadata that it gets from the other voters.
+	if d.isOnlyVoter() || d.log.SyncedEnd < d.log.End {
+		if err := CheckNoTieredTopic(im); err != nil {
+			return err
+		}
+	}
+	if err := d.checkNoFutureReplicas(im); err != nil {
+		return err
+	}
+	return d.checkNoOtherLogDirs(im)
+}
+
+// checkBootstrapRecords returns an error if the directory was formatted with feature levels that
+// this release does not support.
+func (d *directory) checkBootstrapRecords() error {
+	records, _ := quorum.ReadBootstrapRecords(d.FS, d.logDir()) // The start reports a damaged file.
+	trial := controller.NewImageBuilder(d.Meta.ClusterID, nil)
+	for _, r := range records {
+		if _, ok := r.(*metadata.FeatureLevelRecord); !ok {
+			continue
+		}
+		if err := trial.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
+			return fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Dir, err)
+		}
+	}
+	return nil
+}
+
+// checkNoFutureReplicas returns an error if a -future directory is the only copy of a replica here.
+// The node would otherwise serve that partition as empty.
+func (d *directory) checkNoFutureReplicas(im *controller.Image) error {
+	for _, f := range d.futures {
+		p, ok := im.Partition(f.Topic, f.Partition)
+		if ok && slices.Contains(p.Replicas, d.Meta.NodeID) && d.belongsToTopic(im, f) && !d.Reader.Has(fmt.Sprintf("%s-%d", f.Topic, f.Partition)) {
+			return fmt.Errorf("data directory %s has %s, an unfinished move between log.dirs, and this release cannot finish it; "+
+				"let Apache Kafka finish the move, or move the partition's current directory here", d.Dir, f.Name)
+		}
+	}
+	return nil
+}
+
+// checkNoOtherLogDirs returns an error if the broker ran with several log.dirs, and a replica is in
+// one of the others. The node would otherwise serve that partition as empty.
+func (d *directory) checkNoOtherLogDirs(im *controller.Image) error {
+	b, ok := im.Broker(d.Meta.NodeID)
+	if !ok || len(b.Dirs) < 2 {
+		return nil
+	}
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			i := slices.Index(p.Replicas, b.ID)
+			if i < 0 || p.Directories[i] == d.Meta.DirectoryID {
+				continue
+			}
+			if !d.Reader.Has(fmt.Sprintf("%s-%d", t.Name, p.ID)) {
+				return fmt.Errorf("this node ran with %d log.dirs, and %s lacks the partition %s-%d; this release keeps its data in one directory: "+
+					"move the directories of all partitions there, or run Apache Kafka on this node", len(b.Dirs), d.Dir, t.Name, p.ID)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/broker"
+)
+
+func repairMetadataCommand() *cobra.Command {
+	var f serveFlags
+	var apply bool
+	cmd := &cobra.Command{
+		Use:   "repair-metadata",
+		Short: "Repair the damaged metadata log of a stopped node",
+		Long: "Repair the damaged metadata log of a stopped node that is the only controller of its cluster.\n\n" +
+			"The repair keeps all readable records, and restores lost topics from the directories of\n" +
+			"their partitions. It cannot restore lost ACLs, users, quotas and settings. The old files\n" +
+			"stay in the data directory.\n\n" +
+			"Without --apply it only shows what it would do. Give it the same settings as\n" +
+			"`moldau serve`. See docs/operations.md.",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := f.loadConfig()
+			if err != nil {
+				return err
+			}
+			return broker.RepairMetadata(cfg, apply, cmd.OutOrStdout())
+		},
+	}
+	f.defineSettingFlags(cmd)
+	cmd.Flags().BoolVar(&apply, "apply", false, "change the files")
+	return cmd
+}
