@@ -148,8 +148,9 @@ func TestLastLeaderWithLostRecordsDoesNotLead(t *testing.T) {
 					c.wantLeader(-1)
 				}
 				c.wantLogged("--election-type unclean")
+				c.reassign(1, 3, 2) // The order of the replicas decides the election.
 				c.must(c.electLeader(unclean))
-				c.wantLeader(2)
+				c.wantLeader(3)
 				c.wantEveryReplicaLeads("a", "b")
 			})
 		})
