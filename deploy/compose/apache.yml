@@ -6,7 +6,7 @@ services:
     image: ${MOLDAU_IMAGE:-moldau:dev} # apache/kafka:4.1.0
     hostname: broker
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     environment:
       CLUSTER_ID: 4L6g3nShT-eMCtK--X86sw
       KAFKA_NODE_ID: 1
@@ -30,6 +30,7 @@ services:
     environment:
       BOOTSTRAP: broker:19092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

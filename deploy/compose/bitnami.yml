@@ -4,7 +4,7 @@ services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev} # bitnami/kafka:3.9.0
     ports:
-      - "${PORT:-9092}:9094"
+      - "127.0.0.1:${PORT:-9092}:9094"
     environment:
       KAFKA_CFG_NODE_ID: 0
       KAFKA_CFG_PROCESS_ROLES: controller,broker
@@ -23,6 +23,7 @@ services:
     environment:
       BOOTSTRAP: kafka:9092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

@@ -49,7 +49,7 @@ services:
   kafka-1:
     <<: *broker
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     environment:
       <<: *broker-settings
       KAFKA_NODE_ID: 4
@@ -58,7 +58,7 @@ services:
   kafka-2:
     <<: *broker
     ports:
-      - "${PORT_2:-9093}:9092"
+      - "127.0.0.1:${PORT_2:-9093}:9092"
     environment:
       <<: *broker-settings
       KAFKA_NODE_ID: 5
@@ -67,7 +67,7 @@ services:
   kafka-3:
     <<: *broker
     ports:
-      - "${PORT_3:-9094}:9092"
+      - "127.0.0.1:${PORT_3:-9094}:9092"
     environment:
       <<: *broker-settings
       KAFKA_NODE_ID: 6
@@ -83,4 +83,5 @@ services:
     environment:
       BOOTSTRAP: kafka-1:19092,kafka-2:19092,kafka-3:19092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.

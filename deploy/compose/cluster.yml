@@ -21,7 +21,7 @@ services:
   kafka-1:
     <<: *node
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
@@ -32,7 +32,7 @@ services:
   kafka-2:
     <<: *node
     ports:
-      - "${PORT_2:-9093}:9092"
+      - "127.0.0.1:${PORT_2:-9093}:9092"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
@@ -43,7 +43,7 @@ services:
   kafka-3:
     <<: *node
     ports:
-      - "${PORT_3:-9094}:9092"
+      - "127.0.0.1:${PORT_3:-9094}:9092"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3
@@ -61,6 +61,7 @@ services:
     environment:
       BOOTSTRAP: kafka-1:19092,kafka-2:19092,kafka-3:19092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

@@ -7,7 +7,7 @@ services:
     image: ${MOLDAU_IMAGE:-moldau:dev} # confluentinc/cp-kafka:8.2.0
     hostname: broker
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
       - "9101"
     environment:
       CLUSTER_ID: MkU3OEVBNTcwNTJENDM2Qk
@@ -37,6 +37,7 @@ services:
     environment:
       BOOTSTRAP: broker:29092
     command: sh -c "cub kafka-ready -b $$BOOTSTRAP 1 40 && exec sleep infinity"
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

@@ -5,7 +5,7 @@ services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev} # quay.io/debezium/kafka:3.2
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     environment:
       CLUSTER_ID: 5Yr1SIgYQz-b-dgRabWx4g
       NODE_ID: 1
@@ -33,6 +33,7 @@ services:
     environment:
       BOOTSTRAP: kafka:19092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

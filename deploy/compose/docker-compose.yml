@@ -4,7 +4,7 @@ services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     environment:
       KAFKA_LISTENERS: INSIDE://:19092,OUTSIDE://:9092
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka:19092,OUTSIDE://localhost:${PORT:-9092}
@@ -28,6 +28,7 @@ services:
     environment:
       BOOTSTRAP: kafka:19092
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

@@ -12,7 +12,7 @@ services:
     depends_on:
       - zookeeper
     ports:
-      - "${PORT:-9092}:${PORT:-9092}"
+      - "127.0.0.1:${PORT:-9092}:${PORT:-9092}"
     environment:
       KAFKA_BROKER_ID: -1
       KAFKA_ADVERTISED_HOST_NAME: localhost
@@ -32,6 +32,7 @@ services:
     environment:
       BOOTSTRAP: localhost:${PORT:-9092}
     command: sleep infinity
+    healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.
 
 volumes:

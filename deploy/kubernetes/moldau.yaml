@@ -81,6 +81,7 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2}
           resources:
             requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 2Gi} # It includes the page cache.
           securityContext:
             runAsNonRoot: true
             readOnlyRootFilesystem: true

@@ -52,6 +52,9 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 				t.Errorf("%d objects, want %d", len(c.release), c.objects)
 			}
 			pod := findObject[*apps.StatefulSet](t, c.release, "moldau").Spec.Template
+			if pod.Spec.Containers[0].Resources.Limits.Memory().IsZero() {
+				t.Error("the container has no memory limit")
+			}
 			checkSelector := func(selector, of labels.Set) {
 				if len(selector) == 0 || !selector.AsSelector().Matches(of) {
 					t.Errorf("the selector %v does not fit the labels %v", selector, of)
@@ -95,13 +98,19 @@ func findContainerPort(c core.Container, name string) int32 {
 func TestWrongValuesAreRefused(t *testing.T) {
 	installed := must(renderChart("", nil))
 	for values, want := range map[string]string{
-		"externalAccess: {enabled: true}":                "externalAccess",
-		"listeners: {client: {protocol: TLS}}":           "protocol",
-		"listeners: {client: {sslClientAuth: required}}": "needs the protocol SSL",
-		"sasl: {client: {passwords: 'a,b'}}":             "one password for each user",
-		"overrideConfiguration: {super.users: [a, b]}":   "super.users",
-		"controller: {replicaCount: 5}":                  "must stay 3",
-		"controller: {resources: {limit: {}}}":           "unknown field",
+		"externalAccess: {enabled: true}":                 "externalAccess",
+		"listeners: {client: {protocol: TLS}}":            "protocol",
+		"listeners: {client: {sslClientAuth: required}}":  "needs the protocol SSL",
+		"sasl: {client: {passwords: 'a,b'}}":              "one password for each user",
+		"overrideConfiguration: {super.users: [a, b]}":    "super.users",
+		"sasl: {client: {passwords: [12345678]}}":         "passwords",
+		"sasl: {client: {passwords: [no]}}":               "passwords",
+		"sasl: {client: {users: [007]}}":                  "users",
+		"controller: {podLabels: {version: 1.10}}":        "podLabels",
+		"overrideConfiguration: {ssl.key.password: 007}":  "in quotes",
+		"overrideConfiguration: {a: 9223372036854775807}": "in quotes",
+		"controller: {replicaCount: 5}":                   "must stay 3",
+		"controller: {resources: {limit: {}}}":            "unknown field",
 	} {
 		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
@@ -120,6 +129,14 @@ func TestUpgradeKeepsGeneratedSecrets(t *testing.T) {
 	if after[1] != before[0] || after[0] == before[0] {
 		t.Errorf("the passwords %q became %q after a user was inserted", before, after)
 	}
+}
+
+func TestQuotedNumbersStayTexts(t *testing.T) {
+	r := must(renderChart(`{sasl: {client: {passwords: ["12345678"]}}, image: {pullSecrets: ["1"]}}`, nil))
+	if got := readClientPasswords(t, r); got[0] != "12345678" {
+		t.Errorf("the passwords are %q", got)
+	}
+	must(renderChart(valuesWithProtocol("SASL_SSL")+`sasl: {existingSecret: "1"}`+"\n"+`tls: {existingSecret: "no"}`, nil))
 }
 
 func selectObjectsToKeep(t *testing.T, r release) map[string]any {

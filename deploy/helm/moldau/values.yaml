@@ -33,7 +33,7 @@ listeners:
 sasl:
   client:
     users: [user1]
-    passwords: [] # A list, or one string with commas.
+    passwords: [] # A list, or one string with commas. Quote a password that looks like a number.
   interbroker:
     user: inter_broker_user
     password: ""
@@ -56,6 +56,8 @@ controller:
     requests:
       cpu: 100m
       memory: 128Mi
+    limits:
+      memory: 2Gi # It includes the page cache.
   persistence:
     enabled: true
     size: 8Gi

@@ -33,7 +33,7 @@ spec:
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ . }}
+        - name: {{ quote . }}
         {{- end }}
       {{- end }}
       {{- range $key, $value := pick $node "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
@@ -69,19 +69,19 @@ spec:
             - name: KAFKA_CLIENT_USERS
               value: {{ join "," .Values.sasl.client.users | quote }}
             - name: KAFKA_CLIENT_PASSWORDS
-              valueFrom: {secretKeyRef: {name: {{ $passwords }}, key: client-passwords}}
+              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: client-passwords}}
             {{- end }}
             {{- if contains "SASL" .Values.listeners.interbroker.protocol }}
             - name: KAFKA_INTER_BROKER_USER
               value: {{ quote .Values.sasl.interbroker.user }}
             - name: KAFKA_INTER_BROKER_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ $passwords }}, key: inter-broker-password}}
+              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: inter-broker-password}}
             {{- end }}
             {{- if contains "SASL" .Values.listeners.controller.protocol }}
             - name: KAFKA_CONTROLLER_USER
               value: {{ quote .Values.sasl.controller.user }}
             - name: KAFKA_CONTROLLER_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ $passwords }}, key: controller-password}}
+              valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: controller-password}}
             {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
@@ -116,7 +116,7 @@ spec:
           configMap: {name: {{ $name }}}
         {{- with include "moldau.tlsSecret" . }}
         - name: tls
-          secret: {secretName: {{ . }}}
+          secret: {secretName: {{ quote . }}}
         {{- end }}
   {{- if not $node.persistence.enabled }}
         - name: data
@@ -132,5 +132,5 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ $node.persistence.size }}
+            storage: {{ quote $node.persistence.size }}
   {{- end }}
