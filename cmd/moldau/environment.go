@@ -31,9 +31,7 @@ func printEnvSettingsCommand() *cobra.Command {
 				return writePropertiesFile(f.writeConfig, cfg.Settings)
 			}
 			for name := range cfg.Settings {
-				// Also hide the values of unknown settings, because such a setting may be a password
-				// with a misspelled name.
-				if d, known := config.LookupBrokerSetting(name); !known || d.IsSensitive() {
+				if mayBeSecret(name) {
 					cfg.Settings[name] = "[hidden]"
 				}
 			}

@@ -19,7 +19,6 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveFlags holds the command-line flags of `moldau serve`.
@@ -213,13 +212,6 @@ func (f *serveFlags) loadContainerConfig(cfg *broker.Config) error {
 	}
 	f.warnings = start.Warnings
 	return nil
-}
-
-// writePropertiesFile writes a server.properties. It overwrites an existing file in place,
-// because a container may run as a user who can write to the file but not to its
-// directory. Only the owner can read a new file, because it may contain passwords.
-func writePropertiesFile(path string, settings map[string]string) error {
-	return os.WriteFile(path, config.FormatProperties(settings), 0o600)
 }
 
 // writePortFile writes the port of addr as one line. The file appears complete or not at

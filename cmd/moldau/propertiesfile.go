@@ -1,0 +1,46 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// mayBeSecret reports whether the value of a setting must be hidden. This includes unknown settings,
+// because such a setting may be a password with a misspelled name.
+func mayBeSecret(name string) bool {
+	d, known := config.LookupBrokerSetting(name)
+	return !known || d.IsSensitive()
+}
+
+// writePropertiesFile writes a server.properties. It overwrites an existing file in place,
+// because a container may run as a user who can write to the file but not to its
+// directory. Only the owner can read a file that is new or has a secret.
+func writePropertiesFile(path string, settings map[string]string) error {
+	if slices.ContainsFunc(slices.Collect(maps.Keys(settings)), mayBeSecret) {
+		if err := hideFileFromOthers(path); err != nil {
+			return fmt.Errorf("the settings have secrets, and other users could read %s; make this user its owner: %w", path, err)
+		}
+	}
+	return os.WriteFile(path, config.FormatProperties(settings), 0o600)
+}
+
+// hideFileFromOthers gives a file the mode 600. If the file belongs to another user, it removes the file.
+// The image's server.properties has the mode 666, because a container may run as any user.
+func hideFileFromOthers(path string) error {
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && (!info.Mode().IsRegular() || os.Chmod(path, 0o600) == nil) {
+		return nil
+	}
+	target, err := filepath.EvalSymlinks(path) // Confluent's path is a link, which must stay.
+	if err != nil {
+		return err
+	}
+	return os.Remove(target)
+}
