@@ -93,6 +93,7 @@ func (p *identityProvider) brokerSettings() string {
 sasl.oauthbearer.expected.issuer=%s
 sasl.oauthbearer.expected.audience=%s
 sasl.oauthbearer.jwks.endpoint.url=%s
+moldau.oauthbearer.allowed.urls=%[3]s
 `, p.issuer, oauthClientID, p.keysURL)
 }
 

@@ -80,6 +80,8 @@ const (
 	GenerateTLS       = "moldau.tls"
 	JAASFile          = "moldau.jaas.file"
 	UnsignedTokens    = "moldau.oauthbearer.unsafe"
+	AllowedOAuthURLs  = "moldau.oauthbearer.allowed.urls"
+	AdminHosts        = "moldau.admin.hosts"
 	ConsoleMode       = "moldau.console"
 	ConsoleRecords    = "moldau.console.records"
 	ConsolePassword   = "moldau.console.password"
@@ -105,6 +107,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,
 			Doc: "HOST:PORT where metrics, health checks and profiles are served over HTTP; empty serves none.",
+		},
+		{
+			Name: AdminHosts, Type: List, Default: "", Class: Works,
+			Doc: "Further public host names under which the admin listener serves metrics. *.example.com allows a domain, and * all names.",
 		},
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,
@@ -143,6 +149,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: JAASFile, Type: String, Default: "", Class: Works,
 			Doc: "The JAAS file with the section KafkaServer, which Kafka gets from -Djava.security.auth.login.config.",
+		},
+		{
+			Name: AllowedOAuthURLs, Type: List, Default: "", Class: Works,
+			Doc: "The URLs that OAUTHBEARER may use for keys and tokens, which Kafka gets from -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls.",
 		},
 		{
 			Name: UnsignedTokens, Type: Boolean, Default: "false", Class: Works,

@@ -47,6 +47,9 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 		return l, err
 	}
 	if s.mechanism == oauthMechanism {
+		if err := s.checkURLAllowed("sasl.oauthbearer.token.endpoint.url"); err != nil {
+			return l, err
+		}
 		l.mechanism, err = oauthlogin.NewMechanism(s.getOrEmpty, options)
 		return l, err
 	}

@@ -119,6 +119,9 @@ func (n *Manager) newJWTValidator(s listenerSettings, jaasOptions map[string]str
 		return nil, errors.New("OAUTHBEARER needs sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience, " +
 			"because tokens for other services would otherwise be valid here")
 	}
+	if err := s.checkURLAllowed("sasl.oauthbearer.jwks.endpoint.url"); err != nil {
+		return nil, err
+	}
 	client, err := oauthlogin.NewHTTPClient(at.Hostname(), jaasOptions)
 	if err != nil {
 		return nil, err

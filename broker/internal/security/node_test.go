@@ -56,6 +56,10 @@ func TestSettingsErrors(t *testing.T) {
 	writeTestFile(t, "broken.conf", "KafkaServer {\n a.B required password=my hunter2; };")
 	writeTestFile(t, "ldap.conf", "KafkaServer { a.Ldap required password=hunter2; };")
 	const bearer = "sasl.enabled.mechanisms=OAUTHBEARER|sasl.oauthbearer.jwks.endpoint.url="
+	const (
+		keys    = bearer + "https://a/keys|sasl.oauthbearer.expected.issuer=a|sasl.oauthbearer.expected.audience=a|sasl.mechanism.inter.broker.protocol=OAUTHBEARER"
+		allowed = "|sasl.oauthbearer.token.endpoint.url=file:/hunter2|moldau.oauthbearer.allowed.urls="
+	)
 	for name, tc := range map[string]struct{ settings, want string }{
 		"the base of these cases is valid": {"ssl.keystore.type=PEM", ""},
 		"a custom authorizer":              {"authorizer.class.name=a.B", "authorizer.class.name"},
@@ -79,6 +83,11 @@ func TestSettingsErrors(t *testing.T) {
 		"no issuer":                        {bearer + "https://a|sasl.oauthbearer.expected.audience=a", "expected.issuer"},
 		"any issuer":                       {bearer + "https://a|sasl.oauthbearer.allow.unverified.issuer=true", "expected.audience"},
 		"any audience":                     {bearer + "https://a|sasl.oauthbearer.allow.unverified.audience=true", "expected.issuer"},
+		"no URL is allowed by default":     {keys, "jwks.endpoint.url is not allowed"},
+		"both URLs are allowed":            {keys + allowed + "https://a/keys, file:/hunter2", ""},
+		"a prefix allows no URL":           {keys + allowed + "https://a/,file:/hunter2", "jwks.endpoint.url is not allowed"},
+		"the token URL is not allowed":     {keys + allowed + "https://a/keys", "token.endpoint.url is not allowed"},
+		"a listener has another URL":       {keys + allowed + "https://a/keys,file:/hunter2|listener.name.in.sasl.oauthbearer.token.endpoint.url=file:/b", "is not allowed"},
 		"GSSAPI between nodes":             {"sasl.mechanism.inter.broker.protocol=GSSAPI", "cannot use with each other"},
 		"the nodes' mechanism is off":      {"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol"},
 		"no user for other nodes":          {"moldau.users=", "listener.name.in.scram-sha-512.sasl.jaas.config"},

@@ -128,3 +128,16 @@ func (s listenerSettings) jaasFileOptions(class string) (options map[string]stri
 	}
 	return options, nil
 }
+
+// checkURLAllowed returns an error if the setting has a URL that the allow list does not name. The
+// node sends secrets to a token URL, and sends the content of a file URL to other nodes
+// (CVE-2025-27817). As in Kafka, the list is empty by default and the texts must be equal.
+func (s listenerSettings) checkURLAllowed(name string) error {
+	location := strings.TrimSpace(s.getOrEmpty(name))
+	if location == "" || slices.Contains(config.SplitList(s.static[config.AllowedOAuthURLs]), location) {
+		return nil
+	}
+	// The error omits the URL, because a URL may contain a password.
+	return fmt.Errorf("the URL in %s is not allowed; add it to %s, or to -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls in KAFKA_OPTS",
+		name, config.AllowedOAuthURLs)
+}

@@ -178,6 +178,7 @@ func TestClusterLogsInWithBearerTokens(t *testing.T) {
 				"sasl.oauthbearer.clock.skew.seconds":  "0",
 				"super.users":                          "User:alice;User:admin",
 			})
+			cfg.Settings["moldau.oauthbearer.allowed.urls"] += ",file:" + filepath.ToSlash(path)
 		}
 		bed.startCluster(configs)
 		synctest.Wait() // No node reads the file while it is replaced.

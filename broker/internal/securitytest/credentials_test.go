@@ -57,6 +57,7 @@ func (bed *testbed) oauthSettings() settings {
 	return settings{
 		"sasl.enabled.mechanisms":            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 		"sasl.oauthbearer.jwks.endpoint.url": "file:" + filepath.ToSlash(path),
+		"moldau.oauthbearer.allowed.urls":    "file:" + filepath.ToSlash(path),
 		"sasl.oauthbearer.expected.issuer":   "provider",
 		"sasl.oauthbearer.expected.audience": "kafka",
 	}

@@ -21,6 +21,7 @@ const jaasProperty = "java.security.auth.login.config"
 // propertySettings maps the Java system properties that work to the broker settings that they set.
 var propertySettings = map[string]string{
 	jaasProperty: config.JAASFile,
+	"org.apache.kafka.sasl.oauthbearer.allowed.urls": config.AllowedOAuthURLs,
 }
 
 // A jvmOption is one option of the JVM. The name of a system property has no -D.
@@ -96,6 +97,7 @@ var jvmOptionClasses = []struct {
 		"-X", "-server", "-verbose", "-ea", "-da", "--add-", "--enable-", "file.encoding", "java.awt.", "java.io.tmpdir", "java.net.prefer",
 		"java.security.egd", "user.", "sun.", "networkaddress.", "jdk.nio.", "log4j2.formatMsgNoLookups", "zookeeper.",
 		"com.sun.management.jmxremote.", "java.rmi.", // They only configure JMX, which has its own warning.
+		"org.apache.kafka.sasl.oauthbearer.allowed.files", // It restricts the files of assertions, which Moldau never reads.
 	}},
 	{prefixes: []string{"com.sun.management.jmxremote"}, instead: noJMX},
 	{prefixes: []string{"-javaagent", "-agent"}, instead: "no Java agent runs, and metrics are served at /metrics of " + config.AdminListener},

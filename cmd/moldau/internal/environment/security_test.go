@@ -48,6 +48,10 @@ func TestSecurityVariables(t *testing.T) {
 		"the JAAS file may be a quoted URL": {
 			fakeContainer(`KAFKA_OPTS="-Djava.security.auth.login.config==file:///j.conf"`), map[string]string{"moldau.jaas.file": "/j.conf"},
 		},
+		"the JVM's allow list of URLs becomes a setting": {
+			fakeContainer("KAFKA_OPTS=-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=https://a/keys,file:/t"),
+			map[string]string{"moldau.oauthbearer.allowed.urls": "https://a/keys,file:/t"},
+		},
 		"Apache's variables name files, and a setting's own variable wins": {
 			fakeContainer(`KAFKA_SSL_KEYSTORE_FILENAME=k.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=word
 				KAFKA_SSL_KEY_CREDENTIALS=missing KAFKA_SSL_KEY_PASSWORD=own`, secretsDir+"word"),
