@@ -149,7 +149,7 @@ type startClusterInput struct {
 	clusterNameAndAddressInput
 	versionLimitsInput
 	Nodes        int                 `json:"nodes" default:"1" min:"1" max:"9" doc:"The number of nodes."`
-	Settings     map[string]string   `json:"settings,omitzero" doc:"Broker settings with Kafka's names."`
+	Settings     map[string]string   `json:"settings,omitzero" doc:"Broker settings with Kafka's names. Settings that name a file, a URL or an address are refused."`
 	NodeSettings []map[string]string `json:"nodeSettings,omitzero" doc:"Further settings of node 1, node 2 and so on."`
 	Topics       []createTopicInput  `json:"topics,omitzero" doc:"Topics and records that exist after the start and after each reset."`
 	Users        map[string]string   `json:"users,omitzero" doc:"Passwords by user name. Clients must then log in with PLAIN or SCRAM."`
@@ -175,8 +175,8 @@ func (c operationContext) startCluster(in startClusterInput) (_ clusterState, er
 	for i, settings := range in.NodeSettings {
 		cfg.NodeSettings[i+1] = settings
 	}
-	if slices.ContainsFunc(append(in.NodeSettings, in.Settings), func(s map[string]string) bool { return s["config.providers"] != "" }) {
-		return clusterState{}, errors.New("config.providers cannot be set over HTTP, because it reveals the server's files and variables")
+	if err := checkSettingsAllowed(append(in.NodeSettings, in.Settings)...); err != nil {
+		return clusterState{}, err
 	}
 	for _, t := range in.Topics {
 		records, err := t.decodeRecords(t.Records)
