@@ -217,5 +217,6 @@ func (r *runningNode) serveMetricsAndConsole() {
 	r.metricsNode = r.newMetricsExporter()
 	r.adminRouter.SetHandlerAfterStartup(admin.Handler(admin.Options{
 		NewGatherer: r.newPrometheusGatherer, KafkaMetrics: r.metricsNode, CACertificate: r.CACertificate(), Console: r.newWebConsole(),
+		Hosts: r.settings.adminHostNames(),
 	}))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"time"
 
@@ -36,6 +37,17 @@ func (r *runningNode) openAdminListener() error {
 		}
 	})
 	return nil
+}
+
+// adminHostNames returns the names under which the admin listener serves metrics: those of
+// moldau.admin.hosts, and those that the settings or the machine give to this node.
+func (s *settings) adminHostNames() []string {
+	bound, _, _ := net.SplitHostPort(s.admin) // Listening reports an invalid address.
+	names := append(config.SplitList(s.values(config.AdminHosts)), bound, hostName())
+	for _, l := range slices.Concat(s.listeners, s.controllers) {
+		names = append(names, l.Host, l.AdvertisedHost)
+	}
+	return names
 }
 
 // closeAdminListener closes the admin listener if it is open, and waits for running requests to end.

@@ -5,10 +5,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -43,16 +43,8 @@ func (cfg Config) rejectBrowserRequest(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
 		return &statusError{http.StatusForbidden, "web pages may not use the test API; send the request without the headers Origin and Sec-Fetch-Site"}
 	}
-	if host := (&url.URL{Host: r.Host}).Hostname(); !cfg.AllowRemote && isPublicDomainName(host) {
+	if host := (&url.URL{Host: r.Host}).Hostname(); !cfg.AllowRemote && admin.IsPublicDomainName(host) {
 		return &statusError{http.StatusForbidden, "a web page could own the host name " + host + "; use localhost or an IP address, or start with --test-api-allow-remote"}
 	}
 	return nil
-}
-
-// isPublicDomainName reports whether the host is a name that anyone could register in the public
-// DNS.
-func isPublicDomainName(host string) bool {
-	lastDot := strings.LastIndexByte(host, '.')
-	return lastDot >= 0 && net.ParseIP(host) == nil &&
-		!slices.Contains([]string{"localhost", "internal", "local", "svc"}, strings.ToLower(host[lastDot+1:]))
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 	"github.com/moldau-broker/moldau/broker/testapi/schema"
+	"github.com/moldau-broker/moldau/internal/slots"
 )
 
 // BasePath is the prefix of all paths of the API.
@@ -23,6 +24,8 @@ const BasePath = "/test/v1"
 
 const (
 	maxBodyBytes = 16 << 20
+	// The server reads only a few bodies above smallBodyBytes at the same time, to limit their memory.
+	smallBodyBytes, maxConcurrentUploads = 64 << 10, 8
 	// maxRequestTime is the deadline for one HTTP request. It must be longer than the largest
 	// timeoutMs that a wait operation accepts.
 	maxRequestTime = 6 * time.Minute
@@ -73,7 +76,14 @@ func hasRouteForPath(routes *http.ServeMux, r *http.Request) bool {
 }
 
 func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request, op *Operation) {
-	input, err := op.readInput(w, r)
+	var input map[string]any
+	var err error
+	read := func() { input, err = op.readInput(w, r) }
+	if r.ContentLength >= 0 && r.ContentLength <= smallBodyBytes {
+		read()
+	} else if !s.uploads.Run(r.Context(), slots.ClientOf(r.RemoteAddr), read) {
+		err = context.Cause(r.Context())
+	}
 	if err != nil {
 		writeError(w, &statusError{http.StatusBadRequest, err.Error()})
 		return

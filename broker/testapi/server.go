@@ -25,6 +25,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -60,6 +61,7 @@ type Server struct {
 	cfg      Config
 	listener net.Listener
 	main     *namedCluster
+	uploads  *slots.Pool // For reading large request bodies.
 	// clientListener is the first listener of the main cluster. Additional clusters use the same host
 	// names for their listeners.
 	clientListener broker.ClientListener
@@ -84,7 +86,7 @@ func Start(cfg Config) (*Server, error) {
 	if err := cfg.requireLoopbackListeners(address, cluster.Listeners); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0]}
+	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0], uploads: slots.NewPool(maxConcurrentUploads)}
 	// Open the admin listener before starting the brokers, because Testcontainers sends its first
 	// HTTP request as soon as a broker logs that it has started.
 	if s.listener, err = net.Listen("tcp", address); err != nil {
@@ -127,6 +129,9 @@ func (cfg Config) mainClusterConfig() (testcluster.Config, error) {
 		if cfg.Nodes > 1 && !strings.Contains(settings["super.users"], protocol.AnonymousPrincipal) {
 			return testcluster.Config{}, fmt.Errorf("add %s to super.users, because the nodes of a test cluster use that identity", protocol.AnonymousPrincipal)
 		}
+	}
+	if cfg.AllowRemote {
+		settings[config.AdminHosts] = cmp.Or(settings[config.AdminHosts], "*")
 	}
 	defaultHost := "127.0.0.1"
 	if cfg.InContainer {

@@ -25,10 +25,11 @@ const module = "github.com/moldau-broker/moldau"
 // whoever adds a top folder has to add its rule.
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
-	"cmd/moldau":            {"broker", "logstore/vfs", "protocol"},
+	"internal/slots":        {},
+	"cmd/moldau":            {"broker", "internal/slots", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"bench"},
 	"bench":                 {"broker/brokertest"},
-	"broker":                {"coordinator", "logstore", "protocol"},
+	"broker":                {"coordinator", "internal/slots", "logstore", "protocol"},
 	"coordinator":           {"protocol"},
 	"logstore":              {"protocol"},
 	"protocol":              {},

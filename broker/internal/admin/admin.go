@@ -34,25 +34,24 @@ type Options struct {
 	NewGatherer func(context.Context) prometheus.Gatherer
 	// KafkaMetrics serves the paths below /metrics. It may be nil.
 	KafkaMetrics http.Handler
+	// Hosts lists the public host names under which metrics are served, as in moldau.admin.hosts.
+	Hosts []string
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
 	// Console serves /console and all paths below it, and checks access itself. It may be nil.
 	Console http.Handler
 }
 
-// maxConcurrentScrapes is how many requests for /metrics may run at the same time. It limits memory
-// use, because each request holds a copy of all time series.
-const maxConcurrentScrapes = 4
-
 // Handler returns the handler for the HTTP paths that work only after the node has started, such as
 // /metrics. It does not serve the health checks; Router does.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", limitConcurrentScrapes(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	scrapes := newScrapeLimiter()
+	mux.Handle("GET /metrics", requireKnownHost(o.Hosts, scrapes.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(o.NewGatherer(r.Context()), promhttp.HandlerOpts{}).ServeHTTP(w, r)
-	})))
+	}))))
 	if o.KafkaMetrics != nil {
-		mux.Handle("GET /metrics/{page}", limitConcurrentScrapes(o.KafkaMetrics))
+		mux.Handle("GET /metrics/{page}", requireKnownHost(o.Hosts, scrapes.limit(o.KafkaMetrics)))
 	}
 	if o.CACertificate != nil {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
@@ -70,21 +69,6 @@ func Handler(o Options) http.Handler {
 	mux.HandleFunc("GET /debug/pprof/symbol", requireLocalRequest(pprof.Symbol))
 	mux.HandleFunc("GET /debug/pprof/trace", requireLocalRequest(pprof.Trace))
 	return mux
-}
-
-// limitConcurrentScrapes wraps h so that at most maxConcurrentScrapes requests run at the same time.
-// Further requests wait.
-func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
-	running := make(chan struct{}, maxConcurrentScrapes)
-	return func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case running <- struct{}{}:
-			defer func() { <-running }()
-			h.ServeHTTP(w, r)
-		case <-r.Context().Done():
-			writeTextResponse(w, http.StatusServiceUnavailable, "too many scrapes run at the same time; try again")
-		}
-	}
 }
 
 // requireLocalRequest wraps a handler so that it refuses clients on other machines. It protects the
@@ -115,6 +99,7 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 		WriteTimeout:   time.Minute, // Package pprof adds the duration of a profile.
 		IdleTimeout:    time.Minute,
 		MaxHeaderBytes: 16 << 10,
+		ConnState:      new(connLimiter).track,
 		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	stopped := make(chan struct{})

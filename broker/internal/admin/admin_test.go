@@ -32,7 +32,7 @@ func TestScrapeIsCanceledWithItsRequest(t *testing.T) {
 		canceled = scrape.Err() != nil
 		return prometheus.NewRegistry()
 	}})
-	handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
+	handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/metrics", nil))
 	if !canceled {
 		t.Error("the scrape continues after its request was canceled")
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -74,11 +75,12 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 // same time. To slow down password guessing, a failed login keeps its place among them for
 // failedLoginDelay, even if the client disconnects.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
-	err = s.logins.acquireAndRun(ctx, func() (err error) {
+	err = runInSlot(ctx, s.logins, slots.ClientOf(clientAddress), func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {
 			// Log the HTTP client's address here. The Kafka listener cannot log it, because the
-			// console connects to that listener from the broker's own address.
-			s.node.Logger.Info("a console login failed", slog.String("user", fmt.Sprintf("%.100s", name)), slog.String("client", clientAddress), slog.Any("err", err))
+			// console connects to that listener from the broker's own address. Leave out the name,
+			// because people sometimes type their password there.
+			s.node.Logger.Info("a console login failed", slog.String("client", clientAddress), slog.Any("err", err))
 			<-time.After(failedLoginDelay)
 		}
 		return err

@@ -38,14 +38,15 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
 	// These constants limit the CPU time and memory that the console uses in the broker's process.
 	// Downloads have a separate concurrency limit, because a slow browser can keep a download running
-	// for a long time.
-	maxConcurrentPages, maxConcurrentDownloads = 4, 2
+	// for a long time. One user gets half of each limit.
+	maxConcurrentPages, maxConcurrentDownloads = 6, 4
 	pageTimeout, downloadTimeout               = 30 * time.Second, 10 * time.Minute
 	maxFormBytes                               = 4 << 20
 
@@ -59,7 +60,7 @@ type server struct {
 	mayChange, showsRecords  bool
 	password                 string
 	router                   func() http.Handler
-	pages, downloads, logins concurrencyLimiter
+	pages, downloads, logins *slots.Pool
 	anonymous                session // Used if there is no login.
 	sessions                 sessionStore
 }
@@ -69,7 +70,7 @@ func New(node broker.ConsoleNode) http.Handler {
 	s := &server{
 		node: node, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
-		pages: make(concurrencyLimiter, maxConcurrentPages), downloads: make(concurrencyLimiter, maxConcurrentDownloads), logins: make(concurrencyLimiter, maxConcurrentLogins),
+		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: slots.NewPool(maxConcurrentLogins),
 	}
 	s.router = sync.OnceValue(s.newRouter)
 	return s
@@ -150,7 +151,7 @@ func (s *server) newRouter() http.Handler {
 // runAsAuthenticatedUser authenticates an HTTP request and then calls work with a Kafka client for
 // that user. If authentication or work fails, it writes the login page or an error page and returns
 // nil.
-func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, limit concurrencyLimiter, timeout time.Duration, work func(*userRequest) error) *userRequest {
+func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, limit *slots.Pool, timeout time.Duration, work func(*userRequest) error) *userRequest {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	user, err := s.authenticate(ctx, r)
@@ -159,7 +160,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 		return nil
 	}
 	v := &userRequest{server: s, ctx: ctx, request: r, user: user}
-	err = limit.acquireAndRun(ctx, func() error {
+	err = runInSlot(ctx, limit, cmp.Or(user.name, slots.ClientOf(r.RemoteAddr)), func() error {
 		if err := r.ParseForm(); err != nil {
 			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
 		}
@@ -268,15 +269,10 @@ func writeCompressedResponse(w http.ResponseWriter, r *http.Request, status int,
 	_ = out.Flush()
 }
 
-// concurrencyLimiter limits how many functions run at the same time.
-type concurrencyLimiter chan struct{}
-
-func (s concurrencyLimiter) acquireAndRun(ctx context.Context, work func() error) error {
-	select {
-	case s <- struct{}{}:
-		defer func() { <-s }()
-		return work()
-	case <-ctx.Done():
+// runInSlot calls work as soon as the pool has a slot for the client.
+func runInSlot(ctx context.Context, pool *slots.Pool, client string, work func() error) (err error) {
+	if !pool.Run(ctx, client, func() { err = work() }) {
 		return newHTTPError(http.StatusServiceUnavailable, "The console is busy. Try again later.")
 	}
+	return err
 }

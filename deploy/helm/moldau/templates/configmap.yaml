@@ -26,6 +26,7 @@ data:
     controller.listener.names=CONTROLLER
     inter.broker.listener.name=INTERNAL
     moldau.admin.listener=:9464
+    moldau.admin.hosts={{ $name }}-headless.{{ .Release.Namespace }},*.{{ $name }}-headless.{{ .Release.Namespace }},*.svc.{{ .Values.clusterDomain }}
     log.dirs=/var/lib/kafka/data/moldau
     default.replication.factor={{ $replicas }}
     min.insync.replicas={{ $minInSync }}
@@ -55,6 +56,12 @@ data:
     {{- end }}
     {{- end }}
     {{- range $key, $value := .Values.overrideConfiguration }}
+    {{- if and (kindIs "float64" $value) (gt $value 9007199254740991.0) }}
+    {{- fail (printf "overrideConfiguration: put the value of %s in quotes, because Helm rounds such a large number" $key) }}
+    {{- end }}
+    {{- if and (not (kindIs "string" $value)) (regexMatch "(password|secret|secret.key)$" $key) }}
+    {{- fail (printf "overrideConfiguration: put the value of %s in quotes, because YAML changes texts such as 007 and no" $key) }}
+    {{- end }}
     {{- /* toJson writes large numbers without an exponent. */}}
     {{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
     {{- end }}
