@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -71,6 +72,9 @@ func parseConnLimits(ctx context.Context, values map[string]string, listeners []
 		AcceptRate:          parse("max.connection.creation.rate", lowestRate),
 		PerListener:         map[string]server.ListenerLimits{},
 	}
+	// Without these defaults, one client could take the file descriptors that the logs need.
+	limits.MaxConnections = cmp.Or(limits.MaxConnections, maxOpenFiles())
+	limits.MaxConnectionsPerIP = cmp.Or(limits.MaxConnectionsPerIP, max(limits.MaxConnections, maxOpenFiles())/10*9)
 	for _, l := range listeners {
 		limits.PerListener[l.Name] = server.ListenerLimits{
 			MaxConnections: parse(l.perListenerSettingName("max.connections"), noConnections),

@@ -124,10 +124,15 @@ func (f *fetchOperation) initFromRequest() {
 func (f *fetchOperation) toSessionRequest() session.FetchRequest {
 	s := session.FetchRequest{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
-		UsesIDs: f.req.Version >= 13, Follower: f.isFromFollower(),
+		UsesIDs: f.req.Version >= 13,
+		// Any client can send a replica id, but only a real follower may evict the sessions of consumers.
+		Follower: f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn),
 	}
 	if f.req.Version >= 7 {
 		s.SessionID, s.Epoch = f.req.SessionID, f.req.SessionEpoch
+	}
+	if s.Epoch == 0 { // Only a new session needs it.
+		s.Client = f.call.Conn.clientKey()
 	}
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {

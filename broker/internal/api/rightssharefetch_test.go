@@ -48,7 +48,7 @@ func (n *testNode) openShareSession() {
 		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	})
 	n.t.Cleanup(n.SharePartitions.Close)
-	if _, err := n.SharePartitions.OpenSession(context.Background(), nil, "g", "m"); err != nil {
+	if _, err := n.SharePartitions.OpenSession(context.Background(), nil, "", "g", "m"); err != nil {
 		n.t.Fatal(err)
 	}
 }

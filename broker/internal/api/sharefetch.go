@@ -111,7 +111,8 @@ func (c *shareFetchOperation) findFetchSession(req *kmsg.ShareFetchRequest) erro
 		req.ShareSessionEpoch == share.OpeningEpoch && len(c.acks) > 0:
 		err = kerr.InvalidRequest
 	case req.ShareSessionEpoch == share.OpeningEpoch:
-		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), c.call.Conn.Draining, *req.GroupID, *req.MemberID)
+		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), c.call.Conn.Draining,
+			c.call.Conn.clientKey(), *req.GroupID, *req.MemberID)
 	default:
 		c.session, err = c.env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
 	}

@@ -59,6 +59,7 @@ type FetchSessionCache struct {
 	cfg       Config
 	sessions  map[int32]*FetchSession
 	evictions int64
+	usage     map[usageKey]usage
 }
 
 // NewFetchSessionCache returns an empty cache.
@@ -69,7 +70,7 @@ func NewFetchSessionCache(cfg Config) *FetchSessionCache {
 	if cfg.EvictAfter == 0 {
 		cfg.EvictAfter = 2 * time.Minute
 	}
-	return &FetchSessionCache{cfg: cfg, sessions: map[int32]*FetchSession{}}
+	return &FetchSessionCache{cfg: cfg, sessions: map[int32]*FetchSession{}, usage: map[usageKey]usage{}}
 }
 
 // CacheStats holds the values of Kafka's FetchSessionCache metrics.
@@ -106,7 +107,8 @@ func (c *FetchSessionCache) BeginFetch(now time.Time, f FetchRequest) (*FetchCon
 	}
 	p := &FetchContext{cache: c, Session: s, epoch: nextEpoch(f.Epoch), kind: incremental}
 	p.Removed = s.updatePartitions(f.Parts, f.Forgotten)
-	if len(s.entries) == 0 {
+	// A session that outgrows its limit ends. The client's next request then lists all partitions.
+	if len(s.entries) == 0 || !c.tryChargeGrowth(s) {
 		c.remove(s)
 		p.Closed = append(p.Closed, s)
 		p.Session, p.kind = newFetchSession(f), sessionless
@@ -130,19 +132,31 @@ func (c *FetchSessionCache) beginFullFetch(f FetchRequest) *FetchContext {
 	return p
 }
 
-func (c *FetchSessionCache) remove(s *FetchSession) { delete(c.sessions, s.id) }
+func (c *FetchSessionCache) remove(s *FetchSession) {
+	delete(c.sessions, s.id)
+	c.addUsage(s, -1, -s.charged)
+}
 
 // tryAddSession stores a new session if there is a free slot, or if another session can be
 // evicted.
-func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *FetchSession) (evicted *FetchSession, ok bool) {
-	if len(c.sessions) >= c.cfg.Slots {
-		evicted = c.evictionCandidate(now, s)
-		if evicted == nil {
-			return nil, false
-		}
-		c.remove(evicted)
-		c.evictions++
+func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *FetchSession) (evicted []*FetchSession, ok bool) {
+	if !c.hasMemoryFor(s) {
+		evicted = c.evictUnused(now)
 	}
+	if !c.hasMemoryFor(s) {
+		return evicted, false
+	}
+	if len(c.sessions) >= c.cfg.Slots {
+		old := cmp.Or(c.evictionCandidate(now, s), c.sessionOfGreedyClient(s))
+		if old == nil {
+			return evicted, false
+		}
+		c.remove(old)
+		c.evictions++
+		evicted = append(evicted, old)
+	}
+	s.charged = s.bytes
+	c.addUsage(s, 1, s.charged)
 	for s.id == NoSession || c.sessions[s.id] != nil {
 		s.id = 1 + rng.Int32N(math.MaxInt32-1)
 	}

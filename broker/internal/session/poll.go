@@ -94,9 +94,7 @@ func (p *FetchContext) Finish(now time.Time, rng *rand.Rand) (id int32, err erro
 	switch p.kind {
 	case full:
 		evicted, ok := p.cache.tryAddSession(now, rng, p.Session)
-		if evicted != nil {
-			p.Closed = append(p.Closed, evicted)
-		}
+		p.Closed = append(p.Closed, evicted...)
 		if !ok {
 			return NoSession, nil
 		}

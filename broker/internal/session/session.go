@@ -15,7 +15,9 @@ type FetchRequest struct {
 	// name.
 	UsesIDs bool
 	// Follower is set if the request comes from a follower replica, not from a consumer.
-	Follower  bool
+	Follower bool
+	// Client identifies the user and the machine of the request, for the limits in limits.go.
+	Client    string
 	Parts     []RequestedPartition
 	Forgotten []PartitionKey
 }
@@ -68,6 +70,9 @@ type FetchSession struct {
 	id         int32
 	epoch      int32 // Expected in the next request.
 	privileged bool
+	client     string
+	bytes      int // The estimated memory of the entries.
+	charged    int // The largest value of bytes in the cache, because maps do not shrink.
 	usesIDs    bool
 	created    time.Time
 	used       time.Time
@@ -79,7 +84,7 @@ type FetchSession struct {
 
 func newFetchSession(f FetchRequest) *FetchSession {
 	s := &FetchSession{
-		privileged: f.Follower, usesIDs: f.UsesIDs,
+		privileged: f.Follower, usesIDs: f.UsesIDs, client: f.Client,
 		entries: make(map[PartitionKey]*CachedPartition, len(f.Parts)),
 	}
 	s.updatePartitions(f.Parts, nil)
@@ -121,6 +126,7 @@ func (s *FetchSession) updatePartitions(parts []RequestedPartition, forgotten []
 		e := s.entries[s.normalizePartitionKey(p.PartitionKey)]
 		if e == nil {
 			e = &CachedPartition{PartitionKey: p.PartitionKey, highWatermark: -1, logStart: -1}
+			s.bytes += entryBytes + len(e.Topic)
 			s.movePartitionToEnd(e)
 			s.entries[s.normalizePartitionKey(p.PartitionKey)] = e
 		}
@@ -130,6 +136,7 @@ func (s *FetchSession) updatePartitions(parts []RequestedPartition, forgotten []
 	for _, k := range forgotten {
 		if e := s.entries[s.normalizePartitionKey(k)]; e != nil {
 			delete(s.entries, s.normalizePartitionKey(k))
+			s.bytes -= entryBytes + len(e.Topic)
 			e.ready = false
 			removed = append(removed, e)
 		}

@@ -72,7 +72,7 @@ type Manager struct {
 	lifetime        context.Context
 	cancel          context.CancelFunc
 	goroutines      sync.WaitGroup
-	sessionCount    atomic.Int64  // Increases only with mu held.
+	sessionSlots    sessionSlots
 	deadLetterSlots chan struct{} // A semaphore.
 
 	mu struct {

@@ -32,7 +32,7 @@ func (m *Manager) registerMetrics() *metrics {
 	}
 	m.cfg.Metrics.MustRegister(all.partitions, prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{Name: "moldau_share_sessions", Help: "Open share sessions."},
-		func() float64 { return float64(m.sessionCount.Load()) }))
+		func() float64 { return float64(m.sessionSlots.count()) }))
 	return all
 }
 

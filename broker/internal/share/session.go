@@ -21,6 +21,7 @@ const (
 type MemberSession struct {
 	group  *shareGroup
 	member string
+	client string
 
 	// The group's mutex guards the following fields.
 	nextEpoch    int32
@@ -46,8 +47,8 @@ type sessionPartition struct {
 // the member already has a session, the new one replaces it, and the member keeps its record locks.
 //
 // The optional draining channel signals that the broker is stopping. A connection that closes after
-// this signal does not end the session.
-func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*MemberSession, error) {
+// this signal does not end the session. client identifies the user and the machine.
+func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, client, groupID, member string) (*MemberSession, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lifetime.Err() != nil {
@@ -62,11 +63,11 @@ func (m *Manager) OpenSession(connection context.Context, draining <-chan struct
 	if old := g.mu.sessions[member]; old != nil {
 		old.removeLocked()
 	}
-	if m.sessionCount.Load() >= int64(m.cfg.MaxSessions) {
+	if !m.sessionSlots.tryTake(client, m.cfg.MaxSessions) {
 		g.signalIfUnusedLocked()
 		return nil, kerr.ShareSessionLimitReached
 	}
-	s := &MemberSession{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
+	s := &MemberSession{group: g, member: member, client: client, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
 	s.stopWatching = context.AfterFunc(connection, func() {
 		select {
 		case <-draining: // A release would use up a delivery attempt, although the member did not fail.
@@ -75,7 +76,6 @@ func (m *Manager) OpenSession(connection context.Context, draining <-chan struct
 		}
 	})
 	g.mu.sessions[member] = s
-	m.sessionCount.Add(1)
 	return s, nil
 }
 
@@ -112,7 +112,7 @@ func (s *MemberSession) isOpenLocked() bool { return s.group.mu.sessions[s.membe
 
 func (s *MemberSession) removeLocked() {
 	delete(s.group.mu.sessions, s.member)
-	s.group.manager.sessionCount.Add(-1)
+	s.group.manager.sessionSlots.release(s.client)
 	s.stopWatching()
 	s.replaceActiveFetchLocked(nil)
 }

@@ -12,11 +12,12 @@ import (
 
 // These limits bound the broker's memory and the size of a scrape.
 const (
-	maxSeries        = 50_000
-	maxPointsPerPush = 2000
-	maxAttributes    = 16
-	maxPointBytes    = 512 // Name and attributes together. It leaves room for the longest topic name.
-	maxIdentityBytes = 128 // Longer client ids and principals are truncated.
+	maxSeries         = 50_000
+	maxSeriesPerOwner = maxSeries - maxSeries/10 // Nearly all, because clients behind a proxy may look like one.
+	maxPointsPerPush  = 2000
+	maxAttributes     = 16
+	maxPointBytes     = 512 // Name and attributes together. It leaves room for the longest topic name.
+	maxIdentityBytes  = 128 // Longer client ids and principals are truncated.
 )
 
 // namePrefix separates the metrics of clients from the broker's own.
@@ -33,11 +34,17 @@ type seriesKey string
 
 // clientLabels holds the Prometheus labels that the broker adds to identify the client that pushed a
 // metric. They include the principal, so that a user cannot replace the series of another user.
-type clientLabels struct{ instanceID, clientID, principal string }
+type clientLabels struct {
+	instanceID, clientID string
+	seriesOwner
+}
+
+// seriesOwner is the part of a client's identity that the client cannot invent. The address is no label.
+type seriesOwner struct{ principal, address string }
 
 func newClientLabels(c clients.ClientInfo) clientLabels {
 	truncate := func(s string) string { return strings.Clone(toLabelValue(s[:min(len(s), maxIdentityBytes)])) }
-	return clientLabels{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
+	return clientLabels{c.InstanceID.String(), truncate(c.ID), seriesOwner{truncate(c.Principal), c.Address}}
 }
 
 // seriesKeyForDataPoint returns the key of the Prometheus series for a data point. It returns false if the point is

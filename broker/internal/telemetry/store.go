@@ -19,6 +19,7 @@ type metricSample struct {
 type clientMetricsStore struct {
 	pushes    map[clientLabels]storedClientMetrics // No entry is empty.
 	series    int                                  // The total over all pushes, at most maxSeries.
+	byOwner   map[seriesOwner]int                  // No entry is 0 or above maxSeriesPerOwner.
 	nextSweep time.Time
 }
 
@@ -37,8 +38,9 @@ func (s *clientMetricsStore) replaceClientSeries(now time.Time, from clientLabel
 	previous, values := s.pushes[from], map[seriesKey]float64{}
 	var deltas []seriesKey
 	s.remove(from)
+	room := min(maxSeries-s.series, maxSeriesPerOwner-s.byOwner[from.seriesOwner])
 	for _, next := range samples {
-		if _, duplicate := values[next.key]; duplicate || s.series == maxSeries {
+		if _, duplicate := values[next.key]; duplicate || len(values) == room {
 			dropped++
 			continue
 		}
@@ -47,23 +49,32 @@ func (s *clientMetricsStore) replaceClientSeries(now time.Time, from clientLabel
 			deltas = append(deltas, next.key)
 		}
 		values[next.key] = next.value
-		s.series++
 	}
 	for _, key := range previous.deltas { // franz-go omits a delta of zero, but the sum must not restart.
-		if _, pushed := values[key]; !pushed && s.series < maxSeries && len(values) < maxPointsPerPush {
+		if _, pushed := values[key]; !pushed && len(values) < min(room, maxPointsPerPush) {
 			values[key], deltas = previous.values[key], append(deltas, key)
-			s.series++
 		}
 	}
 	if len(values) > 0 {
 		s.pushes[from] = storedClientMetrics{values, deltas, now.Add(lifetime)}
+		s.countSeries(from.seriesOwner, len(values))
 	}
 	return dropped
 }
 
 func (s *clientMetricsStore) remove(from clientLabels) {
-	s.series -= len(s.pushes[from].values)
+	s.countSeries(from.seriesOwner, -len(s.pushes[from].values))
 	delete(s.pushes, from)
+}
+
+func (s *clientMetricsStore) countSeries(owner seriesOwner, change int) {
+	if s.byOwner == nil {
+		s.byOwner = map[seriesOwner]int{}
+	}
+	s.series += change
+	if s.byOwner[owner] += change; s.byOwner[owner] == 0 {
+		delete(s.byOwner, owner)
+	}
 }
 
 func (s *clientMetricsStore) removeExpired(now time.Time) {
