@@ -82,7 +82,7 @@ func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupU
 // checkGroupCapacity returns an error if the member is new and the group has reached its maximum size. A
 // static member that rejoins with a known instance id does not count as new.
 func (ch *consumerGroupUpdate) checkGroupCapacity(id string, instance *string) *APIError {
-	most := ch.s.cfg.Consumer.MaxSize
+	most := min(ch.s.cfg.Consumer.MaxSize, maxMembers)
 	if ch.now.staticMember(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
 		return nil
 	}
@@ -130,6 +130,9 @@ func (ch *consumerGroupUpdate) queueRecordsRepliesAndTimers() {
 // the assignment, the group gets a new epoch and a new target assignment.
 func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq ClientRequest) *APIError {
 	changed := ch.now.members[m.id] == nil || !was.hasSameMetadata(m)
+	if changed && !ch.hasMemoryFor(m) {
+		return NewAPIError(kerr.GroupMaxSizeReached, "The subscriptions of the consumer group have reached their limit of %d bytes.", maxGroupBytes)
+	}
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
 	if changed {

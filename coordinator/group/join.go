@@ -60,7 +60,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq ClientRequest, req *
 		undo = func() { g.classicGroup = classicGroup{sinceMs: s.nowMs()} }
 	}
 	switch {
-	case !s.hasCapacityForMember(g, req.MemberID):
+	case !s.hasCapacityForMember(g, req.MemberID), !g.hasMemoryFor(rq.ClientID, req):
 		s.queueReply(t, joinErrorResponse(req, "", kerr.GroupMaxSizeReached.Code))
 		s.removeMemberRejectedAtMaxSize(g, req.MemberID)
 	case !g.supportsProtocols(req.ProtocolType, req.Protocols):

@@ -67,6 +67,7 @@ func (s *StateManager) StartTxnVerification(v TxnVerificationRequest, nowMs int6
 	p := s.verifying[v.ProducerID]
 	switch {
 	case p == nil:
+		s.forgetOldestVerifications()
 		p = &pendingTxnVerification{guard: s.nextVerificationGuard(), epoch: v.Epoch, lowest: v.FirstSequence, epochBump: v.EpochBump, timestampMs: nowMs}
 		s.verifying[v.ProducerID] = p
 	case v.Epoch > p.epoch:

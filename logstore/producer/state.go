@@ -194,6 +194,7 @@ func (s *StateManager) getOrCreateEntry(producerID int64) *producerEntry {
 	if e, ok := s.producers[producerID]; ok {
 		return e
 	}
+	s.forgetOldestProducers()
 	if s.producers == nil {
 		s.producers = make(map[int64]*producerEntry)
 	}
