@@ -44,6 +44,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/sharestate"
@@ -171,6 +172,7 @@ func (b *Broker) Run(ctx context.Context) error {
 type runningNode struct {
 	*Broker
 	security *security.Manager
+	userList *userlist.List
 	store    *logstore.Store
 	meta     logstore.MetaProperties
 	findings datadir.Findings
@@ -311,6 +313,7 @@ func (r *runningNode) finishControllerOnlyStartup(context.Context) error {
 	r.loops.stop = stop
 	r.loops.Go(func() { r.metadataSnapshotLoop(ctx) })
 	r.warnIfMinISROverridden()
+	r.loops.Go(func() { r.applyUserList(ctx) })
 	r.serveMetricsAndConsole()
 	r.setHealthState(admin.Running, "")
 	r.logKafkaStyleStartupMessages()
@@ -321,8 +324,11 @@ func (r *runningNode) finishControllerOnlyStartup(context.Context) error {
 // startController starts the metadata quorum and the controller.
 func (r *runningNode) startController(ctx context.Context) error {
 	r.setHealthState(admin.Starting, "the metadata log")
-	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), r.findings, func() bool { return r.anyOtherControllerHasMetadata(ctx) }); err != nil {
+	err := r.loadUserList()
+	if err != nil {
+		return err
+	}
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.userList, r.peerConnectionOptions(), r.findings, func() bool { return r.anyOtherControllerHasMetadata(ctx) }); err != nil {
 		return err
 	}
 	if err := r.openControllerListeners(); err != nil {
@@ -511,7 +517,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 func (r *runningNode) startServingClients(ctx context.Context) error {
 	r.createConfiguredTopics(ctx)
 	r.warnIfMinISROverridden()
-	r.warnIfConfiguredUsersDiffer(ctx)
+	r.applyUserList(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
 	}

@@ -31,6 +31,8 @@ type ConsoleNode struct {
 	// SASLMechanisms lists the SASL mechanisms of the listener that the console uses. It is empty if
 	// that listener does not use SASL.
 	SASLMechanisms []string
+	// CredentialVersion returns a text that changes when a password of the user is set or deleted.
+	CredentialVersion func(user string) string
 	// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy.
 	IsLocalRequest func(*http.Request) bool
 	// Traffic returns samples of the node's traffic counters from the last ten minutes, oldest first.
@@ -71,7 +73,7 @@ func (r *runningNode) newWebConsole() http.Handler {
 	}
 	node := ConsoleNode{
 		ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.webConsoleBootstrapAddress, Dial: r.dialBrokerForWebConsole,
-		Traffic: r.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
+		Traffic: r.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest, CredentialVersion: r.credentialVersion,
 	}
 	if sasl := r.security.SASLConfig(r.settings.console.Name); sasl != nil {
 		node.SASLMechanisms = sasl.MechanismNames()

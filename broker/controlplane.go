@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -78,7 +79,7 @@ type controlPlane struct {
 // Because of this wait, a client can use a topic right after creating it.
 const appliedWait = time.Second
 
-func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, peers peer.Options, found datadir.Findings, othersHaveLog func() bool) (*controlPlane, error) {
+func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, users *userlist.List, peers peer.Options, found datadir.Findings, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
 		log: cfg.Logger, clusterID: meta.ClusterID, findings: found,
 		listener: s.controllerListener(), othersHaveLog: othersHaveLog, peers: peers, quotas: s.newQuotaManager(),
@@ -121,6 +122,8 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
 				Bootstrap:         bootstrap,
 				FirstUsers:        firstUsers,
+				FirstUsersApplied: users.WasApplied,
+				NodeUsers:         users.NodeUsers,
 				Tokens:            s.delegationTokenConfig(),
 				Supported:         controller.SupportedFeatures(),
 				Voters:            c.voterIDs,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -13,9 +12,11 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 // applyUsersAndTLSSettings applies the settings moldau.users and moldau.tls. On a single node,
@@ -223,13 +224,47 @@ func (r *runningNode) serverListenerConfig(l listener, isController bool) server
 	}
 }
 
-// warnIfConfiguredUsersDiffer logs a warning for each user in the setting moldau.users that does not
-// exist in the cluster or has a different password there.
-func (r *runningNode) warnIfConfiguredUsersDiffer(ctx context.Context) {
-	for _, u := range r.settings.users {
-		if err := r.security.CheckPassword(ctx, u); err != nil && ctx.Err() == nil {
-			r.log.Warn("moldau.users was not applied, because the cluster already had users; use `moldau users set`",
-				slog.String("user", u.Name), slog.Any("reason", err))
+// loadUserList reads which moldau.users this node had at its last start.
+func (r *runningNode) loadUserList() (err error) {
+	r.userList, err = userlist.Load(userlist.Config{
+		Users: r.settings.users, NodeUsers: r.security.NodeUsers(), Controller: r.settings.roles.Controller,
+		FS: r.cfg.FS, Dir: r.settings.dir, Logger: r.log,
+	})
+	return err
+}
+
+// applyUserList applies the changes of moldau.users, as soon as this node has the cluster's metadata.
+func (r *runningNode) applyUserList(ctx context.Context) {
+	if r.userList.IsUnused() {
+		return
+	}
+	// A broker has read the metadata up to its registration, but a controller may have just started.
+	for !r.settings.roles.Broker && !r.hasCurrentMetadata() {
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	if r.userList.Apply(ctx, r.control.image.Load(), r.control.sendToController) {
+		r.control.awaitAppliedOffset(ctx, r.control.node.Status().Committed)
+	}
+}
+
+func (r *runningNode) hasCurrentMetadata() bool {
+	committed := r.control.node.Status().Committed
+	applied, _ := r.control.appliedOffset()
+	return r.control.node.HasLiveLeader() && r.control.image.Load() != nil && committed > 0 && applied >= committed
+}
+
+// credentialVersion returns a text that changes when a password of the user is set or deleted.
+func (r *runningNode) credentialVersion(user string) (version string) {
+	for _, m := range scram.Mechanisms {
+		if c, ok := r.control.image.Load().SCRAMCredential(int8(m), user); ok {
+			version += string(m.Hash(c.StoredKey))
+		}
+	}
+	return version
 }

@@ -26,6 +26,11 @@ type Config struct {
 	// FirstUsers holds initial SCRAM credentials. The controller creates them when it becomes active,
 	// if the cluster has no SCRAM credentials at that time.
 	FirstUsers []*metadata.UserScramCredentialRecord
+	// FirstUsersApplied reports whether the cluster has had FirstUsers before. The controller then does
+	// not create them again, so that deleted users stay deleted. It may be nil.
+	FirstUsersApplied func() bool
+	// NodeUsers lists the users as which this node logs in to other nodes. They cannot be deleted.
+	NodeUsers []string
 	// Tokens configures delegation tokens. Default: disabled.
 	Tokens DelegationTokenConfig
 	// Supported holds the feature levels that this controller supports. Default

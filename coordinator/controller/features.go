@@ -89,7 +89,7 @@ func (s *Shard) controllerActivationRecords() []metadata.Record {
 		level = s.before.level // Ignore any metadata.version that the aborted transaction set.
 	}
 	if level != 0 {
-		if level.SupportsSCRAM() && s.credentials.Len() == 0 {
+		if level.SupportsSCRAM() && s.credentials.Len() == 0 && (s.cfg.FirstUsersApplied == nil || !s.cfg.FirstUsersApplied()) {
 			out = s.appendBootstrapUserRecords(out)
 		}
 		return out

@@ -23,6 +23,13 @@ type DelegationTokenConfig struct {
 	CheckInterval time.Duration // Kafka's delegation.token.expiry.check.interval.ms.
 }
 
+// These limits keep one user from filling the memory of all nodes with tokens. Kafka has none.
+const (
+	maxTokensPerRequester = 5000
+	// maxTokenBytesPerRequester counts the names of owners, requesters and renewers.
+	maxTokenBytesPerRequester = 4 << 20
+)
+
 // tokenExpiryTimerKey is the key of the timer that removes expired tokens.
 type tokenExpiryTimerKey struct{}
 
@@ -64,6 +71,9 @@ func (s *Shard) createDelegationToken(st *handlerContext, req *kmsg.CreateDelega
 		}
 		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkMetadataStringLengths(principal).code())
 	}
+	if resp.ErrorCode == 0 && !s.hasRoomForToken(t) {
+		resp.ErrorCode = kerr.PolicyViolation.Code
+	}
 	if resp.ErrorCode != 0 {
 		return nil, resp
 	}
@@ -71,6 +81,36 @@ func (s *Shard) createDelegationToken(st *handlerContext, req *kmsg.CreateDelega
 	resp.TokenID, resp.HMAC = t.TokenID, scram.DelegationTokenHMAC(s.cfg.Tokens.Secret, t.TokenID)
 	s.tokenIDsByHMAC()[sha256.Sum256(resp.HMAC)] = t.TokenID
 	return []metadata.Record{t}, resp
+}
+
+func (s *Shard) hasRoomForToken(fresh *metadata.DelegationTokenRecord) bool {
+	count, size := 1, tokenBytes(fresh)
+	for t := range btreeValues(s.tokens) {
+		if t.Requester == fresh.Requester {
+			count, size = count+1, size+tokenBytes(t)
+		}
+	}
+	return count <= maxTokensPerRequester && size <= maxTokenBytesPerRequester
+}
+
+func tokenBytes(t *metadata.DelegationTokenRecord) int {
+	const stringHeaderBytes = 16
+	size := len(t.Owner) + len(t.Requester)
+	for _, renewer := range t.Renewers {
+		size += stringHeaderBytes + len(renewer)
+	}
+	return size
+}
+
+// removeTokensOfUsers returns the records that remove the tokens which the users own or have requested.
+// A requester knows the secret of a token, too.
+func (s *Shard) removeTokensOfUsers(users map[string]bool) (recs []metadata.Record) {
+	for t := range btreeValues(s.tokens) {
+		if users[strings.TrimPrefix(t.Owner, "User:")] || users[strings.TrimPrefix(t.Requester, "User:")] {
+			recs = append(recs, &metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID})
+		}
+	}
+	return recs
 }
 
 // clampTokenPeriodMs returns the requested period in milliseconds, but at most the limit. If the

@@ -3,6 +3,8 @@ package controller
 import (
 	"bytes"
 	"math"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,5 +101,22 @@ func TestRenewAndExpireToken(t *testing.T) {
 		if original.ExpirationTimestamp != token.ExpiryTimestamp {
 			t.Errorf("%s: an old image changed", name)
 		}
+	}
+}
+
+func TestTokensOfOneRequesterAreBounded(t *testing.T) {
+	c := newCluster(t, 0, withTokens)
+	renewers := slices.Repeat([]kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: strings.Repeat("a", 30_000)}}, 10)
+	create := func(principal string) int16 {
+		return mustSendClientRequest[*kmsg.CreateDelegationTokenResponse](c, ClientRequest{
+			Principal: principal, Body: &kmsg.CreateDelegationTokenRequest{Version: 3, Renewers: renewers},
+		}).ErrorCode
+	}
+	created := 0
+	for created < 20 && create("User:a") == 0 {
+		created++
+	}
+	if own, other := create("User:a"), create("User:b"); created != 13 || own != kerr.PolicyViolation.Code || other != 0 {
+		t.Errorf("%d tokens of 300 kB, then the codes %d and %d; want 13, POLICY_VIOLATION and 0 for another user", created, own, other)
 	}
 }

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -9,10 +11,12 @@ import (
 )
 
 // alterSCRAMCredentials handles AlterUserScramCredentials (KIP-554). As in Kafka, a request may
-// change only one credential of each user.
+// change only one credential of each user. Unlike Kafka, the controller removes the delegation tokens
+// of a user whose credential is deleted or replaced, because they would keep the old access open.
 func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest) ([]metadata.Record, *kmsg.AlterUserSCRAMCredentialsResponse) {
 	var users []string
 	records, refusals := map[string]metadata.Record{}, map[string]*APIError{}
+	ended := map[string]bool{} // The users that lose a credential.
 	add := func(user string, r metadata.Record, refusal *APIError) {
 		switch {
 		case records[user] == nil:
@@ -26,6 +30,10 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 		if _, exists := s.credentials.Get(scramCredentialKey(d.Mechanism, d.Name)); refusal == nil && !exists {
 			refusal = newAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
+		if refusal == nil && slices.Contains(s.cfg.NodeUsers, d.Name) {
+			refusal = newAPIError(kerr.UnacceptableCredential, "The nodes log in to each other as this user; give them another user first")
+		}
+		ended[d.Name] = true
 		add(d.Name, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism}, refusal)
 	}
 	for _, u := range req.Upsertions {
@@ -42,12 +50,14 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 		default:
 			credential = scram.Mechanism(u.Mechanism).CredentialFromSaltedPassword(u.Name, u.SaltedPassword, u.Salt, u.Iterations)
 		}
+		_, ended[u.Name] = s.credentials.Get(scramCredentialKey(u.Mechanism, u.Name))
 		add(u.Name, credential, refusal)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	var recs []metadata.Record
 	for _, user := range users {
 		refusal := refusals[user]
+		ended[user] = ended[user] && refusal == nil && len(users) <= maxRecords
 		if len(users) > maxRecords {
 			refusal = errTooManyRecords
 		}
@@ -58,7 +68,7 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 			User: user, ErrorCode: refusal.code(), ErrorMessage: refusal.messageOrNil(),
 		})
 	}
-	return recs, resp
+	return append(recs, s.removeTokensOfUsers(ended)...), resp
 }
 
 func (s *Shard) checkSCRAMUser(user string, mechanism int8) *APIError {

@@ -140,7 +140,7 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: FirstUsers, Type: Password, NoDefault: true, Class: Works,
-			Doc: "NAME:PASSWORD,... of users to create if the cluster has none. On a single node without SASL listeners, it turns SASL on.",
+			Doc: "NAME:PASSWORD,... of users to create. A start applies the changes of the list. On a single node without SASL listeners, it turns SASL on.",
 		},
 		{
 			Name: GenerateTLS, Type: Boolean, Default: "false", Class: Works,

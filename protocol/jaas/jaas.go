@@ -20,6 +20,10 @@ const (
 	OAuthBearerModule = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 )
 
+// StoredUsersOption is Moldau's own option of PlainModule. With the value "true", the users in the
+// metadata log may log in, in addition to those of the options user_NAME.
+const StoredUsersOption = "moldauUsers"
+
 // LoginModule is one JAAS login module, written as `CLASS required NAME="VALUE" ...;`.
 type LoginModule struct {
 	Class   string

@@ -29,7 +29,7 @@ func (id ControllerIdentity) Serve(ctx context.Context, call *RawRequest) (Encod
 	env := &HandlerEnv{}
 	r := controllerRoutes[call.Key]
 	switch {
-	case r.early || call.checkAuthenticated() != nil:
+	case r.early || call.checkAuthenticated(r) != nil:
 		return env.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
 		return EncodedResponse{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.

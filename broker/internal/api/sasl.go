@@ -15,13 +15,19 @@ import (
 
 var errSessionExpired = errors.New("the SASL session expired, and the client did not re-authenticate (connections.max.reauth.ms, or the token's lifetime)")
 
-// checkAuthenticated returns an error if the client has not authenticated, or if its session has expired.
-func (c *RawRequest) checkAuthenticated() error {
+var errSessionRevoked = errors.New("the password or the delegation token of the login was deleted or replaced")
+
+// checkAuthenticated returns an error if the client has not authenticated, or if its session has ended.
+func (c *RawRequest) checkAuthenticated(r route) error {
 	if !c.Conn.Authenticated {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
 	if expires := c.Conn.SASL.ExpiryTime(); !expires.IsZero() && c.Received.After(expires) {
 		return errSessionExpired
+	}
+	// Check each request for the controller, or a deleted user could create itself again or get a token.
+	if c.Conn.SASL.IsRevoked(c.Received, r.forwarded) {
+		return errSessionRevoked
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedRespon
 		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
 	if !r.early {
-		if err := call.checkAuthenticated(); err != nil {
+		if err := call.checkAuthenticated(r); err != nil {
 			return EncodedResponse{}, err
 		}
 	}

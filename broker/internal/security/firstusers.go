@@ -1,7 +1,6 @@
 package security
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"strings"
@@ -45,9 +44,4 @@ func NewSCRAMCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, 
 		}
 	}
 	return out, nil
-}
-
-// CheckPassword returns an error unless the metadata has this user with this password.
-func (n *Manager) CheckPassword(ctx context.Context, u User) error {
-	return n.users.CheckPassword(ctx, u.Name, u.Password)
 }

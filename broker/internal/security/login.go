@@ -23,6 +23,8 @@ import (
 // interNodeCredentials holds the SASL credentials that this node uses when it connects to other nodes.
 type interNodeCredentials struct {
 	mechanism saslclient.Mechanism
+	// storedUser is the name of the user, if other nodes check its password against the metadata log.
+	storedUser string
 	// credentials lets this node verify other controllers that log in with the same user and
 	// password as this node. It is set only for the controller listener.
 	credentials bootstrapCredentialStore
@@ -57,6 +59,9 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 	if err != nil {
 		return l, err
 	}
+	if _, static := options["user_"+user.Name]; !static {
+		l.storedUser = user.Name
+	}
 	switch auth := (scramclient.Auth{User: user.Name, Pass: user.Password}); m {
 	case scram.SHA256:
 		l.mechanism = auth.AsSha256Mechanism()
@@ -86,6 +91,17 @@ func interNodeUserAndPassword(s listenerSettings, jaasOptions map[string]string)
 			s.mechanismPrefix(), config.FirstUsers)
 	}
 	return users[0], nil
+}
+
+// NodeUsers returns the users of the metadata log as which this node logs in to other nodes. A single
+// node has none.
+func (n *Manager) NodeUsers() (names []string) {
+	for _, l := range n.logins {
+		if l.storedUser != "" && !n.cfg.OnlyVoter {
+			names = append(names, l.storedUser)
+		}
+	}
+	return names
 }
 
 // PeerCredentials returns what this node needs to connect to a listener of another node.

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/oauth"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -69,7 +70,7 @@ func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.AuthExcha
 
 // newPasswordVerifier returns the function that verifies PLAIN passwords. The passwords come from the
 // JAAS options of the form user_NAME="PASSWORD". If no JAAS login module is configured, the function
-// uses the SCRAM credentials in the metadata log.
+// uses the SCRAM credentials in the metadata log. With jaas.StoredUsersOption, it uses both.
 func (n *Manager) newPasswordVerifier(jaasOptions map[string]string) sasl.PasswordVerifier {
 	if jaasOptions == nil {
 		return n.users.CheckPassword
@@ -80,7 +81,10 @@ func (n *Manager) newPasswordVerifier(jaasOptions map[string]string) sasl.Passwo
 			passwords[user] = password
 		}
 	}
-	return sasl.NewStaticPasswordVerifier(passwords)
+	if jaasOptions[jaas.StoredUsersOption] == "true" {
+		return sasl.NewStaticPasswordVerifier(passwords, n.users.CheckPassword)
+	}
+	return sasl.NewStaticPasswordVerifier(passwords, nil)
 }
 
 func (n *Manager) newOAuthTokenVerifier(s listenerSettings, jaasOptions map[string]string) (sasl.TokenVerifier, error) {

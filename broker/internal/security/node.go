@@ -116,6 +116,9 @@ func (n *Manager) addListener(s listenerSettings) (err error) {
 		if n.logins[s.Name], err = newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
 			n.logins[s.Name], err = interNodeCredentials{err: err}, nil
 		}
+		if s.Accepts && !n.cfg.OnlyVoter {
+			n.sasl[s.Name].NodeUser = n.logins[s.Name].storedUser
+		}
 	}
 	return err
 }

@@ -48,7 +48,7 @@ var faults = []fault{
 	},
 	{
 		"SASL impersonation (CVE-2017-12610)", "PLAIN logs in as the authorization id",
-		saslDir + "/plain.go", `if authorizationID != ""`, `if FAULT && authorizationID != "" { user = authorizationID }; CODE`,
+		saslDir + "/plain.go", `if authorizationID != ""`, `if FAULT && authorizationID != "" { user, id.User = authorizationID, authorizationID }; CODE`,
 		saslDir, "TestFirstMessage",
 	},
 	{
@@ -170,6 +170,16 @@ var faults = []fault{
 		"slow HTTP client", "only the HTTP header has a time limit",
 		adminDir + "/admin.go", "stopped := make(", "if FAULT { s.ReadHeaderTimeout, s.ReadTimeout, s.WriteTimeout = s.ReadTimeout, 0, 0 }; CODE",
 		adminDir, "TestStalledClientsAreDisconnected",
+	},
+	{
+		"access after deletion", "a deleted user's connections stay open",
+		apiDir + "/sasl.go", "c.Conn.SASL.IsRevoked(", "!FAULT && CODE",
+		thisDir, "TestDeletedOrChangedUserLosesAllAccess",
+	},
+	{
+		"file access through a URL (CVE-2025-27817)", "every URL of an identity provider is allowed",
+		securityDir + "/settings.go", `location == ""`, "FAULT || CODE",
+		securityDir, "TestSettingsErrors",
 	},
 	{
 		"secrets on the monitoring port", "the command line is served",

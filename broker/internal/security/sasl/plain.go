@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// PasswordVerifier returns an error unless the user has this password. It should take the same time for
-// known and unknown users.
-type PasswordVerifier func(ctx context.Context, user, password string) error
+// PasswordVerifier returns the identity of the user, or an error unless the user has this password. It
+// should take the same time for known and unknown users.
+type PasswordVerifier func(ctx context.Context, user, password string) (*Identity, error)
 
 // errUnknownUser does not include the user name, because people sometimes enter their password as
 // the user name by mistake.
@@ -21,21 +21,24 @@ var errUnknownUser = errors.New("the user does not exist")
 func newWrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
 
 // NewStaticPasswordVerifier returns a PasswordVerifier that uses a fixed map of user names to passwords.
-func NewStaticPasswordVerifier(passwords map[string]string) PasswordVerifier {
+// If others is not nil, it verifies the users that are not in the map.
+func NewStaticPasswordVerifier(passwords map[string]string, others PasswordVerifier) PasswordVerifier {
 	hashes := map[string][sha256.Size]byte{} // Comparing hashes hides the length of a password.
 	for user, password := range passwords {
 		hashes[user] = sha256.Sum256([]byte(password))
 	}
-	return func(_ context.Context, user, password string) error {
+	return func(ctx context.Context, user, password string) (*Identity, error) {
 		want, exists := hashes[user]
 		got := sha256.Sum256([]byte(password))
 		switch equal := subtle.ConstantTimeCompare(got[:], want[:]) == 1; {
+		case !exists && others != nil:
+			return others(ctx, user, password)
 		case !exists:
-			return errUnknownUser
+			return nil, errUnknownUser
 		case !equal:
-			return newWrongPasswordError(user)
+			return nil, newWrongPasswordError(user)
 		}
-		return nil
+		return &Identity{User: strings.Clone(user)}, nil // The copy lets the password be freed.
 	}
 }
 
@@ -53,12 +56,13 @@ func NewPlainExchange(check PasswordVerifier) AuthExchange {
 		case password == "":
 			return "", nil, &AuthenticationError{Message: "Authentication failed: password not specified"}
 		}
-		if err := check(ctx, user, password); err != nil {
+		id, err := check(ctx, user, password)
+		if err != nil {
 			return "", nil, &AuthenticationError{"Authentication failed: Invalid username or password", err}
 		}
 		if authorizationID != "" && authorizationID != user {
 			return "", nil, errOtherAuthorizationID
 		}
-		return "", &Identity{User: strings.Clone(user)}, nil // The copy lets the password be freed.
+		return "", id, nil
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -109,7 +110,7 @@ func TestSCRAMLogin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestSession(NewUserAuthenticator(func() CredentialStore { return testCredentials }, tc.secret), 0)
-			if diff := cmp.Diff(tc.want, runSCRAMClient(t, s, tc.mechanism, tc.auth)); diff != "" {
+			if diff := cmp.Diff(tc.want, runSCRAMClient(t, s, tc.mechanism, tc.auth), cmpopts.IgnoreUnexported(Identity{})); diff != "" {
 				t.Errorf("(-want +got)\n%s", diff)
 			}
 		})
@@ -172,7 +173,7 @@ func TestCheckPassword(t *testing.T) {
 	for login, want := range map[[2]string]bool{
 		{"alice", "hunter2"}: true, {"bob", "hunter2b"}: true, {"alice", "hunter2b"}: false, {"nobody", "hunter2"}: false,
 	} {
-		if err := testUsers.CheckPassword(t.Context(), login[0], login[1]); (err == nil) != want {
+		if _, err := testUsers.CheckPassword(t.Context(), login[0], login[1]); (err == nil) != want {
 			t.Errorf("%v: error %v, want success: %v", login, err, want)
 		}
 	}

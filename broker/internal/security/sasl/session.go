@@ -20,6 +20,9 @@ type Identity struct {
 	User    string
 	Expires time.Time // When the credential expires; zero for never.
 	ByToken bool      // The client used a delegation token.
+	// revoked reports whether the credential of the login has been deleted or replaced. It is nil for a
+	// credential that is not in the metadata log.
+	revoked func() bool
 }
 
 // AuthExchange is the broker's side of one authentication. It takes the client's next message and
@@ -39,6 +42,9 @@ type Config struct {
 	// FailureDelay is how long the broker waits before it reports a failed authentication. It is
 	// Kafka's connection.failed.authentication.delay.ms.
 	FailureDelay time.Duration
+	// NodeUser is the user as which nodes log in on this listener, or empty. Its connections stay open
+	// if its password changes, because the nodes need them to correct a mistake.
+	NodeUser string
 }
 
 // MechanismNames lists the enabled mechanisms.
@@ -72,6 +78,10 @@ const maxMessageBytes = 64 << 10
 // minReauthInterval is the shortest time between two re-authentications, as in Kafka.
 const minReauthInterval = time.Second
 
+// revocationCheckInterval is how long a connection may still read and write after its credential was
+// deleted or replaced. It saves a lookup in each request. Kafka never ends such a connection.
+const revocationCheckInterval = 10 * time.Second
+
 // Session is the authentication state of one connection. Only the connection's goroutine may use it.
 //
 // Identity.User and Identity.ByToken never change after the first successful authentication.
@@ -84,6 +94,7 @@ type Session struct {
 	authenticated bool         // False during re-authentication, and after a failure.
 	expires       time.Time    // Zero for never.
 	reauthAt      time.Time
+	checkedAt     time.Time // When the credential was last seen to be valid.
 }
 
 // NewSession returns the state of a new connection.
@@ -100,6 +111,19 @@ func (s *Session) ExpiryTime() time.Time {
 		return time.Time{}
 	}
 	return s.expires
+}
+
+// IsRevoked reports whether the credential of the login has been deleted or replaced. Unless exact is
+// true, it may give the result of the last revocationCheckInterval. s may be nil.
+func (s *Session) IsRevoked(now time.Time, exact bool) bool {
+	if s == nil || s.identity == nil || s.identity.revoked == nil || !exact && now.Sub(s.checkedAt) < revocationCheckInterval {
+		return false
+	}
+	if s.identity.revoked() && (s.identity.ByToken || s.identity.User != s.NodeUser) {
+		return true
+	}
+	s.checkedAt = now
+	return false
 }
 
 // ExpectsAuthMessage reports whether the caller may call Authenticate. s may be nil.
@@ -152,6 +176,7 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 			"Cannot change principals during re-authentication from User.%s: User.%s", s.identity.User, id.User)})
 	}
 	s.exchange, s.identity, s.authenticated, s.expires = nil, id, true, id.Expires
+	s.checkedAt = now
 	if limit := s.mechanism.MaxSession; limit > 0 && (s.expires.IsZero() || s.expires.Sub(now) > limit) {
 		s.expires = now.Add(limit)
 	}

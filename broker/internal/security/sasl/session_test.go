@@ -23,7 +23,7 @@ func checkTestToken(_ context.Context, now time.Time, token string) (string, tim
 }
 
 func newTestSession(users *UserAuthenticator, maxSession time.Duration) *Session {
-	passwords := NewStaticPasswordVerifier(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
+	passwords := NewStaticPasswordVerifier(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""}, nil)
 	return (&Config{Mechanisms: []Mechanism{
 		{"PLAIN", maxSession, func() AuthExchange { return NewPlainExchange(passwords) }},
 		{"OAUTHBEARER", maxSession, func() AuthExchange { return NewOAuthBearerExchange(checkTestToken) }},

@@ -1,6 +1,7 @@
 package sasl
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -70,7 +71,11 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 func (u *UserAuthenticator) userAccount(m scram.Mechanism, name string) scramAccount {
 	invented := u.newDecoyAccount(m, name, errUnknownUser) // Always built, so that known and unknown users take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
-		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
+		revoked := func() bool {
+			current, ok := u.store().SCRAMCredential(int8(m), c.Name)
+			return !ok || !bytes.Equal(current.StoredKey, c.StoredKey)
+		}
+		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name, revoked: revoked}}
 	}
 	return invented
 }
@@ -113,22 +118,31 @@ func (u *UserAuthenticator) delegationTokenAccount(ctx context.Context, now time
 		return u.newDecoyAccount(m, id, err)
 	}
 	_, owner, _ := strings.Cut(t.Owner, ":")
-	return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}
+	revoked := func() bool {
+		current, ok := u.store().DelegationToken(t.TokenID)
+		return !ok || current.ExpirationTimestamp < time.Now().UnixMilli()
+	}
+	return scramAccount{
+		UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true, revoked: revoked},
+	}
 }
 
 // CheckPassword verifies a plain password against the user's SCRAM credential. It uses the
 // SCRAM-SHA-512 credential if the user has credentials for both mechanisms.
-func (u *UserAuthenticator) CheckPassword(ctx context.Context, user, password string) error {
+func (u *UserAuthenticator) CheckPassword(ctx context.Context, user, password string) (*Identity, error) {
 	m := scram.SHA512
 	a, other := u.userAccount(m, user), u.userAccount(scram.SHA256, user)
 	if a.missing != nil && other.missing == nil {
 		m, a = scram.SHA256, other
 	}
 	c, err := u.hashPassword(ctx, m, password, a.Salt, a.Iterations)
-	if err != nil {
-		return err
+	if err == nil {
+		err = a.verifyStoredKey(c.StoredKey)
 	}
-	return a.verifyStoredKey(c.StoredKey)
+	if err != nil {
+		return nil, err
+	}
+	return new(a.identity), nil
 }
 
 func (u *UserAuthenticator) hashPassword(ctx context.Context, m scram.Mechanism, password string, salt []byte, iterations int32) (*metadata.UserScramCredentialRecord, error) {

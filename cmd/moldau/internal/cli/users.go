@@ -74,7 +74,7 @@ func readPassword(in io.Reader) (string, error) {
 
 func usersDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "Delete a user; its ACLs, quotas, tokens and connections remain", Args: requireArgs("NAME"),
+		Use: "delete NAME", Short: "Delete a user and its delegation tokens; its ACLs and quotas remain", Args: requireArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				found, err := cl.DeleteUser(ctx, args[0])

@@ -59,9 +59,9 @@ func TestPasswordLogin(t *testing.T) {
 		b.remoteAddr = otherMachine
 		var log strings.Builder
 		b.console.(*server).node.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		b.post("login", "password=wrong").expect(http.StatusUnauthorized, "not correct")
+		b.post("login", "user=wrong&password=wrong").expect(http.StatusUnauthorized, "not correct")
 		if got := log.String(); !strings.Contains(got, otherMachine) || strings.Contains(got, "wrong") {
-			t.Errorf("the log must have the client's address, but not the password: %q", got)
+			t.Errorf("the log must have the client's address, but nothing that was typed: %q", got)
 		}
 		b.get("topics").expect(http.StatusUnauthorized)
 		for next, want := range map[string]string{"/console/topics?a=b": "/console/topics?a=b", "//example.com": "/console/", `/console/../\example.com`: "/console/"} {
@@ -146,6 +146,31 @@ func TestBrokerConnectsItsConsoleToTheProtectedListener(t *testing.T) {
 	b.submitAction("produce", "topic=orders&value=hello").expectText("null hello")
 	b.remoteAddr = otherMachine
 	b.get("topics").expect(http.StatusForbidden, "moldau.console.remote=true")
+}
+
+func TestSessionEndsAtOnceWithItsPassword(t *testing.T) {
+	console := startBroker(t, readWrite, "moldau.users=admin:a,bob:b,cy:c", "listeners=PLAINTEXT://127.0.0.1:0")
+	admin := newBrowser(t, console)
+	admin.post("login", "user=admin&password=a").expect(http.StatusSeeOther)
+	for action, form := range map[string]string{"delete-user": "user=bob&password=b", "set-user": "user=cy&password=c"} {
+		user := newBrowser(t, console)
+		user.post("login", form).expect(http.StatusSeeOther)
+		user.get("topics").expectText("orders")
+		admin.submitAction(action, form+"2")
+		user.get("topics").expect(http.StatusUnauthorized)
+	}
+}
+
+func TestUserChangesBothOfItsOwnPasswords(t *testing.T) {
+	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
+		b := newBrowser(t, startBroker(t, readWrite, "moldau.users=admin:a", "listeners=PLAINTEXT://127.0.0.1:0"))
+		node := &b.console.(*server).node
+		node.SASLMechanisms = []string{mechanism}
+		b.post("login", "user=admin&password=a").expect(http.StatusSeeOther)
+		b.post("actions/set-user", "user=admin&password=new").expect(http.StatusSeeOther)
+		node.SASLMechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}
+		b.post("login", "user=admin&password=a").expect(http.StatusUnauthorized)
+	}
 }
 
 // TestConsoleDoesNotBypassClientCertificates checks that the console shows no data if the broker

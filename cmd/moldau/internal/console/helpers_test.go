@@ -36,7 +36,7 @@ func openConsole(t *testing.T, c *brokertest.Cluster, settings ...string) *brows
 	return newBrowser(t, New(broker.ConsoleNode{
 		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
 		Address: func() (string, error) { return c.Addrs()[0], nil }, Traffic: func() []broker.TrafficSample { return nil },
-		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine },
+		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine }, CredentialVersion: func(string) string { return "" },
 	}))
 }
 

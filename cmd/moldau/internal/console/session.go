@@ -24,7 +24,7 @@ const (
 	sessionLifetime = 12 * time.Hour
 	// clientLifetime is how long a session reuses its Kafka client. After this time, the session logs
 	// in to Kafka again. That login fails, and so ends the session, if the user was deleted or the
-	// password was changed.
+	// password was changed. For users in the metadata log, the session does that at once.
 	clientLifetime = 30 * time.Second
 	kafkaTimeout   = 5 * time.Second
 )
@@ -40,20 +40,25 @@ type session struct {
 type cachedKafkaClient struct {
 	*cluster.Client
 
-	expiresAt time.Time
+	expiresAt         time.Time
+	credentialVersion string // At the time of the login.
 }
 
 // runWithClient calls work with a Kafka client that no other request uses at the same time. If the
 // session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
 // because a SCRAM login to each broker costs more than building a page.
 func (s *session) runWithClient(node broker.ConsoleNode, work func(*cluster.Client) error) error {
-	cl := s.idle.Swap(nil)
+	cl, version := s.idle.Swap(nil), node.CredentialVersion(s.name)
+	if cl != nil && cl.credentialVersion != version {
+		cl.Close()
+		cl = nil
+	}
 	if cl == nil {
 		fresh, err := s.newClient(node)
 		if err != nil {
 			return err
 		}
-		cl = &cachedKafkaClient{fresh, time.Now().Add(clientLifetime)}
+		cl = &cachedKafkaClient{fresh, time.Now().Add(clientLifetime), version}
 	}
 	reusable := false
 	defer func() {

@@ -129,24 +129,25 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 	if err := cmp.Or(clientErr, brokerErr, controllerErr); err != nil {
 		return err
 	}
+	// If brokers or controllers log in with PLAIN, their accounts are only in the login module of their
+	// listener. As users of the metadata log, they would be valid on the other listeners too.
 	controllerMechanism := c.settings["sasl.mechanism.controller.protocol"]
+	plainControllers, plainBrokers := controllerMechanism == "PLAIN", c.settings["sasl.mechanism.inter.broker.protocol"] == "PLAIN"
 	for _, l := range listeners {
 		switch {
 		case isController(l):
 			c.setUnlessConfiguredByEnv(listenerSettingPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
-			c.setJAASLoginModules(l, controllers, nil)
+			c.setJAASLoginModules(l, controllers, plainControllers, !plainControllers && len(controllers) > 0)
 		case l == interBroker:
-			c.setJAASLoginModules(l, brokers, clients)
+			c.setJAASLoginModules(l, brokers, plainBrokers, len(clients) > 0 || !plainBrokers && len(brokers) > 0)
 		default:
-			c.setJAASLoginModules(l, nil, clients)
+			c.setJAASLoginModules(l, nil, false, len(clients) > 0)
 		}
 	}
-	// If brokers or controllers log in with PLAIN, do not create SCRAM credentials for their accounts.
-	// Such credentials would make these accounts valid on the other listeners too.
-	if c.settings["sasl.mechanism.inter.broker.protocol"] == "PLAIN" {
+	if plainBrokers {
 		brokers = nil
 	}
-	if controllerMechanism == "PLAIN" {
+	if plainControllers {
 		controllers = nil
 	}
 	return c.setInitialUsersConfig(slices.Concat(clients, brokers, controllers))
@@ -174,10 +175,11 @@ func (c securityEnvConverter) readUsers(variable string, needed bool) ([]userCre
 }
 
 // setJAASLoginModules sets the JAAS login modules of a listener. It does nothing if a JAAS file is
-// mounted. The listener accepts PLAIN logins from all users in own and in others. If own is not
-// empty, this node logs in to other nodes as the user own[0].
-func (c securityEnvConverter) setJAASLoginModules(listener string, own, others []userCredentials) {
-	if len(own)+len(others) == 0 || c.findBitnamiConfigFile("kafka_jaas.conf") != "" {
+// mounted. If own is not empty, this node logs in to other nodes as the user own[0]. PLAIN accepts that
+// user if staticOwn is true, and the users of the metadata log if storedUsers is true. The module never
+// lists a client, because the client could then still log in after it was deleted.
+func (c securityEnvConverter) setJAASLoginModules(listener string, own []userCredentials, staticOwn, storedUsers bool) {
+	if len(own) == 0 && !storedUsers || c.findBitnamiConfigFile("kafka_jaas.conf") != "" {
 		return
 	}
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace
@@ -187,11 +189,13 @@ func (c securityEnvConverter) setJAASLoginModules(listener string, own, others [
 		c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
 		c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
 	}
-	parts := []string{jaas.PlainModule + options}
-	for _, u := range slices.Concat(others, own) {
-		parts = append(parts, `"user_`+escape(u.name)+`"="`+escape(u.password)+`"`)
+	if len(own) > 0 && staticOwn {
+		options += ` "user_` + escape(own[0].name) + `"="` + escape(own[0].password) + `"`
 	}
-	c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
+	if storedUsers {
+		options += " " + jaas.StoredUsersOption + `="true"`
+	}
+	c.setUnlessConfiguredByEnv(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", jaas.PlainModule+options+";")
 }
 
 func (c securityEnvConverter) setInitialUsersConfig(users []userCredentials) error {

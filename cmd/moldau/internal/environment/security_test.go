@@ -82,7 +82,8 @@ func TestSecurityVariables(t *testing.T) {
 			map[string]string{
 				"moldau.users": `a:1,b:2",i:3;3`, "client.passwords": "", "controller.password.file": "",
 
-				"listener.name.client.plain.sasl.jaas.config":           plain + `"user_a"="1" "user_b"="2\"";`,
+				"listener.name.client.plain.sasl.jaas.config":           plain + `moldauUsers="true";`,
+				"listener.name.internal.plain.sasl.jaas.config":         plain + `username="i" password="3;3" moldauUsers="true";`,
 				"listener.name.internal.scram-sha-512.sasl.jaas.config": scram + `username="i" password="3;3";`,
 				"listener.name.controller.plain.sasl.jaas.config":       plain + `username="c" password="4" "user_c"="4";`,
 				"listener.name.controller.sasl.enabled.mechanisms":      "PLAIN",
