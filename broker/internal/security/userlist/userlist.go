@@ -142,7 +142,7 @@ func (l *List) plan(store sasl.CredentialStore) (changes []change, next map[stri
 		case exists:
 			l.warn(name, "it has another password in the cluster; use `moldau users set`, or correct the list")
 		default:
-			l.warn(name, "it does not exist in the cluster and cannot log in; use `moldau users set`, or remove it from the list")
+			l.warn(name, "it does not exist in the cluster and cannot log in; remove it from the list, or give it a new password there")
 		}
 	}
 	return append(changes, l.planDeletions(store, next)...), next, nil
