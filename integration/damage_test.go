@@ -56,6 +56,9 @@ var directoryFiles = []string{
 	"__cluster_metadata-0/*.log", "__cluster_metadata-0/*.checkpoint", "__cluster_metadata-0/quorum-state",
 }
 
+// filesOfCleanStop lists the directoryFiles that exist only after a clean stop.
+var filesOfCleanStop = []string{".kafka_cleanshutdown", ".moldau_manifest"}
+
 // Every test topic has three segments. Each segment has damageBatches batches of committed records.
 const (
 	damageBatches = 10
@@ -151,10 +154,12 @@ func (s damageRunner) damagePartitionFiles(files, harms []string) {
 	for _, file := range files {
 		for _, harm := range harms {
 			topics = append(topics, damagedTopicName(file, harm))
+			partition, target := damagedTopicName(file, harm)+"-0", file
 			if slices.Contains(coordinatorTopics, file) {
-				damageFile(s.t, filepath.Join(dir, fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm))), "newest .log", harm)
-			} else {
-				damageFile(s.t, filepath.Join(dir, damagedTopicName(file, harm)+"-0"), file, harm)
+				partition, target = fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm)), "newest .log"
+			}
+			if !damageFile(s.t, filepath.Join(dir, partition), target, harm) {
+				s.t.Errorf("after %s, %s has no %s to damage", s.stop, partition, target)
 			}
 		}
 	}
@@ -192,7 +197,7 @@ func (s damageRunner) damageBrokerFiles(files []string) {
 			if !*damageAll && harm != "shortened" && harm != "garbage" {
 				continue
 			}
-			if dir := copyDir(s.t, s.base); damageFile(s.t, dir, file, harm) { // Some files exist only after a clean stop.
+			if dir := copyDir(s.t, s.base); damageFile(s.t, dir, file, harm) {
 				got := s.measureRecovery(dir, topics).sumOfTopics()
 				if !got.started && s.name == "Moldau" && strings.HasPrefix(file, "__cluster_metadata") {
 					playMetadataRepair(s.t, dir)
@@ -201,6 +206,8 @@ func (s damageRunner) damageBrokerFiles(files []string) {
 				}
 				s.table.add(file, harm, s.stop, s.name, got)
 				s.table.writeReport(s.t)
+			} else if s.stop == "clean stop" || !slices.Contains(filesOfCleanStop, file) {
+				s.t.Errorf("after %s, there is no %s to damage", s.stop, file)
 			}
 		}
 	}
@@ -246,8 +253,9 @@ func fillDataDir(t *testing.T, dir, stop string) {
 			topics = append(topics, damagedTopicName(file, harm))
 		}
 	}
-	age := "60000"
-	if _, err := kadm.NewClient(client).CreateTopics(t.Context(), 1, 1, map[string]*string{"segment.ms": &age}, topics...); err != nil {
+	// With the default interval, the indexes of such small segments would be empty.
+	settings := map[string]*string{"segment.ms": new("60000"), "index.interval.bytes": new("100")}
+	if _, err := kadm.NewClient(client).CreateTopics(t.Context(), 1, 1, settings, topics...); err != nil {
 		t.Fatal(err)
 	}
 	write := func(client *kgo.Client, at time.Time, records int) {
@@ -395,11 +403,13 @@ func damageFile(t *testing.T, dir, file, harm string) bool {
 			err = os.Remove(path)
 		} else if before, readErr := os.ReadFile(path); readErr != nil {
 			err = readErr
+		} else if after := change(bytes.Clone(before)); bytes.Equal(before, after) {
+			err = fmt.Errorf("%s is the same after the damage %q", path, harm)
 		} else {
-			err = os.WriteFile(path, change(before), 0o600)
+			err = os.WriteFile(path, after, 0o600)
 		}
 		if err != nil {
-			t.Fatal(err)
+			t.Error(err)
 		}
 	}
 	return true
