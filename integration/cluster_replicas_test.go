@@ -7,25 +7,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
 
-// checkReplicas checks that each partition has the same log bytes on all nodes. It then kills the
+// checkReplicas checks that each partition has the same log bytes on all its replicas. It then kills the
 // nodes and checks that the dump-log command finds no error in their logs.
 func (c *cluster) checkReplicas(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	differs := ""
+	differs, partitions := "", c.partitions(t)
 	if err := waitUntil(ctx, "equal logs", func() bool {
-		differs = c.findReplicaMismatch(t)
+		differs = c.findReplicaMismatch(t, partitions)
 		return differs == ""
 	}); err != nil {
 		t.Errorf("%v: %s", err, differs)
 	}
-	for _, n := range c.nodes {
+	for _, i := range c.members() {
+		n := c.nodes[i]
 		n.Kill(t)
 		files, err := filepath.Glob(filepath.Join(n.dir, "*-*", "*.log"))
 		if err != nil || len(files) == 0 {
@@ -38,27 +38,24 @@ func (c *cluster) checkReplicas(t *testing.T) {
 	}
 }
 
-// findReplicaMismatch describes the first partition whose log is not the same on all nodes. It returns "" if
-// all logs are equal.
-func (c *cluster) findReplicaMismatch(t *testing.T) string {
+// findReplicaMismatch describes the first partition whose log is not the same on all its replicas. It
+// returns "" if all logs are equal.
+func (c *cluster) findReplicaMismatch(t *testing.T, partitions []partitionState) string {
 	t.Helper()
-	dirs, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "*-[0-9]*"))
-	if err != nil || len(dirs) == 0 {
-		t.Fatalf("no partitions in %s: %v", c.nodes[0].dir, err)
-	}
-	for _, dir := range dirs {
-		partition := filepath.Base(dir)
-		if strings.HasPrefix(partition, "__cluster_metadata") {
-			continue // The nodes keep appending to this log, and snapshots replace its beginning.
-		}
-		want := readLogBytes(t, dir)
-		for _, n := range c.nodes[1:] {
-			if got := readLogBytes(t, filepath.Join(n.dir, partition)); !bytes.Equal(got, want) {
-				return fmt.Sprintf("%s has %d bytes in %s and %d bytes in %s", partition, len(want), c.nodes[0].dir, len(got), n.dir)
+	for _, p := range partitions {
+		want := readLogBytes(t, c.replicaDir(p, p.Replicas[0]))
+		for _, id := range p.Replicas[1:] {
+			if got := readLogBytes(t, c.replicaDir(p, id)); !bytes.Equal(got, want) {
+				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.name(), len(want), p.Replicas[0], len(got), id)
 			}
 		}
 	}
 	return ""
+}
+
+// replicaDir returns the directory of a partition on the node with the given id.
+func (c *cluster) replicaDir(p partitionState, id int32) string {
+	return filepath.Join(c.nodes[id-1].dir, string(p.name()))
 }
 
 // readLogBytes returns the concatenated segment files of the partition in dir.

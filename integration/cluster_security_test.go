@@ -38,12 +38,14 @@ func (c *cluster) enableSecurity(t *testing.T) {
 			n.args = append(n.args, "--set", setting)
 		}
 	}
+	c.login = loginOptions(certificate, "client", "client-secret")
+}
+
+// loginOptions returns the options of a client for SASL_SSL.
+func loginOptions(certificate []byte, user, password string) []kgo.Opt {
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(certificate)
-	c.login = []kgo.Opt{
-		kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}),
-		kgo.SASL(scram.Auth{User: "client", Pass: "client-secret"}.AsSha512Mechanism()),
-	}
+	return []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())}
 }
 
 // newSelfSignedPEM returns a certificate for the given IP:port addresses, and its private key.

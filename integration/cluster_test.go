@@ -33,13 +33,15 @@ const (
 	healIn       = 90 * time.Second // Time limit for a cluster to have all replicas in sync.
 )
 
-// cluster is a Moldau cluster, usually of three processes. Each node is both a broker and a
-// controller.
+// cluster is a Moldau cluster, usually of three processes that are both brokers and controllers.
+// The node with the index i has the id i+1.
 type cluster struct {
-	nodes       []*MoldauBroker
-	files       []string  // The port files.
-	controllers []string  // The addresses of the controller listeners.
-	login       []kgo.Opt // The TLS and SASL options that clients need.
+	nodes       []*MoldauBroker // A node without an address is no broker.
+	files       []string        // The port files.
+	controllers []string        // The addresses of the controller listeners. Empty for a node that is only a broker.
+	configs     map[int]string  // The settings files of the nodes that have one.
+	outside     map[int]bool    // The nodes that were removed from the cluster, or not added yet.
+	login       []kgo.Opt       // The TLS and SASL options that clients need.
 	client      *kgo.Client
 	adm         *kadm.Client
 }
@@ -58,15 +60,16 @@ func newStoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 	t.Helper()
 	var voters []string
 	for i, addr := range controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
+		if addr != "" {
+			voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
+		}
 	}
-	c := &cluster{controllers: controllers}
+	c := &cluster{controllers: controllers, outside: map[int]bool{}}
 	for i, addr := range addrs {
 		file := filepath.Join(t.TempDir(), "port")
 		var args []string
 		for _, s := range []string{
-			"process.roles=broker,controller", "node.id=" + strconv.Itoa(i+1),
-			"controller.quorum.voters=" + strings.Join(voters, ","),
+			"node.id=" + strconv.Itoa(i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
 			"controller.listener.names=CONTROLLER", "inter.broker.listener.name=PLAINTEXT",
 			"broker.session.timeout.ms=" + strconv.FormatInt(clusterSession.Milliseconds(), 10),
 			"broker.heartbeat.interval.ms=" + strconv.FormatInt(clusterSession.Milliseconds()/5, 10),
@@ -84,21 +87,47 @@ func newStoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 	return c
 }
 
-// start starts all nodes for the first time.
+// members returns the indexes of the nodes that belong to the cluster.
+func (c *cluster) members() (indexes []int) {
+	for i := range c.nodes {
+		if !c.outside[i] {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// brokerIDs returns the ids of the members that are brokers.
+func (c *cluster) brokerIDs() (ids []int32) {
+	for _, i := range c.members() {
+		if c.nodes[i].addr != "" {
+			ids = append(ids, int32(i+1))
+		}
+	}
+	return ids
+}
+
+// start starts all members for the first time.
 func (c *cluster) start(t *testing.T) {
 	t.Helper()
-	for i := range c.nodes {
+	for _, i := range c.members() {
 		c.startNode(t, i)
 	}
+	c.connect(t)
+	for _, id := range c.brokerIDs() {
+		c.awaitReady(t, int(id-1))
+	}
+}
+
+// connect creates the test's own client.
+func (c *cluster) connect(t *testing.T) {
+	t.Helper()
 	client, err := kgo.NewClient(append(c.login, kgo.SeedBrokers(c.addrs()...), kgo.AlwaysRetryEOF(), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
 	c.client, c.adm = client, kadm.NewClient(client)
-	for i := range c.nodes {
-		c.awaitReady(t, i)
-	}
 }
 
 // startNode starts the process of node i. It does not wait until the node is ready, because the node
@@ -107,10 +136,15 @@ func (c *cluster) startNode(t *testing.T, i int) {
 	t.Helper()
 	_ = os.Remove(c.files[i]) // The file does not exist before the first start.
 	n := c.nodes[i]
-	n.startProcess(t, slices.Concat([]string{
-		"serve", "--data-dir", n.dir, "--port-file", c.files[i],
-		"--set", "listeners=PLAINTEXT://" + n.addr + ",CONTROLLER://" + c.controllers[i],
-	}, n.args))
+	roles, listeners := "broker", "PLAINTEXT://"+n.addr
+	if c.controllers[i] != "" {
+		roles, listeners = "broker,controller", listeners+",CONTROLLER://"+c.controllers[i]
+	}
+	settings := []string{"--data-dir", n.dir, "--set", "process.roles=" + roles, "--set", "listeners=" + listeners}
+	if file, ok := c.configs[i]; ok {
+		settings = []string{"--config", file}
+	}
+	n.startProcess(t, slices.Concat([]string{"serve", "--port-file", c.files[i]}, settings, n.args))
 }
 
 // awaitReady waits until a node serves clients.
@@ -129,72 +163,13 @@ func (c *cluster) awaitReady(t *testing.T, i int) {
 	}
 }
 
-// addrs returns the addresses of all nodes.
+// addrs returns the addresses of all brokers.
 func (c *cluster) addrs() []string {
 	var out []string
-	for _, n := range c.nodes {
-		out = append(out, n.addr)
+	for _, id := range c.brokerIDs() {
+		out = append(out, c.nodes[id-1].addr)
 	}
 	return out
-}
-
-// awaitFullISR waits until each partition has a leader and all nodes are among its in-sync replicas.
-func (c *cluster) awaitFullISR(t *testing.T) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), healIn)
-	defer cancel()
-	state := ""
-	err := waitUntil(ctx, "full in-sync replicas", func() bool {
-		state = c.findHealthProblem(t.Context())
-		return state == ""
-	})
-	if err != nil {
-		t.Fatalf("%v: %s", err, state)
-	}
-}
-
-// findHealthProblem describes why the cluster is not healthy, or returns "". In a healthy cluster, all brokers
-// are alive, and each partition has a leader and all replicas in sync.
-func (c *cluster) findHealthProblem(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	m, err := c.adm.Metadata(ctx)
-	if err != nil {
-		return err.Error()
-	}
-	if len(m.Brokers) < len(c.nodes) {
-		return fmt.Sprintf("only %d brokers are alive", len(m.Brokers))
-	}
-	var missing []string
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-		if p.Err != nil || p.Leader < 0 || len(p.ISR) < len(c.nodes) {
-			missing = append(missing, fmt.Sprintf("%s-%d: leader %d, in sync %v, %v", p.Topic, p.Partition, p.Leader, p.ISR, p.Err))
-		}
-	})
-	if len(missing) > 0 {
-		return strings.Join(missing, "; ")
-	}
-	return c.findNodeWithoutFullISR(ctx)
-}
-
-// findNodeWithoutFullISR asks each node for its metadata. It describes the first node that fails to answer, or that
-// reports a partition without a leader or without a full ISR. It returns "" if there is no such node.
-// Asking one node is not enough, because that node may not know of the last fault yet.
-func (c *cluster) findNodeWithoutFullISR(ctx context.Context) string {
-	for id := 1; id <= len(c.nodes); id++ {
-		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.Broker(id))
-		if err != nil {
-			return fmt.Sprintf("node %d: %v", id, err)
-		}
-		for _, topic := range m.Topics {
-			for _, p := range topic.Partitions {
-				if p.Leader < 0 || len(p.ISR) < len(c.nodes) {
-					return fmt.Sprintf("node %d: %s-%d has leader %d, in sync %v", id, *topic.Topic, p.Partition, p.Leader, p.ISR)
-				}
-			}
-		}
-	}
-	return ""
 }
 
 // nodeFault is a fault that makes nodes unavailable for a while, such as a kill or a pause.
@@ -230,13 +205,14 @@ func signalSender(s syscall.Signal) func(*testing.T, *MoldauBroker) {
 
 // injectFault injects the fault d into node i, or into all nodes if d.all is set. It then removes the
 // fault and waits until all replicas are in sync. If only one node is down, the clients must make
-// progress during the fault.
+// progress during the fault. Node i is a leader when the fault begins.
 func (c *cluster) injectFault(t *testing.T, d nodeFault, i int, load interface{ awaitProgress(t *testing.T) }) {
 	t.Helper()
 	name, nodes := fmt.Sprintf("%s of node %d", d.name, i+1), []int{i}
 	if d.all {
 		name, nodes = d.name+" of all nodes", []int{0, 1, 2}[:len(c.nodes)]
 	}
+	led := c.makeLeaderOfOnePartition(t, int32(i+1))
 	began := time.Now()
 	for _, i := range nodes {
 		d.begin(t, c.nodes[i])
@@ -248,7 +224,7 @@ func (c *cluster) injectFault(t *testing.T, d nodeFault, i int, load interface{ 
 	} else {
 		load.awaitProgress(t)
 	}
-	without := time.Since(began)
+	outage := time.Since(began)
 	for _, i := range nodes {
 		if d.end != nil {
 			d.end(t, c.nodes[i])
@@ -261,8 +237,11 @@ func (c *cluster) injectFault(t *testing.T, d nodeFault, i int, load interface{ 
 	}
 	c.awaitFullISR(t)
 	whole := time.Since(began)
+	if d.end == nil || !d.all { // After a pause of all nodes, the leaders may stay.
+		c.awaitNewLeaderEpoch(t, led)
+	}
 	load.awaitProgress(t)
-	t.Logf("%s: clients went on after %v, the cluster was whole after %v", name, without.Round(time.Millisecond), whole.Round(time.Millisecond))
+	t.Logf("%s: clients went on after %v, the cluster was whole after %v", name, outage.Round(time.Millisecond), whole.Round(time.Millisecond))
 }
 
 // TestCluster checks that a cluster neither loses nor duplicates an acknowledged record. It kills,

@@ -1,6 +1,10 @@
 package integration
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
 	"strings"
 	"syscall"
 
@@ -8,7 +12,7 @@ import (
 )
 
 // faultKinds has the faults of TestFaults, by name. Each function gets the indexes of all nodes in
-// random order. It injects the fault, and returns after it has removed the fault again.
+// the order of drawNodes, so the first is a leader. It injects the fault, and returns after it has removed the fault again.
 var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"kill":      func(r *faultRun, nodes []int) { r.killAndRestart(nodes[:1]) },
 	"kill-two":  func(r *faultRun, nodes []int) { r.killAndRestart(nodes[:2]) },
@@ -18,35 +22,35 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"full-disk": func(r *faultRun, nodes []int) { r.fillDisk(nodes[0]) },
 	"rolling":   (*faultRun).rollingRestart,
 
-	// One node is cut off from the other two. Clients still reach all nodes.
-	"isolate": func(r *faultRun, nodes []int) {
-		r.disconnectHosts(r.hosts[nodes[0]], r.hosts[nodes[1]])
-		r.disconnectHosts(r.hosts[nodes[0]], r.hosts[nodes[2]])
-		r.keepNodesDown(nodes[:1])
-		testbed.StopDroppingPackets(r.t)
-	},
-	"isolate-all": newNetworkFault(func(r *faultRun, a, b, c testbed.VirtualHost) {
-		r.disconnectHosts(a, b)
-		r.disconnectHosts(a, c)
-		r.disconnectHosts(b, c)
+	"isolate": (*faultRun).isolate,
+	"isolate-all": newNetworkFault(func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost) {
+		for n, a := range others {
+			r.disconnectHosts(a, first)
+			r.disconnectHosts(a, others[:n]...)
+		}
 	}),
-	// Two nodes reach the third, but not each other.
-	"bridge": newNetworkFault(func(r *faultRun, a, b, _ testbed.VirtualHost) { r.disconnectHosts(a, b) }),
+	// A leader and its follower reach all other nodes, but not each other.
+	"bridge": newNetworkFault(func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost) {
+		r.disconnectHosts(first, others[0])
+	}),
 	// The requests of one node are lost, while the other nodes' requests to it are answered.
-	"one-way-out": newNetworkFault(func(r *faultRun, a, b, c testbed.VirtualHost) {
-		testbed.DropPackets(r.t, a, b, brokerPort, controllerPort)
-		testbed.DropPackets(r.t, a, c, brokerPort, controllerPort)
+	"one-way-out": newNetworkFault(func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost) {
+		for _, other := range others {
+			testbed.DropPackets(r.t, first, other, brokerPort, controllerPort)
+		}
 	}),
 	// The other nodes' requests to one node are lost. That node sends heartbeats, but its followers
 	// cannot fetch.
-	"one-way-in": newNetworkFault(func(r *faultRun, a, b, c testbed.VirtualHost) {
-		testbed.DropPackets(r.t, b, a, brokerPort, controllerPort)
-		testbed.DropPackets(r.t, c, a, brokerPort, controllerPort)
+	"one-way-in": newNetworkFault(func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost) {
+		for _, other := range others {
+			testbed.DropPackets(r.t, other, first, brokerPort, controllerPort)
+		}
 	}),
 	// A node executes requests, but its responses to clients are lost. Then the node is killed. So
 	// producers resend batches that are already replicated, and the next leader receives duplicates.
 	"lost-responses": func(r *faultRun, nodes []int) {
 		testbed.DropPackets(r.t, r.hosts[nodes[0]], testbed.Router)
+		r.awaitDroppedPacket()
 		r.sleepRandomTime(*clusterSession)
 		r.killAndRestart(nodes[:1])
 		testbed.StopDroppingPackets(r.t)
@@ -69,7 +73,9 @@ func (r *faultRun) keepNodesDown(nodes []int) {
 	r.keepFaultActive()
 }
 
+// killAndRestart kills the nodes. The first must be the leader of r.target.
 func (r *faultRun) killAndRestart(nodes []int) {
+	r.orphaned = append(r.orphaned, r.target)
 	for _, i := range nodes {
 		r.nodes[i].Kill(r.t)
 	}
@@ -82,12 +88,31 @@ func (r *faultRun) killAndRestart(nodes []int) {
 
 func (r *faultRun) pauseAndResume(nodes []int) {
 	for _, i := range nodes {
-		signalSender(syscall.SIGSTOP)(r.t, r.nodes[i])
+		r.pause(i)
 	}
 	r.keepNodesDown(nodes)
 	for _, i := range nodes {
-		signalSender(syscall.SIGCONT)(r.t, r.nodes[i])
+		r.resume(i)
 	}
+}
+
+// pause returns when Linux reports that the process of node i has stopped.
+func (r *faultRun) pause(i int) {
+	signalSender(syscall.SIGSTOP)(r.t, r.nodes[i])
+	r.await("the pause", func() bool {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.nodes[i].cmd.Process.Pid))
+		return strings.Contains(string(status), "T (stopped)")
+	})
+}
+
+func (r *faultRun) resume(i int) { signalSender(syscall.SIGCONT)(r.t, r.nodes[i]) }
+
+// isolate cuts the first node off from the others. Clients still reach all nodes.
+func (r *faultRun) isolate(nodes []int) {
+	r.disconnectHosts(r.hosts[nodes[0]], r.hostsOf(nodes[1:])...)
+	r.awaitDroppedPacket()
+	r.keepNodesDown(nodes[:1])
+	testbed.StopDroppingPackets(r.t)
 }
 
 // rollingRestart does a rolling restart. Like an operator, it stops a node only when all replicas are
@@ -113,7 +138,7 @@ func (r *faultRun) fillDisk(i int) {
 	r.keepNodesDown([]int{i})
 	r.disks[i].RemoveFillerFile(r.t)
 	broken := func() bool { return n.hasCrashed() || said("restart the broker") }
-	settled := func() bool { return broken() || r.findHealthProblem(r.t.Context()) == "" }
+	settled := func() bool { return broken() || r.findHealthProblem(r.t.Context()) == nil }
 	r.await("the recovery or the end of the node", settled)
 	if !broken() {
 		r.load.awaitProgress() // The node may only have begun to stop, or to fall behind.
@@ -128,16 +153,36 @@ func (r *faultRun) fillDisk(i int) {
 
 // newNetworkFault returns a network fault. The fault calls drop to block traffic, waits for a random
 // time, and restores the network.
-func newNetworkFault(drop func(r *faultRun, a, b, c testbed.VirtualHost)) func(*faultRun, []int) {
+func newNetworkFault(drop func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost)) func(*faultRun, []int) {
 	return func(r *faultRun, nodes []int) {
-		drop(r, r.hosts[nodes[0]], r.hosts[nodes[1]], r.hosts[nodes[2]])
+		drop(r, r.hosts[nodes[0]], r.hostsOf(nodes[1:]))
+		r.awaitDroppedPacket()
 		r.keepFaultActive()
 		testbed.StopDroppingPackets(r.t)
 	}
 }
 
-// disconnectHosts drops all packets between two hosts.
-func (r *faultRun) disconnectHosts(a, b testbed.VirtualHost) {
-	testbed.DropPackets(r.t, a, b)
-	testbed.DropPackets(r.t, b, a)
+// awaitDroppedPacket fails the test if a network fault has no effect.
+func (r *faultRun) awaitDroppedPacket() {
+	retry(r.t, "a dropped packet", func(context.Context) error {
+		if !testbed.HasDroppedPackets(r.t) {
+			return errors.New("the fault has hit no packet")
+		}
+		return nil
+	})
+}
+
+func (r *faultRun) hostsOf(nodes []int) (hosts []testbed.VirtualHost) {
+	for _, i := range nodes {
+		hosts = append(hosts, r.hosts[i])
+	}
+	return hosts
+}
+
+// disconnectHosts drops all packets between a and each of the others.
+func (r *faultRun) disconnectHosts(a testbed.VirtualHost, others ...testbed.VirtualHost) {
+	for _, b := range others {
+		testbed.DropPackets(r.t, a, b)
+		testbed.DropPackets(r.t, b, a)
+	}
 }

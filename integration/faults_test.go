@@ -18,13 +18,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/moldau-broker/moldau/integration/history"
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
 
 var (
 	faultsTime     = flag.Duration("faults", 0, "how long TestFaults draws faults; 0 skips the test")
 	faultsSeed     = flag.Uint64("faults.seed", 1, "the seed of the faults and transactions of TestFaults")
-	faultsOnly     = flag.String("faults.only", "", "the kinds of faults to draw, separated by commas; default: all")
+	faultsOnly     = flag.String("faults.only", "", "the kinds of faults to draw, separated by commas, or operator; default: all")
+	faultsNodes    = flag.Int("faults.nodes", 3, "the number of nodes with which TestFaults begins: 3 or more")
+	faultsDynamic  = flag.Bool("faults.dynamic", false, "use controller.quorum.bootstrap.servers, so that the operator also changes the voters")
 	faultsSecure   = flag.Bool("faults.secure", false, "use SASL_SSL on every listener, and ACLs")
 	faultsInterval = flag.Duration("faults.interval", 100*time.Millisecond, "the pause between two operations of a client of TestFaults")
 )
@@ -35,10 +38,10 @@ const (
 	controllerPort = 9093
 )
 
-// TestFaults checks that a cluster of three nodes stays correct under random faults. It runs the
-// clients of TestHistory. Their recorded operations must show no anomaly. At the end, all replicas
-// must be in sync and have equal logs. The seed determines the faults, but not how they interleave
-// with the clients.
+// TestFaults checks that a cluster stays correct under random faults and under the work of an
+// operator. It runs the clients of TestHistory. Their recorded operations must show no anomaly. The
+// cluster must pass checkLiveness after each task of the operator. At the end, all replicas must be in
+// sync and have equal logs. The seed determines the faults, but not how they interleave with the clients.
 func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
 		t.Skip("SKIP live faults: they take minutes; run make faults")
@@ -60,13 +63,16 @@ func TestFaults(t *testing.T) {
 
 // enabledFaultNames returns the names of the faults that -faults.only allows.
 func enabledFaultNames(t *testing.T) []string {
-	all := slices.Sorted(maps.Keys(faultKinds))
-	if *faultsOnly == "" {
+	all := slices.Concat(slices.Sorted(maps.Keys(faultKinds)), slices.Sorted(maps.Keys(operatorTasks)))
+	switch *faultsOnly {
+	case "":
 		return all
+	case "operator":
+		return all[len(faultKinds):]
 	}
 	chosen := strings.Split(*faultsOnly, ",")
 	for _, name := range chosen {
-		if faultKinds[name] == nil {
+		if !slices.Contains(all, name) {
 			t.Fatalf("-faults.only: there is no fault %q; use some of %s", name, strings.Join(all, ","))
 		}
 	}
@@ -83,6 +89,10 @@ type faultRun struct {
 	load   *recordedWorkload
 	random *rand.Rand
 	whole  bool // The cluster had recovered from the last fault when the current one began.
+
+	target   partitionState   // A partition that the first node of the current fault leads.
+	orphaned []partitionState // The targets whose leader was killed since the last recovery.
+	quiet    *history.History // The writes to quietTopic.
 }
 
 func newFaultRun(t *testing.T) *faultRun {
@@ -90,10 +100,18 @@ func newFaultRun(t *testing.T) *faultRun {
 	// When every client does one operation, each node writes less than 8 KiB in total.
 	diskBytes := 32<<20 + int64(*faultsTime / *faultsInterval)*8<<10
 	var addrs, controllers []string
-	for id := 1; id <= 3; id++ {
-		h := testbed.NewVirtualHost(t, id)
+	spare := *faultsNodes // The index of the node that the operator adds and removes.
+	for i := range spare + 1 {
+		h := testbed.NewVirtualHost(t, i+1)
 		r.hosts, r.disks = append(r.hosts, h), append(r.disks, testbed.NewRAMDisk(t, diskBytes))
 		addrs, controllers = append(addrs, fmt.Sprint(h.IP, ":", brokerPort)), append(controllers, fmt.Sprint(h.IP, ":", controllerPort))
+	}
+	settings := slices.Concat(historySettings, quickSettings, []string{"--set", "leader.imbalance.check.interval.seconds=5"})
+	if *faultsDynamic {
+		settings = append(settings, "--set", "controller.quorum.voters=",
+			"--set", "controller.quorum.bootstrap.servers="+strings.Join(controllers[:spare], ","))
+	} else {
+		controllers[spare] = ""
 	}
 	evidence, err := os.MkdirTemp("", "moldau-faults-")
 	if err != nil {
@@ -104,12 +122,7 @@ func newFaultRun(t *testing.T) *faultRun {
 	r.cluster = newStoppedCluster(t, addrs, controllers)
 	for i, n := range r.nodes {
 		n.wrapper, n.dir = r.hosts[i].Exec, filepath.Join(r.disks[i].Dir, "data")
-		// These times are short, so that the cluster reacts while a fault lasts.
-		n.args = slices.Concat(n.args, historySettings, []string{
-			"--set", "replica.lag.time.max.ms=3000", "--set", "leader.imbalance.check.interval.seconds=5",
-			"--set", "group.consumer.session.timeout.ms=6000", "--set", "group.consumer.min.session.timeout.ms=6000",
-			"--set", "metadata.log.max.record.bytes.between.snapshots=65536",
-		})
+		n.args = slices.Concat(n.args, settings)
 		if n.logFile, err = os.Create(filepath.Join(evidence, fmt.Sprintf("node%d.log", i+1))); err != nil {
 			t.Fatal(err)
 		}
@@ -117,35 +130,55 @@ func newFaultRun(t *testing.T) *faultRun {
 	if *faultsSecure {
 		r.enableSecurity(t)
 	}
+	r.outside[spare] = true
 	r.start(t)
 	r.awaitFullISR(t)
-	r.load = newRecordedWorkload(t, workloadConfig{
-		addrs: addrs, seed: *faultsSeed, interval: *faultsInterval, session: 6 * time.Second,
+	r.load = r.newWorkload(t)
+	return r
+}
+
+// quickSettings are broker arguments with short times, so that a cluster reacts while a fault lasts.
+var quickSettings = []string{
+	"--set", "replica.lag.time.max.ms=3000", "--set", "metadata.log.max.record.bytes.between.snapshots=65536",
+	"--set", "group.consumer.session.timeout.ms=6000", "--set", "group.consumer.min.session.timeout.ms=6000",
+}
+
+// newWorkload returns a light load whose clients notice a failed node quickly.
+func (c *cluster) newWorkload(t *testing.T) *recordedWorkload {
+	return newRecordedWorkload(t, workloadConfig{
+		addrs: c.addrs(), seed: *faultsSeed, interval: *faultsInterval, session: 6 * time.Second,
+		segment: 32 << 10, // The load fills it in about ten seconds, so that there are older segments to damage.
 		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
 		common: append([]kgo.Opt{
 			kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(3 * time.Second), kgo.DialTimeout(time.Second),
 			kgo.RequestTimeoutOverhead(*clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
 			kgo.FetchMaxWait(time.Second), kgo.RebalanceTimeout(10 * time.Second),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
-		}, r.login...),
+		}, c.login...),
 	})
-	return r
 }
 
 // injectRandomFaults injects random faults for the duration that -faults sets, and returns their counts by
 // kind. It uses every kind once before it repeats one, so that a short run covers many kinds.
 func (r *faultRun) injectRandomFaults(kinds []string) map[string]int {
 	drawn := map[string]int{}
+	r.createQuietTopic(r.brokerIDs()[0], r.brokerIDs()[:3])
+	r.fillQuietTopic()
 	r.awaitRecovery()
 	var deck []int
 	for end := time.Now().Add(*faultsTime); time.Now().Before(end); deck = deck[1:] {
 		if len(deck) == 0 {
 			deck = r.random.Perm(len(kinds))
 		}
-		kind, nodes := kinds[deck[0]], r.random.Perm(len(r.nodes))
-		r.logf("%s, nodes in the order %d %d %d", kind, nodes[0]+1, nodes[1]+1, nodes[2]+1)
-		faultKinds[kind](r, nodes)
+		kind := kinds[deck[0]]
 		drawn[kind]++
+		if task := operatorTasks[kind]; task != nil {
+			r.runOperatorTask(kind, task)
+			continue
+		}
+		nodes := r.drawNodes(r.members())
+		r.logf("%s, nodes in the order %v", kind, nodeIDs(nodes))
+		faultKinds[kind](r, nodes)
 		r.logf("  the fault has ended")
 		// One fault in three hits a cluster that is still recovering.
 		if r.whole = false; r.random.IntN(3) != 0 {
@@ -154,19 +187,70 @@ func (r *faultRun) injectRandomFaults(kinds []string) map[string]int {
 		r.sleepRandomTime(*clusterSession)
 		r.checkNoNodeCrashed()
 	}
-	r.awaitRecovery()
+	r.awaitLiveness()
 	return drawn
+}
+
+// drawNodes chooses r.target among the partitions of the load that one of the candidates leads. It
+// returns the indexes of all members: that leader, its followers, and then the others.
+func (r *faultRun) drawNodes(candidates []int) []int {
+	nodes := r.members()
+	r.random.Shuffle(len(nodes), func(a, b int) { nodes[a], nodes[b] = nodes[b], nodes[a] })
+	draw := r.random.Int() // One draw for all attempts, so that the seed determines the later faults.
+	retry(r.t, "a leader to hit", func(ctx context.Context) error {
+		for _, i := range nodes {
+			if !slices.Contains(candidates, i) {
+				continue
+			}
+			led, _ := r.partitionsAt(ctx, int32(i+1)) // A node that is still starting leads nothing.
+			led = slices.DeleteFunc(led, func(p partitionState) bool { return p.Leader != int32(i+1) || p.topic == quietTopic })
+			if len(led) > 0 {
+				r.target = led[draw%len(led)]
+				return nil
+			}
+		}
+		return fmt.Errorf("none of the nodes %v leads a partition", nodeIDs(candidates))
+	})
+	rank := func(i int) int {
+		switch id := int32(i + 1); {
+		case id == r.target.Leader:
+			return 0
+		case slices.Contains(r.target.Replicas, id):
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(nodes, func(a, b int) int { return rank(a) - rank(b) })
+	return nodes
+}
+
+func nodeIDs(indexes []int) (ids []int32) {
+	for _, i := range indexes {
+		ids = append(ids, int32(i+1))
+	}
+	return ids
 }
 
 // awaitRecovery waits until all nodes serve, all replicas are in sync and all clients make progress.
 func (r *faultRun) awaitRecovery() {
-	for i := range r.nodes {
+	for _, i := range r.members() {
 		r.awaitReady(r.t, i)
 	}
 	r.load.awaitProgress()
 	r.awaitFullISR(r.t)
+	for _, p := range r.orphaned {
+		r.awaitNewLeaderEpoch(r.t, p)
+	}
 	r.logf("  the cluster is whole")
-	r.whole = true
+	r.whole, r.orphaned = true, nil
+}
+
+// awaitLiveness waits for the recovery, and then lets every replica lead and serve.
+func (r *faultRun) awaitLiveness() {
+	r.awaitRecovery()
+	r.checkLiveness(r.t, r.load, r.quiet)
+	r.checkNoNodeCrashed()
+	r.logf("  every replica has led and served its records")
 }
 
 // await waits until ok returns true. It fails the test after healIn.
@@ -236,7 +320,8 @@ func (r *faultRun) keepFilesIfFailed(dir string) {
 
 func (r *faultRun) saveDataAndHistory(dir string) error {
 	for i, n := range r.nodes {
-		if err := os.CopyFS(filepath.Join(dir, fmt.Sprint("node", i+1)), os.DirFS(n.dir)); err != nil {
+		err := os.CopyFS(filepath.Join(dir, fmt.Sprint("node", i+1)), os.DirFS(n.dir))
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // The operator removes directories.
 			return err
 		}
 	}

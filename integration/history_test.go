@@ -47,7 +47,7 @@ func TestHistory(t *testing.T) {
 	m.Start(t)
 	t.Logf("-history.seed %d", *historySeed)
 	r := newRecordedWorkload(t, workloadConfig{
-		addrs: []string{m.Addr()}, seed: *historySeed,
+		addrs: []string{m.Addr()}, seed: *historySeed, segment: 1 << 20,
 		interval: 10 * time.Millisecond, maxPoll: 30, readFrom: kgo.NewOffset().AtStart(),
 		// If a restart loses the fact that a member left, the group waits until that member's session
 		// expires. The timeout is short, so that this happens before the next restart.
@@ -59,7 +59,8 @@ func TestHistory(t *testing.T) {
 
 // workloadConfig configures the clients of a recordedWorkload.
 type workloadConfig struct {
-	addrs    []string // All brokers. Each gets a replica of every partition.
+	addrs    []string // All brokers. Up to three of them get a replica of each partition.
+	segment  int      // The segment.bytes of the topics.
 	seed     uint64
 	interval time.Duration // The pause between two operations of one client.
 	session  time.Duration // The session timeout of members of the classic group.
@@ -75,8 +76,8 @@ func newRecordedWorkload(t *testing.T, cfg workloadConfig) *recordedWorkload {
 		{name: "classic", out: "classic-out"},
 		{name: "consumer", out: "consumer-out", options: []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer())}},
 	}}
-	created, err := newAdminClient(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
-		map[string]*string{"segment.bytes": new("1048576")}, r.topics()...)
+	created, err := newAdminClient(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(min(3, len(cfg.addrs))),
+		map[string]*string{"segment.bytes": new(fmt.Sprint(cfg.segment))}, r.topics()...)
 	if err := errors.Join(err, created.Error()); err != nil {
 		t.Fatal(err)
 	}

@@ -1,14 +1,11 @@
 package integration
 
 import (
-	"context"
 	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 var (
@@ -72,30 +69,14 @@ func startShareGroupCluster(t *testing.T, nodes int) *cluster {
 	return c
 }
 
-// moveLeadersRandomly moves the leadership of each partition to a random replica. This also moves the
-// coordinators.
+// moveLeadersRandomly moves the leadership of each partition from its leader to another random
+// replica. This also moves the coordinators.
 func (c *cluster) moveLeadersRandomly(t *testing.T, random *rand.Rand) {
-	ctx, cancel := context.WithTimeout(t.Context(), healIn)
-	defer cancel()
-	topics, err := c.adm.ListTopicsWithInternal(ctx)
-	if err != nil {
-		t.Fatal(err)
+	var plan []partitionState
+	for _, p := range c.partitions(t) {
+		followers := without(p.Replicas, p.Leader)
+		plan = append(plan, p.preferring(followers[random.IntN(len(followers))]))
 	}
-	var assignments kadm.AlterPartitionAssignmentsReq
-	for _, topic := range topics.Sorted() {
-		for _, p := range topic.Partitions.Sorted() {
-			first := random.IntN(len(p.Replicas))
-			assignments.Assign(p.Topic, p.Partition, slices.Concat(p.Replicas[first:], p.Replicas[:first]))
-		}
-	}
-	if err := waitUntil(ctx, "the move of the leaders", func() bool {
-		if altered, err := c.adm.AlterPartitionAssignments(ctx, assignments); err != nil || altered.Error() != nil {
-			return false
-		}
-		elected, err := c.adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
-		t.Logf("leaders of %d topics have moved", len(elected))
-		return err == nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	c.moveLeaders(t, plan)
+	t.Logf("the leaders of %d partitions have moved", len(plan))
 }

@@ -3,6 +3,7 @@ package testbed
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"testing"
 )
 
@@ -57,11 +58,17 @@ func DropPackets(t *testing.T, from, to VirtualHost, ports ...int) {
 	t.Helper()
 	rule := fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s", from.IP, to.IP)
 	if len(ports) == 0 {
-		runCommand(t, "nft", rule+" drop")
+		runCommand(t, "nft", rule+" counter drop")
 	}
 	for _, port := range ports {
-		runCommand(t, "nft", fmt.Sprintf("%s tcp dport %d drop", rule, port))
+		runCommand(t, "nft", fmt.Sprintf("%s tcp dport %d counter drop", rule, port))
 	}
+}
+
+// HasDroppedPackets reports whether a call of DropPackets that is still in effect has dropped a packet.
+func HasDroppedPackets(t *testing.T) bool {
+	t.Helper()
+	return regexp.MustCompile(`counter packets [1-9]`).Match(runCommand(t, "nft", "list chain ip testbed cuts"))
 }
 
 // StopDroppingPackets ends the effect of all calls of DropPackets.

@@ -10,7 +10,9 @@ package testbed
 import (
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -30,7 +32,7 @@ func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", slices.Concat(
 		[]string{"--user", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"},
-		os.Args, flags, []string{"-test.run=^" + t.Name() + "$", "-test.count=1"})...)
+		os.Args, flags, []string{"-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$", "-test.count=1"})...)
 	cmd.Env = append(cmd.Environ(), insideVariable+"=1", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -39,13 +41,15 @@ func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 	return false
 }
 
-// runCommand runs a program that changes the network or the mounts.
-func runCommand(t *testing.T, line ...string) {
+// runCommand runs a program that changes the network or the mounts, and returns its output.
+func runCommand(t *testing.T, line ...string) []byte {
 	t.Helper()
 	if os.Getenv(insideVariable) == "" {
 		t.Fatalf("%q would change the real machine; call EnsureLinuxNamespaces first", line)
 	}
-	if out, err := exec.Command(line[0], line[1:]...).CombinedOutput(); err != nil {
+	out, err := exec.Command(line[0], line[1:]...).CombinedOutput()
+	if err != nil {
 		t.Fatalf("%q: %v\n%s", line, err, out)
 	}
+	return out
 }
