@@ -191,9 +191,14 @@ quorum: ## the metadata quorum at length: every order of events, planted faults,
 	$(GO) test -tags apache ./broker/internal/quorum/kraft -run TestApacheAgrees -v -timeout 1h
 
 .PHONY: faults
-faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rolling: rolling restarts; SECURE=1: SASL_SSL; needs Linux
+faults: ## NODES (3) nodes under drawn faults and an operator for DURATION (2m), from SEED; ONLY=operator or rolling; SECURE=1: SASL_SSL; DYNAMIC=1: voters change; needs Linux
 	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestFaults$$' . \
-		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)' $(if $(SECURE),-faults.secure)
+		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.nodes $(or $(NODES),3) -faults.only '$(ONLY)' \
+		$(if $(SECURE),-faults.secure) $(if $(DYNAMIC),-faults.dynamic)
+
+.PHONY: procedures
+procedures: ## play the procedures of the docs under load, also those that need Apache's tools or Linux namespaces
+	cd integration && $(GO) test -count=1 -timeout 1h -v -run Procedure . -procedures
 
 .PHONY: streams-groups
 streams-groups: ## Kafka Streams with group.protocol=streams across kill -9, and kafka-streams-groups; also BROKER=apache

@@ -1,0 +1,194 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// settingsFile is the text of a properties file, with the host names and ports of the docs.
+type settingsFile string
+
+// with returns the file with other values, each given as "key=value". An empty value removes the key.
+func (f settingsFile) with(settings ...string) settingsFile {
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		f = settingsFile(regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(key)+`=.*\n`).ReplaceAllString(string(f), ""))
+		if value != "" {
+			f += settingsFile(s + "\n")
+		}
+	}
+	return f
+}
+
+func (f settingsFile) value(key string) string {
+	_, rest, _ := strings.Cut("\n"+string(f), "\n"+key+"=")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// pageFile returns the file that docs/cluster.md gives to each node.
+func (p *player) pageFile() settingsFile {
+	return settingsFile(p.follow("cluster.md: Set it up").step("node.id=1"))
+}
+
+// dynamicFile returns the file for a quorum with bootstrap servers.
+func (p *player) dynamicFile() settingsFile {
+	f, item := p.pageFile(), p.follow("cluster.md: A quorum that can change")
+	listener := p.wantOutput(item.text, "add `(.*?)` to\\s+`advertised.listeners`")[1]
+	return f.with("controller.quorum.voters=", item.step("bootstrap.servers="), "advertised.listeners="+f.value("advertised.listeners")+","+listener)
+}
+
+func (p *player) brokerFile() settingsFile {
+	return p.pageFile().with(p.follow("cluster.md: More brokers").step("process.roles="), "listeners=PLAINTEXT://:9092")
+}
+
+// controllerFile turns the file of a combined node into that of a controller.
+func (p *player) controllerFile(f settingsFile) settingsFile {
+	_, advertised, _ := strings.Cut(f.value("advertised.listeners"), ",")
+	return f.with(p.follow("cluster.md: Separate controllers").step("process.roles="), "listeners=CONTROLLER://:9093", "advertised.listeners="+advertised)
+}
+
+// configure makes a stopped cluster with a node for each file.
+func (s *shell) configure(files ...settingsFile) {
+	s.cluster = &cluster{configs: map[int]string{}, outside: map[int]bool{}}
+	for i, f := range files {
+		// The test only shortens times, and saves partitions.
+		n := NewMoldauBroker(s.t, slices.Concat(historySettings, quickSettings, []string{
+			"--set", fmt.Sprint("broker.session.timeout.ms=", clusterSession.Milliseconds()),
+			"--set", fmt.Sprint("broker.heartbeat.interval.ms=", clusterSession.Milliseconds()/5),
+			"--set", "offsets.topic.num.partitions=4", "--set", "transaction.state.log.num.partitions=4",
+		})...)
+		if strings.Contains(f.value("process.roles"), "broker") {
+			n.addr = findFreeAddr(s.t)
+		}
+		s.nodes, s.controllers = append(s.nodes, n), append(s.controllers, findFreeAddr(s.t))
+		s.files = append(s.files, filepath.Join(s.dir, fmt.Sprint("port", i+1)))
+	}
+	for i, f := range files {
+		s.writeSettings(i, f)
+	}
+}
+
+// writeSettings writes the file of node i, with its own id, directory and loopback addresses.
+func (s *shell) writeSettings(i int, f settingsFile) {
+	own := strings.NewReplacer("host-1:", fmt.Sprintf("host-%d:", i+1), "//:", fmt.Sprintf("//host-%d:", i+1))
+	f = f.with(fmt.Sprint("node.id=", i+1), "log.dirs="+s.nodes[i].dir,
+		"listeners="+own.Replace(f.value("listeners")), "advertised.listeners="+own.Replace(f.value("advertised.listeners")))
+	var addresses []string
+	for k, n := range s.nodes {
+		addresses = append(addresses, fmt.Sprintf("host-%d:9092", k+1), n.addr, fmt.Sprintf("host-%d:9093", k+1), s.controllers[k])
+	}
+	s.configs[i] = filepath.Join(s.dir, fmt.Sprintf("node-%d.properties", i+1))
+	s.must(os.WriteFile(s.configs[i], []byte(strings.NewReplacer(addresses...).Replace(string(f))), 0o600))
+}
+
+// startThree starts three nodes with the same file. The later nodes are only configured; see join.
+func (s *shell) startThree(f settingsFile, later ...settingsFile) {
+	s.configure(append([]settingsFile{f, f, f}, later...)...)
+	for n := range later {
+		s.outside[3+n] = true
+	}
+	s.start(s.t)
+}
+
+// join starts node i, which is new to the cluster.
+func (s *shell) join(i int) {
+	s.outside[i] = false
+	s.startNode(s.t, i)
+	s.awaitFullISR(s.t)
+}
+
+// createTopic creates a topic, and returns its partitions when they are in sync.
+func (s *shell) createTopic(name string, partitions int32, replicas int16) (created []partitionState) {
+	_, err := s.adm.CreateTopic(s.t.Context(), partitions, replicas, nil, name)
+	s.must(err)
+	retry(s.t, "the new topic", func(context.Context) error {
+		created = slices.DeleteFunc(s.partitions(s.t), func(p partitionState) bool { return p.topic != name })
+		if len(created) != int(partitions) {
+			return fmt.Errorf("it has %d partitions", len(created))
+		}
+		return nil
+	})
+	return created
+}
+
+func playSetUp(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		if created := p.createTopic("defaults", 1, -1); len(created[0].Replicas) != 3 {
+			p.t.Errorf("with the default replication factor, %v", created[0])
+		}
+	})
+	p.checkReplicas(p.t)
+}
+
+func playMoreBrokers(p *player) {
+	p.startThree(p.pageFile(), p.brokerFile())
+	p.underLoad(func() {
+		p.join(3)
+		p.createTopic("everywhere", 2, 4)
+	})
+}
+
+func playSeparateControllers(p *player) {
+	controller, broker := p.controllerFile(p.pageFile()), p.brokerFile()
+	p.configure(controller, controller, controller, broker, broker, broker)
+	p.start(p.t)
+	p.underLoad(func() {})
+}
+
+func playRacks(p *player) {
+	setting := p.wantOutput(p.text, "With `(.*?)`")[1]
+	a, b := p.pageFile().with(setting+"=a"), p.pageFile().with(setting+"=b")
+	p.configure(a, a, b)
+	p.start(p.t)
+	p.underLoad(func() {
+		for _, created := range p.createTopic("spread", 6, 2) {
+			if !slices.Contains(created.Replicas, 3) {
+				p.t.Errorf("only one rack is used: %v", created)
+			}
+		}
+	})
+}
+
+func playTwoBrokers(p *player) {
+	f := p.pageFile()
+	for _, span := range codeSpan.FindAllStringSubmatch(p.text, -1) {
+		f = f.with(span[1] + "=2")
+	}
+	p.configure(f, f, p.controllerFile(f))
+	p.start(p.t)
+	p.underLoad(func() {})
+}
+
+// playDynamicQuorum also replaces disks, because that has more steps with this kind of quorum.
+func playDynamicQuorum(p *player) {
+	p.startThree(p.dynamicFile())
+	p.underLoad(func() {
+		p.wantOutput(p.run("moldau tool kafka-features --bootstrap-server $B describe"), `kraft.version.*FinalizedVersionLevel: 1`)
+		if *allProcedures {
+			p.follow("cluster.md: replace a disk").replaceDisksOfVoters()
+		}
+	})
+}
+
+func playSecuredCluster(p *player) {
+	added := strings.ReplaceAll(p.step("SASL_SSL"), "/etc/moldau", p.dir)
+	f := p.pageFile().with(regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(added, -1)...)
+	p.configure(f, f, f)
+	certificate, key := newSelfSignedPEM(p.t, p.addrs())
+	p.must(os.WriteFile(f.value("ssl.keystore.location"), append(key, certificate...), 0o600))
+	p.must(os.WriteFile(f.value("ssl.truststore.location"), certificate, 0o600))
+	p.login = loginOptions(certificate, "admin", p.wantOutput(f.value("moldau.users"), `admin:([^,]+)`)[1])
+	p.start(p.t)
+	p.underLoad(func() {
+		if out, err := p.try("moldau topics list -b $B --timeout 2s"); err == nil {
+			p.t.Errorf("a client without a login got: %s", out)
+		}
+	})
+}
