@@ -6,6 +6,7 @@ services:
   zookeeper:
     image: ${MOLDAU_IMAGE:-moldau:dev} # wurstmeister/zookeeper
     command: sh -c "echo clientPort=2181 > /tmp/zoo.cfg; exec zookeeper-server-start /tmp/zoo.cfg"
+    healthcheck: {disable: true} # The image's check looks for a broker.
 
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev} # wurstmeister/kafka
