@@ -20,14 +20,14 @@ var (
 	codeSpan  = regexp.MustCompile("`([^`]+)`")
 	codeBlock = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$|\n\n((?:\n?    [^\n]*\n)+)")
 	heading   = regexp.MustCompile(`(?m)^#{2,} `)
-	taskTable = regexp.MustCompile(`(?m)^\| (?:task|case) \|.*\n.*\n((?:\|.*\n)+)`)
+	taskTable = regexp.MustCompile(`(?m)^\| (task|case) \|.*\n.*\n((?:\|.*\n)+)`)
 	boldItem  = regexp.MustCompile(`(?m)(?:^- |\n\n)\*\*(.+?)\.?\*\*(.*(?:\n[^-\n].*)*)`)
 )
 
 // findProcedures returns the procedures of a Markdown page by name. A procedure is
 //
 //   - a section with code blocks, which are its steps;
-//   - a row of a table whose first column is "task" or "case";
+//   - a row of a table whose first column is "task", or "case" if the row has a command of moldau;
 //   - a paragraph or list item that begins with bold words and has a code span.
 //
 // The steps of the last two are their code spans that have a space or an equals sign.
@@ -51,9 +51,11 @@ func findProcedures(page string) map[string]procedure {
 			found[title] = procedure{section, append(found[title].steps, block[1]+block[2])}
 		}
 		for _, table := range taskTable.FindAllStringSubmatch(section, -1) {
-			for row := range strings.Lines(table[1]) {
+			for row := range strings.Lines(table[2]) {
 				task, how, _ := strings.Cut(strings.TrimPrefix(row, "| "), " | ")
-				addWithSpans(task, how)
+				if table[1] == "task" || strings.Contains(how, "`moldau ") {
+					addWithSpans(task, how)
+				}
 			}
 		}
 		for _, item := range boldItem.FindAllStringSubmatch(section, -1) {

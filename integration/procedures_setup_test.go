@@ -25,6 +25,11 @@ func (f settingsFile) with(settings ...string) settingsFile {
 	return f
 }
 
+// withBlock is with for the settings in a code block.
+func (f settingsFile) withBlock(block string) settingsFile {
+	return f.with(regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(block, -1)...)
+}
+
 func (f settingsFile) value(key string) string {
 	_, rest, _ := strings.Cut("\n"+string(f), "\n"+key+"=")
 	value, _, _ := strings.Cut(rest, "\n")
@@ -177,15 +182,46 @@ func playDynamicQuorum(p *player) {
 	})
 }
 
-func playSecuredCluster(p *player) {
-	added := strings.ReplaceAll(p.step("SASL_SSL"), "/etc/moldau", p.dir)
-	f := p.pageFile().with(regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(added, -1)...)
+// startSecuredCluster starts the cluster of docs/security.md, and returns the file of its nodes.
+func (p *player) startSecuredCluster() settingsFile {
+	f := p.pageFile().withBlock(strings.ReplaceAll(p.follow("security.md: A cluster").step("SASL_SSL"), "/etc/moldau", p.dir))
 	p.configure(f, f, f)
 	certificate, key := newSelfSignedPEM(p.t, p.addrs())
 	p.must(os.WriteFile(f.value("ssl.keystore.location"), append(key, certificate...), 0o600))
 	p.must(os.WriteFile(f.value("ssl.truststore.location"), certificate, 0o600))
 	p.login = loginOptions(certificate, "admin", p.wantOutput(f.value("moldau.users"), `admin:([^,]+)`)[1])
 	p.start(p.t)
+	return f
+}
+
+func playReplaceNodePassword(p *player) {
+	f := p.startSecuredCluster()
+	oldUser, oldPassword, _ := strings.Cut(strings.Split(f.value("moldau.users"), ",")[0], ":")
+	logInAsOldUser := func() (string, error) {
+		return p.try("moldau topics list -b $B --ca-file ca.pem --user "+oldUser, "MOLDAU_PASSWORD="+oldPassword)
+	}
+	p.underLoad(func() {
+		_, err := logInAsOldUser()
+		p.must(err)
+		for _, change := range p.steps {
+			f, p.played[change] = f.withBlock(change), true
+			for i := range p.nodes {
+				p.restart(i, func() { p.writeSettings(i, f) })
+				p.awaitReady(p.t, i)
+				p.awaitFullISR(p.t)
+			}
+		}
+		retry(p.t, "the deletion of the old user", func(context.Context) error {
+			if out, _ := logInAsOldUser(); !strings.Contains(out, "refused the login") {
+				return fmt.Errorf("its login got: %s", out)
+			}
+			return nil
+		})
+	})
+}
+
+func playSecuredCluster(p *player) {
+	p.startSecuredCluster()
 	p.underLoad(func() {
 		if out, err := p.try("moldau topics list -b $B --timeout 2s"); err == nil {
 			p.t.Errorf("a client without a login got: %s", out)

@@ -64,26 +64,26 @@ var plays = map[string]struct {
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
 	"security.md: A cluster":                {quick, playSecuredCluster},
+
+	"security.md: Replace the password between nodes": {quick, playReplaceNodePassword},
 }
 
 // notPlayedHere has the other procedures, and says what tests them instead. These tests do not read
 // their commands from the page.
 var notPlayedHere = map[string]string{
-	"cluster.md: the partition has no other replica": "nothing here: records are lost, so the checks of the load cannot pass",
-	"cluster.md: all replicas have lost records":     "nothing here, for the same reason",
-
-	"operations.md: Repair the metadata log":    "TestDamagedFiles, without load",
-	"operations.md: Docker Compose":             "TestCompose and TestComposeCluster in integration/containers",
-	"operations.md: Kubernetes":                 "TestPods in integration/deployment, without a real Kubernetes",
-	"operations.md: encrypt":                    "TestPods",
-	"operations.md: replace a volume":           "TestPods",
-	"operations.md: change broker settings":     "TestOverridesReachTheSettingsAndRestartThePods, which only renders the chart",
-	"operations.md: open the console":           "TestConsoleUsesTheClientListener, which only renders the chart",
-	"operations.md: use your certificate":       "nothing: it needs Kubernetes",
-	"operations.md: collect metrics":            "nothing: it needs Kubernetes",
-	"operations.md: change a client's password": "nothing: it needs Kubernetes",
-	"operations.md: remove everything":          "nothing: it needs Kubernetes",
-	"security.md: Testing any broker":           "make suite-security",
+	"operations.md: Repair the metadata log":                        "TestDamagedFiles, without load",
+	"operations.md: Docker Compose":                                 "TestCompose and TestComposeCluster in integration/containers",
+	"operations.md: Kubernetes":                                     "TestPods in integration/deployment, without a real Kubernetes",
+	"operations.md: encrypt":                                        "TestPods",
+	"operations.md: replace a volume":                               "TestPods",
+	"operations.md: change broker settings":                         "TestOverridesReachTheSettingsAndRestartThePods, which only renders the chart",
+	"operations.md: open the console":                               "TestConsoleUsesTheClientListener, which only renders the chart",
+	"operations.md: use your certificate":                           "nothing: it needs Kubernetes",
+	"operations.md: give the nodes more memory":                     "nothing: it needs Kubernetes",
+	"operations.md: collect metrics":                                "nothing: it needs Kubernetes",
+	"operations.md: add or remove a client, or change its password": "nothing: it needs Kubernetes",
+	"operations.md: remove everything":                              "nothing: it needs Kubernetes",
+	"security.md: Testing any broker":                               "make suite-security",
 }
 
 // TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads
