@@ -69,6 +69,12 @@ func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found fu
 }
 
 func (s *Store) writeHighWatermarks() error {
+	s.pointsFile.Lock()
+	defer s.pointsFile.Unlock()
+	return s.writeHighWatermarksLocked()
+}
+
+func (s *Store) writeHighWatermarksLocked() error {
 	return s.highWatermarks.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.HighWatermark().Offset, true },
 		func(p checkpointOffsets) int64 { return p.hw }))
 }
@@ -97,14 +103,19 @@ func (s *Store) writeRecoveryPointsLocked() error {
 }
 
 // rewriteCheckpointsIfAheadOfLog makes sure that the checkpoint files are not ahead of the log. If the
-// stored recovery point or log start offset may be higher than the log's current value, it rewrites
-// that file immediately.
+// stored recovery point or log start offset may be higher than the log's current value, or the stored high
+// watermark higher than its end, it rewrites that file immediately.
 func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
 	if s.pointsFile.starts.most[key] > l.StartOffset() {
 		if err := s.writeStartOffsetsLocked(); err != nil {
+			return err
+		}
+	}
+	if s.highWatermarks.most[key] > l.EndPosition().Offset { // The next start would think that records are missing.
+		if err := s.writeHighWatermarksLocked(); err != nil {
 			return err
 		}
 	}
