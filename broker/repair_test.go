@@ -10,8 +10,10 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -268,7 +270,13 @@ func TestInterruptedRepair(t *testing.T) {
 		mustSucceed(t, editFile(n.stopped, firstSegment, func(b []byte) []byte { batchWith(b, "first")[70] ^= 1; return b }))
 		for steps := 0; ; steps++ {
 			disk := n.stopped.SimulateCrash(nil, vfs.CrashKeepAll)
-			_, err := repairMetadata(&stoppingFS{disk, steps}, true)
+			left := steps
+			_, err := repairMetadata(hookedFS{disk, func() error {
+				if left--; left < 0 {
+					return io.ErrClosedPipe
+				}
+				return nil
+			}}, true)
 			if err == nil {
 				if steps < 10 {
 					t.Errorf("the repair was interrupted at only %d places", steps)
@@ -286,30 +294,70 @@ func TestInterruptedRepair(t *testing.T) {
 	})
 }
 
-// stoppingFS fails all renames, removals and directory syncs after the given number of them.
-type stoppingFS struct {
+// hookedFS calls before ahead of each rename, removal and directory sync. An error fails the call.
+type hookedFS struct {
 	vfs.FS
 
-	left int
+	before func() error
 }
 
-func (f *stoppingFS) step(do func() error) error {
-	if f.left--; f.left < 0 {
-		return io.ErrClosedPipe
+func (f hookedFS) step(do func() error) error {
+	if err := f.before(); err != nil {
+		return err
 	}
 	return do()
 }
 
-func (f *stoppingFS) Rename(from, to string) error {
+func (f hookedFS) Rename(from, to string) error {
 	return f.step(func() error { return f.FS.Rename(from, to) })
 }
 
-func (f *stoppingFS) Remove(name string) error {
+func (f hookedFS) Remove(name string) error {
 	return f.step(func() error { return f.FS.Remove(name) })
 }
 
-func (f *stoppingFS) SyncDir(name string) error {
+func (f hookedFS) SyncDir(name string) error {
 	return f.step(func() error { return f.FS.SyncDir(name) })
+}
+
+// TestCrashIsNoDamage crashes a single node at each change of a directory, while the node formats,
+// rolls its metadata log, takes snapshots and deletes old segments. No start may be refused.
+func TestCrashIsNoDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		settings := map[string]string{"metadata.log.max.record.bytes.between.snapshots": "1", "metadata.max.retention.bytes": "1", "metadata.log.segment.ms": "1000"}
+		disk, random := vfs.NewMemFS(), rand.New(rand.NewPCG(1, 2))
+		var mu sync.Mutex
+		var crashed []*vfs.MemFS
+		fsys := hookedFS{disk, func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			modes := vfs.CrashModes()
+			crashed = append(crashed, disk.SimulateCrash(random, modes[len(crashed)%len(modes)]))
+			return nil
+		}}
+		for life := range 2 {
+			w := startWithFS(t, memnet.New(), disk, fsys, settings)
+			cl := w.client()
+			for i := range 4 {
+				produce(t, cl, fmt.Sprint("t", 4*life+i), 0, 1)
+				time.Sleep(4 * time.Second)
+			}
+			cl.Close()
+			time.Sleep(2 * time.Minute) // Old segments are deleted.
+			w.shutdown()
+		}
+		if _, err := disk.Stat(firstSegment); err == nil {
+			t.Fatal("no segment was deleted")
+		}
+		for i, disk := range crashed {
+			w, err := tryStartBroker(t, memnet.New(), disk, disk, settings)
+			if err != nil {
+				t.Errorf("crash %d of %d: %v", i, len(crashed), err)
+				continue
+			}
+			w.shutdown()
+		}
+	})
 }
 
 func TestRepairRefusals(t *testing.T) {
