@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -76,8 +77,8 @@ type FoundDir struct {
 	Future bool // Kafka was moving the partition here from another of its log.dirs.
 }
 
-// ListPartitionDirs lists the partitions in the data directory. It skips the metadata log, and
-// directories with the suffix -delete or -stray.
+// ListPartitionDirs lists the partitions in the data directory. It skips the metadata log, its
+// copies, and directories with the suffix -delete or -stray.
 func (r *DirReader) ListPartitionDirs() ([]FoundDir, error) {
 	entries, err := r.fs.ReadDir(r.dir)
 	if err != nil {
@@ -89,7 +90,7 @@ func (r *DirReader) ListPartitionDirs() ([]FoundDir, error) {
 			continue
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
-		if (kind == liveDir || kind == futureDir) && reason == "" && topic != metadataTopic {
+		if (kind == liveDir || kind == futureDir) && reason == "" && !strings.HasPrefix(topic, metadataTopic) {
 			list = append(list, FoundDir{PartitionDir{topic, partition}, e.Name(), kind == futureDir})
 		}
 	}

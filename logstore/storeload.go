@@ -110,7 +110,8 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 // isIgnoredDir reports whether a directory belongs to Kafka's tiered storage or to the file
 // system.
 func isIgnoredDir(name string) bool {
-	return name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".")
+	_, _, _, noPartition := parseDirName(name) // The name of a topic may begin with a dot, too.
+	return name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".") && noPartition != ""
 }
 
 // logLoadFailure is a log that Load could not open.
@@ -229,8 +230,9 @@ func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep
 		suffix = deleteSuffix
 	}
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
-	if err := s.fs.Rename(path, to); err != nil {
-		return err
+	if err := s.fs.Rename(path, to); err != nil { // It may be a mount point. Nothing needs it, so the start goes on.
+		s.logger.Warn("directory ignored: its partition is not assigned to this broker, and it cannot be renamed", slog.String("path", path), slog.Any("err", err))
+		return nil
 	}
 	s.logger.Warn("directory renamed because its partition is not assigned to this broker", slog.String("from", path), slog.String("to", to))
 	if keep == KeepDelete {
