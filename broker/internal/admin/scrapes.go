@@ -35,11 +35,16 @@ type bufferedPage struct {
 	http.ResponseWriter
 	client string
 	status int
-	body   bytes.Buffer
+	body   [][]byte // A single buffer would allocate three times as much while it grows.
+	size   int
 }
 
-func (p *bufferedPage) WriteHeader(status int)      { p.status = status }
-func (p *bufferedPage) Write(b []byte) (int, error) { return p.body.Write(b) }
+func (p *bufferedPage) WriteHeader(status int) { p.status = status }
+
+func (p *bufferedPage) Write(b []byte) (int, error) {
+	p.body, p.size = append(p.body, bytes.Clone(b)), p.size+len(b)
+	return len(b), nil
+}
 
 func newScrapeLimiter() *scrapeLimiter {
 	return &scrapeLimiter{building: slots.NewPool(maxConcurrentScrapes)}
@@ -55,7 +60,9 @@ func (l *scrapeLimiter) limit(h http.Handler) http.HandlerFunc {
 		l.addUnread(page)
 		defer l.removeUnread(page)
 		w.WriteHeader(page.status)
-		_, _ = w.Write(page.body.Bytes()) // An error means that the client is gone.
+		for _, piece := range page.body {
+			_, _ = w.Write(piece) // An error means that the client is gone.
+		}
 	}
 }
 
@@ -65,10 +72,10 @@ func (l *scrapeLimiter) addUnread(page *bufferedPage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for len(l.mu.unread) > 0 {
-		byClient, most, total := map[string]int{}, 0, page.body.Len()
+		byClient, most, total := map[string]int{}, 0, page.size
 		for _, p := range l.mu.unread {
-			byClient[p.client] += p.body.Len()
-			most, total = max(most, byClient[p.client]), total+p.body.Len()
+			byClient[p.client] += p.size
+			most, total = max(most, byClient[p.client]), total+p.size
 		}
 		if total <= maxUnreadBytes {
 			break
