@@ -227,42 +227,6 @@ type runningNode struct {
 	}
 }
 
-// openDataDirectory opens the data directory. All checks come first, so that the directory stays
-// untouched if the node cannot start.
-func (r *runningNode) openDataDirectory(ctx context.Context, f storageFormatConfig) error {
-	if err := r.checkPortsFree(); err != nil {
-		return err
-	}
-	r.setHealthState(admin.Starting, "opening the data directory")
-	if err := r.checkDataDirectory(); err != nil {
-		return err
-	}
-	if r.findings.OnlyVoter { // Before the quorum runs, because a leader with the same cluster id could overwrite this log.
-		if err := r.checkNoSecondCluster(ctx); err != nil {
-			return err
-		}
-	}
-	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
-		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
-		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
-		MaxFiles:              maxOpenFiles(),
-		LoadThreads:           int(r.settings.values.Int("num.recovery.threads.per.data.dir")),
-		HighWatermarkInterval: r.settings.values.NonZeroDuration("replica.high.watermark.checkpoint.interval.ms"),
-		PointsInterval:        r.settings.values.NonZeroDuration("log.flush.offset.checkpoint.interval.ms"),
-		RetentionInterval:     r.settings.values.DurationFromMillis("log.retention.check.interval.ms"),
-		FirstRetention:        r.settings.values.DurationFromMillis("log.initial.task.delay.ms"),
-		SkippedSince:          r.cfg.Harness.SkippedSince,
-	})
-	if err != nil {
-		return err
-	}
-	if !r.settings.isSingleNode() {
-		store.ForgetBrokerEpochIfLogsChanged()
-	}
-	r.store, r.meta = store, meta
-	return nil
-}
-
 // checkPortsFree checks that the configured ports are free.
 func (r *runningNode) checkPortsFree() error {
 	for _, l := range slices.Concat(r.settings.listeners, r.settings.controllers) {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -52,6 +54,42 @@ func (e *MetaPropertiesError) Error() string {
 	return fmt.Sprintf("%s %s: restore it from a backup, or write these four lines into it: version=1, node.id=ID of this node, "+
 		"cluster.id=ID of the cluster, directory.id=ID that is votedDirectoryId in %s",
 		filepath.Join(e.Dir, "meta.properties"), e.Reason, filepath.Join(e.Dir, metadataDir, "quorum-state"))
+}
+
+// openDataDirectory opens the data directory. All checks come first, so that the directory stays
+// untouched if the node cannot start.
+func (r *runningNode) openDataDirectory(ctx context.Context, f storageFormatConfig) error {
+	if err := r.checkPortsFree(); err != nil {
+		return err
+	}
+	r.setHealthState(admin.Starting, "opening the data directory")
+	if err := r.checkDataDirectory(); err != nil {
+		return err
+	}
+	if r.findings.OnlyVoter { // Before the quorum runs, because a leader with the same cluster id could overwrite this log.
+		if err := r.checkNoSecondCluster(ctx); err != nil {
+			return err
+		}
+	}
+	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
+		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
+		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
+		MaxFiles:              maxOpenFiles(),
+		LoadThreads:           int(r.settings.values.Int("num.recovery.threads.per.data.dir")),
+		HighWatermarkInterval: r.settings.values.NonZeroDuration("replica.high.watermark.checkpoint.interval.ms"),
+		PointsInterval:        r.settings.values.NonZeroDuration("log.flush.offset.checkpoint.interval.ms"),
+		RetentionInterval:     r.settings.values.DurationFromMillis("log.retention.check.interval.ms"),
+		FirstRetention:        r.settings.values.DurationFromMillis("log.initial.task.delay.ms"),
+		SkippedSince:          r.cfg.Harness.SkippedSince,
+	})
+	if err != nil {
+		return err
+	}
+	if !r.settings.isSingleNode() {
+		store.ForgetBrokerEpochIfLogsChanged()
+	}
+	r.store, r.meta = store, meta
+	return nil
 }
 
 // openOrFormatDataDirectory opens the data directory. It formats an empty directory, either for a single-node
