@@ -77,9 +77,9 @@ func (a action) cutPower() {
 	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
 		a.syncLogs()
 	}
-	disk := a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...))
+	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
+	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...)), true
 	a.kill()
-	a.disk, a.hadPowerCut = disk, true
 }
 
 // crashJoiningReplica waits until a leader proposes to add a replica to the ISR. It then delays the proposal
