@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -53,7 +55,7 @@ func playWatchIt(p *player) {
 			words := strings.Join(strings.Fields(out), " ")
 			for _, want := range append(headings, "2 brokers", "down 0", "silent voter") {
 				if err == nil || !strings.Contains(words, strings.Join(strings.Fields(want), " ")) {
-					return fmt.Errorf("want a failure and %q, got %v and:\n%s", want, err, out)
+					return fmt.Errorf("want a failure and %q, got:\n%s", want, out)
 				}
 			}
 			return nil
@@ -177,7 +179,7 @@ func playCordon(p *player) {
 		// The broker reports the change to the controller with a heartbeat.
 		retry(p.t, "the cordon", func(ctx context.Context) error {
 			if checked, err := p.adm.ValidateCreateTopics(ctx, 1, 3, nil, "three"); err != nil || checked.Error() == nil {
-				return fmt.Errorf("three brokers still take replicas (%v)", err)
+				return cmp.Or(err, errors.New("three brokers still take replicas"))
 			}
 			return nil
 		})
