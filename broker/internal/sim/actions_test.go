@@ -96,7 +96,9 @@ func (a action) crashJoiningReplica() {
 		w.network.faults = append(w.network.faults,
 			linkFault{from: leader, to: anyNode, traffic: controlTraffic, until: until, hold: true},
 			linkFault{from: joiner, to: leader, traffic: replicaTraffic, until: until, loss: 1})
-		a.after(0, a.cutPower)
+		if a.Dice%3 > 0 { // Otherwise the replica only falls behind.
+			a.after(0, a.cutPower)
+		}
 	}
 }
 
