@@ -87,7 +87,11 @@ func (a action) cutPower() {
 // action because independent random operations almost never produce it.
 func (a action) crashJoiningReplica() {
 	w := a.w
-	w.onJoin = func(leader, joiner int32) {
+	crash := a.Dice%3 > 0 // Otherwise the replica only falls behind.
+	w.onJoin = func(k partitionIndex, leader, joiner int32) {
+		if !crash && (k == sparePart || len(w.history.assigned[k].ISR) < minISR || leader == w.history.controller) {
+			return // Nothing would be committed, or the proposal cannot be delayed.
+		}
 		w.onJoin, a.process = nil, w.nodes[joiner-1].running
 		if a.process == nil || w.load.stopping {
 			return
@@ -96,7 +100,7 @@ func (a action) crashJoiningReplica() {
 		w.network.faults = append(w.network.faults,
 			linkFault{from: leader, to: anyNode, traffic: controlTraffic, until: until, hold: true},
 			linkFault{from: joiner, to: leader, traffic: replicaTraffic, until: until, loss: 1})
-		if a.Dice%3 > 0 { // Otherwise the replica only falls behind.
+		if crash {
 			a.after(0, a.cutPower)
 		}
 	}

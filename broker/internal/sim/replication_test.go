@@ -166,7 +166,7 @@ func (p *process) proposeISR(r *replica.Partition, change state.ISRProposal) {
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
 	for _, m := range change.ISR {
 		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
-			p.w.onJoin(p.id, m.ID)
+			p.w.onJoin(partitionIndexOf(r), p.id, m.ID)
 		}
 		rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: m.ID, BrokerEpoch: m.BrokerEpoch})
 	}

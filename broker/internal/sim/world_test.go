@@ -36,7 +36,7 @@ type simulation struct {
 	network network
 	history commitHistory
 	load    workload
-	onJoin  func(leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
+	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.
 	digest hash.Hash64
