@@ -125,9 +125,13 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	return nil
 }
 
+// ForgetEarlierLog removes the offsets of a deleted log with the same name from the checkpoints. Until then,
+// a start after a crash would think that this empty log has lost records.
+func (l *Log) ForgetEarlierLog() error { return l.store.rewriteCheckpointsIfAheadOfLog(l) }
+
 // writeCleanerCheckpoint writes the log cleaner's checkpoint. An offset that is too high is safe in this
 // file: it only makes compaction skip some records.
 func (s *Store) writeCleanerCheckpoint() error {
-	return s.cleaned.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.cleaned.Load() > 0 },
+	return s.cleaned.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.everCompacted.Load() },
 		func(p checkpointOffsets) int64 { return p.cleaned }))
 }

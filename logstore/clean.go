@@ -95,6 +95,13 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	if err := c.log.store.writeOffsetCheckpoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
+	// Gaps below the recovery point look like lost files, unless the cleaner's checkpoint names the log.
+	if !c.log.everCompacted.Swap(true) {
+		if err := c.log.store.writeCleanerCheckpoint(); err != nil {
+			c.log.everCompacted.Store(false)
+			return compact.Stats{}, 0, err
+		}
+	}
 	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
@@ -347,7 +354,7 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	st := l.state.Load()
 	at := slices.Index(st.segments, sources[0])
 	switch {
-	case c.errIfStopped() != nil, at < 0, st.stable.Offset < end,
+	case c.errIfStopped() != nil, l.Damage() != nil, at < 0, st.stable.Offset < end,
 		len(st.segments)-at <= len(sources), !slices.Equal(st.segments[at:at+len(sources)], sources):
 		return errCleaningStopped
 	}

@@ -110,6 +110,10 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
+		if l.Damage() != nil { // Compaction would make the hole look like removed records.
+			damaged++
+			continue
+		}
 		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || except[l] {
 			continue
 		}
@@ -151,6 +155,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 			slog.Int64("took_ms", l.store.now().Sub(began).Milliseconds()))
 	case errors.Is(err, errCleaningStopped), r.errIfStopped() != nil:
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
+	case corrupt && l.findHolesInSealedSegments(): // The replica repairs or skips them.
 	case corrupt:
 		l.damaged.Store(true)
 		l.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -100,12 +101,6 @@ func TestDamagedFiles(t *testing.T) {
 		}
 		for _, file := range files {
 			for name, harm := range harms {
-				if strings.HasSuffix(file, segment.TxnIndexSuffix) && stop == "kill -9" && (harm == nil || name == "emptied") {
-					continue // As in Kafka, the loss of a transaction index cannot be detected.
-				}
-				if strings.HasSuffix(name, " flipped") && stop == "kill -9" && !strings.HasSuffix(file, segment.FileName(69, segment.LogSuffix)) {
-					continue // Recovery after a kill does not scan flushed segments, so readers get the damage.
-				}
 				t.Run(fmt.Sprintf("%s/%s/%s", stop, filepath.Base(file), name), func(t *testing.T) {
 					disk := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 					disk.SetClock(func() time.Time { return t0.Add(time.Hour) })
@@ -177,11 +172,17 @@ type fetchedBatch struct {
 	bytes             string
 }
 
-// readValidBatches reads the whole log, and skips batches with a wrong checksum.
+// readValidBatches reads the whole log, and skips its holes.
 func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 	t.Helper()
 	for from := l.StartOffset(); ; {
 		span, err := l.Read(from, 500, l.EndPosition(), true)
+		if d, ok := errors.AsType[*DamagedError](err); ok {
+			if err := l.SkipDamage(d.From, d.To); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
 		if err != nil {
 			t.Fatalf("read at %d: %v", from, err)
 		}
@@ -196,7 +197,10 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 			if err != nil {
 				break
 			}
-			if b.CheckCRC() == nil && b.NextOffset() > next {
+			if err := b.CheckCRC(); err != nil {
+				t.Fatalf("a reader got damaged bytes: %v", err)
+			}
+			if b.NextOffset() > next {
 				aborted, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
 				if err != nil {
 					t.Fatal(err)
@@ -230,6 +234,9 @@ func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file stri
 				list[i].aborted = ""
 			}
 		}
+		got = slices.DeleteFunc(got, func(b fetchedBatch) bool { // TestLostMarkers checks the markers that are written again.
+			return batch.Batch(b.bytes).IsControl() && !slices.Contains(want, b)
+		})
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fetchedBatch{})); diff != "" {
 		if len(diff) > 3000 {

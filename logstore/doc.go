@@ -51,9 +51,11 @@
 //
 // # Damaged files
 //
-// Files may have been damaged while the broker was stopped. Damaged indexes, checkpoints and leader
-// epoch files are rebuilt. Damaged batches are skipped and logged, and all other batches can be read.
-// If a log cannot be opened at all, only that partition is offline.
+// Damaged indexes, checkpoints and leader epoch files are rebuilt. Damaged or missing batches make a
+// hole. The scan at startup finds holes, and so do reads, which check older bytes before they first
+// return them. A read at a hole fails until the log's owner decides: SetAsideDamage if another replica
+// can supply the records, SkipDamage if none can. holes.go has the details. If a log cannot be opened
+// at all, only that partition is offline.
 //
 // # Invariants
 //

@@ -69,6 +69,17 @@ func (e *LogFailedError) Error() string {
 
 func (e *LogFailedError) Unwrap() error { return e.Err }
 
+// DamagedError means that records cannot be read because their segment is damaged, and that another
+// replica may have them. See Log.SkipDamage. The error corresponds to Kafka's error code KAFKA_STORAGE_ERROR.
+type DamagedError struct {
+	Dir      string
+	From, To int64 // The offsets [From, To).
+}
+
+func (e *DamagedError) Error() string {
+	return fmt.Sprintf("offsets %d to %d of the log in %s are damaged", e.From, e.To-1, e.Dir)
+}
+
 // CorruptSegmentError means that there is no valid batch at a position of a segment.
 type CorruptSegmentError = segment.CorruptBatchError
 

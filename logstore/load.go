@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -8,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -27,17 +27,18 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err != nil {
 		return err
 	}
+	known := &earlierState{checkpointOffsets: p, clean: clean, manifest: was}
+	if found, err = l.replaceLostFirstSegment(now, found, known); err != nil {
+		return err
+	}
 	l.writer.snapshots = found.snapshots
+	l.setAsideFiles(found.aside)
 	l.onDisk.Store(true)
 	l.writer.touched = true // Loading may write files.
 	l.requestFlushCheck()
 
 	segs := found.openSegments(l, now)
-	if was != nil {
-		for _, seg := range segs {
-			seg.SetDamagedRanges(was.holes[seg.BaseOffset()]) // Known damaged ranges; only needed if the segment is not rescanned.
-		}
-	}
+	known.wrongSums = l.findWrongAbortSums(segs, found.files)
 	if l.topic == metadataTopic {
 		intact, err := l.checkMetadataBatches(segs, clean)
 		if err != nil {
@@ -57,9 +58,11 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	var scanned *producer.StateManager
 	if !clean {
 		l.sync.names.recordChange() // The crashed process may have left unsynced directory changes.
-		segs, scanned, err = l.recoverSegments(now, segs, p)
+		segs, scanned, err = l.recoverSegments(now, segs, known)
 	} else {
-		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, was) })
+		err = l.repairIndexes(now, segs, len(segs), known, func(i int) error {
+			return cmp.Or(known.lossAfter(segs, i), checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, was))
+		})
 	}
 	if err != nil {
 		return err
@@ -71,6 +74,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err := l.loadProducerStateAtStartup(now, st, clean, scanned); err != nil {
 		return err
 	}
+	l.noteMissingEnd(st.end.Offset, known)
 	l.sync.flushed.Store(st.end.Offset)
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
@@ -89,6 +93,7 @@ type logDirListing struct {
 	segments  map[int64]segment.FileSizes
 	bases     []int64 // Base offsets of the segments, ascending.
 	snapshots []int64 // Offsets of the producer snapshots, ascending.
+	aside     []int64 // Base offsets of the segments that are set aside, ascending.
 }
 
 // listDirectory lists the log's files. It also cleans up after an interrupted compaction and
@@ -124,6 +129,10 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 			f.snapshots = append(f.snapshots, base)
 			continue
 		}
+		if kind == asideSuffix {
+			f.aside = append(f.aside, base)
+			continue
+		}
 		files, known := f.segments[base]
 		if !known {
 			files = segment.FileSizes{Log: -1, Index: -1, TimeIndex: -1, TxnIndex: -1}
@@ -147,6 +156,7 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 	}
 	slices.Sort(f.bases)
 	slices.Sort(f.snapshots)
+	slices.Sort(f.aside)
 	return orphans
 }
 
@@ -183,6 +193,9 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 		}
 		return seg.CheckLastBatch()
 	}
+	if len(was.holes[seg.BaseOffset()]) > 0 {
+		return errors.New("it was damaged before the broker stopped")
+	}
 	same, changed := 0, ""
 	for _, kind := range []string{segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix} {
 		name := segment.FileName(seg.BaseOffset(), kind)
@@ -198,13 +211,16 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 		}
 	}
 	switch {
-	case changed == "":
+	case changed == "" && !newest:
 		return nil
-	case same > 0:
+	case changed != "" && same > 0:
 		return fmt.Errorf("%s changed while the broker was stopped", changed)
 	}
 	if err := seg.CheckAllIndexEntries(); err != nil || !newest {
 		return err
+	}
+	if end, err := seg.ScanForEndOffset(); err != nil || end != was.end {
+		return cmp.Or(err, fmt.Errorf("it ends at offset %d, and ended at %d", end, was.end))
 	}
 	return seg.CheckLastBatch()
 }
@@ -212,9 +228,9 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 // repairIndexes rebuilds the indexes of those of the first n segments for which reasonToScan returns
 // an error. It never changes valid batches. It removes invalid bytes only at the end of the log,
 // because new batches will be appended there.
-func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
+func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known *earlierState, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
-		reason := reasonToScan(i)
+		reason := cmp.Or(known.wrongSums[seg.BaseOffset()], reasonToScan(i))
 		if reason == nil {
 			continue
 		}
@@ -223,11 +239,10 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 		if err != nil {
 			return err
 		}
-		found, err := seg.Recover(true, l.newSegmentRecoveryCallback(seg, state))
+		found, err := l.scanSegment(segs, i, known, true, l.newSegmentRecoveryCallback(seg, state), state)
 		if err != nil {
 			return err
 		}
-		l.logRecordsLostInRecovery(seg, found)
 		if found.TailBytes > 0 && i+1 == len(segs) {
 			if err := seg.TruncateInvalidTail(found.TailBytes); err != nil {
 				return err
@@ -239,23 +254,6 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 		}
 	}
 	return nil
-}
-
-// logRecordsLostInRecovery logs an error for each damaged range that the recovery scan found in a segment.
-func (l *Log) logRecordsLostInRecovery(seg *segment.Segment, found segment.RecoveryResult) {
-	for _, d := range found.Damage {
-		l.store.logSegmentDamage(d)
-	}
-	if found.TailBytes > 0 {
-		l.logger.Error("records lost: the end of a segment is damaged; check the disk, only another replica or a backup has them", slog.String("path", seg.DataFilePath()),
-			slog.Int64("from_offset", found.End), slog.Int64("bytes", found.TailBytes), slog.Any("reason", found.Reason))
-	}
-}
-
-// logSegmentDamage logs the range of offsets that were lost because part of a segment is damaged.
-func (s *Store) logSegmentDamage(d segment.DamageReport) {
-	s.logger.Error("records lost: damaged bytes in a segment were skipped; check the disk, only another replica or a backup has them", slog.String("path", d.Path), slog.Int64("position", d.Position),
-		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
 }
 
 // newSegmentRecoveryCallback returns the callback that Segment.Recover calls for each batch. The
@@ -278,14 +276,22 @@ func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.State
 //
 // If the machine was rebooted, any unsynced data may be missing, so the log is truncated at the first
 // invalid batch. If only the process was restarted, the kernel has kept all writes. An invalid batch
-// then means corruption, and only that batch is skipped. The metadata log is truncated in both cases,
+// then means damage, and the scan records a hole. The metadata log is truncated in both cases,
 // because it must have no gap.
-func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.StateManager, error) {
+func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlierState) ([]*segment.Segment, *producer.StateManager, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
 	}
 	first := (&logState{segments: segs}).segmentIndexOf(p.flushed)
-	if err := l.repairIndexes(now, segs, first, func(i int) error { return segs[i].SanityCheckIndexes(true) }); err != nil {
+	err := l.repairIndexes(now, segs, first, p, func(i int) error {
+		if err := segs[i].SanityCheckIndexes(true); err != nil {
+			return err
+		}
+		// A lost segment must be found now. It may have had the abort markers of earlier records.
+		reason, err := l.checkOffsetGapAfterSegment(segs, i, l.denseFrom(p))
+		return cmp.Or(reason, err)
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 	prod, err := l.producerStateAt(now, segs[:first], segs[first].BaseOffset())
@@ -307,18 +313,15 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 			}
 		}
 		replay := l.newSegmentRecoveryCallback(segs[i], prod)
-		found, err := segs[i].Recover(past, func(b batch.Batch) error {
+		found, err := l.scanSegment(segs, i, p, past, func(b batch.Batch) error {
 			l.updateEpochsFromBatch(b, p.start)
 			return replay(b)
-		})
+		}, prod)
 		if err != nil {
 			return nil, nil, err
 		}
-		if past {
-			l.logRecordsLostInRecovery(segs[i], found)
-			if i+1 < len(segs) {
-				continue
-			}
+		if past && i+1 < len(segs) {
+			continue
 		}
 		bytes, reason := found.TailBytes, found.Reason
 		if reason == nil {
@@ -357,8 +360,16 @@ func (l *Log) checkOffsetGapAfterSegment(segs []*segment.Segment, i int, from in
 		return nil, nil
 	}
 	end, err := segs[i].ScanForEndOffset()
-	if err != nil || segs[i+1].BaseOffset() <= end {
+	if err != nil {
 		return nil, err
+	}
+	return l.checkOffsetGap(segs, i, from, end)
+}
+
+// checkOffsetGap is checkOffsetGapAfterSegment for a caller who knows the end offset of segs[i].
+func (l *Log) checkOffsetGap(segs []*segment.Segment, i int, from, end int64) (reason, err error) {
+	if i+1 == len(segs) || segs[i+1].BaseOffset() <= max(from, end) || l.config.Load().Compact {
+		return nil, nil
 	}
 	if wide, err := overflowsRelativeOffset(segs[i+1], end); wide || err != nil {
 		return nil, err
@@ -483,71 +494,4 @@ func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool
 func hasTemporaryFileSuffix(name string) bool {
 	return strings.HasSuffix(name, segment.DeletedSuffix) || strings.HasSuffix(name, segment.CleanedSuffix) ||
 		strings.HasSuffix(name, segment.SwapSuffix)
-}
-
-// createFiles creates the directory and files of a log before the first append. The topic id is
-// written before any data.
-func (l *Log) createFiles() error {
-	if l.onDisk.Load() {
-		return nil
-	}
-	if err := l.makeDir(); err != nil {
-		return err
-	}
-	if err := l.writeTopicID(); err != nil {
-		return err
-	}
-	if err := l.state.Load().activeSegment().CreateDataFile(l.preallocationBytes()); err != nil {
-		return err
-	}
-	l.sync.names.recordChange()
-	// Correct the checkpoint files, because they may still contain the offsets of a deleted log with
-	// the same name.
-	if err := l.store.rewriteCheckpointsIfAheadOfLog(l); err != nil {
-		return err
-	}
-	l.onDisk.Store(true)
-	return nil
-}
-
-// makeDir creates the directory of a log. If the directory already exists, it belongs to an
-// old log that was not loaded, for example because its deletion failed. makeDir renames the
-// old directory, so that its segments do not become part of this log.
-func (l *Log) makeDir() error {
-	if l.sync.dirMade.Load() > 0 {
-		return nil // An earlier attempt created it.
-	}
-	if _, err := l.fs.Stat(l.Dir()); err == nil {
-		to := l.store.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
-		l.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", l.Dir()), slog.String("to", to))
-		if err := l.fs.Rename(l.Dir(), to); err != nil {
-			return err
-		}
-	}
-	if err := l.fs.MkdirAll(l.Dir(), 0o755); err != nil {
-		return err
-	}
-	l.sync.dirMade.Store(l.store.dirs.recordChange())
-	return nil
-}
-
-// SetTopicID sets the topic id of a log whose directory has none.
-func (l *Log) SetTopicID(id [16]byte) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	l.mu.Lock()
-	l.mu.topicID = id
-	l.mu.Unlock()
-	if !l.onDisk.Load() {
-		return nil // The id is written when the directory is created.
-	}
-	return l.writeTopicID()
-}
-
-func (l *Log) writeTopicID() error {
-	id := l.TopicID()
-	if id == ([16]byte{}) {
-		return nil
-	}
-	return checkpoint.WriteTopicID(l.fs, l.filePath(checkpoint.PartitionMetadata), id)
 }

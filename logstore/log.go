@@ -44,7 +44,12 @@ type Log struct {
 	due    atomic.Bool // The next Store.RunMaintenance must process this log.
 
 	cleaned atomic.Int64 // Offset up to which the log is compacted. Changed under mu.
-	damaged atomic.Bool  // Compaction found a damaged batch and skips this log.
+	// everCompacted is true once compaction has begun. From then on a gap between segments proves no loss.
+	everCompacted atomic.Bool
+	damaged       atomic.Bool // Compaction found a damaged batch and skips this log.
+
+	doubtfulEnd *int64      // Set by the start if the last batch may have a damaged offset; see CheckEnd.
+	hasAside    atomic.Bool // writer.aside is not empty.
 
 	// writer serializes all changes to the files. It is held during system calls. Readers and
 	// Flush never take it.
@@ -53,6 +58,8 @@ type Log struct {
 
 		retired   []*segment.Segment // Removed by retention, but their files still exist.
 		snapshots []int64            // Offsets of the producer snapshots on disk, ascending.
+		aside     []int64            // Base offsets of the segments that are set aside, ascending; see aside.go.
+		lostEnd   *lostBatches       // What is known about batches that the start found missing at the end.
 		jitter    time.Duration
 		touched   bool // The files have changed since the last clean shutdown.
 		refused   bool // The last write failed, for example because the disk was full.

@@ -40,7 +40,20 @@ type shutdownManifestEntry struct {
 	producers bool  // There are producers, so the newest snapshot must be read.
 	epochs    checkpoint.LeaderEpochList
 	files     fileStatsByName
-	holes     map[int64][]segment.DamagedRange // Damaged ranges of segments, by base offset.
+	holes     map[int64][]damagedBytes // By base offset. The next start scans these segments again.
+}
+
+// damagedBytes is the range [From, To) of positions in a segment's data file.
+type damagedBytes struct{ From, To int64 }
+
+// segmentBases returns the base offsets of the log's segments, in no order.
+func (r *shutdownManifestEntry) segmentBases() (bases []int64) {
+	for name := range r.files {
+		if base, kind, ok := segment.ParseFileName(name); ok && kind == segment.LogSuffix {
+			bases = append(bases, base)
+		}
+	}
+	return bases
 }
 
 // fileSizeAndModTime is the size and the modification time of a file. The store assumes that a file
@@ -91,13 +104,13 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
 		return shutdownManifestEntry{}, false
 	}
-	var holes map[int64][]segment.DamagedRange
+	var holes map[int64][]damagedBytes
 	for _, seg := range l.state.Load().segments {
-		if list := seg.DamagedRanges(); len(list) > 0 {
+		for _, h := range seg.Holes() {
 			if holes == nil {
-				holes = make(map[int64][]segment.DamagedRange)
+				holes = make(map[int64][]damagedBytes)
 			}
-			holes[seg.BaseOffset()] = list
+			holes[seg.BaseOffset()] = append(holes[seg.BaseOffset()], damagedBytes{h.Position, h.Position + h.SizeBytes})
 		}
 	}
 	l.mu.Lock()
@@ -173,30 +186,35 @@ func (s *Store) ForgetBrokerEpochIfLogsChanged() {
 
 // loadFromShutdownManifest restores a log from the state that the last clean shutdown saved in the manifest
 // file. It reads none of the log's files, except the newest producer snapshot if the log has
-// producer state.
-func (l *Log) loadFromShutdownManifest(now time.Time, r shutdownManifestEntry) error {
+// producer state, and the transaction indexes.
+func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shutdownManifestEntry) error {
 	var found logDirListing
 	found.addFiles(r.files)
 	if len(found.bases) == 0 {
 		return errManifest
 	}
+	segs := found.openSegments(l, now)
+	last := segs[len(segs)-1]
+	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: LogPosition{r.end, last.BaseOffset(), last.Size()}}
+	var err error
+	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
+	if isCorruptOrOldFormatError(err) || len(l.findWrongAbortSums(segs, r.files)) > 0 {
+		for _, seg := range segs {
+			seg.CloseFiles()
+		}
+		return l.load(now, true, p, &r) // The disk has changed a file.
+	}
+	if err != nil {
+		return err
+	}
 	l.mu.epochs, l.writer.snapshots, l.writer.tail = r.epochs, found.snapshots, r.end
+	l.setAsideFiles(found.aside)
 	// If the newest leader epoch has no batch yet, it may be missing from the leader epoch file.
 	// Remember that it still has to be written.
 	if e, ok := l.mu.epochs.Latest(); ok {
 		l.mu.epochWaits = e.Start >= r.end
 	}
 	l.onDisk.Store(true)
-	segs := found.openSegments(l, now)
-	for _, seg := range segs {
-		seg.SetDamagedRanges(r.holes[seg.BaseOffset()])
-	}
-	last := segs[len(segs)-1]
-	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: LogPosition{r.end, last.BaseOffset(), last.Size()}}
-	var err error
-	if st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end)); err != nil {
-		return err
-	}
 	if r.producers {
 		if err := l.loadProducerState(st, r.end, now); err != nil {
 			return err
@@ -307,12 +325,12 @@ func decodeShutdownManifest(b []byte) (map[partitionKey]shutdownManifestEntry, e
 		}
 		for range c.readListLength() {
 			if r.holes == nil {
-				r.holes = make(map[int64][]segment.DamagedRange)
+				r.holes = make(map[int64][]damagedBytes)
 			}
 			base := c.readVarint()
 			r.holes[base] = nil
 			for range c.readListLength() {
-				r.holes[base] = append(r.holes[base], segment.DamagedRange{From: c.readVarint(), To: c.readVarint()})
+				r.holes[base] = append(r.holes[base], damagedBytes{From: c.readVarint(), To: c.readVarint()})
 			}
 		}
 		if c.failed {

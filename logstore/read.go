@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"iter"
+	"math"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -16,11 +17,34 @@ import (
 // result is empty if the first batch does not fit or if there is no record below upTo.
 //
 // If "from" is below the log start offset or above the log end offset, the error is an
-// *OffsetOutOfRangeError.
-func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (span BatchSpan, err error) {
+// *OffsetOutOfRangeError. If the records at "from" are damaged, it is a *DamagedError. Read checks the
+// batches that were on disk before the store was opened, once.
+func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (BatchSpan, error) {
+	return l.read(readRequest{from: from, maxBytes: maxBytes, upTo: upTo, minOne: minOne})
+}
+
+// ReadChecked is like Read, but it checks all batches that it returns. That costs a copy of them.
+func (l *Log) ReadChecked(from int64, maxBytes int, upTo LogPosition, minOne bool) (BatchSpan, error) {
+	return l.read(readRequest{from: from, maxBytes: maxBytes, upTo: upTo, minOne: minOne, check: true})
+}
+
+// readRequest holds the arguments of Read.
+type readRequest struct {
+	from     int64
+	maxBytes int
+	upTo     LogPosition
+	minOne   bool
+	check    bool // Check the batches even if they were checked before.
+	sizeOnly bool // Do not check them, because nobody gets them.
+}
+
+func (l *Log) read(q readRequest) (span BatchSpan, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
-		span, err = l.readBatchSpan(st, from, maxBytes, upTo, minOne)
-		return err
+		for {
+			if span, err = l.readBatchSpan(st, q); !errors.Is(err, errNewHole) {
+				return err
+			}
+		}
 	})
 	return span, err
 }
@@ -41,32 +65,35 @@ func (l *Log) retryIfSegmentRemoved(do func(*logState) error) error {
 	}
 }
 
-func (l *Log) readBatchSpan(st *logState, from int64, maxBytes int, upTo LogPosition, minOne bool) (BatchSpan, error) {
+func (l *Log) readBatchSpan(st *logState, q readRequest) (BatchSpan, error) {
+	from := q.from
 	if from < st.start || from > st.end.Offset {
 		return BatchSpan{}, &OffsetOutOfRangeError{from, st.start, st.end.Offset}
 	}
-	if upTo.Offset > st.end.Offset {
-		upTo = st.end // The log was truncated after the caller obtained upTo.
+	if q.upTo.Offset > st.end.Offset {
+		q.upTo = st.end // The log was truncated after the caller obtained upTo.
 	}
-	if from >= upTo.Offset {
+	if from >= q.upTo.Offset {
 		return BatchSpan{}, nil
 	}
-	seg, p, limit, ok, err := l.locateBatchForRead(st, from, upTo)
+	seg, p, limit, ok, err := l.locateBatchForRead(st, from, q.upTo)
+	if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt || err == nil && !ok {
+		if damage := l.checkRead(st, q, nil, p, 0); damage != nil || err == nil {
+			return BatchSpan{}, damage
+		}
+	}
 	if err != nil {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
-	n := int64(max(maxBytes, 0))
+	n := int64(max(q.maxBytes, 0))
 	switch {
-	case minOne:
+	case q.minOne:
 		n = max(n, p.SizeBytes)
 	case n < p.SizeBytes:
 		n = 0
 	}
-	if ok {
-		limit = seg.NextDamagedRangeStart(p.Position, limit)
-	}
-	n = min(n, limit-p.Position)
-	if !ok || n <= 0 {
+	limit = seg.NextHolePosition(p.Position, limit)
+	if n = min(n, limit-p.Position); n <= 0 {
 		return BatchSpan{}, nil
 	}
 	held := int64(0)
@@ -77,11 +104,25 @@ func (l *Log) readBatchSpan(st *logState, from int64, maxBytes int, upTo LogPosi
 		}
 		held, n = p.Position+n-end, end-p.Position
 	}
+	if err := l.checkRead(st, q, seg, p, n); err != nil {
+		return BatchSpan{}, err
+	}
 	handle, err := seg.PinDataFile()
 	if err != nil {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
 	return BatchSpan{&openSegmentByteRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
+}
+
+// BytesInSegment returns the size of the batches from an offset up to upTo, without reading them. It
+// returns -1 if they are not all in the segment of upTo. The errors are those of Read.
+func (l *Log) BytesInSegment(from int64, upTo LogPosition) (int64, error) {
+	span, err := l.read(readRequest{from: from, maxBytes: math.MaxInt32, upTo: upTo, minOne: true, sizeOnly: true})
+	defer span.Release()
+	if span.Len() > 0 && span.StartPosition().Segment != upTo.Segment {
+		return -1, err
+	}
+	return int64(span.Len()), err
 }
 
 // findEndOfLastWholeBatch returns the last byte position at or below limit where a batch ends. The search
@@ -130,8 +171,8 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (
 }
 
 // Batches returns the batches that contain offsets in [from, to) and checks their checksums. A
-// batch is valid until the next iteration. Damaged batches are logged and skipped, except in
-// the metadata log, where they are an error.
+// batch is valid until the next iteration. At a hole that is not skipped, the error is a
+// *DamagedError. In the metadata log, any damage is a *StorageError.
 //
 // If compaction replaces the files and they are deleted before the caller has read them all,
 // Batches continues in the new files.
@@ -144,11 +185,29 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}
+			var damage error
+			stopped := false
 			err := st.forEachBatch(next, to, l.topic != metadataTopic, func(b batch.Batch, _ error) bool {
+				if b.BaseOffset() != next {
+					if damage = l.checkGap(st, next, b.BaseOffset()); damage != nil {
+						return false
+					}
+				}
 				next, tries = b.NextOffset(), 0
-				return yield(b, nil)
+				stopped = !yield(b, nil)
+				return !stopped
 			})
-			if err == nil {
+			if err == nil && damage == nil && !stopped {
+				damage = l.checkGap(st, next, min(to, st.end.Offset))
+			}
+			if errors.Is(damage, errNewHole) {
+				continue
+			}
+			if _, is := errors.AsType[*DamagedError](damage); is {
+				yield(nil, damage)
+				return
+			}
+			if err = errors.Join(err, damage); err == nil {
 				return
 			}
 			if tries >= maxReadTries || !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st {

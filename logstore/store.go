@@ -142,7 +142,7 @@ type Store struct {
 
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
 	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; used only by the cleaner.
-	highWatermarks offsetCheckpointFile // The high watermark checkpoint; used only by RunMaintenance.
+	highWatermarks offsetCheckpointFile // The high watermark checkpoint; guarded by pointsFile.
 	retentionRun   sync.Mutex           // Held by ApplyRetention.
 	cleanerTurn    chan struct{}        // Holds a token while logs are compacted.
 	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
@@ -177,7 +177,6 @@ func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
 	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
-	s.pool.OnDamage = s.logSegmentDamage
 	s.random.Rand = o.Rand
 	binary.NativeEndian.PutUint64(s.cleanerSecret[:], o.Rand.Uint64())
 	binary.NativeEndian.PutUint64(s.cleanerSecret[8:], o.Rand.Uint64())
@@ -235,7 +234,7 @@ func (s *Store) readDataDirMetadata() error {
 			return err
 		}
 	}
-	s.sameBoot = s.checkSameBootAndSaveID()
+	s.sameBoot = s.isSameBoot()
 	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
@@ -283,18 +282,28 @@ func (s *Store) readDataDirMetadata() error {
 	return nil
 }
 
-// checkSameBootAndSaveID reports whether the machine has run without a reboot since the data
-// directory was last used. If so, even unsynced writes are intact. It compares the current boot id
-// with the id in the lock file, and stores the current id there if they differ. It returns false if
-// the system has no boot id.
-func (s *Store) checkSameBootAndSaveID() bool {
+// isSameBoot reports whether the machine has run without a reboot since the logs were last loaded. If so,
+// even unsynced writes are intact. It compares the current boot id with the id in the lock file. It
+// returns false if the system has no boot id.
+func (s *Store) isSameBoot() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
 		return false
 	}
-	path := s.pathInDataDir(lockName)
-	if was, err := vfs.ReadFile(s.fs, path); err == nil && string(was) == id {
-		return true
+	was, err := vfs.ReadFile(s.fs, s.pathInDataDir(lockName))
+	return err == nil && string(was) == id
+}
+
+// saveBootID stores the boot id in the lock file. It must wait until all logs are recovered. Otherwise a
+// kill during the start would make the next start take the traces of a power cut for damage.
+func (s *Store) saveBootID() {
+	id, path := vfs.BootID(s.fs), s.pathInDataDir(lockName)
+	if s.sameBoot || id == "" {
+		return
+	}
+	// A power cut may have left high watermarks above the ends of their logs.
+	if !s.clean && len(s.highWatermarks.most) > 0 && s.writeHighWatermarks() != nil {
+		return
 	}
 	f, err := s.fs.OpenFile(path, os.O_RDWR, 0o644)
 	if err == nil {
@@ -304,7 +313,6 @@ func (s *Store) checkSameBootAndSaveID() bool {
 	if err != nil {
 		s.logger.Warn("boot id not written, the next start after a crash cannot rule out a power cut", slog.String("path", path), slog.Any("err", err))
 	}
-	return false
 }
 
 // errIfCheckpointCorrupt returns err if a checkpoint file is damaged or has an unknown version. It

@@ -60,6 +60,7 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	}
 	s.logger.Info("logs loaded", slog.String("dir", s.dir), slog.Int("logs", len(s.Logs())),
 		slog.Bool("clean", s.clean), slog.Int64("took_ms", s.now().Sub(began).Milliseconds()))
+	s.saveBootID()
 	s.points, s.manifest = nil, nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +139,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		return failIfAssigned(err)
 	}
 	r, known := s.manifest[key]
-	same := known && !unsettled && maps.Equal(files, r.files)
+	same := known && !unsettled && maps.Equal(files, r.files) && len(r.holes) == 0
 	id := r.topicID
 	if !same {
 		recorded := [16]byte{}
@@ -159,10 +160,12 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l := s.newLog(key.topic, key.partition, c)
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
+	_, compacted := s.cleaned.most[key]
+	l.everCompacted.Store(compacted)
 	l.initEmpty(s.now())
 	switch {
 	case same:
-		err = l.loadFromShutdownManifest(s.now(), r)
+		err = l.loadFromShutdownManifest(s.now(), s.points[key], r)
 	case known:
 		err = l.load(s.now(), s.clean, s.points[key], &r)
 	default:

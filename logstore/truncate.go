@@ -36,26 +36,26 @@ func (l *Log) Truncate(to int64) error {
 	if to < st.segments[0].BaseOffset() {
 		return l.resetToEmptyAt(now, to)
 	}
-	if err := l.truncateLocked(now, st, to); err != nil {
+	if err := l.truncateLocked(now, st, st.segmentIndexOf(to), to); err != nil {
 		return l.markFailed(err) // The state in memory no longer matches the files.
 	}
 	l.checkInvariants()
 	return nil
 }
 
-func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
+// truncateLocked truncates the log to the offset "to", and makes the i-th segment the active one.
+func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error {
 	// Make the shortened log visible to readers before changing the files, so that new reads do not
 	// see the data being removed. A read that is already in progress may get an error. It may also
 	// return wrong bytes, which the client detects with the batch checksum.
 	l.writer.touched = true
-	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
-	at, err := l.positionOfOffset(st, to)
+	at, ok, err := seg.FindBatchByOffset(to, seg.Size())
 	if err != nil {
-		return err
+		return l.wrapIOError("locate", err)
 	}
 	end := LogPosition{to, seg.BaseOffset(), seg.Size()}
-	if at.Segment == seg.BaseOffset() {
+	if ok {
 		end.Position = at.Position
 	}
 	l.invalidateCachesAboveOffset(to)
@@ -139,6 +139,9 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		return nil
 	}
 	err := l.removeTrailingSegments(doomed)
+	if err == nil {
+		err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
+	}
 	if err == nil {
 		err = fresh.CreateDataFile(l.preallocationBytes())
 		l.sync.names.recordChange()

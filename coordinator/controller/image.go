@@ -36,6 +36,12 @@ func (im *Image) ControllerID() int32 { return im.controller }
 // DeltaFromPreviousImage returns the changes to the cluster metadata since the previously published Image.
 func (im *Image) DeltaFromPreviousImage() *MetadataDelta { return im.delta }
 
+// IsReplicaDirOnline reports whether a broker is registered with the directory of its replica of p. Only
+// such a replica can be elected.
+func (im *Image) IsReplicaDirOnline(p *Partition, broker int32) bool {
+	return im.state.isReplicaDirOnline(p, broker)
+}
+
 // Topic finds a topic by name.
 func (im *Image) Topic(name string) (*Topic, bool) { return im.state.topics.Get(name) }
 

@@ -69,6 +69,12 @@ groups:
         annotations:
           summary: "{{ $value }} logs on {{ $labels.instance }} have failed."
           description: Repair the disk and restart the node.
+      - alert: MoldauDamagedReplicas
+        expr: moldau_replica_damaged > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have damaged records."
+          description: They are copied again when another replica is in sync. Check the disk.
       - alert: MoldauDiskAlmostFull
         expr: moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.1
         for: 5m

@@ -355,6 +355,9 @@ func (f *FaultFS) Lock(name string) (io.Closer, error) {
 	return runWithFaultInjection(f, FileSystemCall{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
+// BootID returns the boot id of the wrapped file system; see vfs.BootID.
+func (f *FaultFS) BootID() string { return BootID(f.inner) }
+
 // Usage returns the disk usage of the wrapped file system; see vfs.DiskUsage.
 func (f *FaultFS) Usage(name string) (total, usable int64, err error) {
 	return DiskUsage(f.inner, name)

@@ -75,7 +75,8 @@ func replicaErrorCode(err error) (int16, bool) {
 		return kerr.UnknownTopicOrPartition.Code, true
 	case isErrorOfType[*replica.NotLeaderError](err), isErrorOfType[*replica.UnknownReplicaError](err), isErrorOfType[*replica.StaleBrokerEpochError](err):
 		return kerr.NotLeaderForPartition.Code, true
-	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err):
+	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err),
+		isErrorOfType[*logstore.DamagedError](err):
 		return kerr.KafkaStorageError.Code, true
 	case isErrorOfType[*logstore.OffsetOutOfRangeError](err):
 		return kerr.OffsetOutOfRange.Code, true

@@ -270,7 +270,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
-		Directory: dir, Unclean: want.Recovering,
+		Directory: dir, Unclean: want.Recovering, Substitute: a.hasSubstitute(want),
 	}) {
 		a.unflushed = append(a.unflushed, p)
 	}
@@ -292,6 +292,9 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
 	cfg := a.topicConfig(t.Name)
 	log, err := a.getOrCreateLog(t, n, cfg.Log)
+	if err == nil {
+		err = checkEnd(log, t.Partitions[n])
+	}
 	if err != nil {
 		off := &OfflineError{Topic: t.Name, Partition: n, Err: err, id: t.ID}
 		a.recordOfflineError("partition could not be opened, it is offline until restart", off)
@@ -303,6 +306,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if a.m.apply.offset < 0 && a.m.start.lost[logstore.PartitionDir{Topic: t.Name, Partition: n}] {
 		p.MarkRecordsLost(a.now)
 	}
+	p.reportDamageOfStart(a.now)
 	into.partitions[n] = p
 }
 
@@ -318,7 +322,11 @@ func (a *metadataImageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg 
 			return nil, err
 		}
 	}
-	return a.m.store.CreateLog(t.Name, n, t.ID, cfg)
+	log, err := a.m.store.CreateLog(t.Name, n, t.ID, cfg)
+	if err == nil && a.m.apply.offset >= 0 { // At the start, the checkpoints are the evidence of a lost log.
+		_ = log.ForgetEarlierLog() // If this fails, the first append tries again and reports it.
+	}
+	return log, err
 }
 
 // removeReplica stops serving p and removes it from the given set of replicas. The caller must store

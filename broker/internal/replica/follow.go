@@ -49,6 +49,9 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	if flush {
 		_ = p.flush(now) // On failure, flush takes the replica offline.
 	}
+	if f.Failure == state.OK {
+		p.deleteFilesAside()
+	}
 	return eff.AskBounds
 }
 

@@ -276,7 +276,7 @@ func firstLine(s string) string {
 }
 
 func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
-	leaders, offline := 0, 0
+	leaders, offline, damaged := 0, 0, 0
 	for p := range m.Partitions() {
 		p.handleBackgroundLogChanges(now)
 		if p.LeaderAndISR().Role == state.Leader {
@@ -285,9 +285,13 @@ func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 		if p.Err() != nil {
 			offline++
 		}
+		if p.damaged.Load() || p.log.HasFilesAside() {
+			damaged++
+		}
 	}
 	m.table.Range(func(_, h any) bool { offline += len(h.(*topicReplicas).broken); return true })
 	m.opt.Metrics.Leaders.Set(float64(leaders))
+	m.opt.Metrics.Damaged.Set(float64(damaged))
 	m.opt.Metrics.Offline.Set(float64(offline))
 }
 

@@ -10,6 +10,7 @@ import (
 type Metrics struct {
 	Leaders    prometheus.Gauge   // moldau_replica_leaders
 	Offline    prometheus.Gauge   // moldau_replica_offline
+	Damaged    prometheus.Gauge   // moldau_replica_damaged
 	ISRChanges prometheus.Counter // moldau_replica_isr_proposals_total
 	ISRShrinks prometheus.Counter // moldau_replica_isr_shrinks_total
 	ISRExpands prometheus.Counter // moldau_replica_isr_expands_total
@@ -24,6 +25,9 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		Offline: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "moldau_replica_offline", Help: "Replicas that cannot be used because their disk failed.",
 		}),
+		Damaged: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "moldau_replica_damaged", Help: "Replicas with damaged records that are not yet copied again or given up.",
+		}),
 		ISRChanges: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "moldau_replica_isr_proposals_total", Help: "Changes of in-sync replicas that were proposed to the controller.",
 		}),
@@ -35,7 +39,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.Leaders, m.Offline, m.ISRChanges, m.ISRShrinks, m.ISRExpands)
+		reg.MustRegister(m.Leaders, m.Offline, m.Damaged, m.ISRChanges, m.ISRShrinks, m.ISRExpands)
 	}
 	return m
 }

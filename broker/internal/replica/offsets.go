@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -80,7 +81,7 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 		f, has, e := p.log.OffsetByTime(timestampMs)
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
-	if err != nil {
+	if err = cmp.Or(err, p.checkNoDamage()); err != nil {
 		return notFound, p.handleLogError(err)
 	}
 	if !ok || found.Offset >= limit {

@@ -34,6 +34,7 @@ type Partition struct {
 	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
+	damaged  atomic.Bool           // The replication state knows of a hole in the log.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 	// directory is the replica's directory in assigned. Only Manager.ApplyMetadataImage uses it.
 	directory state.Directory
@@ -192,6 +193,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	for _, a := range eff.Answers {
 		p.completeOffsetWaiterLocked(a)
 	}
+	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
 		p.opt.Propose(p, *eff.Propose)
@@ -244,9 +246,12 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark().Offset), slog.Int64("offset", t.Offset))...)
 	}
 	var err error
-	if t.Kind == state.Fully {
+	switch t.Kind {
+	case state.Fully:
 		err = p.log.TruncateFully(t.Offset)
-	} else {
+	case state.BeforeDamage:
+		err = p.log.SetAsideDamage()
+	default:
 		err = p.log.Truncate(t.Offset)
 	}
 	if err != nil {
@@ -364,6 +369,8 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.handleLogError(err)
 	}
+	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
+	p.deleteFilesAside()
 	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})

@@ -61,14 +61,14 @@ type ReadResult struct {
 // Read returns records for a consumer or a follower. It does not wait for new records.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, and *OffsetError if the offset is below the log start or above the log end.
+// *StaleBrokerEpochError, *logstore.DamagedError, and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
 // The reason is that a new leader's high watermark can be out of date. OFFSET_OUT_OF_RANGE would then
 // make the consumer reset a correct position.
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
-		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
+		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) && !p.handleDamage(now, err, q.Follower) {
 			p.countFailedRequest(FailedFetches, err)
 			return r, err
 		}
@@ -81,6 +81,11 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	if q.Follower != nil {
 		if err := p.view.Load().CheckFollowerMayFetch(q.Follower.ID, q.CurrentEpoch >= 0); err != nil {
+			return ReadResult{}, err
+		}
+	}
+	if q.Isolation == Committed || p.view.Load().Role != state.Leader {
+		if err := p.checkNoDamage(); err != nil {
 			return ReadResult{}, err
 		}
 	}
@@ -99,13 +104,17 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 	}
 	upTo := [...]logstore.LogPosition{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
-	span, err := p.log.Read(q.Offset, q.MaxBytes, upTo, q.MinOne)
+	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
+	read := p.log.Read
+	if r.OutOfSync { // It copies older records, and could not tell us that they are damaged.
+		read = p.log.ReadChecked
+	}
+	span, err := read(q.Offset, q.MaxBytes, upTo, q.MinOne)
 	if err != nil {
 		return ReadResult{}, p.handleLogError(err)
 	}
 	r.Span = span
 	r.HasReadableRecords = q.Offset < upTo.Offset
-	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {

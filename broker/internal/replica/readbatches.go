@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -40,8 +41,14 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	if err := p.checkReadable(-1, false); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
+	if err := p.checkNoDamage(); err != nil {
+		return logstore.BatchSpan{}, nil, err
+	}
 	upTo := p.readableEndPosition(q.Isolation)
-	span, err := p.log.Read(q.Offset, math.MaxInt32, upTo, true)
+	span, err := p.log.Read(q.Offset, q.MaxBytes, upTo, true)
+	if p.handleDamage(time.Now(), err, nil) {
+		return p.ReadBatches(q)
+	}
 	if err != nil {
 		return logstore.BatchSpan{}, nil, p.handleLogError(err)
 	}
@@ -95,13 +102,11 @@ func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchI
 // math.MaxInt32 if the read fails, or if the readable records continue in a later segment. This large
 // value keeps the caller from waiting for more data.
 func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
-	upTo := p.readableEndPosition(isolation)
-	span, err := p.log.Read(offset, math.MaxInt32, upTo, true)
-	defer span.Release()
-	if err != nil || span.Len() > 0 && span.StartPosition().Segment != upTo.Segment {
+	n, err := p.log.BytesInSegment(offset, p.readableEndPosition(isolation))
+	if err != nil || n < 0 {
 		return math.MaxInt32
 	}
-	return int64(span.Len())
+	return min(n, math.MaxInt32)
 }
 
 func (p *Partition) readableEndPosition(isolation IsolationLevel) logstore.LogPosition {

@@ -132,9 +132,32 @@ func (l *coordinatorLog) OnCommit(f func()) {
 	l.p.onCommit.Store(&l.onCommit)
 }
 
-// Replay implements coordinator.Log.
+// damageRetry is how often a coordinator tries to load a log whose hole another replica may fill.
+const damageRetry = time.Second
+
+// Replay implements coordinator.Log. At a hole it waits until the hole is skipped, or until the coordinator
+// resigns because another replica leads.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
-	for b, err := range l.p.log.Batches(l.p.LogStartOffset(), l.p.LogEndOffset()) {
+	next, end := l.p.LogStartOffset(), l.p.LogEndOffset()
+	for {
+		var err error
+		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.DamagedError](err) {
+			return err
+		}
+		if l.p.handleDamage(time.Now(), err, nil) {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(damageRetry):
+		}
+	}
+}
+
+// replayFrom passes the batches in [from, end) to f, and returns the offset after the last one that it passed.
+func (l *coordinatorLog) replayFrom(ctx context.Context, from, end int64, f func(batch.Batch) error) (int64, error) {
+	for b, err := range l.p.log.Batches(from, end) {
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -142,10 +165,11 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 			err = f(b)
 		}
 		if err != nil {
-			return err
+			return from, err
 		}
+		from = b.NextOffset()
 	}
-	return nil
+	return from, nil
 }
 
 // FlushAndDeleteRecords syncs the log to disk and then deletes the records below end. Use it to

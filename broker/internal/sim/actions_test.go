@@ -40,6 +40,7 @@ var actions = map[coveragePoint]func(action){
 	"late images":            action.holdImages,
 	"replace disk":           action.replaceDisk,
 	"roll back disk":         action.rollBackDisk,
+	"flip bit":               action.flipBit,
 	"delete log":             action.deleteLog,
 	"remove and add replica": action.removeAndAddReplica,
 	"make topic again":       action.makeTopicAgain,
@@ -80,6 +81,7 @@ func (a action) cutPower() {
 	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
 	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...)), true
 	a.kill()
+	a.boots++
 }
 
 // crashJoiningReplica waits until a leader proposes to add a replica to the ISR. It then delays the proposal

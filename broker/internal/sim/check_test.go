@@ -240,6 +240,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if log.FlushedOffset() > log.EndPosition().Offset {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
 	}
+	p.skipFlippedBatch(k, log)
 	if !l.verifyAndExtend(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
 		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
 	}
@@ -352,6 +353,9 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 	}
 	for offset := int64(0); offset < history.end; {
 		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
+		if isErrorType[*logstore.DamagedError](res.err) {
+			return false // The replica has only now found the damage.
+		}
 		must(res.err)
 		if len(res.records) == 0 {
 			return false

@@ -152,7 +152,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
-		{replicaDir + "read.go", "span, err := p.log.Read(", "if FAULT { upTo = end }; CODE"},
+		{replicaDir + "read.go", "read := p.log.Read\n", "if FAULT { upTo = end }; CODE"},
 	}},
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
@@ -180,6 +180,21 @@ var faults = []injectedBug{
 	}},
 	{"a replica keeps its log when its topic is made again", []sourceEdit{
 		{replicaDir + "apply.go", "if p.id != id {", "if !FAULT && p.id != id {"},
+	}},
+	{"a replica skips damaged records although others have them", []sourceEdit{
+		{stateDir + "damage.go", "case len(a.Replicas) == 1:", "case FAULT || len(a.Replicas) == 1:"},
+	}},
+	{"a damaged replica truncates its log while it can still be elected", []sourceEdit{
+		{stateDir + "damage.go", "case a.Directory == DirLost,", "case FAULT, a.Directory == DirLost,"},
+	}},
+	{"a damaged leader does not hand over", []sourceEdit{
+		{stateDir + "damage.go", "s.damaged && s.known.Substitute", "!FAULT && CODE"},
+	}},
+	{"old bytes are sent without a check", []sourceEdit{
+		{"logstore/holes.go", "if q.sizeOnly ||", "if FAULT || q.sizeOnly ||"},
+	}},
+	{"a start that is killed hides a power cut from the next one", []sourceEdit{
+		{"logstore/store.go", "s.sameBoot = s.isSameBoot()", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
 	}},
 	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},

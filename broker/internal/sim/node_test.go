@@ -78,6 +78,7 @@ type node struct {
 	id       int32
 	disk     *vfs.MemFS
 	election kraft.ElectionState // The content of the file quorum-state.
+	boots    int                 // How often the machine has lost its power.
 	running  *process            // Nil while the node is down.
 
 	// The operator uses these fields.
@@ -89,6 +90,7 @@ type node struct {
 	syncedMetadata int64
 	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
 	hadPowerCut    bool
+	flipped        [partCount]flippedBatch
 }
 
 // process is a broker process on a node, from its start to its stop or crash. It is a simplified
@@ -126,9 +128,9 @@ type process struct {
 // startProcess starts a process on a node that is down.
 func (w *simulation) startProcess(n *node) {
 	w.tracef("node %d starts", n.id)
-	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election}
+	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election, n.flipped}
 	store, err := logstore.Open(logstore.Options{
-		Dir: "/data", FS: n.disk, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
+		Dir: "/data", FS: bootedDisk{n.disk, n.boots}, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
 		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
 	})
 	must(err)

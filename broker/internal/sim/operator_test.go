@@ -19,6 +19,7 @@ import (
 type backup struct {
 	disk     *vfs.MemFS
 	election kraft.ElectionState
+	flipped  [partCount]flippedBatch
 }
 
 // operate calls step again and again, until step reports that the operator's task is done.
@@ -73,12 +74,12 @@ func (w *simulation) giveNewDisk(n *node) {
 	w.tracef("node %d gets a new disk", n.id)
 	n.disks++
 	n.backup, n.hadPowerCut = nil, false
-	n.restore(backup{vfs.NewMemFS(), kraft.NoElection})
+	n.restore(backup{disk: vfs.NewMemFS(), election: kraft.NoElection})
 	n.election.CatchingUp = n.id <= voterCount
 }
 
 func (n *node) restore(b backup) {
-	n.disk, n.election = b.disk, b.election
+	n.disk, n.election, n.flipped = b.disk, b.election, b.flipped
 	n.lostMetadata, n.syncedMetadata = max(n.lostMetadata, n.syncedMetadata), 0
 }
 

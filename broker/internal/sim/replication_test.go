@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -111,7 +112,11 @@ func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply fu
 		reply(nil)
 		return
 	}
-	if res := readReplica(r, req); req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
+	res := readReplica(r, req)
+	if hole, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
+		p.w.onReadRefused(p, k, hole)
+	}
+	if req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
 		reply(res)
 		return
 	}

@@ -8,54 +8,110 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// DamageReport describes a range of damaged bytes in a segment's data file.
-type DamageReport struct {
-	CorruptBatchError       // Position of the damage and its description.
-	SizeBytes         int64 // Length of the range.
-	From, To          int64 // Offsets that may be lost: [From, To). To is -1 if unknown.
+// Hole is a part of a segment that holds no valid batches.
+type Hole struct {
+	// Position and SizeBytes locate the damaged bytes in the data file. SizeBytes is 0 if the end of
+	// the file is missing.
+	Position, SizeBytes int64
+	From, To            int64 // The offsets that may be lost: [From, To). Empty if the bytes only do not belong there.
+	Reason              string
+	Skipped             bool // No other copy exists, so readers pass the hole.
 }
 
-// DamagedRange is the damaged range [From, To) of positions in the data file.
-type DamagedRange struct{ From, To int64 }
-
-// DamagedRanges returns the damaged ranges that a scan found, in ascending order.
-func (s *Segment) DamagedRanges() []DamagedRange {
+// Holes returns the holes that scans have found, in ascending order. The caller must not change them.
+func (s *Segment) Holes() []Hole {
 	if h := s.holes.Load(); h != nil {
 		return *h
 	}
 	return nil
 }
 
-// SetDamagedRanges sets the damaged ranges that reads skip.
-func (s *Segment) SetDamagedRanges(holes []DamagedRange) {
+func (s *Segment) setHoles(holes []Hole) {
+	if len(holes) > 0 {
+		s.pool.damaged.Store(true)
+	}
 	if len(holes) > 0 || s.holes.Load() != nil {
 		s.holes.Store(&holes)
 	}
 }
 
-// dropDamagedRangesFrom forgets the damaged ranges at or above pos, after the data file was truncated to
-// pos.
-func (s *Segment) dropDamagedRangesFrom(pos int64) {
-	s.SetDamagedRanges(slices.DeleteFunc(slices.Clone(s.DamagedRanges()), func(h DamagedRange) bool { return h.From >= pos }))
+// AddHole records a hole at the end of a segment that is no longer written to. It returns false if the
+// segment has that hole already.
+func (s *Segment) AddHole(h Hole) bool {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	if slices.ContainsFunc(s.Holes(), func(known Hole) bool { return known.To >= h.To }) {
+		return false
+	}
+	s.setHoles(append(slices.Clone(s.Holes()), h))
+	return true
 }
 
-// endOfKnownDamagedRange returns the end of the damaged range that begins at pos. If there is none, it
-// returns pos.
-func (s *Segment) endOfKnownDamagedRange(pos int64) int64 {
-	for _, h := range s.DamagedRanges() {
-		if h.From == pos {
-			return h.To
+// SkipHole marks a hole as skipped, and durably writes the given batches over its first bytes. They must
+// have ascending offsets within the hole. They must also fit into it, unless the hole ends the file.
+func (s *Segment) SkipHole(h Hole, batches []batch.Batch) error {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	holes := slices.Clone(s.Holes())
+	i := slices.Index(holes, h)
+	if i < 0 {
+		return nil
+	}
+	if written := slices.Concat(batches...); len(written) > 0 {
+		f, err := s.data.Pin(false)
+		if err != nil {
+			return err
+		}
+		defer f.Unpin()
+		if _, err := f.WriteAt(written, h.Position); err != nil {
+			return errors.Join(err, f.Truncate(s.Size()))
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+		n := int64(len(written))
+		h.Position, h.SizeBytes, h.From = h.Position+n, max(h.SizeBytes-n, 0), batches[len(batches)-1].NextOffset()
+		if h.Position > s.Size() {
+			s.size.Store(h.Position)
+		}
+	}
+	h.Skipped = true
+	holes[i] = h
+	s.setHoles(holes)
+	return nil
+}
+
+// ReadHole returns the first bytes of a hole, at most n. It returns fewer if the file is shorter.
+func (s *Segment) ReadHole(h Hole, n int64) ([]byte, error) {
+	if h.SizeBytes == 0 {
+		return nil, nil
+	}
+	f, err := s.data.Pin(false)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Unpin()
+	b := make([]byte, min(n, h.SizeBytes))
+	read, err := f.ReadAt(b, h.Position)
+	return b[:read], ignoreEOF(err)
+}
+
+// endOfHoleAt returns the end of the known hole that begins at pos. If there is none, it returns pos.
+func (s *Segment) endOfHoleAt(pos int64) int64 {
+	for _, h := range s.Holes() {
+		if h.Position == pos {
+			return pos + h.SizeBytes
 		}
 	}
 	return pos
 }
 
-// NextDamagedRangeStart returns the file position where the first damaged range after pos begins. It
-// returns limit if no such range begins before limit.
-func (s *Segment) NextDamagedRangeStart(pos, limit int64) int64 {
-	for _, h := range s.DamagedRanges() {
-		if h.From > pos {
-			return min(h.From, limit)
+// NextHolePosition returns the file position of the first hole after pos. It returns limit if no hole
+// begins before limit.
+func (s *Segment) NextHolePosition(pos, limit int64) int64 {
+	for _, h := range s.Holes() {
+		if h.Position > pos {
+			return min(h.Position, limit)
 		}
 	}
 	return limit
@@ -107,15 +163,13 @@ func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) 
 
 // skipDamagedRange returns the position of the next valid batch after damaged bytes. The caller's
 // read at pos has failed with the error "why". If no valid batch follows before the file position
-// limit, skipDamagedRange returns that error. It reports the damage to FilePool.OnDamage unless quiet
-// is true.
-func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
-	corrupt, ok := errors.AsType[*CorruptBatchError](why)
-	if !ok {
+// limit, skipDamagedRange returns that error.
+func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error) (next int64, err error) {
+	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
 		return 0, why
 	}
-	if next := s.endOfKnownDamagedRange(pos); next != pos {
-		return next, nil // The recovery scan already reported this damage.
+	if next := s.endOfHoleAt(pos); next != pos {
+		return next, nil
 	}
 	size := s.Size()
 	r := newReadAheadReader(f, pos, size)
@@ -123,22 +177,10 @@ func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why er
 	if _, why, err := s.readValidBatch(r, pos, size); why == nil && err == nil {
 		return limit, nil // The batch is valid, but ends above the reader's limit.
 	}
-	next, ok, err = s.findNextValidBatch(r, pos, limit, from)
-	if err != nil {
-		return 0, err
+	s.distrust() // So that no reader gets past these bytes without a check.
+	next, ok, err := s.findNextValidBatch(r, pos, limit, from)
+	if err == nil && !ok {
+		err = why
 	}
-	if !quiet && s.pool.OnDamage != nil && s.damageAt.Swap(pos+1) != pos+1 {
-		d := DamageReport{CorruptBatchError: *corrupt, SizeBytes: limit - pos, From: from, To: -1}
-		if ok {
-			d.SizeBytes = next - pos
-			if h, err := r.bytesAt(next, batch.HeaderLen); err == nil {
-				d.To = batch.Batch(h).BaseOffset()
-			}
-		}
-		s.pool.OnDamage(d)
-	}
-	if !ok {
-		return 0, why
-	}
-	return next, nil
+	return next, err
 }

@@ -70,10 +70,10 @@ func FuzzRecoverSegment(f *testing.F) {
 		}
 		s := openSegmentWithFiles(t, 100, 50, in, nil, nil, nil)
 		var seen [][2]int64
-		found, err := s.Recover(false, func(b batch.Batch) error {
+		found, err := s.Recover(NoBounds, func(b batch.Batch) error {
 			seen = append(seen, [2]int64{b.BaseOffset(), b.LastOffset()})
 			return nil
-		})
+		}, nil)
 		if _, old := errors.AsType[*LegacyMessageFormatError](err); old {
 			return
 		}
@@ -95,7 +95,7 @@ func FuzzRecoverSegment(f *testing.F) {
 				}
 			}
 		}
-		again, err := s.Recover(false, func(batch.Batch) error { return nil })
+		again, err := s.Recover(NoBounds, func(batch.Batch) error { return nil }, nil)
 		if again.TailBytes != 0 || err != nil {
 			t.Fatalf("a second scan found %+v, %v", again, err)
 		}

@@ -157,7 +157,6 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	w.quiet = true
 	for pos := start; pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
@@ -178,7 +177,6 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	size, from := s.Size(), s.base
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
-	w.quiet = true
 	for pos := int64(0); pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
@@ -226,7 +224,6 @@ type batchHeaderReader struct {
 	f     *FileHandle
 	limit int64
 	err   error // Error from opening the file.
-	quiet bool  // Do not report damage.
 
 	buf            *[bufferBytes]byte
 	have           []byte // The filled part of buf.
@@ -253,7 +250,7 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.s.endOfKnownDamagedRange(pos) != pos {
+	if w.s.endOfHoleAt(pos) != pos {
 		return nil, &CorruptBatchError{w.s.DataFilePath(), pos, "found damaged by a scan"}
 	}
 	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {
@@ -275,7 +272,7 @@ func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next i
 	if w.err != nil {
 		return 0, w.err
 	}
-	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why, w.quiet)
+	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why)
 }
 
 func (w *batchHeaderReader) fillBuffer(pos int64) error {

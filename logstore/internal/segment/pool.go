@@ -20,9 +20,7 @@ type FilePool struct {
 	fs                vfs.FS
 	maxFiles, maxMaps int
 
-	// OnDamage is called when a reader skips damaged bytes, but not again for the same
-	// position. It may be nil. Set it before the pool is used.
-	OnDamage func(DamageReport)
+	damaged atomic.Bool // See HasSeenHoles.
 
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a PooledFile's lock.
@@ -38,6 +36,10 @@ type FilePool struct {
 func NewFilePool(fs vfs.FS, maxFiles, maxMaps int) *FilePool {
 	return &FilePool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
 }
+
+// HasSeenHoles reports whether any segment of the pool ever had a hole. While it is false, readers need
+// not look for holes.
+func (p *FilePool) HasSeenHoles() bool { return p.damaged.Load() }
 
 // CountFilesAndMappings returns the number of open files and of mappings.
 func (p *FilePool) CountFilesAndMappings() (files, maps int) {

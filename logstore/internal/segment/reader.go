@@ -16,6 +16,7 @@ var chunks = sync.Pool{New: func() any { b := make([]byte, chunkBytes); return &
 type readAheadReader struct {
 	f     vfs.File
 	limit int64
+	ahead int64 // No more is read in advance than up to this position.
 
 	chunk *[]byte // From the pool; larger ranges get their own buffer.
 	buf   []byte
@@ -25,7 +26,7 @@ type readAheadReader struct {
 
 func newReadAheadReader(f vfs.File, start, limit int64) *readAheadReader {
 	c := chunks.Get().(*[]byte)
-	return &readAheadReader{f: f, limit: limit, chunk: c, buf: *c, at: start}
+	return &readAheadReader{f: f, limit: limit, ahead: limit, chunk: c, buf: *c, at: start}
 }
 
 func (r *readAheadReader) close() { chunks.Put(r.chunk) }
@@ -40,7 +41,7 @@ func (r *readAheadReader) bytesAt(pos, n int64) ([]byte, error) {
 		if n > int64(len(r.buf)) {
 			r.buf = make([]byte, n) // n is bounded by limit, the size of the file.
 		}
-		read, err := r.f.ReadAt(r.buf[:min(int64(len(r.buf)), r.limit-pos)], pos)
+		read, err := r.f.ReadAt(r.buf[:min(int64(len(r.buf)), r.limit-pos, max(n, r.ahead-pos))], pos)
 		r.have, r.at = r.buf[:read], pos
 		if int64(read) < n {
 			if err == nil || err == io.EOF { //nolint:errorlint // ReadAt returns it unwrapped.

@@ -7,27 +7,45 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// RecoveryResult is the result of Recover: the end offset and any invalid data in the segment.
+// RecoveryResult is the result of Recover: the end offset and any invalid data at the end of the file.
 type RecoveryResult struct {
-	Damage    []DamageReport // Damaged ranges that Recover skipped, if asked to skip damage.
-	TailBytes int64          // Number of bytes after the last valid batch.
-	Reason    error          // Why the trailing bytes are invalid; nil if there are none.
-	End       int64          // Offset after the last valid batch.
+	TailBytes int64 // Number of bytes after the last valid batch.
+	Reason    error // Why the trailing bytes are invalid; nil if there are none.
+	End       int64 // Offset after the last valid batch.
+	Flipped   bool  // The trailing bytes are a batch with a flipped bit, which no crash leaves.
+	// Doubtful is the offset that the last batch should have, if its own may have a flipped bit, or -1.
+	Doubtful int64
 }
 
+// Bounds says what a scan knows about a segment from other sources. The checksum of a batch does not cover
+// its offset and leader epoch, and the last batch has no successor to compare them with.
+type Bounds struct {
+	End int64 // All offsets are lower. math.MaxInt64 if unknown.
+	// MaxEpoch is the highest possible leader epoch of the last batch, or math.MaxInt32. It is not used for
+	// other batches, so that a wrong bound cannot condemn more than one.
+	MaxEpoch int32
+	Reached  int64 // If End is unknown: the log is known to have reached this offset.
+	// PowerCut says that unsynced bytes may be missing or old. A scan then passes only flipped bits.
+	PowerCut bool
+}
+
+// NoBounds says nothing about a segment.
+var NoBounds = Bounds{End: math.MaxInt64, MaxEpoch: math.MaxInt32}
+
 // Recover scans the data file and rebuilds the indexes. It passes each valid batch to visit, which
-// may call AddAbortedTxn. If the parameter "past" is true, the scan skips damaged bytes. Otherwise it
-// stops at the first damage. Recover does not change the data file. Use TruncateInvalidTail to remove
-// invalid bytes at its end.
+// may call AddAbortedTxn. If onHole is nil, the scan stops at the first damage. Otherwise it records
+// each hole that has a valid batch after it, passes it to onHole, and goes on. Recover does not change
+// the data file. Use TruncateInvalidTail to remove invalid bytes at its end.
 //
 // A batch is valid if it is complete, has message format 2 and has a correct checksum. Also, offsets
 // and leader epochs must not decrease from one batch to the next. Unlike Kafka, Recover checks the
 // epochs, because a power failure can make truncated batches reappear after newer batches.
-func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found RecoveryResult, err error) {
+func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole func(Hole) error) (found RecoveryResult, err error) {
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
 	}
@@ -41,19 +59,20 @@ func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Rec
 		return found, err
 	}
 	size := info.Size()
-	c := recoveryScanner{s: s, r: newReadAheadReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
+	c := s.newScanner(f, 0, size, within)
 	defer c.r.close()
-	valid, err := c.scanValidBatches(past, visit)
+	c.onHole = onHole
+	valid, err := c.scan(0, size, func(b batch.Batch, pos int64) error {
+		s.maybeAddIndexEntries(b, pos)
+		return visit(b)
+	})
 	if err != nil {
 		return found, err
 	}
 	s.size.Store(size)
-	var holes []DamagedRange
-	for _, d := range c.damage {
-		holes = append(holes, DamagedRange{d.Position, d.Position + d.SizeBytes})
-	}
-	s.SetDamagedRanges(holes)
-	return RecoveryResult{c.damage, size - valid, c.reason, c.next}, s.FinalizeIndexes()
+	s.checks.trustedFrom.Store(0)
+	s.setHoles(c.holes)
+	return RecoveryResult{size - valid, c.reason, c.next, c.hasFlippedBit(valid, size-valid), c.doubtful}, s.FinalizeIndexes()
 }
 
 // TruncateInvalidTail durably removes the invalid bytes at the end of the file.
@@ -75,8 +94,9 @@ func (s *Segment) deleteIndexes() error {
 		return err
 	}
 	s.txns.size.Store(0)
+	s.txns.sum.Store(0)
 	s.size.Store(0)
-	s.SetDamagedRanges(nil)
+	s.setHoles(nil)
 	s.sinceEntry = 0
 	s.firstTime = optionalInt64{}
 	s.lastTime = optionalInt64{NoTimestamp, true}
@@ -84,58 +104,92 @@ func (s *Segment) deleteIndexes() error {
 	return nil
 }
 
-// recoveryScanner holds the state of one call to Recover.
-type recoveryScanner struct {
+// scanner reads batches in file order and checks them.
+type scanner struct {
 	s      *Segment
 	r      *readAheadReader
 	size   int64
-	next   int64 // Lowest possible offset of the next batch.
-	epoch  int32 // Highest leader epoch so far.
-	damage []DamageReport
-	reason error // Why the scan ended before the end of the file.
+	within Bounds
+	onHole func(Hole) error // If it is nil, the scan stops at the first damage.
+	// strict also compares each batch with the next one and with the bounds. It must be off after a power
+	// cut, because an old batch may have reappeared after a valid one.
+	strict bool
+
+	afterHole bool  // The next batch follows a hole, so its offset is unknown.
+	next      int64 // Lowest possible offset of the next batch.
+	epoch     int32 // Highest leader epoch so far.
+	holes     []Hole
+	doubtful  int64 // See RecoveryResult.Doubtful.
+	reason    error // Why the scan ended early.
 }
 
-// scanValidBatches scans the data file and returns the position after the last valid batch.
-func (c *recoveryScanner) scanValidBatches(past bool, visit func(batch.Batch) error) (valid int64, err error) {
-	for pos := int64(0); pos < c.size; {
-		b, why, err := c.readBatch(pos, past)
+// newScanner returns a scanner for the file positions [start, size). The caller closes its reader.
+func (s *Segment) newScanner(f *FileHandle, start, size int64, within Bounds) *scanner {
+	return &scanner{s: s, r: newReadAheadReader(f, start, size), size: size, within: within, doubtful: -1, next: s.base, epoch: batch.NoLeaderEpoch}
+}
+
+// scan visits the valid batches that begin in the file range [pos, stop). It returns the position after
+// the last one.
+func (c *scanner) scan(pos, stop int64, visit func(b batch.Batch, pos int64) error) (valid int64, err error) {
+	c.strict = c.strict || c.onHole != nil && !c.within.PowerCut
+	for valid = pos; pos < stop; {
+		b, why, err := c.readBatch(pos)
 		if err != nil {
 			return 0, err
 		}
 		if why == nil {
-			c.next, c.epoch = b.NextOffset(), max(c.epoch, b.LeaderEpoch())
-			c.s.maybeAddIndexEntries(b, pos)
-			if err := visit(b); err != nil {
+			c.next, c.epoch, c.afterHole = b.NextOffset(), max(c.epoch, b.LeaderEpoch()), false
+			if err := visit(b, pos); err != nil {
 				return 0, err
 			}
 			pos += int64(len(b))
 			valid = pos
 			continue
 		}
-		c.reason = why
-		if !past {
+		c.reason, c.afterHole = why, true
+		if c.onHole == nil {
 			return valid, nil
 		}
-		next, ok, err := c.s.findNextValidBatch(c.r, pos, c.size, c.next)
-		if err != nil || !ok {
+		next, to, ok, err := c.findEndOfHole(pos)
+		if err != nil || !ok || c.within.PowerCut && !c.hasFlippedBit(pos, next-pos) {
 			return valid, err
 		}
-		d := DamageReport{SizeBytes: next - pos, From: c.next, To: -1}
-		if corrupt, ok := errors.AsType[*CorruptBatchError](why); ok {
-			d.CorruptBatchError = *corrupt
+		h := Hole{Position: pos, SizeBytes: next - pos, From: c.next, To: to, Reason: describe(why)}
+		if err := c.onHole(h); err != nil {
+			return 0, err
 		}
-		if h, err := c.r.bytesAt(next, batch.HeaderLen); err == nil {
-			d.To = batch.Batch(h).BaseOffset()
-		}
-		c.damage, c.reason, pos = append(c.damage, d), nil, next
+		c.holes, c.reason, pos = append(c.holes, h), nil, next
 	}
 	return valid, nil
 }
 
+// findEndOfHole returns the position and the offset of the first valid batch after pos.
+func (c *scanner) findEndOfHole(pos int64) (next, offset int64, ok bool, err error) {
+	for {
+		if pos, ok, err = c.s.findNextValidBatch(c.r, pos, c.size, c.next); err != nil || !ok {
+			return 0, 0, false, err
+		}
+		switch b, why, err := c.readBatch(pos); {
+		case err != nil:
+			return 0, 0, false, err
+		case why == nil:
+			return pos, b.BaseOffset(), true, nil
+		}
+	}
+}
+
+// describe returns why a batch is invalid, without the file and the position.
+func describe(why error) string {
+	if corrupt, ok := errors.AsType[*CorruptBatchError](why); ok {
+		return corrupt.Reason
+	}
+	return "the message format is not 2"
+}
+
 // readBatch reads the batch at pos and checks its checksum, offset and leader epoch. If the batch
 // is invalid, the second result gives the reason.
-func (c *recoveryScanner) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
-	if past {
+func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
+	if c.strict {
 		if why := c.checkOffsetAndEpochAgainstNext(pos); why != nil {
 			return nil, why, nil
 		}
@@ -144,12 +198,21 @@ func (c *recoveryScanner) readBatch(pos int64, past bool) (b batch.Batch, why, e
 	if why == nil && err == nil {
 		why = c.checkOffsetAndEpochOrder(b, pos)
 	}
+	if why == nil && err == nil && (c.strict && c.isOutOfBounds(b, pos) || c.onHole != nil && c.hasFlippedOffset(b, pos)) {
+		why = &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the log", b.BaseOffset(), b.LeaderEpoch())}
+	}
 	return b, why, err
+}
+
+// isOutOfBounds reports whether the offset or the leader epoch of a batch cannot be true.
+func (c *scanner) isOutOfBounds(b batch.Batch, pos int64) bool {
+	last := pos+int64(len(b)) == c.size
+	return last && b.LeaderEpoch() > c.within.MaxEpoch || b.NextOffset() > c.within.End || b.LeaderEpoch() < batch.NoLeaderEpoch
 }
 
 // checkOffsetAndEpochOrder returns an error if the batch's offset or leader epoch goes backwards compared
 // with the earlier batches.
-func (c *recoveryScanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
+func (c *scanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
 		return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
@@ -163,7 +226,7 @@ func (c *recoveryScanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) err
 // The checksum does not cover these fields, so the function compares the batch with its neighbors.
 // The batch counts as damaged if the next batch is in order with the earlier batches, but out of
 // order with the batch at pos.
-func (c *recoveryScanner) checkOffsetAndEpochAgainstNext(pos int64) error {
+func (c *scanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {
 		return nil // readValidBatch will report the invalid header.
@@ -177,7 +240,7 @@ func (c *recoveryScanner) checkOffsetAndEpochAgainstNext(pos int64) error {
 	if err != nil || c.s.checkBatchHeader(h, after, c.size) != nil || c.checkOffsetAndEpochOrder(h, after) != nil {
 		return nil
 	}
-	if a := batch.Batch(h); a.BaseOffset() >= b.NextOffset() && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
+	if a := batch.Batch(h); (b.BaseOffset() == c.next || a.BaseOffset() >= b.NextOffset()) && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
 		return nil
 	}
 	return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}

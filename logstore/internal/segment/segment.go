@@ -29,9 +29,8 @@ type Segment struct {
 	size   atomic.Int64           // Size of all batches in the data file.
 	dirty  atomic.Bool            // The index files have changes that are not synced.
 
-	// holes are damaged ranges that a scan found. Reads skip them.
-	holes    atomic.Pointer[[]DamagedRange]
-	damageAt atomic.Int64 // Position of the last reported damage, plus 1.
+	holes  atomic.Pointer[[]Hole] // Changed under checks.
+	checks checkedBytes
 
 	// Only the goroutine that writes the log uses the following fields.
 	reserved   bool          // More disk space is reserved than used.
@@ -131,6 +130,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 func Open(pool *FilePool, dir *SharedDirPath, base, interval int64, have FileSizes, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.size.Store(have.Log)
+	s.checks.trustedFrom.Store(have.Log)
 	s.offsets.stored, s.offsets.exists = max(have.Index, 0), have.Index >= 0
 	s.times.stored, s.times.exists = max(have.TimeIndex, 0), have.TimeIndex >= 0
 	s.txns.size.Store(max(have.TxnIndex, 0))

@@ -118,7 +118,7 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 	r := newReadAheadReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
-		if pos = s.endOfKnownDamagedRange(pos); pos >= limit {
+		if pos = s.endOfHoleAt(pos); pos >= limit {
 			break
 		}
 		h, err := r.bytesAt(pos, batch.HeaderLen)
@@ -161,7 +161,7 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 		if err != nil {
 			return err
 		}
-		start, err = s.skipDamagedRange(f, corrupt.Position, limit, from, corrupt, false)
+		start, err = s.skipDamagedRange(f, corrupt.Position, limit, from, corrupt)
 		f.Unpin()
 		if _, is := errors.AsType[*CorruptBatchError](err); is {
 			return nil // No valid batch follows.

@@ -35,8 +35,7 @@ func (s *Segment) truncateData(pos int64) error {
 		return err
 	}
 	defer f.Unpin()
-	s.size.Store(pos)
-	s.dropDamagedRangesFrom(pos)
+	s.shorten(pos)
 	if err := f.Truncate(pos); err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (s *ReplicaStateMachine) LacksRecords() bool { return s.loss != intact }
 // controller (AssignReplicasToDirs). The caller repeats the request until the metadata agrees, so a lost
 // or late request does no lasting harm.
 func (s *ReplicaStateMachine) DirectoryToAssign() (d Directory, send bool) {
-	if s.LacksRecords() {
+	if s.LacksRecords() || s.stepsAside() {
 		d = DirLost
 	}
 	return d, s.role != Idle && s.known.Directory != d && s.known.Directory != DirUnsupported

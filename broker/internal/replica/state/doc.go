@@ -10,8 +10,8 @@
 // reproduce every decision that could lose data.
 //
 // Start reading at event.go (inputs and outputs), then leader.go (the high watermark), isr.go (the
-// in-sync replicas), follower.go (fetching and truncation) and directory.go (a replica that has lost
-// records).
+// in-sync replicas), follower.go (fetching and truncation), directory.go (a replica that has lost
+// records) and damage.go (a replica with damaged records).
 //
 // Other packages handle the log (logstore), locking and waiting (replica), requests between brokers
 // (replication) and leader elections (controller).

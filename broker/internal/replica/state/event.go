@@ -30,6 +30,8 @@ type PartitionMetadataReceived struct {
 	Directory Directory
 	// Unclean is true if the leader was chosen although it may lack committed records.
 	Unclean bool
+	// Substitute is true if this broker leads, and another in-sync replica could be elected.
+	Substitute bool
 }
 
 // RegisteredBrokers is the event that lists all registered brokers, ordered by id. All partitions
@@ -58,6 +60,18 @@ type ConfigChanged struct{ Config }
 // RecordsLost reports that the log may lack committed records that it once had. The replica is then no
 // candidate for leadership until it has copied them again. See directory.go.
 type RecordsLost struct{}
+
+// DamageChanged reports whether the log has a hole that is not skipped. See damage.go.
+type DamageChanged struct{ Damaged bool }
+
+// FollowerBlocked reports that the leader refused a follower's fetch because of the hole at Offset.
+type FollowerBlocked struct {
+	Replica int32
+	Offset  int64
+}
+
+// LogRefilled reports the end of the log in response to Effects.Refill.
+type LogRefilled struct{ End int64 }
 
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
@@ -189,6 +203,9 @@ func (RegisteredBrokers) isEvent()              {}
 func (ConfigChanged) isEvent()                  {}
 func (LeaderLogAppended) isEvent()              {}
 func (RecordsLost) isEvent()                    {}
+func (DamageChanged) isEvent()                  {}
+func (FollowerBlocked) isEvent()                {}
+func (LogRefilled) isEvent()                    {}
 func (LogFlushed) isEvent()                     {}
 func (LogStartAdvanced) isEvent()               {}
 func (CommitWaitRequested) isEvent()            {}
@@ -227,6 +244,15 @@ type Effects struct {
 	// Answers holds the results for requests that were waiting for a commit or for the low watermark.
 	// The caller must deliver them.
 	Answers []OffsetWaitResult
+	// Skip tells the caller to give up the holes that overlap these offsets, and then to send a
+	// DamageChanged event.
+	Skip OffsetRange
+	// EndLostTxns tells the caller to append the markers that the end of the log has lost, and then to
+	// send a LeaderLogAppended event. No other replica will supply them.
+	EndLostTxns bool
+	// Refill tells the caller to continue the log from the files that are set aside, if there are any,
+	// and then to send a LogRefilled event.
+	Refill bool
 	// Propose is an ISR change that the caller must send to the controller.
 	Propose *ISRProposal
 	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
@@ -266,6 +292,8 @@ const (
 	// Fully is the truncation kind that removes all records. The empty log then starts at
 	// LogTruncationRequest.Offset.
 	Fully
+	// BeforeDamage is the truncation kind that sets aside the first damaged segment and all later ones.
+	BeforeDamage
 )
 
 // OffsetWaitResult is the answer to a CommitWaitRequested or LowWatermarkWaitRequested.

@@ -19,6 +19,8 @@ type followerFetchState struct {
 	// detect a truncation that changed nothing.
 	cutEnd   int64
 	cutEpoch int32
+	// lossBefore is the state before a truncation that sets damage aside; nil for other truncations.
+	lossBefore *lossState
 }
 
 // firstEarlyPause is the initial backoff after a fetch from a broker that does not know yet that it
@@ -73,7 +75,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 
 // NextFetchRequest returns the next request to the leader, if there is one.
 func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
-	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
+	if s.role != Follower || s.fetch.status != fetching || s.damaged || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
 		return FetchRequest{}, false
 	}
 	return FetchRequest{
@@ -118,6 +120,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	default:
 		s.startFetchBackoff(now)
+		eff.Refill = !s.Complete() // The leader may have a hole here.
 		return eff
 	}
 	if ev.Diverging != nil {
@@ -178,7 +181,10 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
 	}
-	s.start, s.end = ev.Start, ev.End
+	if before := s.fetch.lossBefore; before != nil && ev.End == s.end {
+		s.loss = *before // Retention has removed the hole. Nothing must be copied, so no response may come.
+	}
+	s.start, s.end, s.fetch.lossBefore = ev.Start, ev.End, nil
 	s.flushed = min(s.flushed, s.end)
 	s.hw = max(min(s.hw, s.end), s.start)
 	s.fetch.status = fetching

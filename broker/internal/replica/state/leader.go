@@ -24,6 +24,8 @@ type FollowerProgress struct {
 	// until the follower's first fetch in this leader epoch, and again after it has left the ISR.
 	BrokerEpoch int64
 	HasEpoch    bool
+
+	blocked blockedFetches
 }
 
 // isCaughtUp reports whether the follower has all of the leader's records, or was last caught up
@@ -46,7 +48,7 @@ func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetchServed) {
 	}
 	p.End, p.LogStart = ev.Offset, ev.LogStart
 	p.LeaderEnd = max(p.LeaderEnd, ev.LeaderEnd)
-	p.LastFetch = now
+	p.LastFetch, p.blocked = now, blockedFetches{}
 	p.BrokerEpoch, p.HasEpoch = ev.BrokerEpoch, true
 }
 
@@ -77,7 +79,7 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 		// Record the start of the new leader epoch now, before any record is written. The leader needs it
 		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
-		eff.AssignEpoch = a.LeaderEpoch
+		eff.AssignEpoch, eff.EndLostTxns = a.LeaderEpoch, len(a.Replicas) == 1 || a.Unclean
 		s.resetFollowerProgress(now)
 	}
 	s.advanceHighWatermark(now, &eff)

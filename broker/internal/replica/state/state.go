@@ -82,6 +82,10 @@ type ReplicaStateMachine struct {
 
 	fetch followerFetchState // Used by a follower.
 	loss  lossState
+	// damaged is true if the log has a hole that is not skipped.
+	damaged bool
+	// forced is true while this broker leads after an unclean election.
+	forced bool
 }
 
 // New returns the initial replication state of a replica. node is this broker's id. The last two
@@ -99,6 +103,7 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 // perform.
 func (s *ReplicaStateMachine) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
+	s.handleDamage(&eff)
 	s.endLossIfRepaired()
 	s.checkInvariants()
 	return eff
@@ -126,6 +131,14 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		eff := s.updateWatermarks(now)
 		eff.Flush = s.needsFlush()
 		return eff
+	case DamageChanged:
+		eff := newEmptyEffects()
+		s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged
+		return eff
+	case FollowerBlocked:
+		return s.onFollowerBlocked(now, ev)
+	case LogRefilled:
+		return s.onLogRefilled(ev)
 	case RecordsLost:
 		s.loss = lacking
 		return newEmptyEffects()
@@ -162,6 +175,7 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 		return newEmptyEffects()
 	}
 	s.onDirectoryReceived(a)
+	s.forced = a.Leader == s.node && (s.forced || a.Unclean)
 	var eff Effects
 	if a.Leader == s.node {
 		eff = s.becomeLeader(now, a)

@@ -1,0 +1,121 @@
+package replica
+
+import (
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// This file tells the replication state of holes in the log, and does what state/damage.go decides.
+
+// hasSubstitute reports whether another in-sync replica of p could take over from this broker.
+func (a *metadataImageApplier) hasSubstitute(p *controller.Partition) bool {
+	return p.Leader == a.m.opt.NodeID && slices.ContainsFunc(p.ISR, func(id int32) bool { return id != p.Leader && a.im.IsReplicaDirOnline(p, id) })
+}
+
+// checkEnd checks the last batch of a log before it becomes a replica.
+func checkEnd(log *logstore.Log, p *controller.Partition) error {
+	if len(p.Replicas) == 1 {
+		return nil // It keeps a doubtful batch. Its records are intact, and there is no better copy.
+	}
+	return log.CheckEnd(p.LeaderEpoch)
+}
+
+// reportDamageOfStart tells a new replica what the start has found in its log.
+func (p *Partition) reportDamageOfStart(now time.Time) {
+	if p.log.LostEnd() {
+		p.MarkRecordsLost(now)
+	}
+	p.reportDamage(now)
+}
+
+// reportDamage tells the replication state whether the log has a hole.
+func (p *Partition) reportDamage(now time.Time) {
+	if !p.damaged.Load() && p.log.Damage() == nil {
+		return
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if !p.owner.closed { // Look again under the lock, because the hole may have been skipped meanwhile.
+		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	}
+}
+
+// handleDamage handles the error of a read. It reports whether the read hit a hole that is now skipped,
+// so that the caller can read again. follower is nil for other readers.
+func (p *Partition) handleDamage(now time.Time, err error, follower *FollowerFetchInfo) (again bool) {
+	hole, ok := errors.AsType[*logstore.DamagedError](err)
+	if !ok {
+		return false
+	}
+	before := p.log.Damage()
+	p.reportDamage(now)
+	if follower != nil && !follower.Again {
+		p.stepStateMachine(now, state.FollowerBlocked{Replica: follower.ID, Offset: max(hole.From, p.log.StartOffset())})
+	}
+	return before != nil && p.log.Damage() == nil && p.LeaderAndISR().Role == state.Leader
+}
+
+// checkNoDamage returns a *logstore.DamagedError if the log has a hole. It is for requests whose answer
+// can be wrong although they do not read the hole: it may have had a marker or the first record of a time.
+func (p *Partition) checkNoDamage() error {
+	if p.damaged.Load() {
+		if hole := p.log.Damage(); hole != nil {
+			return hole
+		}
+	}
+	return nil
+}
+
+// applyDamageEffectsLocked does the part of eff that concerns damage. It returns true if the caller must
+// sync the log.
+func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) (flush bool) {
+	if eff.Skip.From < eff.Skip.To {
+		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
+			// The next read or the next periodic check tries again.
+			p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err))
+			return false
+		}
+		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	}
+	if eff.EndLostTxns {
+		n, err := p.log.EndLostTransactions(now, eff.AssignEpoch)
+		if err != nil {
+			_ = p.handleLogErrorLocked(err)
+		}
+		if n > 0 {
+			p.stepStateMachineLocked(now, state.LeaderLogAppended{End: p.LogEndOffset()})
+			flush = true
+		}
+	}
+	if eff.Refill && p.log.HasFilesAside() {
+		if err := p.log.AppendFromAside(now, p.view.Load().LeaderEpoch); err != nil {
+			p.logger.Warn("records could not be taken from the files that are set aside", slog.String("dir", p.log.Dir()), slog.Any("err", p.handleLogErrorLocked(err)))
+		}
+		flush = p.stepStateMachineLocked(now, state.LogRefilled{End: p.LogEndOffset()}).Flush
+	}
+	if damaged := p.owner.state.Damaged(); damaged != p.damaged.Load() {
+		p.damaged.Store(damaged)
+	}
+	return flush
+}
+
+// deleteFilesAside deletes the damaged files whose records a follower has copied again.
+func (p *Partition) deleteFilesAside() {
+	if !p.log.HasFilesAside() {
+		return
+	}
+	p.owner.Lock()
+	done := p.owner.state.Complete()
+	p.owner.Unlock()
+	if err := p.log.DeleteFilesAside(done); err != nil {
+		p.logger.Warn("damaged files could not be deleted", slog.String("dir", p.log.Dir()), slog.Any("err", p.handleLogError(err)))
+	} else if done {
+		p.logger.Info("damaged log was copied again", slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()))
+	}
+}

@@ -1,0 +1,117 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// bootedDisk tells the log store whether the machine has lost its power since the last start.
+type bootedDisk struct {
+	*vfs.MemFS
+
+	boots int
+}
+
+func (d bootedDisk) BootID() string { return fmt.Sprint("boot ", d.boots) }
+
+// flippedBatch is the committed batch of a replica in which a bit has flipped. It is zero if there is none.
+type flippedBatch struct {
+	topicID  [16]byte
+	from, to int64
+	inOffset bool
+}
+
+// flipBit flips a bit of a committed batch while the node is down. Other replicas may be damaged at the same
+// time, but in other batches.
+func (a action) flipBit() {
+	w, k := a.w, a.Part
+	a.changeWhileDown(func(bool) {
+		dir := "/data/" + parts[k] + "-0/"
+		files, _ := a.disk.ReadDir(dir) // The node may have no such log.
+		files = slices.DeleteFunc(files, func(f os.DirEntry) bool { return !strings.HasSuffix(f.Name(), ".log") })
+		if len(files) == 0 || a.flipped[k].to > 0 {
+			return
+		}
+		path := dir + pick(a.dice, files...).Name()
+		content, err := vfs.ReadFile(a.disk, path)
+		must(err)
+		batches := splitBatches(content)
+		if len(batches) == 0 {
+			return
+		}
+		b := pick(a.dice, batches...)
+		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false}
+		if !slices.Equal(b, w.history.parts[k].batches[hit.from]) || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.flipped[k].to == hit.to }) {
+			return
+		}
+		// The lowest byte of the leader epoch is spared. No checksum covers it, and a small change may
+		// still fit the neighbors.
+		at := a.dice.IntN(pick(a.dice, 15, len(b)))
+		if at == 15 {
+			at++
+		}
+		b[at] ^= 1 << a.dice.IntN(8)
+		w.tracef("node %d has a flipped bit in byte %d of offset %d in %s", a.id, at, hit.from, path)
+		w.countCoverage(bitFlipped)
+		hit.inOffset = at < 8
+		a.flipped[k] = hit
+		a.overwrite(path, content)
+	})
+}
+
+// overwrite changes a file. In half of the cases it keeps the modification time, as a faulty disk does.
+func (a action) overwrite(path string, content []byte) {
+	if info, err := a.disk.Stat(path); err == nil && a.dice.IntN(2) == 0 {
+		a.disk.SetClock(info.ModTime)
+		defer a.disk.SetClock(time.Now)
+	}
+	f, err := a.disk.OpenFile(path, os.O_RDWR, 0)
+	must(err)
+	_, err = f.WriteAt(content, 0)
+	must(errors.Join(err, f.Sync(), f.Close()))
+}
+
+// skipFlippedBatch keeps the invariant checks from reading a damaged batch, because the log would then
+// notice the damage by itself. What clients and followers get from that log is still checked.
+func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
+	f := &p.flipped[k]
+	switch {
+	case f.to == 0:
+	case f.topicID != log.TopicID() || log.EndPosition().Offset <= f.from:
+		if log.HasFilesAside() {
+			p.w.countCoverage(damageSetAside)
+		}
+		*f = flippedBatch{}
+	case p.checked[k].log != log || p.checked[k].end < f.to:
+		if f.inOffset { // The batch could pass for a later one.
+			span, _ := log.ReadChecked(f.from, 1, log.EndPosition(), true)
+			span.Release()
+		}
+		p.checked[k] = verifyCursor{log, min(log.EndPosition().Offset, p.w.history.parts[k].end, max(f.to, log.HighWatermark().Offset))}
+	}
+}
+
+// onReadRefused ends the run if other faults have destroyed all other copies of a damaged batch.
+func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logstore.DamagedError) {
+	w.countCoverage(readRefused)
+	for _, id := range w.history.assigned[k].Replicas {
+		p := w.nodes[id-1].running
+		if p == leader {
+			continue
+		}
+		if p.replica(k) == nil {
+			return
+		}
+		if log, ok := p.store.Log(parts[k], 0); !ok || log.EndPosition().Offset > hole.From || log.HasFilesAside() && !p.hadPowerCut {
+			return
+		}
+	}
+	panic(allowedLoss)
+}

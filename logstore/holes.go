@@ -1,0 +1,230 @@
+package logstore
+
+import (
+	"errors"
+	"log/slog"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+)
+
+// This file finds holes while the log is open, and keeps readers from passing them unawares.
+// loadholes.go finds them at startup, lostmarkers.go ends the transactions whose markers they held, and
+// aside.go prepares the log for being copied again.
+
+// errNewHole makes a reader begin again, because it has found a hole in what it was about to return.
+var errNewHole = errors.New("a hole was found")
+
+// Damage returns the first hole that is not skipped, or nil.
+func (l *Log) Damage() *DamagedError { return l.damageIn(l.state.Load(), 0, math.MaxInt64) }
+
+// damageIn returns the first hole that overlaps the offsets [from, to) and is not skipped, or nil.
+func (l *Log) damageIn(st *logState, from, to int64) *DamagedError {
+	if !l.pool.HasSeenHoles() {
+		return nil
+	}
+	from = max(from, st.start)
+	for _, seg := range st.segments[st.segmentIndexOf(from):] {
+		if seg.BaseOffset() >= to {
+			break
+		}
+		for _, h := range seg.Holes() {
+			if !h.Skipped && max(h.From, from) < min(h.To, to) {
+				return &DamagedError{l.Dir(), h.From, h.To}
+			}
+		}
+	}
+	return nil
+}
+
+// checkRead checks a read that has found n bytes at the batch p of seg. seg is nil if the read has found
+// nothing. The result is errNewHole, a *DamagedError or a *StorageError, or nil if the read may go on.
+func (l *Log) checkRead(st *logState, q readRequest, seg *segment.Segment, p segment.BatchPosition, n int64) error {
+	if l.topic == metadataTopic {
+		return nil // It is read completely at each start, and its owner handles damage.
+	}
+	if seg == nil {
+		return l.checkGap(st, q.from, q.upTo.Offset)
+	}
+	if err := l.checkGap(st, q.from, p.Base); err != nil {
+		return err
+	}
+	if q.sizeOnly || !q.check && !seg.NeedsCheck(p.Position, p.Position+n) {
+		return nil
+	}
+	return l.checkSegment(st, st.segmentIndexOf(seg.BaseOffset()), q.from, p.Position+n)
+}
+
+// checkGap decides whether a reader may pass the offsets [from, to), for which it has found no batch. The
+// results are those of checkRead.
+func (l *Log) checkGap(st *logState, from, to int64) error {
+	if from >= to || l.topic == metadataTopic {
+		return nil
+	}
+	if d := l.damageIn(st, from, to); d != nil {
+		return d
+	}
+	for i := st.segmentIndexOf(from); i < len(st.segments) && st.segments[i].BaseOffset() <= to; i++ {
+		seg, stop := st.segments[i], st.maxReadPositionInSegment(i, st.end)
+		// Gaps are normal in a compacted log. If damage has made this one, the reader has passed bytes
+		// that now need a check.
+		if l.config.Load().Compact && !seg.NeedsCheck(0, stop) {
+			continue
+		}
+		if p, ok, err := seg.FindBatchByOffset(to, stop); ok && err == nil {
+			stop = p.Position + p.SizeBytes
+		}
+		if err := l.checkSegment(st, i, from, stop); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSegment checks the i-th segment from an offset up to the file position stop. It returns
+// errNewHole if it has found a hole that was not known.
+func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
+	seg := st.segments[i]
+	cuts, size, within := seg.Cuts(), st.maxReadPositionInSegment(i, st.end), l.boundsOf(st, i)
+	end, intact, err := seg.Check(from, stop, size, within)
+	if err != nil {
+		return l.wrapIOError("read", err)
+	}
+	if l.state.Load().cuts != st.cuts {
+		return nil // The bytes were being truncated, which looks like damage.
+	}
+	var found []segment.Hole
+	if !intact {
+		found, err = seg.FindHoles(size, cuts, within)
+	} else if stop == size && !l.everCompacted.Load() {
+		var gap error
+		if gap, err = l.checkOffsetGap(st.segments, i, st.start, end); gap != nil {
+			if h := missingEndOf(st.segments, i, end); seg.AddHole(h) {
+				found = append(found, h)
+			}
+		}
+	}
+	if err != nil {
+		return l.wrapIOError("read", err)
+	}
+	for _, h := range found {
+		l.logHole(seg, h)
+	}
+	if len(found) > 0 {
+		return errNewHole
+	}
+	return nil
+}
+
+// boundsOf returns what the state of the log says about its i-th segment.
+func (l *Log) boundsOf(st *logState, i int) segment.Bounds {
+	if i+1 < len(st.segments) {
+		return boundsBefore(st.segments[i+1])
+	}
+	within := segment.Bounds{End: st.end.Offset, MaxEpoch: l.LastEpoch()}
+	if within.MaxEpoch < 0 {
+		within.MaxEpoch = math.MaxInt32
+	}
+	return within
+}
+
+// boundsBefore returns what a segment says about the one before it.
+func boundsBefore(next *segment.Segment) segment.Bounds {
+	within := segment.Bounds{End: next.BaseOffset(), MaxEpoch: math.MaxInt32}
+	if first, ok, _ := firstBatchHeader(next); ok && first.LeaderEpoch() >= 0 { // Without it, less is known.
+		within.MaxEpoch = first.LeaderEpoch()
+	}
+	return within
+}
+
+// missingEndOf returns the hole between the offset end, where segs[i] ends, and the next segment.
+func missingEndOf(segs []*segment.Segment, i int, end int64) segment.Hole {
+	return segment.Hole{Position: segs[i].Size(), From: end, To: segs[i+1].BaseOffset(), Reason: "the end of the file is missing, or the next file"}
+}
+
+// findHolesInSealedSegments checks all segments but the active one, and reports whether the log is damaged.
+func (l *Log) findHolesInSealedSegments() bool {
+	st := l.state.Load()
+	for i, seg := range st.segments[:len(st.segments)-1] {
+		if errors.Is(l.checkSegment(st, i, seg.BaseOffset(), seg.Size()), errNewHole) {
+			break
+		}
+	}
+	return l.Damage() != nil
+}
+
+// CheckEnd checks the offset and the leader epoch of the last batch, which no checksum and no later batch
+// can confirm. current is the partition's leader epoch. Call it after Load, and only if other replicas
+// exist, because it removes a batch that is only doubtful. LostEnd or Damage then report the result.
+func (l *Log) CheckEnd(current int32) error {
+	if from := l.doubtfulEnd; from != nil {
+		l.doubtfulEnd = nil
+		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is copied again", slog.String("dir", l.Dir()), slog.Int64("offset", *from))
+		l.writer.Lock()
+		l.writer.lostEnd = &lostBatches{from: *from, to: math.MaxInt64, damaged: true}
+		l.writer.Unlock()
+		return l.Truncate(*from)
+	}
+	last := l.LastEpoch()
+	if last <= current || !l.onDisk.Load() {
+		return nil
+	}
+	_, from := l.EndOffsetForEpoch(last - 1)
+	st := l.state.Load()
+	i := st.segmentIndexOf(from)
+	seg, within := st.segments[i], l.boundsOf(st, i)
+	within.MaxEpoch = current
+	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Cuts(), within)
+	for _, h := range found {
+		l.logHole(seg, h)
+	}
+	return err
+}
+
+func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
+	if h.From < h.To {
+		l.logger.Error("a segment is damaged; check the disk", holeAttrs(seg, h)...)
+	} else {
+		l.logger.Warn("a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
+	}
+}
+
+func holeAttrs(seg *segment.Segment, h segment.Hole) []any {
+	return []any{
+		slog.String("path", seg.DataFilePath()), slog.Int64("position", h.Position), slog.Int64("bytes", h.SizeBytes),
+		slog.Int64("from_offset", h.From), slog.Int64("to_offset", h.To), slog.String("reason", h.Reason),
+	}
+}
+
+// SkipDamage gives up the records of the holes that overlap the offsets [from, to). Readers then pass
+// these holes. Call it only if no other replica has the records.
+//
+// If a hole held transaction markers, SkipDamage writes them again. Otherwise the producer's next commit
+// would also commit its aborted records, here and on every replica that copies this log.
+func (l *Log) SkipDamage(from, to int64) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return err
+	}
+	st := l.state.Load()
+	for i, seg := range st.segments {
+		for _, h := range slices.Clone(seg.Holes()) {
+			if h.Skipped || max(h.From, from) >= min(h.To, to) {
+				continue
+			}
+			markers, err := l.markersToRewrite(st, i, h)
+			if err == nil {
+				l.writer.touched = true
+				err = seg.SkipHole(h, markers)
+			}
+			if err != nil {
+				return l.wrapIOError("skip damage", err)
+			}
+			l.logger.Error("records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
+				append(holeAttrs(seg, h), slog.Int("markers_rewritten", len(markers)))...)
+		}
+	}
+	return nil
+}

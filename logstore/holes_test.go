@@ -1,0 +1,292 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+var holesConfig = Config{SegmentBytes: 700, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
+
+// stoppedLog is a log with transactions of two producers that overlap, after its process has ended.
+type stoppedLog struct {
+	disk    fixedBootIDFS
+	dir     string
+	batches []fetchedBatch
+	aborted map[int64]bool // Base offsets of the aborted batches.
+}
+
+func newStoppedLog(t *testing.T, clean bool) stoppedLog {
+	t.Helper()
+	disk := fixedBootIDFS{vfs.NewMemFS()}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, holesConfig)
+	out := stoppedLog{disk: disk, dir: l.Dir(), aborted: map[int64]bool{}}
+	var sequence [2]int32
+	for round := range int32(5) {
+		commits := [2]bool{round%2 == 1, round%3 == 0}
+		for i := range 4 {
+			a, err := l.Append(t0, producerBatch(int64(i%2), 0, sequence[i%2], 2, true, t0), 1+round/2, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sequence[i%2] += 2
+			out.aborted[a.Base] = !commits[i%2]
+		}
+		for id, commit := range commits {
+			if _, err := l.AppendMarker(t0, markerBatch(int64(id), 0, commit, t0), 1+round/2, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	l.SetHighWatermark(l.EndPosition().Offset)
+	out.batches = readValidBatches(t, l)
+	if clean {
+		closeStore(t, s)
+	} else if err := errors.Join(s.RunMaintenance(t0), s.CloseWithoutFlush()); err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// open starts a store on a copy of the disk, in which harm has changed the data file of a segment. The
+// file keeps its modification time, as after a fault of the disk.
+func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, deleted ...string) (*Store, *Log) {
+	t.Helper()
+	disk := fixedBootIDFS{s.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+	disk.SetClock(func() time.Time { return t0 })
+	if harmed := damageFile(t, disk, s.dir+"/"+segment.FileName(base, segment.LogSuffix), harm); harmed[0] >= harmed[1] {
+		t.Fatal("the harm has changed nothing")
+	}
+	for _, suffix := range deleted {
+		_ = disk.Remove(s.dir + "/" + segment.FileName(base, suffix))
+	}
+	return openLog(t, disk, holesConfig)
+}
+
+// copyLog appends what a follower would fetch from the leader, until the leader's end or an error.
+func copyLog(t *testing.T, leader, follower *Log) error {
+	t.Helper()
+	for {
+		span, err := leader.ReadChecked(follower.EndPosition().Offset, 300, leader.EndPosition(), true)
+		if err != nil || span.Len() == 0 {
+			return err
+		}
+		buf := make([]byte, span.Len())
+		err = span.CopyTo(buf)
+		span.Release()
+		if err := errors.Join(err, follower.AppendAsFollower(t0, buf)); err != nil {
+			t.Fatal(err)
+		}
+		follower.SetHighWatermark(follower.EndPosition().Offset)
+	}
+}
+
+// committedBatches returns the base offsets of the batches that a read_committed consumer delivers.
+func committedBatches(t *testing.T, l *Log) (bases []int64) {
+	t.Helper()
+	for _, f := range readValidBatches(t, l) {
+		b := batch.Batch(f.bytes)
+		aborted, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !b.IsControl() && f.base < l.LastStablePosition().Offset &&
+			!slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == b.ProducerID() }) {
+			bases = append(bases, f.base)
+		}
+	}
+	return bases
+}
+
+// TestEveryFlippedBitIsNoticed flips one bit in each byte of a log. No reader may get other batches than
+// those that were written, or pass a lost one without an error.
+func TestEveryFlippedBitIsNoticed(t *testing.T) {
+	for _, clean := range []bool{true, false} {
+		stopped := newStoppedLog(t, clean)
+		for i, harmed := range stopped.batches {
+			for at := range len(harmed.bytes) {
+				if at > batch.HeaderLen && at%8 != i%8 {
+					continue // The checksum covers all these bytes alike.
+				}
+				bit := byte(1) << ((at + i) % 8)
+				_, l := stopped.open(t, harmed.segment, func(b []byte) []byte { b[harmed.position+int64(at)] ^= bit; return b })
+				if err := l.CheckEnd(3); err != nil {
+					t.Fatal(err)
+				}
+				_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
+				err := copyLog(t, l, follower)
+				got := readValidBatches(t, follower)
+				d, _ := errors.AsType[*DamagedError](err)
+				switch {
+				case at == 15 && bit < 4 && len(got) == len(stopped.batches):
+					continue // A leader epoch that still fits its neighbors changes no record.
+				case d == nil && !l.LostEnd(), d != nil && (d.From > harmed.base || d.To <= harmed.base) && (at < 12 || at >= 16):
+					t.Fatalf("clean %t, batch %d, byte %d, bit %#x: the copy ends with %v", clean, harmed.base, at, bit, err)
+				}
+				for j, b := range got {
+					if b.bytes[16:] != stopped.batches[j].bytes[16:] || b.base != stopped.batches[j].base {
+						t.Fatalf("clean %t, batch %d, byte %d, bit %#x: batch %d of the copy differs", clean, harmed.base, at, bit, j)
+					}
+				}
+			}
+		}
+	}
+}
+
+// TestLostMarkers damages each batch of the only replica. Aborted records must stay aborted: after the
+// producers' next commit, after a restart, and on a replica that copies the log later.
+func TestLostMarkers(t *testing.T) {
+	flip := func(f fetchedBatch) func([]byte) []byte {
+		return func(b []byte) []byte { b[f.position+69] ^= 1; return b } // In a marker, this swaps commit and abort.
+	}
+	zero := func(n int) func(fetchedBatch) func([]byte) []byte {
+		return func(f fetchedBatch) func([]byte) []byte {
+			return func(b []byte) []byte { clear(b[f.position:min(int(f.position)+n, len(b))]); return b }
+		}
+	}
+	for name, c := range map[string]struct {
+		harm    func(fetchedBatch) func([]byte) []byte
+		deleted []string
+		exact   bool // No committed batch is lost but the damaged one.
+	}{
+		"a bit is flipped":                         {harm: flip, exact: true},
+		"a bit is flipped and the index deleted":   {harm: flip, deleted: []string{segment.TxnIndexSuffix}},
+		"several batches are zeroed":               {harm: zero(250)},
+		"batches are zeroed and the index deleted": {harm: zero(250), deleted: []string{segment.TxnIndexSuffix, segment.IndexSuffix}},
+		"the file is cut":                          {harm: func(f fetchedBatch) func([]byte) []byte { return func(b []byte) []byte { return b[:f.position] } }},
+		"the segment is deleted": {
+			harm:    func(fetchedBatch) func([]byte) []byte { return nil },
+			deleted: []string{segment.TxnIndexSuffix, segment.IndexSuffix, segment.TimeIndexSuffix},
+		},
+	} {
+		for _, clean := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s/clean %t", name, clean), func(t *testing.T) {
+				stopped := newStoppedLog(t, clean)
+				for _, harmed := range stopped.batches {
+					s, l := stopped.open(t, harmed.segment, c.harm(harmed), c.deleted...)
+					if _, err := l.EndLostTransactions(t0, 9); err != nil {
+						t.Fatal(err)
+					}
+					end := l.EndPosition().Offset
+					for id := range int64(2) {
+						if _, err := l.AppendMarker(t0, markerBatch(id, 0, true, t0), 9, 0); err != nil {
+							t.Fatal(err)
+						}
+					}
+					check := func(where string, l *Log) {
+						t.Helper()
+						l.SetHighWatermark(math.MaxInt64)
+						got := committedBatches(t, l)
+						for _, base := range slices.Sorted(maps.Keys(stopped.aborted)) {
+							seen, aborted := slices.Contains(got, base), stopped.aborted[base]
+							if seen && aborted || c.exact && !seen && !aborted && base != harmed.base && base < end {
+								t.Fatalf("damage at offset %d, %s: batch %d is aborted: %t, delivered: %t", harmed.base, where, base, aborted, seen)
+							}
+						}
+					}
+					check("at once", l)
+					_, follower := openLog(t, vfs.NewMemFS(), holesConfig)
+					if err := errors.Join(follower.TruncateFully(l.StartOffset()), copyLog(t, l, follower)); err != nil {
+						t.Fatal(err)
+					}
+					check("on a follower", follower)
+					if err := s.CloseWithoutFlush(); err != nil {
+						t.Fatal(err)
+					}
+					_, l = openLog(t, s.fs, holesConfig)
+					check("after a restart", l)
+				}
+			})
+		}
+	}
+}
+
+// TestFlippedBitAfterReboot checks that recovery does not take a flipped bit for the end of the synced bytes.
+func TestFlippedBitAfterReboot(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	for _, harmed := range stopped.batches {
+		for _, at := range []int64{3, 10, 16, 18, 25, 70} {
+			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll) // It has no boot id.
+			damageFile(t, disk, stopped.dir+"/"+segment.FileName(harmed.segment, segment.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
+			_, l := openLog(t, disk, holesConfig)
+			if err := l.CheckEnd(3); err != nil {
+				t.Fatal(err)
+			}
+			if got := len(readValidBatches(t, l)); got < len(stopped.batches)-1 || l.EndPosition().Offset < 50 != l.LostEnd() {
+				t.Errorf("batch %d, byte %d: %d of %d batches are left, the end is lost: %t", harmed.base, at, got, len(stopped.batches), l.LostEnd())
+			}
+		}
+	}
+}
+
+// TestLostSegmentsAreNoticed deletes each segment. A missing first segment must not raise the log start
+// offset, because the followers would then delete their copies.
+func TestLostSegmentsAreNoticed(t *testing.T) {
+	for _, clean := range []bool{true, false} {
+		stopped := newStoppedLog(t, clean)
+		for _, first := range stopped.batches {
+			if first.position > 0 {
+				continue
+			}
+			_, l := stopped.open(t, first.segment, nil)
+			if d := l.Damage(); l.StartOffset() != 0 || (d == nil || d.From != first.base) && !(l.LostEnd() && l.EndPosition().Offset == first.base) {
+				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.StartOffset(), d)
+			}
+		}
+	}
+}
+
+// TestCopyKeepsWhatTheLeaderLacks damages two replicas in different places. The follower must end up with
+// all records.
+func TestCopyKeepsWhatTheLeaderLacks(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	open := func(f fetchedBatch) *Log {
+		_, l := stopped.open(t, f.segment, func(b []byte) []byte { b[f.position+30] ^= 1; return b })
+		if _, err := l.Read(f.base, 1, l.EndPosition(), true); l.Damage() == nil {
+			t.Fatalf("damage at %d is not found: %v", f.base, err)
+		}
+		return l
+	}
+	inner := stopped.batches[:len(stopped.batches)-1]
+	for i, own := range inner {
+		for j, other := range inner {
+			if i == j || (i+j)%3 != 0 {
+				continue
+			}
+			follower, leader := open(own), open(other)
+			if err := follower.SetAsideDamage(); err != nil || follower.Damage() != nil || follower.EndPosition().Offset > own.base {
+				t.Fatalf("%v; the log ends at %d", err, follower.EndPosition().Offset)
+			}
+			if err := copyLog(t, leader, follower); err != nil {
+				if err := errors.Join(follower.DeleteFilesAside(false), follower.AppendFromAside(t0, 3), copyLog(t, leader, follower)); err != nil {
+					t.Fatalf("damage at %d and %d: %v", own.base, other.base, err)
+				}
+			}
+			if diff := cmp.Diff(stopped.batches, readValidBatches(t, follower), cmp.Comparer(func(a, b fetchedBatch) bool {
+				return a.bytes == b.bytes && a.aborted == b.aborted
+			})); diff != "" {
+				t.Fatalf("damage at %d and %d: the copy differs", own.base, other.base)
+			}
+			if err := follower.DeleteFilesAside(true); err != nil {
+				t.Fatal(err)
+			}
+			files, _, _ := listFiles(follower.fs, follower.Dir())
+			if names := strings.Join(slices.Sorted(maps.Keys(files)), " "); strings.Contains(names, asideSuffix) {
+				t.Fatalf("files are left: %s", names)
+			}
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package segment
+
+import (
+	"hash/crc32"
+	"math/bits"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A power cut loses whole sectors, and everything after the first loss must go. But if a single bit is
+// wrong, the disk has damaged a batch that was written, and the later batches are good.
+
+// maxFlippedBatchBytes bounds the search for a flipped bit. At this size, one in thirty other damages
+// passes for one, which only keeps the valid batches after it.
+const maxFlippedBatchBytes = 16 << 20
+
+// hasFlippedBit reports whether the size bytes at pos are one batch with a flipped bit, in place of the
+// batch with the offset c.next. It is false for an old batch that a power cut has brought back.
+func (c *scanner) hasFlippedBit(pos, size int64) bool {
+	if size < batch.HeaderLen || size > maxFlippedBatchBytes {
+		return false
+	}
+	whole, err := c.r.bytesAt(pos, size)
+	if err != nil {
+		return false
+	}
+	const coveredFrom = 21
+	b := batch.Batch(whole)
+	wrong := crc32.Checksum(b[coveredFrom:], crc32.MakeTable(crc32.Castagnoli)) ^ b.CRC()
+	if wrong == 0 { // The bit is in a field that the checksum does not cover.
+		return int64(b.Size()) != size || b.Magic() != batch.Magic || oneBitApart(b.BaseOffset(), c.next) && b.BaseOffset() > c.next
+	}
+	if b.BaseOffset() < c.next || int64(b.Size()) != size {
+		return false
+	}
+	if bits.OnesCount32(wrong) == 1 {
+		return true
+	}
+	// A CRC is linear, so the effect of a flipped bit depends only on its distance from the end.
+	effect := uint32(1)
+	for range (len(b) - coveredFrom) * 8 {
+		if effect = effect>>1 ^ crc32.Castagnoli*(effect&1); effect == wrong {
+			return true
+		}
+	}
+	return false
+}
+
+func oneBitApart(a, b int64) bool { return bits.OnesCount64(uint64(a^b)) == 1 }
+
+// hasFlippedOffset reports whether the offset of the valid batch b at pos is too high by one flipped bit.
+// Without this check it would pass for a gap that compaction has left.
+func (c *scanner) hasFlippedOffset(b batch.Batch, pos int64) bool {
+	if c.afterHole || !oneBitApart(b.BaseOffset(), c.next) {
+		return false
+	}
+	end, trueEnd := b.NextOffset(), c.next+int64(b.LastOffsetDelta())+1
+	if after := pos + int64(len(b)); after < c.size {
+		var next [8]byte // Not read through c.r, which would overwrite b.
+		_, err := c.r.f.ReadAt(next[:], after)
+		return err == nil && batch.Batch(next[:]).BaseOffset() == trueEnd
+	}
+	if c.within.End == NoBounds.End && end > c.within.Reached {
+		c.doubtful = c.next // A follower may also have copied the gap.
+	}
+	return end > c.within.End
+}

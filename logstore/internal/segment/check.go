@@ -1,0 +1,186 @@
+package segment
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// checkedBytes says which bytes of the data file this process has written or checked. Readers send
+// batches without looking at them, so the other bytes get one check before they are first sent.
+type checkedBytes struct {
+	trustedFrom atomic.Int64 // The bytes from this position on need no check.
+
+	sync.Mutex             // Also held while SkipHole writes.
+	ranges     []byteRange // Checked bytes below trustedFrom; ascending and apart.
+	cuts       int64       // Counts truncations. A scan that overlaps one has seen false damage.
+}
+
+type byteRange struct{ from, to int64 }
+
+// maxCheckedRanges bounds the memory for readers that jump around. Forgotten bytes are checked again.
+const maxCheckedRanges = 16
+
+// NeedsCheck reports whether some bytes in the file range [from, to) were neither written nor checked by
+// this process.
+func (s *Segment) NeedsCheck(from, to int64) bool {
+	c := &s.checks
+	if to = min(to, c.trustedFrom.Load()); from >= to {
+		return false
+	}
+	c.Lock()
+	defer c.Unlock()
+	return !slices.ContainsFunc(c.ranges, func(r byteRange) bool { return r.from <= from && to <= r.to })
+}
+
+func (c *checkedBytes) add(r byteRange) {
+	c.Lock()
+	defer c.Unlock()
+	c.ranges = slices.DeleteFunc(c.ranges, func(o byteRange) bool {
+		touches := o.from <= r.to && r.from <= o.to
+		if touches {
+			r = byteRange{min(r.from, o.from), max(r.to, o.to)}
+		}
+		return touches
+	})
+	c.ranges = append(c.ranges[:min(len(c.ranges), maxCheckedRanges-1)], r)
+	slices.SortFunc(c.ranges, func(a, b byteRange) int { return cmp.Compare(a.from, b.from) })
+}
+
+// distrust makes all present bytes need a check.
+func (s *Segment) distrust() {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	s.checks.ranges = nil
+	s.checks.trustedFrom.Store(s.Size())
+}
+
+// shorten lowers the segment's size before the data file is truncated to pos.
+func (s *Segment) shorten(pos int64) {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	if pos == s.Size() {
+		return
+	}
+	s.size.Store(pos)
+	s.checks.cuts++
+	s.checks.trustedFrom.Store(min(pos, s.checks.trustedFrom.Load()))
+	s.setHoles(slices.DeleteFunc(slices.Clone(s.Holes()), func(h Hole) bool { return h.Position >= pos }))
+}
+
+// Cuts returns a number that changes whenever the data file is truncated.
+func (s *Segment) Cuts() int64 {
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	return s.checks.cuts
+}
+
+// Check reads the batches from the given offset up to the file position stop, and reports whether they
+// are valid. Known holes do not count. size is the size of the data that the caller knows of. end is the
+// offset after the last batch that was read.
+func (s *Segment) Check(offset, stop, size int64, within Bounds) (end int64, intact bool, err error) {
+	// Begin at an earlier batch, because a damaged offset shows only in comparison with its neighbors.
+	start, err := s.lookupPositionByOffset(offset - 1)
+	if err != nil {
+		return 0, false, err
+	}
+	f, err := s.data.Pin(false)
+	if err != nil {
+		return 0, false, err
+	}
+	defer f.Unpin()
+	c := s.newScanner(f, start, size, within)
+	defer c.r.close()
+	c.strict, c.r.ahead = true, stop+batch.HeaderLen
+	for pos := start; pos < stop; {
+		if next := s.endOfHoleAt(pos); next != pos {
+			pos = next
+			continue
+		}
+		pos, err = c.scan(pos, s.NextHolePosition(pos, stop), func(batch.Batch, int64) error { return nil })
+		if err != nil || c.reason != nil {
+			return c.next, false, err
+		}
+	}
+	s.checks.add(byteRange{start, stop})
+	return c.next, true, nil
+}
+
+// FindHoles reads the first size bytes of the data file, records their holes, and returns those that
+// were not known. within.End must be known. FindHoles records nothing if the result of Cuts is no longer
+// cuts.
+func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err error) {
+	f, err := s.data.Pin(false)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Unpin()
+	c := s.newScanner(f, 0, size, within)
+	defer c.r.close()
+	c.onHole = func(Hole) error { return nil }
+	valid, err := c.scan(0, size, func(batch.Batch, int64) error { return nil })
+	if err != nil {
+		return nil, err
+	}
+	if valid < size {
+		c.holes = append(c.holes, Hole{Position: valid, SizeBytes: size - valid, From: c.next, To: within.End, Reason: describe(c.reason)})
+	}
+	s.checks.Lock()
+	defer s.checks.Unlock()
+	if s.checks.cuts != cuts {
+		return nil, nil
+	}
+	holes := slices.Clone(s.Holes())
+	for _, h := range c.holes {
+		within := func(a, b Hole) bool {
+			return b.Position <= a.Position && a.Position+a.SizeBytes <= b.Position+b.SizeBytes
+		}
+		if !slices.ContainsFunc(holes, func(known Hole) bool { return within(h, known) }) {
+			holes = append(slices.DeleteFunc(holes, func(known Hole) bool { return within(known, h) }), h)
+			found = append(found, h)
+		}
+	}
+	slices.SortFunc(holes, func(a, b Hole) int { return cmp.Compare(a.Position, b.Position) })
+	s.setHoles(holes)
+	return found, nil
+}
+
+// ForEachBatchFrom visits the unbroken run of valid batches that continues a log which ends at offset.
+// It visits nothing if those batches are damaged or missing, and it stops at a batch whose leader epoch is
+// outside [minEpoch, maxEpoch].
+func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit func(batch.Batch) error) error {
+	f, err := s.data.Pin(false)
+	if err != nil {
+		return err
+	}
+	defer f.Unpin()
+	c := s.newScanner(f, 0, s.Size(), NoBounds)
+	defer c.r.close()
+	c.onHole = func(h Hole) error {
+		if h.To > offset {
+			return errStopScan
+		}
+		return nil
+	}
+	_, err = c.scan(0, s.Size(), func(b batch.Batch, _ int64) error {
+		switch {
+		case b.NextOffset() <= offset:
+			return nil
+		case b.BaseOffset() < offset, b.LeaderEpoch() < minEpoch:
+			return errStopScan // The two logs have diverged.
+		case b.LeaderEpoch() > maxEpoch, c.doubtful >= 0:
+			return errStopScan // This may be the damage for which the file was set aside.
+		}
+		return visit(b)
+	})
+	if errors.Is(err, errStopScan) {
+		return nil
+	}
+	return err
+}
+
+var errStopScan = errors.New("the scan has gone far enough")

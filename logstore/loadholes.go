@@ -1,0 +1,209 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// earlierState is what the last process has left about a log, apart from the log's own files. Only it can
+// show that batches are missing.
+type earlierState struct {
+	checkpointOffsets
+	clean    bool
+	manifest *shutdownManifestEntry // Nil after a crash.
+	// firstLost is true if the first segment is an empty one in place of a lost file.
+	firstLost bool
+	wrongSums map[int64]error // See findWrongAbortSums.
+}
+
+// end returns an offset that the log must reach.
+func (e *earlierState) end(sameBoot bool) int64 {
+	switch {
+	case e.manifest != nil:
+		return e.manifest.end
+	case e.clean || sameBoot:
+		return max(e.flushed, e.hw)
+	}
+	return e.flushed // A power cut may lose records below the high watermark.
+}
+
+// denseFrom returns the offset from which on compaction has left no gap between segments.
+func (l *Log) denseFrom(known *earlierState) int64 {
+	if l.everCompacted.Load() {
+		return max(known.start, known.cleaned, known.flushed)
+	}
+	return known.start
+}
+
+// lossAfter returns an error if batches are known to be missing between segs[i] and the next segment. In a
+// compacted log, the offsets cannot show that.
+func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
+	switch {
+	case i+1 == len(segs):
+		return nil
+	case i == 0 && e.firstLost:
+		return errors.New("the file was missing")
+	case e.manifest == nil:
+		return nil
+	}
+	seg := segs[i]
+	if holes := e.manifest.holes[seg.BaseOffset()]; len(holes) > 0 && holes[len(holes)-1].From == seg.Size() {
+		return errors.New("its end was missing before the broker stopped")
+	}
+	if e.manifest.files[segment.FileName(seg.BaseOffset(), segment.LogSuffix)].sizeBytes > seg.Size() {
+		return errors.New("the file has become shorter")
+	}
+	for _, base := range e.manifest.segmentBases() {
+		if seg.BaseOffset() < base && base < segs[i+1].BaseOffset() {
+			return fmt.Errorf("the next file, %s, is missing", segment.FileName(base, segment.LogSuffix))
+		}
+	}
+	return nil
+}
+
+// replaceLostFirstSegment creates an empty segment in place of the oldest ones if their files are missing,
+// and returns the new listing. Without it, the log start offset would rise, and the followers of this
+// replica would delete their copies of the records.
+func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known *earlierState) (logDirListing, error) {
+	if len(found.bases) == 0 || found.bases[0] <= known.start || l.topic == metadataTopic {
+		return found, nil
+	}
+	// The checkpoint alone proves nothing, because Apache Kafka omits a start offset that is also the
+	// base offset of the first segment.
+	start := found.bases[0]
+	if known.manifest != nil {
+		start = known.manifest.start
+	} else if epochs, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); err == nil && len(epochs) > 0 && !known.clean {
+		start = max(known.start, epochs[0].Start)
+	}
+	if start >= found.bases[0] {
+		return found, nil
+	}
+	empty := segment.New(l.pool, l.dir, start, 0, now)
+	if err := empty.CreateDataFile(0); err != nil {
+		return found, err
+	}
+	empty.CloseFiles()
+	known.firstLost = true
+	return l.listDirectory()
+}
+
+// scanSegment rebuilds the indexes of segs[i], and passes its batches to visit, which must apply them to
+// the producer state p. The scan records the holes, and applies the markers that they held. If past
+// is false, there was a power cut, and the scan stops at any damage but a flipped bit.
+//
+// The caller must remove the invalid bytes at the end of the log.
+func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, past bool, visit func(batch.Batch) error, p *producer.StateManager) (segment.RecoveryResult, error) {
+	seg, newest := segs[i], i+1 == len(segs)
+	lost := known.lossAfter(segs, i)
+	index := abortedTxnsOf(seg) // The scan deletes the old index, which knows the lost abort markers.
+	if known.wrongSums[seg.BaseOffset()] != nil {
+		index = nil
+	}
+	within := segment.NoBounds
+	if !newest {
+		within = boundsBefore(segs[i+1])
+	} else if known.manifest != nil && known.manifest.files[segment.FileName(seg.BaseOffset(), segment.LogSuffix)].sizeBytes == seg.Size() {
+		within.End = known.manifest.end
+	}
+	within.Reached, within.PowerCut = max(known.hw, known.flushed), !past
+	var onHole func(segment.Hole) error
+	if l.topic != metadataTopic || past {
+		onHole = func(h segment.Hole) error { return l.applyLostMarkers(seg, h, index, p) }
+	}
+	found, err := seg.Recover(within, visit, onHole)
+	if err != nil || l.topic == metadataTopic {
+		return found, err
+	}
+	if newest && found.Doubtful >= 0 {
+		l.doubtfulEnd = &found.Doubtful
+	}
+	tail := segment.Hole{Position: seg.Size() - found.TailBytes, SizeBytes: found.TailBytes, From: found.End, To: within.End}
+	if found.Reason != nil {
+		tail.Reason = found.Reason.Error()
+	}
+	switch {
+	case newest, !past && found.Reason != nil:
+		return found, l.noteInvalidEnd(seg, tail, index, past, found.Flipped, known)
+	case !past:
+		return found, nil
+	case found.TailBytes == 0:
+		gap, err := l.checkOffsetGap(segs, i, l.denseFrom(known), found.End)
+		if err != nil || gap == nil && (lost == nil || found.End == within.End) {
+			return found, err
+		}
+		tail = missingEndOf(segs, i, found.End)
+	}
+	seg.AddHole(tail)
+	return found, onHole(tail)
+}
+
+// applyLostMarkers logs a hole that a scan has found, and ends the transactions whose markers it held.
+func (l *Log) applyLostMarkers(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, p *producer.StateManager) error {
+	l.logHole(seg, h)
+	lost, err := inspectHole(seg, h, index)
+	if err != nil {
+		return err
+	}
+	apply := l.newSegmentRecoveryCallback(seg, p)
+	for _, m := range l.lostMarkers(lost, p.ListProducers()) {
+		if err := apply(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteInvalidEnd keeps what the invalid bytes h at the end of the log say, before they are removed.
+func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn, past, flipped bool, known *earlierState) error {
+	expected := known.end(l.store.sameBoot)
+	head, err := seg.ReadHole(h, batch.HeaderLen)
+	if err != nil {
+		return err
+	}
+	// A killed process can leave the beginning of a batch, and a power cut anything that was not synced.
+	torn := !past || len(head) < batch.HeaderLen || batch.Batch(head).Magic() == batch.Magic && int64(batch.Batch(head).Size()) > h.SizeBytes
+	h.To = max(expected, h.From)
+	if (flipped || !torn) && known.manifest == nil {
+		h.To = max(h.To, h.From+1)
+	}
+	lost, err := inspectHole(seg, h, index)
+	if err != nil {
+		return err
+	}
+	if h.From < h.To {
+		l.logHole(seg, h)
+	}
+	// Even the marker of a torn write counts, because its coordinator had decided before.
+	if n := len(index); h.From < h.To || n > 0 && index[n-1].Last >= h.From {
+		lost.damaged, lost.to = h.From < h.To, math.MaxInt64
+		l.writer.lostEnd = &lost
+	}
+	return nil
+}
+
+// noteMissingEnd notices that the log ends too early because its newest files are missing.
+func (l *Log) noteMissingEnd(end int64, known *earlierState) {
+	expected := known.end(l.store.sameBoot)
+	if l.writer.lostEnd != nil || end >= expected || l.topic == metadataTopic {
+		return
+	}
+	l.logger.Error("the end of a log is missing; check the disk", slog.String("dir", l.Dir()), slog.Int64("from_offset", end), slog.Int64("to_offset", expected))
+	l.writer.lostEnd = &lostBatches{from: end, to: math.MaxInt64, doubt: abortAll, damaged: true}
+}
+
+// LostEnd reports whether the start has found the newest records damaged or missing. The log ends before
+// them, so it may lack committed records.
+func (l *Log) LostEnd() bool {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	return l.writer.lostEnd != nil && l.writer.lostEnd.damaged
+}

@@ -1,0 +1,166 @@
+package logstore
+
+import (
+	"bytes"
+	"cmp"
+	"log/slog"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A transaction whose abort marker is lost looks open, and the producer's next commit marker would commit
+// it. This file finds out which markers a hole held. The evidence is the segment's transaction index,
+// which lists every abort, and the damaged bytes themselves.
+
+// markerBytes is the size of every transaction marker.
+const markerBytes = 78
+
+// lostBatches is what is known about the batches that had the offsets [from, to).
+type lostBatches struct {
+	from, to int64
+	aborted  []producer.AbortedTxn // The segment's transaction index from before the damage.
+	marker   batch.Batch           // The only lost batch, if it was a marker and could be corrected.
+	doubt    markerDoubt
+	damaged  bool // For the end of a log: more than a crash explains the loss.
+}
+
+// markerDoubt says what becomes of an open transaction that the evidence does not name.
+type markerDoubt int8
+
+const (
+	noMarkers markerDoubt = iota // It goes on, because no other marker is lost.
+	leaveOpen                    // It was not aborted, but its commit marker may be lost.
+	abortAll                     // No index can tell. Hiding committed records is the lesser harm.
+)
+
+// abortedTxnsOf returns as much of a segment's transaction index as can be read.
+func abortedTxnsOf(seg *segment.Segment) (all []producer.AbortedTxn) {
+	_, _ = seg.ForEachAbortedTxn(0, math.MaxInt64, func(a producer.AbortedTxn) { all = append(all, a) })
+	return all
+}
+
+// inspectHole collects the evidence about a hole. index is the transaction index of seg.
+func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedTxn) (lostBatches, error) {
+	lost := lostBatches{from: h.From, to: h.To, aborted: index}
+	head, err := seg.ReadHole(h, markerBytes)
+	if err != nil || h.From >= h.To {
+		return lost, err
+	}
+	b := batch.Batch(head)
+	if len(b) == markerBytes && h.SizeBytes == markerBytes {
+		if b, ok := correctOneBit(b); ok && h.From+int64(b.LastOffsetDelta())+1 == h.To {
+			if m, _ := parseTxnMarker(b); m != nil {
+				lost.marker = b
+			}
+			return lost, nil
+		}
+	} else if len(b) >= batch.HeaderLen && !b.IsControl() {
+		// Two fields that agree with the hole show that it is one batch of records.
+		size, base, count := int64(b.Size()) == h.SizeBytes, b.BaseOffset() == h.From, int64(b.LastOffsetDelta())+1 == h.To-h.From
+		if size && (base || count) || base && count {
+			return lost, nil
+		}
+	}
+	// A segment without an index had no aborts, or has lost its index, too. Missing bytes may have been
+	// other segments.
+	lost.doubt = leaveOpen
+	if len(index) == 0 || h.SizeBytes == 0 {
+		lost.doubt = abortAll
+	}
+	return lost, nil
+}
+
+// correctOneBit returns a copy of the batch b with a right checksum, if at most one bit must be flipped for
+// that. For a marker, other damage passes with a chance of one in nine million. The fields before the
+// checksum stay as they are.
+func correctOneBit(b batch.Batch) (batch.Batch, bool) {
+	const checksumAt = 17
+	b = bytes.Clone(b)
+	for bit := checksumAt * 8; bit < len(b)*8 && b.CheckCRC() != nil; bit++ {
+		if b[bit/8] ^= 1 << (bit % 8); b.CheckCRC() != nil {
+			b[bit/8] ^= 1 << (bit % 8)
+		}
+	}
+	return b, b.CheckCRC() == nil
+}
+
+// lostMarkers returns markers for those of the producers' open transactions that ended among the lost
+// batches, in the order of their offsets. Offsets repeat if there are more markers than lost offsets.
+func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) (markers []batch.Batch) {
+	free := lost.to
+	for _, e := range producers {
+		if e.TxnFirst < 0 || e.TxnFirst >= lost.from {
+			continue
+		}
+		own := func(a producer.AbortedTxn) bool {
+			return a.ProducerID == e.ProducerID && a.First <= e.TxnFirst && a.Last >= lost.from
+		}
+		meta := batch.DefaultHeaderFields(lost.from, l.EpochForOffset(lost.from))
+		meta.ProducerID, meta.ProducerEpoch = e.ProducerID, e.Epoch
+		commit := false
+		attrs := []any{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
+		switch i := slices.IndexFunc(lost.aborted, own); {
+		case lost.marker != nil && lost.marker.ProducerID() == e.ProducerID:
+			m, _ := parseTxnMarker(lost.marker)
+			commit, meta.ProducerEpoch = !m.Abort, lost.marker.ProducerEpoch()
+		case i >= 0 && lost.aborted[i].Last < lost.to:
+			meta.BaseOffset = lost.aborted[i].Last
+		case i >= 0, lost.doubt == noMarkers:
+			continue
+		case lost.doubt == leaveOpen:
+			l.logger.Warn("a transaction may have lost its commit marker; if read_committed consumers stop at it, Kafka's kafka-transactions tool can abort it", attrs...) //nolint:sloglint // They are attributes.
+			continue
+		default:
+			l.logger.Error("a transaction may have lost its marker, so its records before the damage count as aborted", attrs...) //nolint:sloglint // They are attributes.
+			free = max(free-1, lost.from)
+			meta.BaseOffset = free
+		}
+		markers = append(markers, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
+	}
+	slices.SortStableFunc(markers, func(a, b batch.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
+	return markers
+}
+
+// markersToRewrite returns the lost markers of a hole in the i-th segment, as many as fit into it.
+func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Batch, error) {
+	seg := st.segments[i]
+	lost, err := inspectHole(seg, h, abortedTxnsOf(seg))
+	if err != nil {
+		return nil, err
+	}
+	// The index has the aborts that a scan has assumed. Further ones would contradict it.
+	lost.doubt = noMarkers
+	before, err := l.rebuildProducerState(l.store.now(), st, h.From)
+	if err != nil {
+		return nil, err
+	}
+	markers := slices.CompactFunc(l.lostMarkers(lost, before.ListProducers()), func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })
+	if i+1 == len(st.segments) || h.Position+h.SizeBytes < seg.Size() {
+		markers = markers[:min(int64(len(markers)), h.SizeBytes/markerBytes)]
+	}
+	return markers, nil
+}
+
+// EndLostTransactions appends the markers that the start has found missing at the end of the log, and
+// returns their number. The leader calls it before its first append in the given epoch. It does nothing
+// if anything was appended since the start.
+func (l *Log) EndLostTransactions(now time.Time, epoch int32) (int, error) {
+	l.writer.Lock()
+	lost := l.writer.lostEnd
+	l.writer.Unlock()
+	if lost == nil {
+		return 0, nil
+	}
+	markers := l.lostMarkers(*lost, l.ProducerStates())
+	for i, m := range markers {
+		if _, err := l.AppendMarker(now, m, epoch, 0); err != nil {
+			return i, err
+		}
+	}
+	return len(markers), nil
+}
