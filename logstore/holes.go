@@ -82,6 +82,13 @@ func (l *Log) checkGap(st *logState, from, to int64) error {
 	return nil
 }
 
+// isGapOfCompaction reports whether a reader that checks every batch itself may pass the offsets
+// [from, to) without checkGap. A compacted log can have a gap after each batch, so this must not read.
+func (l *Log) isGapOfCompaction(st *logState, from, to int64) bool {
+	passed := st.segments[st.segmentIndexOf(from) : st.segmentIndexOf(to)+1]
+	return l.config.Load().Compact && l.damageIn(st, from, to) == nil && !slices.ContainsFunc(passed, (*segment.Segment).IsSuspect)
+}
+
 // checkSegment checks the i-th segment from an offset up to the file position stop. It returns
 // errNewHole if it has found a hole that was not known.
 func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {

@@ -290,3 +290,57 @@ func TestCopyKeepsWhatTheLeaderLacks(t *testing.T) {
 		}
 	}
 }
+
+// TestReplayOfCompactedLog checks that the gaps of compaction cost a coordinator no reads, and that damage
+// among them stops it.
+func TestReplayOfCompactedLog(t *testing.T) {
+	const batches = 200
+	disk, cfg := vfs.NewMemFS(), Config{Compact: true}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, cfg)
+	for i := range int64(batches) {
+		b := plainBatch(1, t0, fmt.Sprintf("<%d>", i))
+		b.SetBaseOffset(3 * i)
+		if err := l.AppendAsFollower(t0, b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	closeStore(t, s)
+	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte {
+		b[strings.Index(string(b), "<190>")] ^= 1
+		return b
+	})
+	counted, reads := vfs.NewFaultFS(disk), 0
+	_, l = openLog(t, counted, cfg)
+	counted.SetBeforeCallHook(func(vfs.FileSystemCall) { reads++ })
+	var got int
+	var last error
+	for _, last = range l.Batches(0, math.MaxInt64) {
+		got++
+	}
+	if d, _ := errors.AsType[*DamagedError](last); d == nil || got != 191 || reads >= batches {
+		t.Errorf("%d results with %d calls of the file system, the last is %v", got, reads, last)
+	}
+}
+
+// TestKillDuringRecoveryFromPowerCut checks that a start that ends early does not make the next one take
+// the traces of a power cut for damage, and keep a log with a hole.
+func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, Config{})
+	for range 3 {
+		mustAppend(t, l, plainBatch(1, t0, "unsynced"))
+	}
+	rebooted := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+	damageFile(t, rebooted, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
+	killed, err := Open(Options{Dir: s.Dir(), FS: rebooted})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := killed.CloseWithoutFlush(); err != nil {
+		t.Fatal(err)
+	}
+	if _, l = openLog(t, rebooted, Config{}); l.EndPosition().Offset != 1 {
+		t.Errorf("the log ends at %d, its damage is %v", l.EndPosition().Offset, l.Damage())
+	}
+}

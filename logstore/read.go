@@ -188,7 +188,7 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 			var damage error
 			stopped := false
 			err := st.forEachBatch(next, to, l.topic != metadataTopic, func(b batch.Batch, _ error) bool {
-				if b.BaseOffset() != next {
+				if b.BaseOffset() > next && !l.isGapOfCompaction(st, next, b.BaseOffset()) {
 					if damage = l.checkGap(st, next, b.BaseOffset()); damage != nil {
 						return false
 					}

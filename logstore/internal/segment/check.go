@@ -14,6 +14,7 @@ import (
 // batches without looking at them, so the other bytes get one check before they are first sent.
 type checkedBytes struct {
 	trustedFrom atomic.Int64 // The bytes from this position on need no check.
+	suspect     atomic.Bool  // A reader has passed invalid bytes.
 
 	sync.Mutex             // Also held while SkipHole writes.
 	ranges     []byteRange // Checked bytes below trustedFrom; ascending and apart.
@@ -56,8 +57,12 @@ func (s *Segment) distrust() {
 	s.checks.Lock()
 	defer s.checks.Unlock()
 	s.checks.ranges = nil
+	s.checks.suspect.Store(true)
 	s.checks.trustedFrom.Store(s.Size())
 }
+
+// IsSuspect reports whether a reader has ever passed invalid bytes that were no known hole.
+func (s *Segment) IsSuspect() bool { return s.checks.suspect.Load() }
 
 // shorten lowers the segment's size before the data file is truncated to pos.
 func (s *Segment) shorten(pos int64) {
