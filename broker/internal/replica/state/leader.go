@@ -79,7 +79,8 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 		// Record the start of the new leader epoch now, before any record is written. The leader needs it
 		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
-		eff.AssignEpoch, eff.EndLostTxns = a.LeaderEpoch, len(a.Replicas) == 1 || a.Unclean
+		eff.AssignEpoch = a.LeaderEpoch
+		eff.EndLostTxns = len(a.Replicas) == 1 || a.Unclean
 		s.resetFollowerProgress(now)
 	}
 	s.advanceHighWatermark(now, &eff)
