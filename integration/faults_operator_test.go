@@ -49,7 +49,10 @@ func (r *faultRun) injectMishap(i int) {
 	case 1:
 		r.logf("  meanwhile: kill of node %d", i+1)
 		r.nodes[i].Kill(r.t)
+		logged := len(r.nodes[i].LogOutput())
 		r.startNode(r.t, i)
+		// The operator may stop the node next. Before its first line, a process does not handle signals.
+		r.await("a line in the log", func() bool { return len(r.nodes[i].LogOutput()) > logged })
 	default:
 		kind, nodes := []string{"kill", "pause", "isolate"}[draw-2], r.drawNodes(without(r.members(), i))
 		r.logf("  meanwhile: %s of node %d", kind, nodes[0]+1)
