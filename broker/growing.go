@@ -32,6 +32,9 @@ func (b *Broker) warnIfAloneByMistake() {
 			"brokers with the same zookeeper.connect do not find each other and share no topics; " + mend)
 	case len(s.controllers) == 0 && s.values.Int("default.replication.factor") > 1: // No broker can join without a controller listener.
 		b.log.Warn("this broker is a cluster of its own, although default.replication.factor asks for several brokers; " + mend)
+	case s.roles.Broker && s.values.Int("default.replication.factor") > 1: // Right only if the other nodes are brokers that name this one.
+		b.log.Warn("this node is the only controller in its settings, although default.replication.factor asks for several brokers: " +
+			"each node with such settings is a cluster of its own; " + mend)
 	}
 }
 

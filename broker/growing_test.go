@@ -129,3 +129,26 @@ func TestAutoCreateUsesControllerDefaults(t *testing.T) {
 		}
 	})
 }
+
+// TestOnlyControllerWantsReplicas covers a file for one node that was copied to three machines.
+func TestOnlyControllerWantsReplicas(t *testing.T) {
+	for name, tc := range map[string]struct{ voters, servers, factor string }{
+		"no quorum":           {factor: "3"},
+		"the only voter":      {voters: "1@node-1:9093", factor: "3"},
+		"Kafka's sample file": {servers: "node-1:9093", factor: "3"},
+		"one replica":         {voters: "1@node-1:9093", factor: "1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestCluster(t)
+				n.extra["controller.quorum.voters"], n.extra["controller.quorum.bootstrap.servers"] = tc.voters, tc.servers
+				n.extra["default.replication.factor"] = tc.factor
+				node := n.launch(1, "broker,controller")
+				n.awaitReady(1)
+				if want := tc.factor != "1"; strings.Contains(node.log.String(), "a cluster of its own") != want {
+					t.Errorf("want a warning: %v\n%s", want, node.log)
+				}
+			})
+		})
+	}
+}
