@@ -108,7 +108,7 @@ func ReviewStaticBrokerSetting(name, value string, static map[string]string) (Fi
 		return f, true
 	}
 	if instead := reviewListenerPrefix(name, d, static); instead != "" && d.Class == Works {
-		return Finding{name, Harmless, instead}, true
+		return Finding{name, listenerPrefixSeverity(name, d), instead}, true
 	}
 	if instead := reviewDependency(name, d.canonicalForm(value), static); instead != "" {
 		return Finding{name, Harmless, instead}, true
@@ -192,6 +192,15 @@ func reviewListenerPrefix(name string, d *SettingDefinition, static map[string]s
 		return "no listener reads it with the mechanism " + mechanism + "; the mechanisms are plain, scram-sha-256, scram-sha-512 and oauthbearer"
 	}
 	return ""
+}
+
+// listenerPrefixSeverity rates a finding of reviewListenerPrefix. AlterConfigs refuses a name only if no
+// node could read it, because the node that checks the request may not know the listeners of the others.
+func listenerPrefixSeverity(name string, d *SettingDefinition) Severity {
+	if !isPerListenerSetting(d.Name) || name != strings.ToLower(name) {
+		return Misleading
+	}
+	return Harmless
 }
 
 func isForControllerListener(name string, static map[string]string) bool {

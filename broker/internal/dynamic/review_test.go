@@ -103,3 +103,17 @@ func TestEachFindingIsLoggedOnce(t *testing.T) {
 	l.set(controller.KindBroker, "listeners=A://:1", "1") // The watcher misses this image.
 	expect(l.set(controller.KindTopic, "retention.ms=2", "a"), "ERROR")
 }
+
+func TestChangeWithListenerPrefix(t *testing.T) {
+	static := map[string]string{"listeners": "PLAINTEXT://:9092"}
+	for name, refused := range map[string]bool{
+		"listener.name.plaintext.max.connections":  false,
+		"listener.name.external.max.connections":   false, // Another broker may have this listener.
+		"listener.name.PLAINTEXT.max.connections":  true,
+		"listener.name.plaintext.log.retention.ms": true,
+	} {
+		if err := CheckChange(static, nil, map[string]string{name: "100"}); (err != nil) != refused {
+			t.Errorf("%s: got %v, want a refusal: %v", name, err, refused)
+		}
+	}
+}
