@@ -214,6 +214,27 @@ func TestLostMarkers(t *testing.T) {
 	}
 }
 
+// TestFlippedMagicIsNoOldFormat checks that readers take a batch whose magic has become 0 for damage.
+func TestFlippedMagicIsNoOldFormat(t *testing.T) {
+	stopped := newStoppedLog(t, true)
+	for _, harmed := range stopped.batches[:len(stopped.batches)-1] {
+		open := func() *Log {
+			_, l := stopped.open(t, harmed.segment, func(b []byte) []byte { b[harmed.position+16] = 0; return b })
+			return l
+		}
+		l := open()
+		_, read := l.Read(harmed.base, 1, l.EndPosition(), true)
+		var replay error
+		for _, replay = range open().Batches(0, math.MaxInt64) {
+		}
+		for _, err := range []error{read, replay} {
+			if _, ok := errors.AsType[*DamagedError](err); !ok {
+				t.Errorf("batch %d: %v", harmed.base, err)
+			}
+		}
+	}
+}
+
 // TestFlippedBitAfterReboot checks that recovery does not take a flipped bit for the end of the synced bytes.
 func TestFlippedBitAfterReboot(t *testing.T) {
 	stopped := newStoppedLog(t, false)

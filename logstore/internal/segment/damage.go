@@ -165,7 +165,8 @@ func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) 
 // read at pos has failed with the error "why". If no valid batch follows before the file position
 // limit, skipDamagedRange returns that error.
 func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error) (next int64, err error) {
-	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
+	_, old := errors.AsType[*LegacyMessageFormatError](why)
+	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt && !old {
 		return 0, why
 	}
 	if next := s.endOfHoleAt(pos); next != pos {
@@ -174,8 +175,13 @@ func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why er
 	size := s.Size()
 	r := newReadAheadReader(f, pos, size)
 	defer r.close()
-	if _, why, err := s.readValidBatch(r, pos, size); why == nil && err == nil {
+	switch _, invalid, err := s.readValidBatch(r, pos, size); {
+	case err != nil:
+		return 0, err
+	case invalid == nil:
 		return limit, nil // The batch is valid, but ends above the reader's limit.
+	case old: // Only its magic byte says so.
+		why = &CorruptBatchError{s.DataFilePath(), pos, describe(invalid)}
 	}
 	s.distrust() // So that no reader gets past these bytes without a check.
 	next, ok, err := s.findNextValidBatch(r, pos, limit, from)

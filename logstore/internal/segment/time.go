@@ -153,15 +153,20 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 			from = b.NextOffset()
 			return visit(b, pos)
 		})
-		corrupt, is := errors.AsType[*CorruptBatchError](err)
-		if !is || !past {
+		at, why := int64(-1), err
+		if corrupt, is := errors.AsType[*CorruptBatchError](err); is {
+			at = corrupt.Position
+		} else if old, is := errors.AsType[*LegacyMessageFormatError](err); is {
+			at = old.Position
+		}
+		if at < 0 || !past {
 			return err
 		}
 		f, err := s.data.Pin(false)
 		if err != nil {
 			return err
 		}
-		start, err = s.skipDamagedRange(f, corrupt.Position, limit, from, corrupt)
+		start, err = s.skipDamagedRange(f, at, limit, from, why)
 		f.Unpin()
 		if _, is := errors.AsType[*CorruptBatchError](err); is {
 			return nil // No valid batch follows.
