@@ -52,9 +52,9 @@ func (c *Conn) Host() string {
 	return host
 }
 
-// clientKey identifies a client in caches of which one client may take only a share. It has no client
+// ClientKey identifies a client in caches of which one client may take only a share. It has no client
 // id, because a client can invent any number of them.
-func (c *Conn) clientKey() string { return c.Principal + " " + c.Host() }
+func (c *Conn) ClientKey() string { return c.Principal + " " + c.Host() }
 
 // IP returns the client's IP address. It returns the zero netip.Addr if the connection has no IP
 // address.

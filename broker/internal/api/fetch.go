@@ -132,7 +132,7 @@ func (f *fetchOperation) toSessionRequest() session.FetchRequest {
 		s.SessionID, s.Epoch = f.req.SessionID, f.req.SessionEpoch
 	}
 	if s.Epoch == 0 { // Only a new session needs it.
-		s.Client = f.call.Conn.clientKey()
+		s.Client = f.call.Conn.ClientKey()
 	}
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {

@@ -112,7 +112,7 @@ func (c *shareFetchOperation) findFetchSession(req *kmsg.ShareFetchRequest) erro
 		err = kerr.InvalidRequest
 	case req.ShareSessionEpoch == share.OpeningEpoch:
 		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), c.call.Conn.Draining,
-			c.call.Conn.clientKey(), *req.GroupID, *req.MemberID)
+			c.call.Conn.ClientKey(), *req.GroupID, *req.MemberID)
 	default:
 		c.session, err = c.env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
 	}

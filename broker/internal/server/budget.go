@@ -83,9 +83,7 @@ func (d *memoryWaiterCounter) memoryPressureSignal() <-chan struct{} {
 func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
-	if len(b.mu.line) == 0 && b.mu.used+n <= b.total {
-		b.mu.used += n
-		b.gauge.Set(float64(b.mu.used))
+	if b.tryAcquireLocked(n) {
 		b.mu.Unlock()
 		return n, nil
 	}
@@ -108,6 +106,22 @@ func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 		return 0, err
 	}
 	return n, nil // The reservation was granted just now.
+}
+
+// tryAcquire reserves n bytes if that needs no wait.
+func (b *memoryBudget) tryAcquire(n int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.tryAcquireLocked(n)
+}
+
+func (b *memoryBudget) tryAcquireLocked(n int64) bool {
+	if len(b.mu.line) > 0 || b.mu.used+n > b.total {
+		return false
+	}
+	b.mu.used += n
+	b.gauge.Set(float64(b.mu.used))
+	return true
 }
 
 // cancelReservation removes a waiting reservation from the queue. It returns false if the

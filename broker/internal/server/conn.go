@@ -45,6 +45,9 @@ type conn struct {
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
 
+	spare      int64  // The part of reserved that is from Server.spare instead.
+	spareOwner string // The client whose share that is.
+
 	loginTimer *time.Timer           // Runs while the client is not authenticated.
 	tlsSocket  *bufferedTLSTransport // The layer between nc and raw; nil without TLS.
 }

@@ -265,6 +265,30 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 	})
 }
 
+// TestOneClientCannotTakeAllRequestMemory fills the memory for requests with unfinished ones of one client.
+// Another client must not wait.
+func TestOneClientCannotTakeAllRequestMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startServer(t, echo, func(*Config) {})
+		unfinished := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 5<<20))[:2<<20]
+		for range 40 {
+			go r.dialFrom("127.0.0.2").Write(unfinished)
+		}
+		synctest.Wait()
+		if !r.frames.hasWaiters() {
+			t.Fatal("the memory is not full")
+		}
+		c, began, body := r.dial(), time.Now(), strings.Repeat("y", 900<<10)
+		for i := range int32(10) { // More than its share in all, so the memory must come back.
+			c.sendAsync(requestFrame(kmsg.Produce, i, body))
+			c.wantResponse(i, body)
+		}
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the other client waited %v", took)
+		}
+	})
+}
+
 // TestBufferLargerThanTheBudget checks requests whose buffer exceeds the memory budget once it is
 // rounded up to a size of the buffer pool. Such a request must not wait for memory, and must release
 // exactly as much as it reserved.

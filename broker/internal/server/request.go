@@ -205,17 +205,36 @@ func (c *conn) reserveDecodingMemory(size int) error {
 func (c *conn) reserveReadBuffer(n int) error {
 	if n < 0 {
 		c.reserved += n
-		c.server.frames.releaseAfterGC(int64(-n))
+		spare := min(int64(-n), c.spare)
+		if spare > 0 {
+			c.spare -= spare
+			c.server.spare.release(c.spareOwner, spare)
+		}
+		c.server.frames.releaseAfterGC(int64(-n) - spare)
 		return nil
 	}
 	if int64(c.reserved+n) > c.server.frames.total {
 		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
-	if _, err := c.server.frames.acquire(c.ctx, int64(n)); err != nil {
-		return c.wrapMemoryBudgetError(err)
+	if !c.server.frames.tryAcquire(int64(n)) && !c.tryAcquireSpare(int64(n)) {
+		if _, err := c.server.frames.acquire(c.ctx, int64(n)); err != nil {
+			return c.wrapMemoryBudgetError(err)
+		}
 	}
 	c.reserved += n
 	return nil
+}
+
+// tryAcquireSpare reserves n bytes of the client's share of the spare memory, if it can.
+func (c *conn) tryAcquireSpare(n int64) bool {
+	if c.spare == 0 { // A login changes the key, and the release needs the same one.
+		c.spareOwner = c.info.ClientKey()
+	}
+	if !c.server.spare.tryAcquire(c.spareOwner, n) {
+		return false
+	}
+	c.spare += n
+	return true
 }
 
 // reserveResponseMemory implements api.RawRequest.Reserve. It reserves memory for a large response.

@@ -22,6 +22,7 @@ import (
 type Server struct {
 	cfg       Config
 	frames    *memoryBudget          // Memory for the bytes of large requests.
+	spare     spareMemory            // More of that memory, with a share for each client.
 	decoding  *memoryBudget          // Memory for decoded requests.
 	small     *memoryBudget          // Memory for decoding small requests, so they do not wait behind large ones.
 	demand    *memoryWaiterCounter   // Counts requests waiting for the frames or decoding budget.
@@ -65,6 +66,7 @@ func New(cfg Config) (*Server, error) {
 	// could not be decoded. The frames budget is always large enough for the largest buffer.
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
 	s.frames = newMemoryBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
+	s.spare.total = frames / 4
 	s.decoding = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
 	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
 	s.demand = s.frames.demand
