@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"math"
@@ -191,14 +192,14 @@ func (l *Log) CheckEnd(current int32) error {
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {
 	if h.From < h.To {
-		l.logger.Error("a segment is damaged; check the disk", holeAttrs(seg, h)...)
+		l.logger.LogAttrs(context.Background(), slog.LevelError, "a segment is damaged; check the disk", holeAttrs(seg, h)...)
 	} else {
-		l.logger.Warn("a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
+		l.logger.LogAttrs(context.Background(), slog.LevelWarn, "a segment has bytes that are no records; check the disk", holeAttrs(seg, h)...)
 	}
 }
 
-func holeAttrs(seg *segment.Segment, h segment.Hole) []any {
-	return []any{
+func holeAttrs(seg *segment.Segment, h segment.Hole) []slog.Attr {
+	return []slog.Attr{
 		slog.String("path", seg.DataFilePath()), slog.Int64("position", h.Position), slog.Int64("bytes", h.SizeBytes),
 		slog.Int64("from_offset", h.From), slog.Int64("to_offset", h.To), slog.String("reason", h.Reason),
 	}
@@ -229,7 +230,8 @@ func (l *Log) SkipDamage(from, to int64) error {
 			if err != nil {
 				return l.wrapIOError("skip damage", err)
 			}
-			l.logger.Error("records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
+			l.logger.LogAttrs(context.Background(), slog.LevelError,
+				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
 				append(holeAttrs(seg, h), slog.Int("markers_rewritten", len(markers)))...)
 		}
 	}

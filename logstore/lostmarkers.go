@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"log/slog"
 	"math"
 	"slices"
@@ -103,7 +104,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		meta := batch.DefaultHeaderFields(lost.from, l.EpochForOffset(lost.from))
 		meta.ProducerID, meta.ProducerEpoch = e.ProducerID, e.Epoch
 		commit := false
-		attrs := []any{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
+		attrs := []slog.Attr{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
 		switch i := slices.IndexFunc(lost.aborted, own); {
 		case lost.marker != nil && lost.marker.ProducerID() == e.ProducerID:
 			m, _ := parseTxnMarker(lost.marker)
@@ -113,10 +114,12 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		case i >= 0, lost.doubt == noMarkers:
 			continue
 		case lost.doubt == leaveOpen:
-			l.logger.Warn("a transaction may have lost its commit marker; if read_committed consumers stop at it, Kafka's kafka-transactions tool can abort it", attrs...) //nolint:sloglint // They are attributes.
+			l.logger.LogAttrs(context.Background(), slog.LevelWarn,
+				"a transaction may have lost its commit marker; if read_committed consumers stop at it, Kafka's kafka-transactions tool can abort it", attrs...)
 			continue
 		default:
-			l.logger.Error("a transaction may have lost its marker, so its records before the damage count as aborted", attrs...) //nolint:sloglint // They are attributes.
+			l.logger.LogAttrs(context.Background(), slog.LevelError,
+				"a transaction may have lost its marker, so its records before the damage count as aborted", attrs...)
 			free = max(free-1, lost.from)
 			meta.BaseOffset = free
 		}
