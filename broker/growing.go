@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -77,6 +76,6 @@ func (r *runningNode) warnIfMinISROverridden() {
 		return
 	}
 	r.log.Warn("min.insync.replicas of this node has no effect, because the cluster has stored another value: change that one with the command",
-		slog.String("configured", own), slog.String("in_effect", stored), slog.String("command", fmt.Sprintf(
-			"moldau tool kafka-configs --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config min.insync.replicas=%s", own)))
+		slog.String("configured", own), slog.String("in_effect", stored), slog.String("command",
+			"moldau tool kafka-configs --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config min.insync.replicas="+own))
 }

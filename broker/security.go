@@ -260,11 +260,12 @@ func (r *runningNode) hasCurrentMetadata() bool {
 }
 
 // credentialVersion returns a text that changes when a password of the user is set or deleted.
-func (r *runningNode) credentialVersion(user string) (version string) {
+func (r *runningNode) credentialVersion(user string) string {
+	var version []byte
 	for _, m := range scram.Mechanisms {
 		if c, ok := r.control.image.Load().SCRAMCredential(int8(m), user); ok {
-			version += string(m.Hash(c.StoredKey))
+			version = append(version, m.Hash(c.StoredKey)...)
 		}
 	}
-	return version
+	return string(version)
 }

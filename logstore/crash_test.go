@@ -143,7 +143,7 @@ func (c *crashTester) must(err error) {
 // append adds a random batch. In most cases it also flushes and acknowledges the batch.
 func (c *crashTester) append() {
 	pid := int64(c.rng.IntN(3))
-	e := producer.SnapshotEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
+	e := producer.SnapshotEntry{LastSequence: -1, TxnFirst: -1}
 	for _, known := range c.log.ProducerStates() {
 		if known.ProducerID == pid {
 			e = known
