@@ -27,10 +27,14 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 	const coveredFrom = 21
 	b := batch.Batch(whole)
 	wrong := crc32.Checksum(b[coveredFrom:], crc32.MakeTable(crc32.Castagnoli)) ^ b.CRC()
-	if wrong == 0 { // The bit is in a field that the checksum does not cover.
-		return int64(b.Size()) != size || b.Magic() != batch.Magic || oneBitApart(b.BaseOffset(), c.next) && b.BaseOffset() > c.next
+	inHeader := bits.OnesCount32(uint32(b.Size()-lengthOverhead)^uint32(size-lengthOverhead)) + bits.OnesCount8(uint8(b.Magic()^batch.Magic))
+	if b.BaseOffset() < c.next {
+		return false
 	}
-	if b.BaseOffset() < c.next || int64(b.Size()) != size {
+	if wrong == 0 { // The bit can only be in a field that the checksum does not cover.
+		return inHeader+bits.OnesCount64(uint64(b.BaseOffset()^c.next)) == 1
+	}
+	if inHeader > 0 {
 		return false
 	}
 	if bits.OnesCount32(wrong) == 1 {
