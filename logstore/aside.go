@@ -46,14 +46,15 @@ func (l *Log) SetAsideDamage() error {
 	if l.config.Load().Compact || st.segments[first].BaseOffset() <= st.start {
 		first = 0
 	}
-	err := l.renameAside(st.segments[first:])
-	switch {
-	case err != nil:
-	case first == 0:
-		err = l.resetToEmptyAt(now, st.start)
-	default:
-		err = l.truncateLocked(now, st, first-1, st.segments[first].BaseOffset())
-	}
+	err := l.changeClosedSegments(func() error {
+		if err := l.renameAside(st.segments[first:]); err != nil {
+			return err
+		}
+		if first == 0 {
+			return l.resetToEmptyAt(now, st.start)
+		}
+		return l.truncateLocked(now, st, first-1, st.segments[first].BaseOffset())
+	})
 	if err != nil {
 		return l.markFailed(err)
 	}

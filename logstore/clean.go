@@ -80,6 +80,11 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	if err := c.log.flushSealedSegments(); err != nil {
 		return compact.Stats{}, 0, err
 	}
+	for _, seg := range c.st.segments { // A damaged index would make aborted records committed for good.
+		if err := c.log.checkTxnIndex(c.st, seg); err != nil {
+			return compact.Stats{}, 0, err
+		}
+	}
 	keys, err := c.buildOffsetMap(p)
 	if err != nil {
 		return compact.Stats{}, 0, err

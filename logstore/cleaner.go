@@ -140,7 +140,12 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 // compact runs one planned round of compaction on the log.
 func (l *Log) compact(r *plannedCompaction) error {
 	began := l.store.now()
-	stats, end, err := r.run(r.plan, r.list)
+	var stats compact.Stats
+	var end int64
+	err := l.changeClosedSegments(func() (err error) {
+		stats, end, err = r.run(r.plan, r.list)
+		return err
+	})
 	l.store.metrics.observeCompaction(stats, l.store.now().Sub(began))
 	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	if _, inside := errors.AsType[*batch.CorruptError](err); inside {
@@ -149,6 +154,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 	switch {
 	case err == nil:
 		l.advanceCompactedOffset(end, r.st.cuts)
+		l.writeSegmentList(false)
 		l.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
 			slog.Int64("bytes", stats.Bytes), slog.Int64("bytes_kept", stats.BytesKept),

@@ -180,10 +180,8 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 			return 0, err
 		}
 	}
-	if amongSealed {
-		l.writeAbortSums(st.segments)
-	} else if len(waiting) > 0 {
-		l.writeAbortSums(st.segments[:last])
+	if len(waiting) > 0 {
+		l.writeSegmentList(amongSealed)
 	}
 	if err := l.syncAuxiliaryFiles(); err != nil {
 		return 0, err

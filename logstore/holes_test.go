@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -267,6 +268,48 @@ func TestLostSegmentsAreNoticed(t *testing.T) {
 				t.Errorf("clean %t, segment %d: the log begins at %d, its damage is %v", clean, first.segment, l.StartOffset(), d)
 			}
 		}
+	}
+}
+
+// TestLostSegmentOfCompactedLog checks that a loss does not pass for the work of compaction after a crash.
+func TestLostSegmentOfCompactedLog(t *testing.T) {
+	cfg := Config{Compact: true, SegmentBytes: 300}
+	for name, harm := range map[string]func([]byte) []byte{
+		"it is deleted":             nil,
+		"it loses its last batches": func(b []byte) []byte { return b[:batch.Batch(b).Size()] },
+	} {
+		disk := vfs.NewMemFS()
+		s, l := openLog(t, disk, cfg)
+		for range 20 {
+			mustAppend(t, l, plainBatch(1, t0, "value"))
+		}
+		if err := errors.Join(l.flushSealedSegments(), s.writeOffsetCheckpoints(), s.CloseWithoutFlush()); err != nil {
+			t.Fatal(err)
+		}
+		damageFile(t, disk, l.state.Load().segments[1].DataFilePath(), harm)
+		if _, l = openLog(t, disk, cfg); l.Damage() == nil {
+			t.Errorf("%s: the log has no hole", name)
+		}
+	}
+}
+
+// TestTxnIndexChangesWhileOpen checks that no reader gets the entries of a damaged transaction index.
+func TestTxnIndexChangesWhileOpen(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, Config{})
+	mustAppend(t, l, producerBatch(1, 0, 0, 2, true, t0))
+	if _, err := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 1, 0); err != nil {
+		t.Fatal(err)
+	}
+	f, err := disk.OpenFile(l.filePath(segment.FileName(0, segment.TxnIndexSuffix)), os.O_RDWR, 0)
+	if err == nil {
+		_, err = f.WriteAt([]byte{3}, 9) // The producer id.
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found, err := l.AbortedTxns(0, 3); !errors.Is(err, errAbortSum) || l.Err() == nil {
+		t.Errorf("got %v, %v", found, err)
 	}
 }
 

@@ -38,7 +38,11 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.requestFlushCheck()
 
 	segs := found.openSegments(l, now)
-	known.wrongSums = l.findWrongAbortSums(segs, found.files)
+	list, complete := l.readSegmentList(found.files)
+	known.wrongSums = findWrongAbortSums(segs, list)
+	if complete && !clean && l.config.Load().Compact { // After a clean stop, the manifest tells.
+		known.listed = list
+	}
 	if l.topic == metadataTopic {
 		intact, err := l.checkMetadataBatches(segs, clean)
 		if err != nil {
@@ -284,7 +288,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 	}
 	first := (&logState{segments: segs}).segmentIndexOf(p.flushed)
 	err := l.repairIndexes(now, segs, first, p, func(i int) error {
-		if err := segs[i].SanityCheckIndexes(true); err != nil {
+		if err := cmp.Or(p.lossAfter(segs, i), segs[i].SanityCheckIndexes(true)); err != nil {
 			return err
 		}
 		// A lost segment must be found now. It may have had the abort markers of earlier records.

@@ -22,6 +22,7 @@ type earlierState struct {
 	// firstLost is true if the first segment is an empty one in place of a lost file.
 	firstLost bool
 	wrongSums map[int64]error // See findWrongAbortSums.
+	listed    []listedSegment // The closed segments of a compacted log before a crash.
 }
 
 // end returns an offset that the log must reach.
@@ -51,10 +52,16 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 		return nil
 	case i == 0 && e.firstLost:
 		return errors.New("the file was missing")
-	case e.manifest == nil:
-		return nil
 	}
 	seg := segs[i]
+	for _, s := range e.listed {
+		if s.base == seg.BaseOffset() && s.sizeBytes > seg.Size() || seg.BaseOffset() < s.base && s.base < segs[i+1].BaseOffset() {
+			return fmt.Errorf("%s is missing or has become shorter", segment.FileName(s.base, segment.LogSuffix))
+		}
+	}
+	if e.manifest == nil {
+		return nil
+	}
 	if holes := e.manifest.holes[seg.BaseOffset()]; len(holes) > 0 && holes[len(holes)-1].From == seg.Size() {
 		return errors.New("its end was missing before the broker stopped")
 	}
@@ -133,7 +140,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	switch {
 	case newest, !past && found.Reason != nil:
 		return found, l.noteInvalidEnd(seg, tail, index, past, found.Flipped, known)
-	case !past:
+	case !past && lost == nil:
 		return found, nil
 	case found.TailBytes == 0:
 		gap, err := l.checkOffsetGap(segs, i, l.denseFrom(known), found.End)

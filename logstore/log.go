@@ -86,6 +86,7 @@ type Log struct {
 	}
 
 	sync diskSyncState
+	list segmentListFile
 }
 
 // logState is an immutable snapshot of a log for readers. Log.updateAndPublishState replaces it with a new

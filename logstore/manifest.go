@@ -198,7 +198,8 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: LogPosition{r.end, last.BaseOffset(), last.Size()}}
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
-	if isCorruptOrOldFormatError(err) || len(l.findWrongAbortSums(segs, r.files)) > 0 {
+	list, _ := l.readSegmentList(r.files)
+	if isCorruptOrOldFormatError(err) || len(findWrongAbortSums(segs, list)) > 0 {
 		for _, seg := range segs {
 			seg.CloseFiles()
 		}

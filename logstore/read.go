@@ -269,6 +269,9 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 	err := l.retryIfSegmentRemoved(func(st *logState) error {
 		found = nil
 		for i := st.segmentIndexOf(from); i < len(st.segments); i++ {
+			if err := l.checkTxnIndex(st, st.segments[i]); err != nil {
+				return err
+			}
 			more, err := st.segments[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) })
 			if err != nil {
 				return l.wrapIOError("read", err)

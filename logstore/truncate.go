@@ -36,7 +36,15 @@ func (l *Log) Truncate(to int64) error {
 	if to < st.segments[0].BaseOffset() {
 		return l.resetToEmptyAt(now, to)
 	}
-	if err := l.truncateLocked(now, st, st.segmentIndexOf(to), to); err != nil {
+	i := st.segmentIndexOf(to)
+	truncate := func() error { return l.truncateLocked(now, st, i, to) }
+	var err error
+	if i+1 < len(st.segments) {
+		err = l.changeClosedSegments(truncate)
+	} else {
+		err = truncate()
+	}
+	if err != nil {
 		return l.markFailed(err) // The state in memory no longer matches the files.
 	}
 	l.checkInvariants()
@@ -138,7 +146,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		l.checkInvariants()
 		return nil
 	}
-	err := l.removeTrailingSegments(doomed)
+	err := l.changeClosedSegments(func() error { return l.removeTrailingSegments(doomed) })
 	if err == nil {
 		err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
 	}

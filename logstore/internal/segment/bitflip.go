@@ -26,7 +26,7 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 	}
 	const coveredFrom = 21
 	b := batch.Batch(whole)
-	wrong := crc32.Checksum(b[coveredFrom:], crc32.MakeTable(crc32.Castagnoli)) ^ b.CRC()
+	wrong := crc32.Checksum(b[coveredFrom:], castagnoli) ^ b.CRC()
 	inHeader := bits.OnesCount32(uint32(b.Size()-lengthOverhead)^uint32(size-lengthOverhead)) + bits.OnesCount8(uint8(b.Magic()^batch.Magic))
 	if b.BaseOffset() < c.next {
 		return false

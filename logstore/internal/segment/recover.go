@@ -94,7 +94,7 @@ func (s *Segment) deleteIndexes() error {
 		return err
 	}
 	s.txns.size.Store(0)
-	s.txns.sum.Store(0)
+	s.txns.sum.forget()
 	s.size.Store(0)
 	s.setHoles(nil)
 	s.sinceEntry = 0

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"sort"
@@ -26,8 +25,7 @@ func parseAbortedTxn(b []byte) producer.AbortedTxn {
 type txnIndex struct {
 	file PooledFile
 	size atomic.Int64 // Total size of the entries in bytes.
-	// sum caches the checksum of the file in its lower half. It is 0 if the checksum is not known.
-	sum atomic.Uint64
+	sum  txnIndexSum
 }
 
 func (x *txnIndex) entryCount() int64 { return x.size.Load() / txnEntryBytes }
@@ -45,7 +43,7 @@ func (x *txnIndex) add(a producer.AbortedTxn) error {
 		return err
 	}
 	x.size.Store(size + txnEntryBytes)
-	x.sum.Store(0)
+	x.sum.add(size/txnEntryBytes, buf[:])
 	return nil
 }
 
@@ -122,7 +120,9 @@ func (x *txnIndex) truncate(offset int64) error {
 	if err != nil {
 		return err
 	}
-	x.sum.Store(0)
+	x.sum.Lock() // A check meanwhile would take the truncation for damage.
+	defer x.sum.Unlock()
+	x.sum.entries, x.sum.crc = 0, 0
 	if i == 0 {
 		x.size.Store(0)
 		return x.file.remove()
@@ -158,23 +158,8 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	return errors.Join(err, bad)
 }
 
-// TxnIndexChecksum returns the CRC-32C of the transaction index. ok is false if the index is empty.
-func (s *Segment) TxnIndexChecksum() (sum uint32, ok bool, err error) {
-	const known = 1 << 32
-	if cached := s.txns.sum.Load(); cached != 0 || s.txns.entryCount() == 0 {
-		return uint32(cached), cached != 0, nil
-	}
-	var entry [txnEntryBytes]byte
-	table := crc32.MakeTable(crc32.Castagnoli)
-	err = s.txns.forEachAbortedTxn(0, func(a producer.AbortedTxn) bool {
-		sum = crc32.Update(sum, table, producer.AppendAbortedTxn(entry[:0], a))
-		return true
-	})
-	if err == nil {
-		s.txns.sum.Store(known | uint64(sum))
-	}
-	return sum, true, err
-}
+// HasAbortedTxns reports whether the transaction index has entries.
+func (s *Segment) HasAbortedTxns() bool { return s.txns.entryCount() > 0 }
 
 // AddAbortedTxn adds an entry to the segment's index of aborted transactions. Only the goroutine
 // that writes the log may call it.

@@ -1,0 +1,86 @@
+package segment
+
+import (
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// txnIndexSum is the checksum of the first entries of a transaction index, as this process wrote or first
+// read them.
+type txnIndexSum struct {
+	sync.Mutex // Held while the file is read.
+
+	entries int64
+	crc     uint32
+	checked time.Time // When the file last had this checksum.
+}
+
+// add extends the checksum by the i-th entry, if it covers the earlier ones.
+func (s *txnIndexSum) add(i int64, entry []byte) {
+	s.Lock()
+	defer s.Unlock()
+	if s.entries == i {
+		s.entries, s.crc = i+1, crc32.Update(s.crc, castagnoli, entry)
+	}
+}
+
+func (s *txnIndexSum) forget() {
+	s.Lock()
+	defer s.Unlock()
+	s.entries, s.crc = 0, 0
+}
+
+// readSumLocked reads the index, and reports whether the entries that the checksum covers are unchanged. If
+// so, it extends the checksum to all entries.
+func (x *txnIndex) readSumLocked() (same bool, err error) {
+	var entry [txnEntryBytes]byte
+	n, crc := int64(0), uint32(0)
+	same = x.sum.entries == 0
+	err = x.forEachAbortedTxn(0, func(a producer.AbortedTxn) bool {
+		if n, crc = n+1, crc32.Update(crc, castagnoli, producer.AppendAbortedTxn(entry[:0], a)); n == x.sum.entries {
+			same = crc == x.sum.crc
+		}
+		return true
+	})
+	if same && err == nil {
+		x.sum.entries, x.sum.crc = n, crc
+	}
+	return same, err
+}
+
+// TxnIndexChecksum returns the CRC-32C of the transaction index. If it is empty, sum is 0 and ok is false.
+func (s *Segment) TxnIndexChecksum() (sum uint32, ok bool, err error) {
+	x := &s.txns
+	x.sum.Lock()
+	defer x.sum.Unlock()
+	if x.sum.entries < x.entryCount() {
+		_, err = x.readSumLocked()
+	}
+	return x.sum.crc, x.entryCount() > 0, err
+}
+
+// TxnIndexIsIntact reports whether the file of the transaction index still has what this process wrote or
+// first read. It reads the file at most once per interval. An error of that read is left to the caller's own.
+func (s *Segment) TxnIndexIsIntact(now time.Time, interval time.Duration) bool {
+	x := &s.txns
+	x.sum.Lock()
+	defer x.sum.Unlock()
+	if now.Sub(x.sum.checked) < interval {
+		return true
+	}
+	same, err := x.readSumLocked()
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	if same {
+		x.sum.checked = now
+	}
+	return same
+}

@@ -1,0 +1,144 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// segmentListName is the file that lists the closed segments of a log, where Kafka's files cannot show damage:
+//
+//   - A transaction index has no checksum, and one flipped bit in it shows aborted records.
+//   - In a compacted log, a lost or shortened segment looks like the work of compaction.
+//
+// Other logs have no such file, and Apache Kafka ignores it. The first line is the offset up to which the
+// log is compacted. Each further line has the base offset of a segment, the size of its data file, and the
+// CRC-32C of its transaction index, which is 0 without an index.
+const segmentListName = ".moldau_segments"
+
+const segmentLineFormat = "%d %d %08x\n"
+
+// segmentListFile is the state of a log's list of segments.
+type segmentListFile struct {
+	sync.Mutex // Held while the file is written or removed.
+
+	exists   bool
+	written  string // The content, if this process has written it.
+	changing int    // The number of operations that are changing closed segments.
+}
+
+// writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
+// active segment is closed, too.
+func (l *Log) writeSegmentList(withActive bool) {
+	l.list.Lock()
+	defer l.list.Unlock()
+	var lines []byte
+	segs := l.state.Load().segments
+	for i, seg := range segs {
+		sum, hasAborts, err := seg.TxnIndexChecksum()
+		if closed := i+1 < len(segs); err == nil && (hasAborts && (closed || withActive) || closed && l.config.Load().Compact) {
+			lines = fmt.Appendf(lines, segmentLineFormat, seg.BaseOffset(), seg.Size(), sum)
+		}
+	}
+	text := fmt.Sprintf("%d\n%s", l.cleaned.Load(), lines)
+	if len(lines) == 0 || l.list.changing > 0 || text == l.list.written {
+		return
+	}
+	l.list.exists = true
+	if err := vfs.WriteFileAtomic(l.fs, l.filePath(segmentListName), []byte(text)); err != nil {
+		l.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
+		return
+	}
+	l.list.written = text
+}
+
+// changeClosedSegments runs change, which may remove or shorten closed segments. The list does not exist
+// meanwhile, because after a crash it would make the change look like damage.
+func (l *Log) changeClosedSegments(change func() error) error {
+	l.list.Lock()
+	var err error
+	if l.list.exists {
+		if err = l.fs.Remove(l.filePath(segmentListName)); err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = l.fs.SyncDir(l.Dir())
+		}
+	}
+	l.list.exists, l.list.written = l.list.exists && err != nil, ""
+	l.list.changing++
+	l.list.Unlock()
+	if err == nil {
+		err = change()
+	}
+	l.list.Lock()
+	defer l.list.Unlock()
+	l.list.changing--
+	return err
+}
+
+// listedSegment is a line of the list of segments.
+type listedSegment struct {
+	base, sizeBytes int64
+	sum             uint32
+}
+
+// readSegmentList returns the lines of the list of segments that can be read. complete is false if the
+// segments may have been compacted since, for example by Apache Kafka.
+func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, complete bool) {
+	if _, l.list.exists = files[segmentListName]; !l.list.exists {
+		return nil, false
+	}
+	text, _ := vfs.ReadFile(l.fs, l.filePath(segmentListName)) // Without the file, nothing is known.
+	cleaned, lines, _ := strings.Cut(string(text), "\n")
+	for line := range strings.Lines(lines) {
+		var s listedSegment
+		if _, err := fmt.Sscanf(line, segmentLineFormat, &s.base, &s.sizeBytes, &s.sum); err == nil {
+			list = append(list, s)
+		}
+	}
+	return list, cleaned == fmt.Sprint(l.cleaned.Load())
+}
+
+// errAbortSum means that a transaction index has a wrong checksum.
+var errAbortSum = errors.New("the transaction index has changed or is missing")
+
+// findWrongAbortSums returns errAbortSum for the base offset of each segment whose transaction index does
+// not have the listed checksum. A line counts only while the size is right.
+func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64]error {
+	var wrong map[int64]error
+	for _, want := range list {
+		i, ok := slices.BinarySearchFunc(segs, want.base, func(s *segment.Segment, base int64) int { return cmp.Compare(s.BaseOffset(), base) })
+		if !ok || segs[i].Size() != want.sizeBytes {
+			continue
+		}
+		if sum, _, err := segs[i].TxnIndexChecksum(); err != nil || sum != want.sum {
+			if wrong == nil {
+				wrong = map[int64]error{}
+			}
+			wrong[want.base] = errAbortSum
+		}
+	}
+	return wrong
+}
+
+// abortsCheckInterval is how long a check of a transaction index counts while the log is open.
+const abortsCheckInterval = 10 * time.Second
+
+// checkTxnIndex fails the log if the disk has changed a transaction index since this process wrote or first
+// read it. The next start rebuilds the index.
+func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
+	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now(), abortsCheckInterval) {
+		return nil
+	}
+	if now := l.state.Load(); now.cuts != st.cuts || !slices.Contains(now.segments, seg) || l.closed.Load() {
+		return nil // The index was truncated or removed on purpose.
+	}
+	return l.markFailed(fmt.Errorf("segment %d: %w", seg.BaseOffset(), errAbortSum))
+}
