@@ -101,6 +101,9 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 // onReadRefused ends the run if other faults have destroyed all other copies of a damaged batch.
 func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logstore.DamagedError) {
 	w.countCoverage(readRefused)
+	if leader.flipped[k].to == 0 {
+		failInvariant("no failure", "no bit has flipped on node %d, but %v", leader.id, hole)
+	}
 	for _, id := range w.history.assigned[k].Replicas {
 		p := w.nodes[id-1].running
 		if p == leader {
