@@ -184,6 +184,9 @@ func (m *StateMachine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRe
 	case errors.Is(err, kerr.DuplicateBrokerRegistration):
 		m.scheduleRetry(now, fmt.Errorf("another running broker has node.id %d, or this broker restarted before its old session ended: "+
 			"registration is tried again", id), out)
+	case errors.Is(err, kerr.InvalidRegistration):
+		m.scheduleRetry(now, fmt.Errorf("another broker may have the same directory.id in its meta.properties: "+
+			"if this data directory is a copy of another node's, give this broker an empty one: %w", err), out)
 	case errors.Is(err, kerr.UnsupportedVersion):
 		m.scheduleRetry(now, fmt.Errorf("the cluster uses a feature level that this release does not support (kafka-features describe lists them); "+
 			"registration is tried again: %w", err), out)
