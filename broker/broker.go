@@ -311,7 +311,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 		}
 	})
 	r.quorum.Go(func() { r.security.WatchCertificates(qctx) })
-	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
+	stopWarning := r.keepWarningNoQuorum()
 	err = r.control.awaitMetadataOffset(ctx, 0)
 	if err == nil {
 		// Do not finish startup until this node has caught up with the metadata log and can vote. A
@@ -319,10 +319,10 @@ func (r *runningNode) startController(ctx context.Context) error {
 		// need this node's vote.
 		_, err = r.control.node.WaitForStatus(ctx, func(st quorum.Status) bool { return !st.CatchingUp })
 	}
-	slow.Stop()
 	if err == nil {
-		err = r.checkVotersMatchQuorum(ctx)
+		err = r.checkVotersMatchQuorum(ctx) // This waits for the leader, too.
 	}
+	stopWarning()
 	if err == nil && r.settings.roles.Broker { // Before the broker registers and gets replicas.
 		err = datadir.CheckNoTieredTopic(r.control.image.Load())
 	}

@@ -13,8 +13,24 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 )
 
-// quorumPatience is how long a node waits for its controllers before it logs a warning.
+// quorumPatience is how long a node waits for its controllers before it logs a warning, and between warnings.
 const quorumPatience = 5 * time.Second
+
+// keepWarningNoQuorum calls warnNoQuorum regularly until stop is called.
+func (r *runningNode) keepWarningNoQuorum() (stop func()) {
+	done := make(chan struct{})
+	r.quorum.Go(func() {
+		for {
+			select {
+			case <-time.After(quorumPatience):
+				r.warnNoQuorum()
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() { close(done) }
+}
 
 // warnNoQuorum logs why startup is still waiting for the controller quorum.
 func (r *runningNode) warnNoQuorum() {

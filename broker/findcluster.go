@@ -128,7 +128,7 @@ const reservedIDFile = ".moldau_directory_id"
 // this node cannot create a cluster.
 func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.UnformattedController) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
-	warn := time.After(quorumPatience)
+	warn := time.Tick(quorumPatience)
 	for {
 		servers, answers := r.fetchControllerIdentities(ctx)
 		if self != nil && (r.settings.quorum.ListsSelf || len(r.settings.quorum.Voters) > 0) {

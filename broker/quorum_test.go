@@ -422,3 +422,24 @@ func TestEmptyNodesJoinAnExistingCluster(t *testing.T) {
 		}
 	})
 }
+
+// TestWaitingStartKeepsWarning checks that a node says again and again why it does not start, both with an
+// empty and with a formatted directory, and that it stops saying so once it runs.
+func TestWaitingStartKeepsWarning(t *testing.T) {
+	for cluster, warning := range map[string]string{"": "waits for controllers", givenClusterID: "no leader of the metadata quorum"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestCluster(t)
+			n.cluster = cluster
+			log := n.launch(1, "controller").log
+			time.Sleep(4 * quorumPatience)
+			n.launch(2, "controller")
+			n.launch(3, "controller")
+			n.awaitReady(1, 2, 3)
+			warnings := strings.Count(log.String(), warning)
+			time.Sleep(4 * quorumPatience)
+			if later := strings.Count(log.String(), warning); warnings < 3 || later != warnings {
+				t.Errorf("%d times %q before the start, %d in all:\n%s", warnings, warning, later, log)
+			}
+		})
+	}
+}
