@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -362,4 +364,38 @@ func TestStrangersAreRefused(t *testing.T) {
 	if err != nil || resp.(*kmsg.FetchResponse).ErrorCode == 0 {
 		t.Errorf("a fetch of another topic: %+v, %v", resp, err)
 	}
+}
+
+// TestSecondLeaderOfAnEpoch restarts a voter that remembers another leader for the current epoch than
+// the majority has. The voter must say so once, and must not copy from the majority's leader.
+func TestSecondLeaderOfAnEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1, 2, 3)
+		l := c.waitForLeader()
+		l.commitLevels(t, 1)
+		c.expectCommitted(1)
+		leader := l.node.opts.Quorum.Replica.ID
+		id := leader%3 + 1
+		remembered, end := id%3+1, c.nodes[id].Status().End
+		c.kill(id)
+		l.commitLevels(t, 2)
+		election := kraft.NoElection
+		election.Epoch, election.LeaderID = l.Epoch(), remembered
+		if err := writeElectionState(c.disks[id], metaDir, election, 0); err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		c.change = append(c.change, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		c.start(id)
+		time.Sleep(time.Minute)
+		if got := c.nodes[id].Status().End; got != end {
+			t.Errorf("the log grew from %d to %d with records of the second leader", end, got)
+		}
+		c.kill(id)
+		want := fmt.Sprintf("epoch=%d leader=%d other_leader=%d", l.Epoch(), remembered, leader)
+		if got := log.String(); strings.Count(got, "level=ERROR") != 1 || !strings.Contains(got, want) {
+			t.Errorf("want one error with %q, got:\n%s", want, got)
+		}
+	})
 }

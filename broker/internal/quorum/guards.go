@@ -43,6 +43,20 @@ func checkNoFatalErrorMarker(fsys vfs.FS, dir string) error {
 	return fmt.Errorf("this node had stopped because %s; back up %s, decide which log is right, then delete %s", reason, dir, path)
 }
 
+// logSecondLeader logs, once for each epoch, that the epoch has two leaders. The node does not stop,
+// because the nodes of the working majority hear of the conflict, too.
+func (n *Node) logSecondLeader(other int32) {
+	if n.splitEpoch == n.state.Epoch() {
+		return
+	}
+	n.splitEpoch = n.state.Epoch()
+	n.opts.Logger.Error("one epoch of the metadata quorum has two leaders, probably because a controller was restored from a copy; "+
+		"the metadata logs may differ. Ask moldau cluster which node leads now. Stop each node that logs this with another node as its leader, "+
+		"move only its metadata log out of the data directory, and start it again; one node at a time, and only while the quorum has a leader",
+		slog.Int("epoch", int(n.splitEpoch)), slog.Int("leader", int(n.state.Leader().ID)), slog.Int("other_leader", int(other)),
+		slog.String("metadata_log", n.log.Dir()))
+}
+
 // voterJSON is an element of currentVoters in the file quorum-state.
 type voterJSON struct {
 	ID int32 `json:"voterId"`

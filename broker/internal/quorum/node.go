@@ -90,6 +90,7 @@ type Node struct {
 	download   *snapshotDownload // Nil while no snapshot is being fetched.
 	failed     error             // The first error from applying effects; it stops the event loop.
 	syncedEnd  int64             // The offset in syncedEndFile.
+	splitEpoch int32             // The last epoch for which a second leader was logged.
 	background sync.WaitGroup
 
 	mu struct {
@@ -352,6 +353,9 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 		n.log.SetHighWatermark(n.state.HighWatermark())
 	}
 	n.publishStatus()
+	if eff.SecondLeader != nil {
+		n.logSecondLeader(*eff.SecondLeader)
+	}
 	if eff.Fatal != nil {
 		return writeFatalErrorMarker(n.opts.FS, n.log.Dir(), eff.Fatal)
 	}

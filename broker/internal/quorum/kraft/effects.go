@@ -50,6 +50,10 @@ type Effects struct {
 	// LeaderChanged says that StateMachine.Role, StateMachine.Epoch or StateMachine.Leader changed.
 	LeaderChanged bool
 
+	// SecondLeader, if not nil, is a node that another node has named as the leader of
+	// StateMachine.Epoch, although StateMachine.Leader leads that epoch. The caller tells the operator.
+	SecondLeader *int32
+
 	// Fatal is an error after which this node must stop, because its log conflicts with the
 	// leader's log in a way that cannot be repaired.
 	Fatal error

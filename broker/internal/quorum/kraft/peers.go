@@ -191,7 +191,8 @@ func (st *eventHandler) handlePeerResponse(from int32, resp Response) bool {
 	case *VoteResponse:
 		st.onVoteResponse(from, r)
 	case *FetchResponse:
-		return st.onFetchResponse(r)
+		// A fetch that only looks for the leader can reach a second one.
+		return !st.isSecondLeader(h.Epoch, h.LeaderID) && st.onFetchResponse(r)
 	case *FetchSnapshotResponse:
 		return st.onFetchSnapshotResponse(r)
 	case *EndQuorumEpochResponse:

@@ -80,6 +80,10 @@ func (st *eventHandler) onPreVoteLost() {
 // updateKnownLeader records the leader and epoch that another node reported. It changes nothing if
 // that epoch is older than this node's epoch.
 func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
+	if st.isSecondLeader(epoch, leaderID) {
+		st.eff.SecondLeader = new(leaderID)
+		return
+	}
 	if leaderID == st.cfg.Replica.ID {
 		leaderID = -1 // Ignore other nodes' claims that this node is the leader.
 	}
@@ -96,6 +100,14 @@ func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
 	case st.election.LeaderID < 0, st.election.LeaderID == leaderID && st.leaderEndpoint == Endpoint{}:
 		st.becomeFollower(epoch, leaderID, at)
 	}
+}
+
+// isSecondLeader reports whether this node knows a different leader for the epoch. That happens only if
+// a voter has forgotten its vote, for example because it was restored from a copy. This node must not copy
+// from such a leader: logs are compared by epoch and offset, so different records would look the same.
+func (s *StateMachine) isSecondLeader(epoch, leaderID int32) bool {
+	known := s.election.LeaderID
+	return epoch == s.election.Epoch && known >= 0 && leaderID >= 0 && leaderID != known
 }
 
 // resignedState is the state of a node that has stepped down as leader of the current epoch.
