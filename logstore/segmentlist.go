@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -128,13 +127,10 @@ func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64
 	return wrong
 }
 
-// abortsCheckInterval is how long a check of a transaction index counts while the log is open.
-const abortsCheckInterval = 10 * time.Second
-
 // checkTxnIndex fails the log if the disk has changed a transaction index since this process wrote or first
 // read it. The next start rebuilds the index.
 func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
-	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now(), abortsCheckInterval) {
+	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now()) {
 		return nil
 	}
 	if now := l.state.Load(); now.cuts != st.cuts || !slices.Contains(now.segments, seg) || l.closed.Load() {

@@ -67,12 +67,13 @@ func (s *Segment) TxnIndexChecksum() (sum uint32, ok bool, err error) {
 }
 
 // TxnIndexIsIntact reports whether the file of the transaction index still has what this process wrote or
-// first read. It reads the file at most once per interval. An error of that read is left to the caller's own.
-func (s *Segment) TxnIndexIsIntact(now time.Time, interval time.Duration) bool {
+// first read. An error of the read is left to the caller's own read.
+func (s *Segment) TxnIndexIsIntact(now time.Time) bool {
 	x := &s.txns
 	x.sum.Lock()
 	defer x.sum.Unlock()
-	if now.Sub(x.sum.checked) < interval {
+	// A check counts for some hundred times as long as it takes, so that busy readers pay little for it.
+	if now.Sub(x.sum.checked) < time.Millisecond+time.Duration(x.entryCount())*10*time.Microsecond {
 		return true
 	}
 	same, err := x.readSumLocked()
