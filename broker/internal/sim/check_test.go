@@ -122,6 +122,7 @@ func (w *simulation) checkQuorum(p *process) {
 		failInvariant("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
 	}
 	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndPosition().Offset)
+	p.metadataEpoch = q.log.LastEpoch()
 	end := h.metadata.end
 	if !h.metadata.verifyAndExtend(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.onMetadataCommitted) {
 		failInvariant("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)

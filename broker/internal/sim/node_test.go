@@ -88,6 +88,7 @@ type node struct {
 
 	// Only the invariant checks and fault actions use these fields.
 	syncedMetadata int64
+	metadataEpoch  int32 // The last epoch of the metadata log.
 	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
 	hadPowerCut    bool
 	flipped        [partCount]flippedBatch

@@ -102,7 +102,9 @@ func (a action) rollBackDisk() {
 		a.changeWhileDown(func(bool) {
 			// A voter cannot know that it has forgotten its votes and records, so the others must not need them.
 			safe := n.id > voterCount || n.election.LeaderID > 0 && w.allOtherVoters(n, func(other *node) bool {
-				return other.syncedMetadata >= max(n.syncedMetadata, w.history.metadata.end) && other.election.Epoch == n.election.Epoch && !other.election.CatchingUp
+				// A log that ends in another epoch may have other records at those offsets.
+				return other.syncedMetadata >= max(n.syncedMetadata, w.history.metadata.end) && other.metadataEpoch == n.metadataEpoch &&
+					other.election.Epoch == n.election.Epoch && !other.election.CatchingUp
 			})
 			if safe && n.backup != nil {
 				w.tracef("node %d gets an older copy of its disk", n.id)
