@@ -125,6 +125,22 @@ func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	return nil
 }
 
+// checkBatchAt checks the batch of the i-th segment that a search for the offset finds, and records any holes.
+func (l *Log) checkBatchAt(st *logState, i int, offset int64) error {
+	seg := st.segments[i]
+	if l.topic == metadataTopic || !l.onDisk.Load() {
+		return nil
+	}
+	stop := seg.Size()
+	if p, ok, err := seg.FindBatchByOffset(offset, stop); ok && err == nil {
+		stop = p.Position + p.SizeBytes
+	}
+	if err := l.checkSegment(st, i, offset, stop); !errors.Is(err, errNewHole) {
+		return err
+	}
+	return nil
+}
+
 // boundsOf returns what the state of the log says about its i-th segment.
 func (l *Log) boundsOf(st *logState, i int) segment.Bounds {
 	if i+1 < len(st.segments) {

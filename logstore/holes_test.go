@@ -236,6 +236,17 @@ func TestFlippedMagicIsNoOldFormat(t *testing.T) {
 	}
 }
 
+// TestTruncationDoesNotTrustHeaders lets the first batch claim to reach beyond the offset of a truncation.
+func TestTruncationDoesNotTrustHeaders(t *testing.T) {
+	_, l := newStoppedLog(t, true).open(t, 0, func(b []byte) []byte { b[24] ^= 1; return b })
+	if err := l.Truncate(4); err != nil {
+		t.Fatal(err)
+	}
+	if d, left := l.Damage(), readValidBatches(t, l); d == nil || len(left) != 1 || left[0].base != 2 {
+		t.Errorf("the damage is %v, and %d batches are left", d, len(left))
+	}
+}
+
 // TestFlippedBitAfterReboot checks that recovery does not take a flipped bit for the end of the synced bytes.
 func TestFlippedBitAfterReboot(t *testing.T) {
 	stopped := newStoppedLog(t, false)

@@ -37,6 +37,10 @@ func (l *Log) Truncate(to int64) error {
 		return l.resetToEmptyAt(now, to)
 	}
 	i := st.segmentIndexOf(to)
+	// A damaged header could move the cut to an earlier batch, and the log would have a gap.
+	if err := l.checkBatchAt(st, i, to); err != nil {
+		return l.markFailed(err)
+	}
 	truncate := func() error { return l.truncateLocked(now, st, i, to) }
 	var err error
 	if i+1 < len(st.segments) {

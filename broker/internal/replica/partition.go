@@ -259,6 +259,9 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		return
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.EndPosition().Offset})
+	if t.Kind == state.To && p.log.Damage() != nil {
+		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: true})
+	}
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent
