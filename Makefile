@@ -1,4 +1,4 @@
-# "make" without a target lists the targets. docs/CONTRIBUTING.md describes the levels of
+# "make" without a target lists the targets. CONTRIBUTING.md describes the levels of
 # tests ("floors").
 
 GO       ?= go
@@ -104,20 +104,20 @@ cover: ## test coverage by function, bin/cover.out
 	$(GO) tool cover -func=bin/cover.out | tail -1
 
 .PHONY: bench
-bench: ## this broker, the floor, kfake and Apache Kafka in turn; writes docs/benchmarks.md (SCALE=1: longer)
+bench: ## this broker, the floor, kfake and Apache Kafka in turn; writes docs/evidence/speed.md (SCALE=1: longer)
 	.ci/bench --scale $(SCALE)
 
 .PHONY: bench-cluster
-bench-cluster: build apache-tools ## three nodes beside three of Apache Kafka; writes docs/benchmarks-cluster.md (PARTS=idle: ten idle minutes)
-	bin/moldau-bench cluster --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-cluster.md $(if $(PARTS),--parts $(PARTS))
+bench-cluster: build apache-tools ## three nodes beside three of Apache Kafka; writes docs/evidence/speed-cluster.md (PARTS=idle: ten idle minutes)
+	bin/moldau-bench cluster --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/evidence/speed-cluster.md $(if $(PARTS),--parts $(PARTS))
 
 .PHONY: bench-security
-bench-security: build apache-tools ## TLS and 1,000 logins at once, beside Apache Kafka; writes docs/benchmarks-security.md
-	bin/moldau-bench security --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-security.md
+bench-security: build apache-tools ## TLS and 1,000 logins at once, beside Apache Kafka; writes docs/evidence/speed-security.md
+	bin/moldau-bench security --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/evidence/speed-security.md
 
 .PHONY: bench-share
-bench-share: build apache-tools ## share groups beside Apache Kafka's; writes docs/benchmarks-share.md
-	bin/moldau-bench share --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-share.md
+bench-share: build apache-tools ## share groups beside Apache Kafka's; writes docs/evidence/speed-share.md
+	bin/moldau-bench share --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/evidence/speed-share.md
 
 .PHONY: benchstat
 benchstat: ## Go benchmarks, six runs; REF=main compares with that commit
@@ -132,7 +132,7 @@ suite-security: build ## the suite's area security, on a broker with SASL_SSL an
 	.ci/with-secured-broker $(BROKER) sh -c 'bin/moldau-compat --bootstrap $$BOOTSTRAP --area security --ca-file "$$CA_FILE" --user admin --mechanism PLAIN $(STRICT)'
 
 .PHONY: suite-reports
-suite-reports: ## the suite on this broker, Apache Kafka and kfake; writes docs/reports/0005-suite.md
+suite-reports: ## the suite on this broker, Apache Kafka and kfake; writes docs/evidence/suite.md
 	.ci/suite-reports
 
 .PHONY: differential
@@ -160,8 +160,8 @@ segmentio: build ## kafka-go's own tests, on localhost:9092 (BROKER=apache: the 
 	compat/segmentio/run $(BROKER)
 
 .PHONY: clients
-clients: build ## the same scripts through many Kafka clients, and the control; writes docs/reports/0005-clients.md
-	cd compat/clients && $(GO) run . --markdown ../../docs/reports/0005-clients.md --json .work/clients.json moldau apache
+clients: build ## the same scripts through many Kafka clients, and the control; writes docs/evidence/clients.md
+	cd compat/clients && $(GO) run . --markdown ../../docs/evidence/clients.md --json .work/clients.json moldau apache
 
 # One run uses one core. More threads only pass its goroutines back and forth.
 SEEDS ?= 200
@@ -169,15 +169,15 @@ FIRST ?= 1
 
 .PHONY: sim
 sim: ## a simulated cluster under faults: SEEDS (200) runs from seed FIRST (1)
-	GOGC=400 $(GO) test ./broker/internal/sim -run TestSeeds -count=1 -cpu 1 -v -timeout 0 -sim.seeds $(SEEDS) -sim.first $(FIRST) -sim.twice 50
+	GOGC=400 $(GO) test ./broker/internal/tests/sim -run TestSeeds -count=1 -cpu 1 -v -timeout 0 -sim.seeds $(SEEDS) -sim.first $(FIRST) -sim.twice 50
 
 .PHONY: sim-faults
 sim-faults: ## plant faults in the broker, one at a time; the simulation must find each
-	GOGC=400 $(GO) test ./broker/internal/sim -run TestPlantedFaults -count=1 -v -timeout 1h -sim.faults
+	GOGC=400 $(GO) test ./broker/internal/tests/sim -run TestPlantedFaults -count=1 -v -timeout 1h -sim.faults
 
 .PHONY: security-faults
 security-faults: ## plant vulnerabilities in the broker, one at a time; a test must find each
-	$(GO) test ./broker/internal/securitytest -run TestPlantedFaults -count=1 -v -timeout 1h -security.faults
+	$(GO) test ./broker/internal/tests/securitytest -run TestPlantedFaults -count=1 -v -timeout 1h -security.faults
 
 .PHONY: vulncheck
 vulncheck: ## govulncheck: known vulnerabilities of the dependencies and of Go (VULNDB=URL: another database)
@@ -185,10 +185,10 @@ vulncheck: ## govulncheck: known vulnerabilities of the dependencies and of Go (
 
 .PHONY: quorum
 quorum: ## the metadata quorum at length: every order of events, planted faults, Apache Kafka's own client beside it
-	$(GO) test ./broker/internal/quorum/kraft -run 'TestExplore|TestSimulation' -kraft.all -kraft.seeds 5000 -v -timeout 2h
-	$(GO) test -tags faults ./broker/internal/quorum/kraft -run TestPlantedFaults -v -timeout 1h
+	$(GO) test ./broker/internal/control/quorum/kraft -run 'TestExplore|TestSimulation' -kraft.all -kraft.seeds 5000 -v -timeout 2h
+	$(GO) test -tags faults ./broker/internal/control/quorum/kraft -run TestPlantedFaults -v -timeout 1h
 	APACHE_VERSION=4.2.2 APACHE_HOME=$${APACHE_HOME:-.apache}/4.2.2 compat/apache/control tools
-	$(GO) test -tags apache ./broker/internal/quorum/kraft -run TestApacheAgrees -v -timeout 1h
+	$(GO) test -tags apache ./broker/internal/control/quorum/kraft -run TestApacheAgrees -v -timeout 1h
 
 .PHONY: faults
 faults: ## NODES (3) nodes under drawn faults and an operator for DURATION (2m), from SEED; ONLY=operator or rolling; SECURE=1: SASL_SSL; DYNAMIC=1: voters change; needs Linux

@@ -12,11 +12,11 @@
 //   - broker/internal/replica manages partitions.
 //   - logstore manages the log files.
 //
-// The controller is in coordinator/controller. It writes its records through broker/internal/quorum.
+// The controller is in coordinator/controller. It writes its records through broker/internal/control/quorum.
 // The group coordinator is in coordinator/group.
 //
 // To learn this package, read broker.go (startup) and stop.go (shutdown), then controlplane.go and
-// groups.go. docs/ARCHITECTURE.md describes the whole system.
+// groups.go. docs/internals/architecture.md describes the whole system.
 package broker
 
 import (
@@ -33,22 +33,22 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
-	"github.com/moldau-broker/moldau/broker/internal/dynamic"
-	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
-	"github.com/moldau-broker/moldau/broker/internal/metrics"
-	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/metrics"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
-	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/broker/internal/share"
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
-	"github.com/moldau-broker/moldau/broker/internal/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -183,7 +183,7 @@ type runningNode struct {
 	txns     *txnCoordinator
 
 	shareCoordinator *shareCoordinator
-	shareState       *sharestate.Client
+	shareState       *stateclient.Client
 
 	ids    *api.ProducerIDManager
 	member *lifecycleManager

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"

@@ -17,7 +17,7 @@ import (
 
 // TestCompactedTopic checks that compaction removes records but keeps the latest value of every key
 // with its own header, also after a restart. It then changes cleanup.policy to delete and checks that
-// DeleteRecords works. These are cases C05 and C09 of docs/reports/0004-cases.md.
+// DeleteRecords works. These are cases C05 and C09 of docs/evidence/cases.md.
 func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/protocol/config"
 )

@@ -13,13 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
-	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
-	"github.com/moldau-broker/moldau/broker/internal/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -38,7 +38,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 	settings := func() config.SettingValueGetter { return layers(r.control.image.Load()).BrokerSettingGetter() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
-		slots = -1 // In session.Config, 0 would select the default number of slots.
+		slots = -1 // In fetchsession.Config, 0 would select the default number of slots.
 	}
 	env := &api.HandlerEnv{
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, LogLevel: r.cfg.LogLevel, Buffers: buffers,
@@ -63,7 +63,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 		AddAtCoordinator: r.addPartitionsToTxn,
 
 		Replicas:      r.replicas,
-		Fetches:       api.NewFetchSessions(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
+		Fetches:       api.NewFetchSessions(fetchsession.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
 		ProducerID:    r.ids.NextID,
 

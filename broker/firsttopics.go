@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 )
 
 // brokersWait is how long a starting node waits until the cluster has enough brokers for the

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
@@ -28,7 +28,7 @@ type groupCoordinator struct {
 	nodeID  int32
 	lookups chan struct{} // Semaphore that limits calls of resolveTopicPatterns.
 
-	shareState *sharestate.Client
+	shareState *stateclient.Client
 
 	deletions struct {
 		sync.Mutex

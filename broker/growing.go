@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/formation"
+	"github.com/moldau-broker/moldau/broker/internal/control/formation"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -24,7 +24,7 @@ func (b *Broker) warnIfAloneByMistake() {
 	if !s.isSingleNode() {
 		return
 	}
-	const mend = "to form one cluster, give all brokers the same controller.quorum.voters (docs/cluster.md)"
+	const mend = "to form one cluster, give all brokers the same controller.quorum.voters (docs/guide/cluster.md)"
 	switch {
 	case b.cfg.Settings["zookeeper.connect"] != "":
 		b.log.Warn("this broker is a cluster of its own, because Moldau does not use ZooKeeper: " +

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )

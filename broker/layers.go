@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/moldau-broker/moldau/broker/internal/dynamic"
+	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"

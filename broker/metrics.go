@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/moldau-broker/moldau/broker/internal/lag"
-	"github.com/moldau-broker/moldau/broker/internal/metrics"
+	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
+	"github.com/moldau-broker/moldau/broker/internal/observe/metrics"
 )
 
 // newMetricsExporter returns a metrics exporter that reads from the components of this node. Call it

@@ -9,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/coordinator/share"
@@ -66,7 +66,7 @@ func (r *runningNode) setUpShareCoordinator() {
 		UpdatesPerSnapshot:   int(v.Int("share.coordinator.snapshot.update.records.per.snapshot")),
 		PruneInterval:        v.DurationFromMillis("share.coordinator.state.topic.prune.interval.ms"),
 		ColdSnapshotInterval: v.DurationFromMillis("share.coordinator.cold.partition.snapshot.interval.ms"),
-		CountPartitions:      func(id [16]byte) int32 { return sharestate.CountPartitions(r.control.image.Load(), id) },
+		CountPartitions:      func(id [16]byte) int32 { return stateclient.CountPartitions(r.control.image.Load(), id) },
 	}
 	r.shareCoordinator = &shareCoordinator{
 		peers: newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load),
@@ -82,7 +82,7 @@ func (r *runningNode) setUpShareCoordinator() {
 		}),
 	}
 	r.shareCoordinator.fewerReplicas = r.settings.canLowerInternalTopicReplication("share.coordinator.state.topic.replication.factor")
-	r.shareState = sharestate.NewClient(sharestate.Options{
+	r.shareState = stateclient.NewClient(stateclient.Options{
 		NodeID: r.meta.NodeID, Logger: r.log, Shares: r.shareCoordinator, Groups: r.groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: r.control.image.Load, Send: r.shareCoordinator.peers.Do, HighWatermark: r.readLeaderHighWatermark,
 		SendToShard: r.shareCoordinator.peers.sendOnPerShardConnection, ShardForKey: r.shareCoordinator.partitionForKey,

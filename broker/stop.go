@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/admin"
-	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 

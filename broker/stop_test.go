@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -90,7 +90,7 @@ func TestStopBeforeTheStart(t *testing.T) {
 
 // TestStopWhileRecovering checks that a stop during log recovery does not write the clean shutdown
 // file, however many logs are open by then. The next start must recover all logs. This is case ST03
-// of docs/reports/0004-cases.md.
+// of docs/evidence/cases.md.
 func TestStopWhileRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

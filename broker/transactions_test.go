@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -190,7 +190,7 @@ func listTransactions(t *testing.T, w *testBroker) map[string]string {
 }
 
 // TestDeletedTopicInTransaction checks that a transaction can commit after one of its topics is
-// deleted, and that the next transaction works. This is case T07 of docs/reports/0004-cases.md.
+// deleted, and that the next transaction works. This is case T07 of docs/evidence/cases.md.
 func TestDeletedTopicInTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), txnSettings)
@@ -265,7 +265,7 @@ func (w *testBroker) transactSession(t *testing.T, id, group, topic string) *kgo
 
 // TestFirstInitProducerID checks that the first transactional producer of a new cluster gets its id
 // within a second, although the broker must first create the internal topic and allocate ids. This is
-// case T19 of docs/reports/0004-cases.md.
+// case T19 of docs/evidence/cases.md.
 func TestFirstInitProducerID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), nil)

@@ -7,7 +7,7 @@
 //
 // Apache Kafka is the reference: if Kafka 4.4 fails a scenario, the scenario is wrong. A
 // scenario may also accept behavior in which Moldau deliberately differs from Kafka
-// (docs/deviations.md). The report marks such a result as a deviation, or as a failure if
+// (docs/reference/deviations.md). The report marks such a result as a deviation, or as a failure if
 // Runner.Strict is set.
 //
 // The scenarios are in compat/scenarios, with one folder for each area (the first word of a

@@ -53,7 +53,7 @@ type Outcome string
 // The possible outcomes of a scenario.
 const (
 	Passed        Outcome = "passed"
-	Deviates      Outcome = "deviates"       // The broker differs from Kafka on purpose (see docs/deviations.md).
+	Deviates      Outcome = "deviates"       // The broker differs from Kafka on purpose (see docs/reference/deviations.md).
 	Failed        Outcome = "failed"         //
 	NotApplicable Outcome = "not-applicable" // The broker does not offer what the scenario needs.
 )

@@ -213,7 +213,7 @@ func (s damageRunner) damageBrokerFiles(files []string) {
 	}
 }
 
-// playMetadataRepair runs the commands of "Repair the metadata log" in docs/operations.md.
+// playMetadataRepair runs the commands of "Repair the metadata log" in docs/guide/operations.md.
 func playMetadataRepair(t *testing.T, dir string) {
 	t.Helper()
 	for _, step := range []struct {

@@ -335,7 +335,7 @@ func (r *faultRun) saveDataAndHistory(dir string) error {
 	return os.WriteFile(filepath.Join(dir, "history.json"), text, 0o600)
 }
 
-// logSummary prints the run as a row of the table in docs/reports/0014-live-faults.md.
+// logSummary prints the run as a row of the table in docs/evidence/live-faults.md.
 func (r *faultRun) logSummary(drawn map[string]int, c workloadCounts) {
 	var kinds []string
 	total := 0

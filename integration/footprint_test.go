@@ -87,7 +87,7 @@ func TestConnections(t *testing.T) {
 }
 
 // TestHangUpsLeaveNothing checks that the broker leaks no file descriptor when 1,000 clients
-// disconnect in the middle of a request. This is case O09 in docs/reports/0004-cases.md.
+// disconnect in the middle of a request. This is case O09 in docs/evidence/cases.md.
 func TestHangUpsLeaveNothing(t *testing.T) {
 	skipUnlessMoldau(t)
 	if runtime.GOOS != "linux" {

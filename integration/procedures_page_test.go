@@ -71,7 +71,7 @@ func findProcedures(page string) map[string]procedure {
 func readProcedures(t *testing.T) map[string]procedure {
 	all := map[string]procedure{}
 	for _, page := range []string{"cluster.md", "operations.md", "security.md"} {
-		for name, p := range findProcedures(string(readFile(t, filepath.Join("../docs", page)))) {
+		for name, p := range findProcedures(string(readFile(t, filepath.Join("../docs/guide", page)))) {
 			all[page+": "+name] = p
 		}
 	}

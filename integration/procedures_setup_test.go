@@ -36,7 +36,7 @@ func (f settingsFile) value(key string) string {
 	return value
 }
 
-// pageFile returns the file that docs/cluster.md gives to each node.
+// pageFile returns the file that docs/guide/cluster.md gives to each node.
 func (p *player) pageFile() settingsFile {
 	return settingsFile(p.follow("cluster.md: Set it up").step("node.id=1"))
 }
@@ -182,7 +182,7 @@ func playDynamicQuorum(p *player) {
 	})
 }
 
-// startSecuredCluster starts the cluster of docs/security.md, and returns the file of its nodes.
+// startSecuredCluster starts the cluster of docs/guide/security.md, and returns the file of its nodes.
 func (p *player) startSecuredCluster() settingsFile {
 	f := p.pageFile().withBlock(strings.ReplaceAll(p.follow("security.md: A cluster").step("SASL_SSL"), "/etc/moldau", p.dir))
 	p.configure(f, f, f)

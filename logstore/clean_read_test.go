@@ -33,7 +33,7 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 }
 
 // TestFetchAtGap checks that a fetch of an offset that compaction removed returns the next batch. It
-// is case C07 in docs/reports/0004-cases.md.
+// is case C07 in docs/evidence/cases.md.
 func TestFetchAtGap(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)

@@ -173,7 +173,7 @@ func TestCompactSmallMap(t *testing.T) {
 }
 
 // TestTombstone checks that a tombstone stays readable for delete.retention.ms after the first
-// compaction round that kept it, and is then removed. It is case C03 in docs/reports/0004-cases.md.
+// compaction round that kept it, and is then removed. It is case C03 in docs/evidence/cases.md.
 func TestTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := openLog(t, vfs.NewMemFS(), compacted)
@@ -375,7 +375,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 }
 
 // TestPolicyChanges checks that compaction and retention follow changes of cleanup.policy. The change
-// from compact to delete is case C05 in docs/reports/0004-cases.md.
+// from compact to delete is case C05 in docs/evidence/cases.md.
 func TestPolicyChanges(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 600, MinCleanableRatio: -1, RetentionAge: -1})
 	defer closeStore(t, s)
@@ -412,7 +412,7 @@ func TestPolicyChanges(t *testing.T) {
 }
 
 // TestStartInOpenSegment checks that compaction still works after the log start offset has moved into
-// the active segment (KAFKA-9133, case C11 in docs/reports/0004-cases.md).
+// the active segment (KAFKA-9133, case C11 in docs/evidence/cases.md).
 func TestStartInOpenSegment(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)

@@ -452,7 +452,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 
 // TestCrashWhileRecovering simulates a power cut, and then a second one before every disk change of
 // the recovery. The next start must find a valid log, and must not report a clean shutdown. It is the
-// storage part of case ST03 in docs/reports/0004-cases.md (KAFKA-10471).
+// storage part of case ST03 in docs/evidence/cases.md (KAFKA-10471).
 func TestCrashWhileRecovering(t *testing.T) {
 	c := newCrashTester(t, *crashSeed)
 	c.fs.SetBeforeCallHook(nil)

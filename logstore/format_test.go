@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks that each example file of docs/format/checkpoints.md decodes to the
+// TestFormatPage checks that each example file of docs/internals/format/checkpoints.md decodes to the
 // documented fields, and encodes to the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(in []byte, n *formattest.FieldNameValueList) ([]byte, error){

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 // Cluster is one or more nodes that run for a test. The nodes are numbered from 1. A Cluster is safe

@@ -21,6 +21,6 @@
 // records. Advance moves the cluster's clock forward. Reset, Snapshot and Fork prepare a cluster for
 // the next test. Package testapi offers the same features over HTTP.
 //
-// Begin with Start and the functions that return an Option. docs/brokertest.md has examples, also for
+// Begin with Start and the functions that return an Option. docs/guide/brokertest.md has examples, also for
 // users of franz-go's kfake.
 package brokertest

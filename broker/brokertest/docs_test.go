@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestDocumentedCodeRuns checks that every Go code block in docs/brokertest.md also appears in a
+// TestDocumentedCodeRuns checks that every Go code block in docs/guide/brokertest.md also appears in a
 // test, line by line. This ensures that the documented code runs.
 func TestDocumentedCodeRuns(t *testing.T) {
-	page, err := os.ReadFile(filepath.FromSlash("../../docs/brokertest.md"))
+	page, err := os.ReadFile(filepath.FromSlash("../../docs/guide/brokertest.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,10 +40,10 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	}
 }
 
-// TestManualOfTestAPINamesEveryFunction checks that docs/test-api.md names every exported function
+// TestManualOfTestAPINamesEveryFunction checks that docs/reference/test-api.md names every exported function
 // and method of this package. That page explains how a test does the same over HTTP.
 func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
-	manual, err := os.ReadFile(filepath.FromSlash("../../docs/test-api.md"))
+	manual, err := os.ReadFile(filepath.FromSlash("../../docs/reference/test-api.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 // The tests in this file use the public API of brokertest to do what franz-go's own tests do with
-// kfake, franz-go's fake broker. docs/brokertest.md has a table that compares the two APIs.
+// kfake, franz-go's fake broker. docs/guide/brokertest.md has a table that compares the two APIs.
 
 // TestKfakeObserve checks that a hook can count, by API, the requests of a client that produces and
 // consumes.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 // Option configures the cluster that Start creates.

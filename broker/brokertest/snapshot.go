@@ -3,7 +3,7 @@ package brokertest
 import (
 	"testing"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 // Reset returns the cluster to its state after Start, so that tests can share the cluster. It

@@ -3,7 +3,7 @@ package brokertest
 import (
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 type (

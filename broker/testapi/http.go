@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/testapi/schema"
 	"github.com/moldau-broker/moldau/internal/slots"
 )

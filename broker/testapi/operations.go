@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/broker/testapi/schema"
 )
 

@@ -1,5 +1,5 @@
 // Package testapi lets tests in any language control a cluster over HTTP. It implements `moldau serve
-// --test-api`, and docs/test-api.md is its manual. Go tests use package brokertest instead. Both
+// --test-api`, and docs/reference/test-api.md is its manual. Go tests use package brokertest instead. Both
 // packages are built on package testcluster.
 //
 // operations.go has the table of operations. Each operation has a Go struct for its input and one for
@@ -23,8 +23,8 @@ import (
 	"sync"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/admin"
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
 	"github.com/moldau-broker/moldau/internal/slots"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"

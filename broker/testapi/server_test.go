@@ -234,7 +234,7 @@ func TestResetKeepsIdentityOfSecuredBroker(t *testing.T) {
 }
 
 func TestManualListsEveryOperation(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/test-api.md")
+	manual, err := os.ReadFile("../../docs/reference/test-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 // maxRecordsBytes limits the keys, values and headers in one response.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 )
 
 type timeoutInput struct {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -141,7 +141,7 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	if _, errs, code := executeCommand(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
 		t.Fatal(errs)
 	}
-	cl, err := cluster.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
+	cl, err := client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,11 +150,11 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis = "readers", "member-1", 60_000
 	join.SubscribedTopicNames, join.Topics = []string{"lines"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if err := cl.RetryUntilCoordinatorReady(t.Context(), func() error {
-		resp, err := cluster.SendRequest[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), cl, join)
+		resp, err := client.SendRequest[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), cl, join)
 		if err != nil {
 			return err
 		}
-		return cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		return client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 func TestDescribeShareAndStreamsGroups(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("lines", 1))
 	mb.Produce("lines", make([]brokertest.Record, 3)...)
-	cl, err := cluster.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
+	cl, err := client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func TestDescribeShareAndStreamsGroups(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		return client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/console"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/internal/service/console"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -53,7 +53,7 @@ func serveCommand() *cobra.Command {
 			"those of the files that Kafka ships; with --config they are Kafka's documented\n" +
 			"defaults. `moldau config` lists all settings.\n\n" +
 			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
-			"docs/cluster.md. For TLS, authentication and ACLs, see docs/security.md.\n\n" +
+			"docs/guide/cluster.md. For TLS, authentication and ACLs, see docs/guide/security.md.\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
 			"serves the web console at /console, /metrics for Prometheus, /livez, /readyz and\n" +

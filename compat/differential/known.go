@@ -16,7 +16,7 @@ import (
 type KnownDifference struct {
 	// Name is a short description for the summary.
 	Name string
-	// Reference justifies the difference. It is either a link to a row of docs/deviations.md
+	// Reference justifies the difference. It is either a link to a row of docs/reference/deviations.md
 	// or a statement about Kafka's behavior.
 	Reference string
 
@@ -24,8 +24,8 @@ type KnownDifference struct {
 	ends bool // If true, the brokers' states have diverged, so the test case stops.
 }
 
-// deviations is the prefix of a link to a row of docs/deviations.md.
-const deviations = "docs/deviations.md#"
+// deviations is the prefix of a link to a row of docs/reference/deviations.md.
+const deviations = "docs/reference/deviations.md#"
 
 // known lists all expected differences between this broker and Kafka.
 var known = []KnownDifference{

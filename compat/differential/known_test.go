@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestKnownDeviationsHaveARow checks that docs/deviations.md has every row that a known
+// TestKnownDeviationsHaveARow checks that docs/reference/deviations.md has every row that a known
 // difference refers to.
 func TestKnownDeviationsHaveARow(t *testing.T) {
-	page, err := os.ReadFile("../../docs/deviations.md")
+	page, err := os.ReadFile("../../docs/reference/deviations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,13 +20,13 @@ func TestKnownDeviationsHaveARow(t *testing.T) {
 		row, ok := strings.CutPrefix(k.Reference, deviations)
 		if !ok {
 			if strings.Contains(k.Reference, "deviations.md") {
-				t.Errorf("%s: %q names no row of docs/deviations.md", k.Name, k.Reference)
+				t.Errorf("%s: %q names no row of docs/reference/deviations.md", k.Name, k.Reference)
 			}
 			continue
 		}
 		rows++
 		if !strings.Contains(string(page), "\n| `"+row+"` | ") {
-			t.Errorf("%s: docs/deviations.md has no row %q", k.Name, row)
+			t.Errorf("%s: docs/reference/deviations.md has no row %q", k.Name, row)
 		}
 	}
 	if rows == 0 {

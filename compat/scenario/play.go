@@ -14,7 +14,7 @@ import (
 type Result struct {
 	Failed        bool
 	NotApplicable bool   // The broker does not offer what the scenario needs.
-	Deviates      bool   // The broker differs from Kafka in a way listed in docs/deviations.md.
+	Deviates      bool   // The broker differs from Kafka in a way listed in docs/reference/deviations.md.
 	Why           string // Why the scenario did not pass.
 	// Exchanges holds the last request and response of each connection. It is set only if the scenario
 	// failed or found a known deviation from Kafka.

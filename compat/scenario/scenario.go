@@ -18,7 +18,7 @@ type Scenario struct {
 	// Says describes the expected Kafka behavior in one sentence.
 	Says string
 	// Refs lists references for the expected behavior: KIPs, JIRA issues, bug reports of other
-	// Kafka-compatible brokers, and cases in docs/reports/0004-cases.md.
+	// Kafka-compatible brokers, and cases in docs/evidence/cases.md.
 	Refs []string
 	// Since is the first Kafka release that has the expected behavior. If it is empty, the release is
 	// 2.1, because Kafka 4 supports clients from release 2.1 on.

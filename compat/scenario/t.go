@@ -44,7 +44,7 @@ func (t *T) SkipNotApplicable(format string, args ...any) {
 }
 
 // ReportKnownDeviation records a known difference between the broker and Kafka. id identifies the row of
-// docs/deviations.md that describes the difference. The scenario continues.
+// docs/reference/deviations.md that describes the difference. The scenario continues.
 func (t *T) ReportKnownDeviation(id, format string, args ...any) {
 	t.deviation = fmt.Sprintf(format, args...) + " (" + id + ")"
 }

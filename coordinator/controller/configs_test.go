@@ -94,7 +94,7 @@ func TestIncrementalAlterConfigsErrors(t *testing.T) {
 }
 
 // TestAppendAndSubtract checks that APPEND and SUBTRACT add and remove single items of a list config
-// (case A09 in docs/reports/0004-cases.md).
+// (case A09 in docs/evidence/cases.md).
 func TestAppendAndSubtract(t *testing.T) {
 	c := newCluster(t, 1)
 	c.createTopics(newTopic("t", 1, 1, "cleanup.policy=compact"))

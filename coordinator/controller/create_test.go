@@ -97,7 +97,7 @@ func TestCreateTopicsDuplicates(t *testing.T) {
 
 // TestCreateTopicsDefaults checks that a partition count and a replication factor of -1 select the
 // broker's defaults, and that the response shows the actual values (case A05 in
-// docs/reports/0004-cases.md).
+// docs/evidence/cases.md).
 func TestCreateTopicsDefaults(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) { cfg.NumPartitions, cfg.ReplicationFactor = 4, 2 })
 	resp := mustSend[*kmsg.CreateTopicsResponse](c, createTopicsRequest(newTopic("t", -1, -1, "retention.ms=5")))

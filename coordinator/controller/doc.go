@@ -13,7 +13,7 @@
 // from the fetched metadata log.
 //
 // This package does not contain:
-//   - consensus and snapshot files (see broker/internal/quorum);
+//   - consensus and snapshot files (see broker/internal/control/quorum);
 //   - the code that applies an image to a broker (see broker/internal/replica);
 //   - authorization;
 //   - the config definitions (see protocol/config).

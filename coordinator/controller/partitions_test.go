@@ -57,7 +57,7 @@ func TestCreatePartitionsErrors(t *testing.T) {
 
 // TestCreatePartitions checks that the count in the request is the new total number of partitions,
 // and that the new partition IDs follow the existing ones without gaps (cases A01 and A03 in
-// docs/reports/0004-cases.md).
+// docs/evidence/cases.md).
 func TestCreatePartitions(t *testing.T) {
 	c := newCluster(t, 2)
 	c.createTopics(newTopic("t", 2, 2))

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// ReadGoldenRecord reads an example record from docs/format. notes holds the expected values
+// ReadGoldenRecord reads an example record from docs/internals/format. notes holds the expected values
 // of its fields.
 func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes formattest.FieldNameValueList) {
 	t.Helper()

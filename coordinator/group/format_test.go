@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks the golden records of docs/format/coordinator-records.md. A shard must decode
+// TestFormatPage checks the golden records of docs/internals/format/coordinator-records.md. A shard must decode
 // the documented field values from each record, and must encode the same bytes again.
 func TestFormatPage(t *testing.T) {
 	for name, again := range map[string]func(g *group, n *formattest.FieldNameValueList) coordinator.Record{

@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// The record types of __share_group_state; see docs/format/share-records.md.
+// The record types of __share_group_state; see docs/internals/format/share-records.md.
 const (
 	keySnapshot = 0
 	keyUpdate   = 1

@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks the golden transaction record of docs/format/coordinator-records.md. A shard
+// TestFormatPage checks the golden transaction record of docs/internals/format/coordinator-records.md. A shard
 // must decode the documented field values from it, and must encode the same bytes again.
 func TestFormatPage(t *testing.T) {
 	in, want := coordtest.ReadGoldenRecord(t, "transaction.hex")

@@ -1,4 +1,4 @@
-# An example for three nodes with moldau.admin.listener=:9464. See docs/metrics.md.
+# An example for three nodes with moldau.admin.listener=:9464. See docs/reference/metrics.md.
 global:
   scrape_interval: 30s
 

@@ -13,7 +13,7 @@ import (
 
 // casesPage is the document that lists known bugs of other brokers, called cases. For each case it
 // names the tests that show that Moldau does not have the bug.
-const casesPage = "docs/reports/0004-cases.md"
+const casesPage = "docs/evidence/cases.md"
 
 // caseAreas maps the prefix of a case id, such as P in P01, to the highest number with that prefix.
 // Cases have only odd numbers.

@@ -11,9 +11,9 @@ import (
 )
 
 var (
-	// deviationRow matches a row of docs/deviations.md: its id, then three more cells.
+	// deviationRow matches a row of docs/reference/deviations.md: its id, then three more cells.
 	deviationRow = regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|(?:[^|\n]*[^|\\s][^|\n]*\\|){3}$")
-	// deviationUse matches a place where Go code refers to a row of docs/deviations.md, and captures
+	// deviationUse matches a place where Go code refers to a row of docs/reference/deviations.md, and captures
 	// the id of the row.
 	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.ReportKnownDeviation\("|deviations \+ ")([a-z0-9-]+)`)
 )
@@ -27,10 +27,10 @@ func findCaptures(pattern *regexp.Regexp, text string) []string {
 	return found
 }
 
-// TestDeviations checks that each row of docs/deviations.md is complete and has a unique id. It also
+// TestDeviations checks that each row of docs/reference/deviations.md is complete and has a unique id. It also
 // checks that each id that Go code refers to has a row.
 func TestDeviations(t *testing.T) {
-	page, err := os.ReadFile("docs/deviations.md")
+	page, err := os.ReadFile("docs/reference/deviations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestDeviations(t *testing.T) {
 		for _, id := range findCaptures(deviationUse, string(code)) {
 			used++
 			if !slices.Contains(rows, id) {
-				t.Errorf("%s refers to %q, which is no row of docs/deviations.md", path, id)
+				t.Errorf("%s refers to %q, which is no row of docs/reference/deviations.md", path, id)
 			}
 		}
 		return nil

@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-// TestFormatPagesShowTheGoldenFiles checks that each page in docs/format shows the current content of
+// TestFormatPagesShowTheGoldenFiles checks that each page in docs/internals/format shows the current content of
 // the golden files that it links to, and has a section about crashes. Every golden file must appear
 // on a page. The explanations in the files are checked elsewhere, by TestFormatPage in the packages
 // that decode them.
 func TestFormatPagesShowTheGoldenFiles(t *testing.T) {
-	pages, err := filepath.Glob("docs/format/*.md")
+	pages, err := filepath.Glob("docs/internals/format/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no pages", err)
 	}
-	golden, err := filepath.Glob("docs/format/golden/*.hex")
+	golden, err := filepath.Glob("docs/internals/format/golden/*.hex")
 	if err != nil || len(golden) == 0 {
 		t.Fatal("no golden files", err)
 	}
@@ -34,7 +34,7 @@ func TestFormatPagesShowTheGoldenFiles(t *testing.T) {
 			if !strings.HasPrefix(m[1], "golden/") {
 				continue
 			}
-			name := filepath.Join("docs", "format", filepath.FromSlash(m[1]))
+			name := filepath.Join("docs", "internals", "format", filepath.FromSlash(m[1]))
 			bytes, err := os.ReadFile(name)
 			if err != nil {
 				t.Fatal(err)

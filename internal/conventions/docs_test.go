@@ -54,8 +54,8 @@ func isExternalImport(span string) bool {
 // documentPaths returns the pages that TestDocumentsNameWhatExists checks.
 func documentPaths(t *testing.T, root string) []string {
 	t.Helper()
-	names := []string{"README.md"}
-	for _, pattern := range []string{"docs/*.md", "docs/adr/*.md", "docs/format/*.md"} {
+	names := []string{"README.md", "CONTRIBUTING.md"}
+	for _, pattern := range []string{"docs/*.md", "docs/guide/*.md", "docs/reference/*.md", "docs/internals/*.md", "docs/internals/*/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, filepath.FromSlash(pattern)))
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func documentPaths(t *testing.T, root string) []string {
 // TestDocumentsNameWhatExists fails if a document names a file that was renamed or deleted.
 func TestDocumentsNameWhatExists(t *testing.T) {
 	names := documentPaths(t, ".")
-	if !slices.Contains(names, "docs/ARCHITECTURE.md") {
+	if !slices.Contains(names, "docs/internals/architecture.md") {
 		t.Fatalf("documents %q lack the architecture", names)
 	}
 	for _, name := range names {

@@ -10,17 +10,17 @@ import (
 	"testing"
 )
 
-// TestGoroutinesAreNamed checks that the section "Goroutines" of docs/ARCHITECTURE.md lists each file
+// TestGoroutinesAreNamed checks that the section "Goroutines" of docs/internals/architecture.md lists each file
 // of the broker's production code that starts a goroutine.
 func TestGoroutinesAreNamed(t *testing.T) {
-	text, err := os.ReadFile("docs/ARCHITECTURE.md")
+	text, err := os.ReadFile("docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, table, ok := strings.Cut(string(text), "\n## Goroutines\n")
 	table, _, ended := strings.Cut(table, "\n## ")
 	if !ok || !ended {
-		t.Fatal("docs/ARCHITECTURE.md has no section Goroutines")
+		t.Fatal("docs/internals/architecture.md has no section Goroutines")
 	}
 	files, err := scanGoFiles(".")
 	if err != nil {
@@ -40,7 +40,7 @@ func TestGoroutinesAreNamed(t *testing.T) {
 		}
 		starting++
 		if !strings.Contains(table, "`"+f.path+"`") {
-			t.Errorf("%s starts goroutines that docs/ARCHITECTURE.md does not name", f.path)
+			t.Errorf("%s starts goroutines that docs/internals/architecture.md does not name", f.path)
 		}
 	}
 	if starting == 0 {

@@ -26,7 +26,9 @@ const module = "github.com/moldau-broker/moldau"
 var allowedImports = map[string][]string{
 	"internal/conventions":  {},
 	"internal/slots":        {},
-	"cmd/moldau":            {"broker", "internal/slots", "logstore/vfs", "protocol"},
+	"internal/client":       {"protocol"},
+	"internal/service":      {"broker", "internal/client", "internal/slots", "logstore/vfs", "protocol"},
+	"cmd/moldau":            {"broker", "internal/client", "internal/service", "internal/slots", "logstore/vfs", "protocol"},
 	"cmd/moldau-bench":      {"bench"},
 	"bench":                 {"broker/brokertest"},
 	"broker":                {"coordinator", "internal/slots", "logstore", "protocol"},
@@ -48,21 +50,21 @@ var forbiddenImports = []struct {
 }{
 	{
 		[]string{"broker/internal/server"},
-		[]string{"broker/internal/replica", "broker/internal/quorum", "logstore/internal"},
+		[]string{"broker/internal/replica", "broker/internal/control/quorum", "logstore/internal"},
 		"server hands requests to api and knows nothing below it",
 	},
 	{
-		[]string{"broker/internal/replica", "broker/internal/quorum", "broker/internal/peer", "broker/internal/memnet"},
-		[]string{"broker/internal/api", "broker/internal/server", "broker/internal/admin"},
+		[]string{"broker/internal/replica", "broker/internal/control/quorum", "broker/internal/peer", "broker/internal/harness/memnet"},
+		[]string{"broker/internal/api", "broker/internal/server", "broker/internal/observe/admin"},
 		"calls go downwards: server, api, then replica and quorum",
 	},
 	{
 		[]string{"broker/internal/replica"},
-		[]string{"broker/internal/quorum"},
+		[]string{"broker/internal/control/quorum"},
 		"partitions and the metadata quorum are neighbours that meet in broker",
 	},
 	{
-		[]string{"broker/internal/quorum"},
+		[]string{"broker/internal/control/quorum"},
 		[]string{"broker/internal/replica"},
 		"partitions and the metadata quorum are neighbours that meet in broker",
 	},
@@ -103,36 +105,36 @@ var restrictedImports = []importRestriction{
 		true,
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
-	{[]string{"maragu.dev/gomponents"}, []string{"cmd/moldau/internal/console"}, false},
+	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
-		[]string{"cmd", "bench", "compat", "integration"},
+		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration"},
 		true,
 	},
 	{[]string{"github.com/prometheus"}, []string{"broker", "coordinator", "logstore"}, false},
-	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/telemetry"}, false},
+	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
 	{
 		[]string{"testing", "github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak"},
-		[]string{"broker/brokertest", "broker/internal/planted", "coordinator/coordtest", "protocol/formattest", "compat", "integration"},
+		[]string{"broker/brokertest", "broker/internal/tests/planted", "coordinator/coordtest", "protocol/formattest", "compat", "integration"},
 		true,
 	},
 }
 
 // purePackages lists the packages whose results depend only on their arguments (see "Pure" in
-// docs/ARCHITECTURE.md). The rules for them do not apply to their tests.
+// docs/internals/architecture.md). The rules for them do not apply to their tests.
 var purePackages = []string{
 	"coordinator/controller",
 	"coordinator/group",
 	"coordinator/share",
 	"coordinator/txn",
-	"broker/internal/formation", "broker/internal/lifecycle", "broker/internal/replica/state", "broker/internal/session",
-	"broker/internal/quorum/kraft",
+	"broker/internal/control/formation", "broker/internal/control/lifecycle", "broker/internal/replica/state", "broker/internal/replica/fetchsession",
+	"broker/internal/control/quorum/kraft",
 	"broker/internal/share/inflight",
-	"broker/internal/telemetry/clients",
+	"broker/internal/observe/telemetry/clients",
 	"logstore/compact",
 	"logstore/producer",
 }
@@ -415,8 +417,8 @@ func TestLayeringFindsImpureCode(t *testing.T) {
 		"a wait":                      {"coordinator/txn/x.go", "func f() { select {} }", "uses a channel"},
 		"the clock":                   {"logstore/producer/x.go", "import \"time\"\nvar t = time.Now()", "uses time.Now"},
 		"the clock, by a name":        {"logstore/producer/x.go", "import w \"time\"\nvar now = w.Now", "uses time.Now"},
-		"a timer":                     {"broker/internal/session/x.go", "import \"time\"\nvar t = time.NewTimer(1)", "uses time.NewTimer"},
-		"sleep":                       {"broker/internal/session/x.go", "import \"time\"\nfunc f() { time.Sleep(1) }", "uses time.Sleep"},
+		"a timer":                     {"broker/internal/replica/fetchsession/x.go", "import \"time\"\nvar t = time.NewTimer(1)", "uses time.NewTimer"},
+		"sleep":                       {"broker/internal/replica/fetchsession/x.go", "import \"time\"\nfunc f() { time.Sleep(1) }", "uses time.Sleep"},
 		"the process's random source": {"coordinator/group/x.go", "import \"math/rand/v2\"\nvar n = rand.IntN(2)", "rand.IntN"},
 		"a seeded source":             {"coordinator/group/x.go", "import \"math/rand/v2\"\nvar r *rand.Rand = rand.New(rand.NewPCG(1, 2))", ""},
 		"a length of time":            {"coordinator/group/x.go", "import \"time\"\nvar t = time.Unix(1, 0).Add(time.Second)", ""},
@@ -475,7 +477,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"server imports api":                {"broker/internal/server/x.go", module + "/broker/internal/api", ""},
 		"replica calls upwards":             {"broker/internal/replica/x.go", module + "/broker/internal/api", "downwards"},
 		"api calls downwards":               {"broker/internal/api/x.go", module + "/broker/internal/replica", ""},
-		"quorum imports its neighbour":      {"broker/internal/quorum/x.go", module + "/broker/internal/replica", "neighbours"},
+		"quorum imports its neighbour":      {"broker/internal/control/quorum/x.go", module + "/broker/internal/replica", "neighbours"},
 		"replica imports its own part":      {"broker/internal/replica/x.go", module + "/broker/internal/replica/state", ""},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},

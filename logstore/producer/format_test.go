@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks that the example of docs/format/producer-snapshot.md decodes to the
+// TestFormatPage checks that the example of docs/internals/format/producer-snapshot.md decodes to the
 // documented fields, encodes to the same bytes, and equals the file that Kafka wrote.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "producer-snapshot.hex")

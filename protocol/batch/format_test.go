@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks that the example of docs/format/segment.md decodes to the documented fields,
+// TestFormatPage checks that the example of docs/internals/format/segment.md decodes to the documented fields,
 // and that a Builder writes the same bytes.
 func TestFormatPage(t *testing.T) {
 	golden := formattest.ReadGoldenFile(t, "segment.hex")

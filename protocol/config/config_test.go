@@ -106,7 +106,7 @@ func TestCheckTopic(t *testing.T) {
 
 // TestTopicValue checks that the layer with the highest priority decides a topic's value. Broker
 // settings in hours or minutes must be converted to milliseconds (KAFKA-17584, case O11 in
-// docs/reports/0004-cases.md).
+// docs/evidence/cases.md).
 func TestTopicValue(t *testing.T) {
 	d, _ := config.LookupTopicSetting("retention.ms")
 	l := config.LayeredSettings{Static: map[string]string{"log.retention.hours": "1"}}

@@ -57,7 +57,7 @@ func TopicSettings() []*SettingDefinition { return topicDefs.sorted }
 
 // IsObsoleteTopicSetting reports whether Kafka removed a topic setting in 4.0, and the value asks for
 // nothing. Old tools still send such settings, so they are accepted and not stored
-// (docs/deviations.md#removed-topic-settings).
+// (docs/reference/deviations.md#removed-topic-settings).
 func IsObsoleteTopicSetting(name, value string) bool {
 	switch name {
 	case "message.format.version", "message.downconversion.enable": // Kafka 4 has only one format.
@@ -292,7 +292,7 @@ func topicSettings() []*SettingDefinition {
 		{
 			// Kafka 4 requires segment.bytes to be at least 1 MiB. Moldau keeps Kafka 3's minimum of
 			// 14 bytes, because test suites written for Kafka 3.x set values below 1 MiB
-			// (docs/deviations.md#segment-bytes-minimum).
+			// (docs/reference/deviations.md#segment-bytes-minimum).
 			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: logPrefixedSynonym(SegmentBytes),
 			Doc: "How large a segment grows before the next one begins.", check: minValidator(14),
 		},

@@ -1,4 +1,4 @@
-// Package formattest is a test helper that reads the example files in docs/format. Tests use these
+// Package formattest is a test helper that reads the example files in docs/internals/format. Tests use these
 // files to check that the code matches the documented binary formats.
 package formattest
 
@@ -22,12 +22,12 @@ type AnnotatedField struct {
 // order.
 type GoldenFile []AnnotatedField
 
-// ReadGoldenFile parses the golden file docs/format/golden/<name>. Each line holds hexadecimal
+// ReadGoldenFile parses the golden file docs/internals/format/golden/<name>. Each line holds hexadecimal
 // digits, and the last line of a field also has an annotation that describes the field. Lines that
 // start with # are comments.
 func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "format", "golden", name))
+	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "internals", "format", "golden", name))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 //
 // Go's package regexp matches in linear time, but compiling can be expensive. It accepts expressions
 // of a few KiB that need seconds and hundreds of MiB to compile. This package rejects such
-// expressions before it compiles them (docs/deviations.md#pattern-size).
+// expressions before it compiles them (docs/reference/deviations.md#pattern-size).
 package pattern
 
 import (

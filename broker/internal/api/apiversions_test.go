@@ -43,7 +43,7 @@ func TestApiVersionsTellsTheTable(t *testing.T) {
 
 // TestApiVersionsFromTheFuture checks the response to an ApiVersions request whose version is too
 // new. Whatever the request body is, the response must be in version 0, with UNSUPPORTED_VERSION and
-// the supported versions of ApiVersions. It covers case O01 in docs/reports/0004-cases.md.
+// the supported versions of ApiVersions. It covers case O01 in docs/evidence/cases.md.
 func TestApiVersionsFromTheFuture(t *testing.T) {
 	for _, version := range []int16{6, 99, 32767} {
 		call := rawRequestOf(kmsg.NewPtrApiVersionsRequest())
@@ -62,7 +62,7 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 
 // TestClientSoftware checks that the connection stores the client's software name and version, and
 // that the broker rejects a malformed name or version. It covers case O19 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestClientSoftware(t *testing.T) {
 	for name, tc := range map[string]struct {
 		name, version string

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/broker/internal/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -132,7 +132,7 @@ func produceOf(acks int16, value string) *kmsg.ProduceRequest {
 
 // TestPipelinedProduce sends 200 Produce requests without waiting for responses. It checks that the
 // offsets and the responses are in the order of the requests. It covers case P15 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestPipelinedProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
@@ -165,7 +165,7 @@ func TestPipelinedProduce(t *testing.T) {
 
 // TestNoAcksOverTheWire checks that a Produce request with acks=0 appends its record and gets no
 // response. The first response on the connection must belong to the next request. It covers case P01
-// in docs/reports/0004-cases.md.
+// in docs/evidence/cases.md.
 func TestNoAcksOverTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var writePage = flag.Bool("write-page", false, "write docs/compat.md")
+var writePage = flag.Bool("write-page", false, "write docs/reference/compat.md")
 
 // advertisedAPI is an API with the range of versions that a broker advertises for it.
 type advertisedAPI struct {
@@ -46,7 +46,7 @@ func readKafkaAPIs(t *testing.T) []advertisedAPI {
 	return all
 }
 
-// compatPage returns the text of docs/compat.md: the route table beside the versions that
+// compatPage returns the text of docs/reference/compat.md: the route table beside the versions that
 // Kafka advertises.
 func compatPage(kafka []advertisedAPI) []byte {
 	var served bytes.Buffer
@@ -98,10 +98,10 @@ func compatRemark(k advertisedAPI, r route) string {
 	return strings.Join(all, "; ")
 }
 
-// TestCompatPage fails if docs/compat.md does not show the route table.
+// TestCompatPage fails if docs/reference/compat.md does not show the route table.
 func TestCompatPage(t *testing.T) {
 	kafka := readKafkaAPIs(t)
-	name := filepath.Join("..", "..", "..", "docs", "compat.md")
+	name := filepath.Join("..", "..", "..", "docs", "reference", "compat.md")
 	want := compatPage(kafka)
 	if *writePage {
 		if err := os.WriteFile(name, want, 0o644); err != nil {
@@ -113,7 +113,7 @@ func TestCompatPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("docs/compat.md is out of date; write it with: go test ./broker/internal/api -run TestCompatPage -write-page")
+		t.Errorf("docs/reference/compat.md is out of date; write it with: go test ./broker/internal/api -run TestCompatPage -write-page")
 	}
 	for _, k := range kafka {
 		if _, ok := routes[k.key]; !ok {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -52,7 +52,7 @@ func newNode(t *testing.T, brokers int) *testNode {
 		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
 		Image: n.image, Replicas: n.manager, Transactions: newMemTxnCoordinator(),
 		Settings: func() config.SettingValueGetter { return config.LayeredSettings{}.BrokerSettingGetter() },
-		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
+		Fetches:  NewFetchSessions(fetchsession.Config{}, rand.New(rand.NewPCG(3, 4))),
 		Audit: func(_ *RawRequest, resp kmsg.Response) {
 			if found := FindUnknownServerErrors(resp); found != nil {
 				t.Errorf("UNKNOWN_SERVER_ERROR: %v", found)

@@ -7,12 +7,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/share"
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
-	"github.com/moldau-broker/moldau/broker/internal/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
@@ -92,7 +92,7 @@ type HandlerEnv struct {
 	// Groups is the group coordinator.
 	Groups GroupCoordinator
 	// ShareState reaches the share coordinators.
-	ShareState *sharestate.Client
+	ShareState *stateclient.Client
 	// Transactions is the transaction coordinator.
 	Transactions TxnCoordinator
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -35,11 +35,11 @@ func errorCodeOf(err error) int16 {
 		return c
 	}
 	switch {
-	case errors.Is(err, session.ErrNotFound):
+	case errors.Is(err, fetchsession.ErrNotFound):
 		return kerr.FetchSessionIDNotFound.Code
-	case errors.Is(err, session.ErrEpoch):
+	case errors.Is(err, fetchsession.ErrEpoch):
 		return kerr.InvalidFetchSessionEpoch.Code
-	case errors.Is(err, session.ErrTopicID):
+	case errors.Is(err, fetchsession.ErrTopicID):
 		return kerr.FetchSessionTopicIDError.Code
 	case errors.Is(err, inflight.ErrInvalidAcknowledgement):
 		return kerr.InvalidRequest.Code

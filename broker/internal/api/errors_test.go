@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -51,9 +51,9 @@ func TestCode(t *testing.T) {
 		{&producer.InvalidTxnStateError{}, kerr.InvalidTxnState},
 		{&producer.UnverifiedTxnError{}, kerr.InvalidTxnState},
 		{&producer.CoordinatorFencedError{}, kerr.TransactionCoordinatorFenced},
-		{session.ErrNotFound, kerr.FetchSessionIDNotFound},
-		{session.ErrEpoch, kerr.InvalidFetchSessionEpoch},
-		{session.ErrTopicID, kerr.FetchSessionTopicIDError},
+		{fetchsession.ErrNotFound, kerr.FetchSessionIDNotFound},
+		{fetchsession.ErrEpoch, kerr.InvalidFetchSessionEpoch},
+		{fetchsession.ErrTopicID, kerr.FetchSessionTopicIDError},
 		{context.DeadlineExceeded, kerr.RequestTimedOut},
 		{context.Canceled, kerr.RequestTimedOut},
 		{errRecreated, kerr.NotLeaderForPartition},

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -32,12 +32,12 @@ func serveFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (Encoded
 	req := decoded.(*kmsg.FetchRequest)
 	f := &fetchOperation{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
 	if f.fetches == nil {
-		f.fetches = NewFetchSessions(session.Config{Slots: -1}, nil)
+		f.fetches = NewFetchSessions(fetchsession.Config{Slots: -1}, nil)
 	}
 	f.initFromRequest()
 	poll, err := f.fetches.beginFetch(f.began, f.toSessionRequest(), f.isolation)
 	if err != nil {
-		return f.encodeResponse(errorCodeOf(err), session.NoSession), nil
+		return f.encodeResponse(errorCodeOf(err), fetchsession.NoSession), nil
 	}
 	f.poll = poll
 	if err := f.readUntilMinBytesOrTimeout(ctx); err != nil {
@@ -77,7 +77,7 @@ type fetchOperation struct {
 
 // partitionFetchState holds the parameters and the result for one partition of a Fetch request.
 type partitionFetchState struct {
-	ask       session.PartitionToRead
+	ask       fetchsession.PartitionToRead
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchPartitionResult
@@ -121,9 +121,9 @@ func (f *fetchOperation) initFromRequest() {
 }
 
 // toSessionRequest converts the Fetch request to the form that the fetch session cache uses.
-func (f *fetchOperation) toSessionRequest() session.FetchRequest {
-	s := session.FetchRequest{
-		SessionID: session.NoSession, Epoch: session.FinalEpoch,
+func (f *fetchOperation) toSessionRequest() fetchsession.FetchRequest {
+	s := fetchsession.FetchRequest{
+		SessionID: fetchsession.NoSession, Epoch: fetchsession.FinalEpoch,
 		UsesIDs: f.req.Version >= 13,
 		// Any client can send a replica id, but only a real follower may evict the sessions of consumers.
 		Follower: f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn),
@@ -136,9 +136,9 @@ func (f *fetchOperation) toSessionRequest() session.FetchRequest {
 	}
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {
-			s.Parts = append(s.Parts, session.RequestedPartition{
-				PartitionKey: session.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
-				PartitionFetchParams: session.PartitionFetchParams{
+			s.Parts = append(s.Parts, fetchsession.RequestedPartition{
+				PartitionKey: fetchsession.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
+				PartitionFetchParams: fetchsession.PartitionFetchParams{
 					Offset: p.FetchOffset, LogStart: p.LogStartOffset, MaxBytes: p.PartitionMaxBytes,
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch,
 				},
@@ -147,7 +147,7 @@ func (f *fetchOperation) toSessionRequest() session.FetchRequest {
 	}
 	for _, t := range f.req.ForgottenTopics {
 		for _, p := range t.Partitions {
-			s.Forgotten = append(s.Forgotten, session.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p})
+			s.Forgotten = append(s.Forgotten, fetchsession.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p})
 		}
 	}
 	return s
@@ -198,7 +198,7 @@ func (f *fetchOperation) readUntilMinBytesOrTimeout(ctx context.Context) error {
 
 // isSessionless reports whether the client fetches without a fetch session.
 func (f *fetchOperation) isSessionless() bool {
-	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
+	return f.req.Version < 7 || f.req.SessionEpoch == fetchsession.FinalEpoch
 }
 
 // readPartitions reads all partitions that may have changed, and reports whether the response
@@ -249,7 +249,7 @@ func (f *fetchOperation) topicName(id [16]byte) string {
 }
 
 // findAndAuthorizePartition finds the replica of a partition and checks whether the client may read it.
-func (f *fetchOperation) findAndAuthorizePartition(a session.PartitionToRead) partitionFetchState {
+func (f *fetchOperation) findAndAuthorizePartition(a fetchsession.PartitionToRead) partitionFetchState {
 	r := partitionFetchState{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {

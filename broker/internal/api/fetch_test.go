@@ -86,7 +86,7 @@ func TestFetchEveryVersion(t *testing.T) {
 }
 
 // TestFetchErrors checks that each partition of a Fetch gets its own result under its own partition
-// number, and when the response is sent. It covers cases F01 and F07 in docs/reports/0004-cases.md.
+// number, and when the response is sent. It covers cases F01 and F07 in docs/evidence/cases.md.
 func TestFetchErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 2)
@@ -177,7 +177,7 @@ func TestFetchTellsTheEpoch(t *testing.T) {
 }
 
 // TestFetchWaits checks that a waiting fetch is answered as soon as a record arrives. It covers case
-// F03 in docs/reports/0004-cases.md.
+// F03 in docs/evidence/cases.md.
 func TestFetchWaits(t *testing.T) {
 	for name, session := range map[string]int32{"without a session": -1, "with one": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -327,7 +327,7 @@ func TestFetchEndsWithItsClient(t *testing.T) {
 
 // TestFetchCommitted checks that a read_committed consumer gets no records at or after the start of
 // an open transaction, and that only such a consumer gets the list of aborted transactions. It covers
-// cases F05 and T01 in docs/reports/0004-cases.md.
+// cases F05 and T01 in docs/evidence/cases.md.
 func TestFetchCommitted(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 1)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 )
 
 // FetchSessions holds the fetch sessions of a broker (KIP-227) and watches their partitions for
@@ -17,21 +17,21 @@ type FetchSessions struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
 
-		cache *session.FetchSessionCache
+		cache *fetchsession.FetchSessionCache
 		rng   *rand.Rand
 	}
 }
 
 // NewFetchSessions returns an empty cache of sessions. rng creates the session ids.
-func NewFetchSessions(cfg session.Config, rng *rand.Rand) *FetchSessions {
+func NewFetchSessions(cfg fetchsession.Config, rng *rand.Rand) *FetchSessions {
 	f := &FetchSessions{}
-	f.mu.cache = session.NewFetchSessionCache(cfg)
+	f.mu.cache = fetchsession.NewFetchSessionCache(cfg)
 	f.mu.rng = rng
 	return f
 }
 
 // Stats returns statistics of the session cache, for metrics.
-func (f *FetchSessions) Stats() session.CacheStats {
+func (f *FetchSessions) Stats() fetchsession.CacheStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.cache.Stats()
@@ -46,7 +46,7 @@ type fetchSessionNotifier struct {
 }
 
 // watchedPartition holds a partition of a fetch session and the subscription to its changes. It is
-// stored in session.CachedPartition.Tag.
+// stored in fetchsession.CachedPartition.Tag.
 type watchedPartition struct {
 	partition *replica.Partition
 	watch     *replica.PartitionWatch
@@ -55,12 +55,12 @@ type watchedPartition struct {
 // fetchSessionContext is the session state of one Fetch request. Another connection may use the same
 // session concurrently, so access to the session requires FetchSessions.mu.
 type fetchSessionContext struct {
-	*session.FetchContext
+	*fetchsession.FetchContext
 	listener *fetchSessionNotifier // The notifier that the session had when this fetch began.
 }
 
 // beginFetch finds or creates the fetch session for a Fetch request.
-func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (fetchSessionContext, error) {
+func (f *FetchSessions) beginFetch(now time.Time, q fetchsession.FetchRequest, isolation replica.IsolationLevel) (fetchSessionContext, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	poll, err := f.mu.cache.BeginFetch(now, q)
@@ -85,7 +85,7 @@ func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolat
 }
 
 // unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
-func (f *FetchSessions) unwatchClosedSessionsLocked(poll *session.FetchContext) {
+func (f *FetchSessions) unwatchClosedSessionsLocked(poll *fetchsession.FetchContext) {
 	for _, s := range poll.Closed {
 		for e := range s.Partitions() {
 			unwatchPartition(e)
@@ -94,7 +94,7 @@ func (f *FetchSessions) unwatchClosedSessionsLocked(poll *session.FetchContext) 
 	poll.Closed = nil
 }
 
-func unwatchPartition(e *session.CachedPartition) {
+func unwatchPartition(e *fetchsession.CachedPartition) {
 	if w, ok := e.Tag.(*watchedPartition); ok {
 		w.watch.Stop()
 		e.Tag = nil
@@ -107,11 +107,11 @@ func unwatchPartition(e *session.CachedPartition) {
 //
 // ok is false if a newer Fetch request is now using the same session. In that case, partitionsToRead
 // wakes the newer request.
-func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
+func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []fetchsession.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range poll.listener.waiter.DrainChangedPartitions(nil) {
-		poll.Session.MarkPartitionChanged(w.Tag.(*session.CachedPartition))
+		poll.Session.MarkPartitionChanged(w.Tag.(*fetchsession.CachedPartition))
 	}
 	if poll.HasNewerRequest() {
 		select {
@@ -154,7 +154,7 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, rea
 	defer f.mu.Unlock()
 	for i := range reads {
 		r := &reads[i]
-		r.included = poll.RecordReadResult(r.ask.CachedPartition, session.PartitionReadResult{
+		r.included = poll.RecordReadResult(r.ask.CachedPartition, fetchsession.PartitionReadResult{
 			Bytes: r.out.recordsSize(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
 			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, ReadAgain: r.readAgain,
 		})
@@ -174,7 +174,7 @@ func (f *FetchSessions) cancelFetch(poll fetchSessionContext) {
 
 // unwatchPartitionsIfSessionlessLocked stops the change notifications for the partitions of a fetch. It does
 // nothing if the fetch has a cached session, because later fetches still need the notifications.
-func (f *FetchSessions) unwatchPartitionsIfSessionlessLocked(poll *session.FetchContext) {
+func (f *FetchSessions) unwatchPartitionsIfSessionlessLocked(poll *fetchsession.FetchContext) {
 	if poll.IsSessionCached() {
 		return
 	}

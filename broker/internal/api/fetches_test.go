@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -208,7 +208,7 @@ func TestFetchSessionUsedAtOnce(t *testing.T) {
 }
 
 // TestFetchSessionRotates checks that successive fetches serve all partitions in turn if each
-// response has room for only one batch. It covers case F09 in docs/reports/0004-cases.md.
+// response has room for only one batch. It covers case F09 in docs/evidence/cases.md.
 func TestFetchSessionRotates(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 3)
@@ -245,9 +245,9 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNode(t, 1)
 			n.createTopic("t", 1, 3)
-			n.Fetches = NewFetchSessions(session.Config{Slots: 1}, rand.New(rand.NewPCG(1, 2)))
+			n.Fetches = NewFetchSessions(fetchsession.Config{Slots: 1}, rand.New(rand.NewPCG(1, 2)))
 			id := askFetch(t, n, sessionFetch(0, 0, fetchAt{0, 0}, fetchAt{1, 0})).SessionID
-			poll, err := n.Fetches.beginFetch(time.Now(), session.FetchRequest{SessionID: id, Epoch: 1}, replica.Uncommitted)
+			poll, err := n.Fetches.beginFetch(time.Now(), fetchsession.FetchRequest{SessionID: id, Epoch: 1}, replica.Uncommitted)
 			if err != nil {
 				t.Fatal(err)
 			}

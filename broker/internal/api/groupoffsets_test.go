@@ -98,7 +98,7 @@ func (g failingGroups) CallShard(context.Context, string, any) (any, error) { re
 
 // TestOffsetFetchOfNoCoordinator checks that a coordinator error is in the field where each version
 // of OffsetFetch expects it. Before version 2, it is in every partition. It covers case G19 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 2)

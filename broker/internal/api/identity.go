@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/formation"
+	"github.com/moldau-broker/moldau/broker/internal/control/formation"
 )
 
 // ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata

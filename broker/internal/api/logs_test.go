@@ -34,7 +34,7 @@ func askOffset(t *testing.T, n *testNode, version int16, topic string, timestamp
 
 // TestListOffsets checks lookups by time and by each special timestamp, and their errors. A lookup
 // must find the exact record also inside a compressed batch. The test covers cases
-// F11, F13 and F17 in docs/reports/0004-cases.md.
+// F11, F13 and F17 in docs/evidence/cases.md.
 func TestListOffsets(t *testing.T) {
 	n := newNode(t, 2)
 	n.createTopic("t", 1, 1)
@@ -129,7 +129,7 @@ func TestListOffsetsTwice(t *testing.T) {
 
 // TestOffsetForLeaderEpoch checks the end offsets of the current, an older and an unknown leader
 // epoch, and the errors for a wrong CurrentLeaderEpoch. It covers case F15 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestOffsetForLeaderEpoch(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 1)
@@ -165,7 +165,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 
 // TestDeleteRecords checks which offsets and topics DeleteRecords accepts, and that Fetch and Produce
 // work after all records are deleted. It covers cases A21, F21 and ST07 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestDeleteRecords(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.createTopic("t", 1, 1)
@@ -263,7 +263,7 @@ func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 
 // TestDescribeProducers checks the reported state of an idempotent producer, and the errors for
 // remote, unknown and invalid topics. It covers the non-transactional part of case T15 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestDescribeProducers(t *testing.T) {
 	n := newNode(t, 2)
 	n.createTopic("t", 1, 1)

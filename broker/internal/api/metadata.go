@@ -170,7 +170,7 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 // autoCreateTopic creates a missing topic if the request and the settings allow it. By default,
 // Moldau delays the response until the topic exists. The setting moldau.auto.create.topics.wait=false
 // turns this off. Kafka never waits: it answers UNKNOWN_TOPIC_OR_PARTITION and creates the topic in
-// the background (docs/deviations.md#auto-create-wait).
+// the background (docs/reference/deviations.md#auto-create-wait).
 func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
 	if !allowed || m.env.AutoCreate == nil {

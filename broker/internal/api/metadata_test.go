@@ -118,7 +118,7 @@ func TestMetadataNotesWhoIsMisled(t *testing.T) {
 }
 
 // TestDescribeTopicPartitions checks that pagination returns each partition once, and that an invalid
-// cursor fails every requested topic. It covers case O17 in docs/reports/0004-cases.md.
+// cursor fails every requested topic. It covers case O17 in docs/evidence/cases.md.
 func TestDescribeTopicPartitions(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("a", 1, 3)

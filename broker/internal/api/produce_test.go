@@ -115,7 +115,7 @@ func TestProduceFailsByPartition(t *testing.T) {
 
 // TestProduceSaysWhichRecords checks that the response names every invalid record of a batch, not
 // only the first. If any record has an invalid timestamp, the error code is INVALID_TIMESTAMP. The
-// test covers case P05 in docs/reports/0004-cases.md.
+// test covers case P05 in docs/evidence/cases.md.
 func TestProduceSaysWhichRecords(t *testing.T) {
 	n := newNode(t, 1)
 	cfg := n.topicConfig("")
@@ -163,7 +163,7 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 // TestIdempotentProduce checks that a retry of one of the last five batches gets its original offset.
 // An older batch, a gap in the sequence numbers and an old producer epoch must be rejected. An unknown
 // producer may begin at any sequence number. The test covers cases P07 and P09 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestIdempotentProduce(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 1)
@@ -273,7 +273,7 @@ func TestProduceNeedsTheRight(t *testing.T) {
 }
 
 // TestProduceWithoutAcks checks that with acks=0 the broker appends the record and sends no response,
-// and that it closes the connection on an error. It covers case P01 in docs/reports/0004-cases.md.
+// and that it closes the connection on an error. It covers case P01 in docs/evidence/cases.md.
 func TestProduceWithoutAcks(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 1)

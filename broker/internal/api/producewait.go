@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 )
 

@@ -3,7 +3,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
@@ -12,8 +12,8 @@ import (
 
 // newStubShareState returns a share state client for which each partition starts at offset 0 and
 // has a lag of 1.
-func newStubShareState(env *HandlerEnv) *sharestate.Client {
-	return sharestate.NewClient(sharestate.Options{
+func newStubShareState(env *HandlerEnv) *stateclient.Client {
+	return stateclient.NewClient(stateclient.Options{
 		NodeID: 1, Logger: env.Logger, Shares: stubGroups{}, Groups: stubGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
 		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
 	})

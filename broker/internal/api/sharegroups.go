@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/share"
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -95,7 +95,7 @@ func newDescribeShareGroupErrorResult(id string, errorCode int16) kmsg.ShareGrou
 // DeleteShareGroupState (86) and ReadShareGroupStateSummary (87).
 func serveShareCoordinatorRequest(ctx context.Context, env *HandlerEnv, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		return sharestate.NewErrorResponse(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
+		return stateclient.NewErrorResponse(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
 	return env.ShareState.HandleStateRequest(ctx, req), nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/telemetry/clients"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry/clients"
 )
 
 // routesWithoutTelemetry are the routes of a broker that has no receiver for client metrics.

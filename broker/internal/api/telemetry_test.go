@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

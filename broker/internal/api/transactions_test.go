@@ -144,7 +144,7 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 // TestTxnOffsetCommitOfNoCoordinator checks the error codes of TxnOffsetCommit when the group
 // coordinator fails. Versions 0 and 1 get COORDINATOR_NOT_AVAILABLE instead of
 // COORDINATOR_LOAD_IN_PROGRESS, because their clients treat that code as fatal. It covers case T21 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 	for err, wants := range map[error]struct{ old, since2 *kerr.Error }{
 		coordinator.ErrLoading:        {kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress},

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 )
 
 func TestControllerIsFollowed(t *testing.T) {

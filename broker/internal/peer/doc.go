@@ -9,5 +9,5 @@
 // connections. login.go adds TLS and SASL.
 //
 // This package does not interpret requests or track the quorum leader (see
-// broker/internal/quorum).
+// broker/internal/control/quorum).
 package peer

@@ -3,7 +3,7 @@ package quota
 import (
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 

@@ -1,5 +1,5 @@
 // Package security builds the encryption, authentication and authorization of a node from Kafka's
-// settings. docs/security.md describes the settings.
+// settings. docs/guide/security.md describes the settings.
 //
 // Start reading at New. tls.go and reload.go load certificates, mechanisms.go sets up SASL for
 // listeners, login.go provides the credentials for connections to other nodes, and authorizer.go
@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/broker/internal/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )

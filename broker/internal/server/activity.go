@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 )
 
 // ListenerStats measures the connections of one listener. It is safe for concurrent use.

@@ -19,7 +19,7 @@ import (
 )
 
 // TestPipelinedRequestsAreAnsweredInOrder checks that pipelined requests are handled one at a time
-// and answered in order. This is case P15 in docs/reports/0004-cases.md.
+// and answered in order. This is case P15 in docs/evidence/cases.md.
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
@@ -153,7 +153,7 @@ func (c *client) wantOpenAfter(d time.Duration) {
 }
 
 // TestNoAnswer checks that a request with acks=0 gets no response, so the next response belongs to
-// the following request. This is case P01 in docs/reports/0004-cases.md.
+// the following request. This is case P01 in docs/evidence/cases.md.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
@@ -170,7 +170,7 @@ func TestNoAnswer(t *testing.T) {
 
 // TestBrokenPeers checks that an invalid request closes only its own connection, and that the server
 // logs a warning with the peer's address. This includes the cases O03 and O13 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestBrokenPeers(t *testing.T) {
 	giant := binary.BigEndian.AppendUint32(nil, 1<<31-1)
 	longID := requestFrame(kmsg.Metadata, 1, "")
@@ -394,7 +394,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 
 // TestHalfRequestsLeaveNothing checks that a client that disconnects in the middle of a request leaves
 // no connection, goroutine or reserved memory. Only a request of which 64 KiB have arrived reserves
-// memory. The test covers case O09 in docs/reports/0004-cases.md.
+// memory. The test covers case O09 in docs/evidence/cases.md.
 func TestHalfRequestsLeaveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest panics if a goroutine leaks.
 		r := startServer(t, echo, nil)

@@ -399,11 +399,11 @@ func TestRetainGivesBackEarly(t *testing.T) {
 
 func TestFatalAt(t *testing.T) {
 	for function, want := range map[string]bool{
-		module + "logstore.(*Log).Append":               true,
-		module + "logstore/internal/segment.Open":       true,
-		module + "broker/internal/quorum.(*Node).ready": true,
-		module + "logstorex.Open":                       false,
-		module + "broker/internal/api.serveFetch":       false,
+		module + "logstore.(*Log).Append":                       true,
+		module + "logstore/internal/segment.Open":               true,
+		module + "broker/internal/control/quorum.(*Node).ready": true,
+		module + "logstorex.Open":                               false,
+		module + "broker/internal/api.serveFetch":               false,
 		"main.main": false,
 	} {
 		if got := isPanicFatalInFunction(function); got != want {

@@ -10,7 +10,7 @@ const module = "github.com/moldau-broker/moldau/"
 // fatalPackages lists the packages in which a panic must stop the process. Continuing after such a
 // panic could lose acknowledged records, elect two leaders or block a share group. A panic in any other
 // package closes only the affected connection.
-var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum", module + "broker/internal/share"}
+var fatalPackages = []string{module + "logstore", module + "broker/internal/control/quorum", module + "broker/internal/share"}
 
 // isFatalPanic reports whether a panic began in one of fatalPackages, or in a library that such a
 // package has called. Call it from a deferred function while the panic unwinds.

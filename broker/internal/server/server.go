@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/broker/internal/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/protocol"
 )
 

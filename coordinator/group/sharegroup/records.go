@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// The record types of share groups in __consumer_offsets; see docs/format/share-records.md.
+// The record types of share groups in __consumer_offsets; see docs/internals/format/share-records.md.
 const (
 	keyMember            = 10
 	keyGroupEpoch        = 11

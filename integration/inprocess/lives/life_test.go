@@ -78,7 +78,7 @@ func (l *restartScenario) shutdownFuncs() map[string]func(...int) {
 
 // TestFreshBroker checks that a new, empty broker immediately answers the first requests of admin
 // tools and client libraries. This is case F23 and the first step of case T15 in
-// docs/reports/0004-cases.md.
+// docs/evidence/cases.md.
 func TestFreshBroker(t *testing.T) {
 	runScenario(t, func(l *restartScenario) {
 		began := time.Now()

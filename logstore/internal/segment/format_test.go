@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage checks that the example indexes of docs/format/indexes.md decode to the documented
+// TestFormatPage checks that the example indexes of docs/internals/format/indexes.md decode to the documented
 // fields, encode to the same bytes, and equal the files that Kafka wrote.
 func TestFormatPage(t *testing.T) {
 	for name, decode := range map[string]func(in []byte, n *formattest.FieldNameValueList) []byte{

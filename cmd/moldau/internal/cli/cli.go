@@ -24,7 +24,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
@@ -97,7 +97,7 @@ func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
 
 // newClient returns a client for the cluster. If TLS or SASL is configured, newClient also tries to
 // log in, and returns an error if a broker refuses the login.
-func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, error) {
+func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*client.Client, error) {
 	security, err := a.security.clientOptions()
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, 
 	if a.dial != nil {
 		opts = append(opts, kgo.Dialer(a.dial))
 	}
-	cl, err := cluster.NewClient(a.timeout, slices.Concat([]kgo.Opt{
+	cl, err := client.NewClient(a.timeout, slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
 	}, opts, security)...)
 	if err != nil {
@@ -115,7 +115,7 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, 
 	if len(security) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, a.timeout)
 		defer cancel()
-		if err := cluster.CheckLogin(ctx, cl.Raw); err != nil {
+		if err := client.CheckLogin(ctx, cl.Raw); err != nil {
 			cl.Close()
 			return nil, a.addErrorHint(err)
 		}
@@ -125,7 +125,7 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, 
 
 // runWithClient creates a cluster client and calls f with it. The context passed to f expires after
 // the command's timeout.
-func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
+func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *client.Client) error) error {
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usageErrorf("--format %s: use table or json", a.format)
 	}
@@ -145,11 +145,11 @@ func (a *app) addErrorHint(err error) error {
 		return nil
 	}
 	switch {
-	case cluster.IsTLSError(err):
+	case client.IsTLSError(err):
 		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --client-config", err)
 	case errors.Is(err, oauthlogin.ErrNoToken):
 		return err
-	case cluster.IsLoginError(err):
+	case client.IsLoginError(err):
 		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism and $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("no answer from %s within %v; `moldau doctor --bootstrap %[1]s` looks for the reason", a.bootstrap, a.timeout)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // shownProblems limits how many unhealthy partitions are printed, so that the table of nodes
@@ -29,7 +29,7 @@ func clusterCommand(a *app) *cobra.Command {
 			if interval <= 0 {
 				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				if watch {
 					return a.watchClusterHealth(cmd, cl, interval)
 				}
@@ -49,7 +49,7 @@ func clusterCommand(a *app) *cobra.Command {
 // watchClusterHealth prints the cluster's state whenever it changes, until the command is
 // interrupted. It prints errors and continues, because users often watch a cluster while its
 // nodes are failing.
-func (a *app) watchClusterHealth(cmd *cobra.Command, cl *cluster.Client, interval time.Duration) error {
+func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval time.Duration) error {
 	ctx := cmd.Context()
 	for last := ""; ; {
 		var state bytes.Buffer
@@ -76,7 +76,7 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *cluster.Client, interva
 }
 
 // printClusterHealth prints the state of the cluster, and returns its worst problem or "".
-func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.Client) (problem string, err error) {
+func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client) (problem string, err error) {
 	h, err := cl.Health(ctx)
 	if err != nil {
 		return "", err
@@ -88,7 +88,7 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.C
 	return h.WorstProblem(), printHealthTables(w, h)
 }
 
-func printHealthTables(w io.Writer, h *cluster.Health) error {
+func printHealthTables(w io.Writer, h *client.Health) error {
 	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d offline\n",
 		h.ID, h.Brokers, h.Topics, h.UnderReplicated, h.Offline)
 	if h.OfflineReplicas > 0 {

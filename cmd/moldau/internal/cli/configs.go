@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -56,7 +56,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				var got kadm.ResourceConfigs
 				if r.topic != "" {
 					got, err = adm.DescribeTopicConfigs(ctx, r.topic)
@@ -104,7 +104,7 @@ func configsAlterCommand(a *app) *cobra.Command {
 			if len(changes) == 0 {
 				return usageErrorf("nothing to change: give --set or --unset")
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				var got kadm.AlterConfigsResponses
 				if r.topic != "" {
 					got, err = adm.AlterTopicConfigs(ctx, changes, r.topic)
@@ -136,7 +136,7 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 		Use:   "config [NAME...]",
 		Short: "List the settings of this release and their effect",
 		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
-			"is ignored with a warning, or stops the start. See docs/settings.md.",
+			"is ignored with a warning, or stops the start. See docs/reference/settings.md.",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			t := newTable("SETTING", "OF", "CLASS", "DEFAULT", "DOCUMENTATION")
 			found := map[string]bool{}

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 type consumeFlags struct {
@@ -136,7 +136,7 @@ func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFla
 	if f.group != "" {
 		f.from = "beginning" // The client looks up the committed offsets itself.
 	}
-	err = a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err = a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 		first, err := adm.ListStartOffsets(ctx, topic)
 		if err != nil {
 			return err
@@ -178,7 +178,7 @@ func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFla
 
 // listEndOrLastStableOffsets returns the end offsets of a topic's partitions, or their last stable offsets if
 // committed is true.
-func listEndOrLastStableOffsets(ctx context.Context, adm *cluster.Client, topic string, committed bool) (kadm.ListedOffsets, error) {
+func listEndOrLastStableOffsets(ctx context.Context, adm *client.Client, topic string, committed bool) (kadm.ListedOffsets, error) {
 	if committed {
 		return adm.ListCommittedOffsets(ctx, topic)
 	}
@@ -186,7 +186,7 @@ func listEndOrLastStableOffsets(ctx context.Context, adm *cluster.Client, topic 
 }
 
 // resolveStartOffsets resolves the --from flag to a start offset for each partition.
-func resolveStartOffsets(ctx context.Context, adm *cluster.Client, topic, from string, first, last kadm.ListedOffsets) (map[int32]int64, error) {
+func resolveStartOffsets(ctx context.Context, adm *client.Client, topic, from string, first, last kadm.ListedOffsets) (map[int32]int64, error) {
 	out := map[int32]int64{}
 	number, numErr := strconv.ParseInt(from, 10, 64)
 	when, timeErr := time.Parse(time.RFC3339, from)

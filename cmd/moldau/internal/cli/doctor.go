@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // dialTimeout limits one attempt to connect.
@@ -51,7 +51,7 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 		return errors.New("no bootstrap address can be reached")
 	}
 	unwell := false
-	err := a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err := a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 		m, err := adm.BrokerMetadata(ctx)
 		if err != nil {
 			fmt.Fprintf(out, "metadata: %v\n  the address accepts connections, but does not answer Kafka's requests: "+

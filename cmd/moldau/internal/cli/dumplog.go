@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -218,8 +218,8 @@ func decodeMetadataRecord(_, value []byte) string {
 	case *metadata.UserScramCredentialRecord:
 		r.Salt, r.StoredKey, r.ServerKey = nil, nil, nil // These fields would allow offline password guessing.
 	case *metadata.ConfigRecord:
-		if r.Value != nil && cluster.IsSecretSetting(r.Name) {
-			r.Value = new(cluster.Hidden)
+		if r.Value != nil && client.IsSecretSetting(r.Name) {
+			r.Value = new(client.Hidden)
 		}
 	}
 	return formatRecordAsJSON(fmt.Sprintf("%s v%d", r.RecordType(), version), r)
@@ -282,7 +282,7 @@ func decodeTransactionRecord(key, value []byte) string {
 	return fmt.Sprintf("transactional id %s: producer %d/%d, %v, started %d", k.TransactionalID, v.ProducerID, v.ProducerEpoch, v.State, v.StartTimestamp)
 }
 
-// decodeShareStateRecord decodes a record of __share_group_state; see docs/format/share-records.md.
+// decodeShareStateRecord decodes a record of __share_group_state; see docs/internals/format/share-records.md.
 func decodeShareStateRecord(key, value []byte) string {
 	const snapshotType, updateType = 0, 1
 	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}

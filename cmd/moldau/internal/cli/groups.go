@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 func groupsCommand(a *app) *cobra.Command {
@@ -23,7 +23,7 @@ func groupsListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List groups", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				groups, err := adm.ListGroups(ctx, states...)
 				if err != nil {
 					return err
@@ -45,8 +45,8 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
-				var groups []cluster.Group
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
+				var groups []client.Group
 				for _, name := range names {
 					g, err := adm.DescribeGroupOfAnyType(ctx, name)
 					if err != nil {
@@ -69,14 +69,14 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-func buildLagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
+func buildLagTable(ctx context.Context, adm *client.Client, groups []client.Group) (*table, error) {
 	t := newTable("GROUP", "STATE", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST")
 	for _, g := range groups {
 		rows, err := adm.GroupLag(ctx, g)
 		if err != nil {
 			return nil, fmt.Errorf("group %s: %w", g.Name, err)
 		}
-		slices.SortFunc(rows, func(x, y cluster.PartitionLag) int { return x.Partition.Compare(y.Partition) })
+		slices.SortFunc(rows, func(x, y client.PartitionLag) int { return x.Partition.Compare(y.Partition) })
 		for _, r := range rows {
 			var member, host any
 			if r.Member != nil {
@@ -97,7 +97,7 @@ func derefOrNil[T any](v *T) any {
 	return *v
 }
 
-func buildMembersTable(groups []cluster.Group) *table {
+func buildMembersTable(groups []client.Group) *table {
 	t := newTable("GROUP", "MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS")
 	for _, g := range groups {
 		for _, m := range g.Members {
@@ -123,7 +123,7 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 			if to == "" {
 				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, dryRun)
 			})
 		},
@@ -134,7 +134,7 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster.Client, name, to string, topics []string, dryRun bool) error {
+func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, dryRun bool) error {
 	committed, err := adm.FetchOffsets(ctx, name)
 	if err != nil {
 		return wrapTopicOrGroupError("group", name, err)
@@ -145,12 +145,12 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	current := map[cluster.TopicPartition]int64{}
+	current := map[client.TopicPartition]int64{}
 	committed.Each(func(o kadm.OffsetResponse) {
-		current[cluster.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = o.At
+		current[client.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = o.At
 	})
 	plan, err := adm.PlanOffsetReset(ctx, topics, current, to)
-	if errors.Is(err, cluster.ErrInvalidResetTarget) {
+	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
 	} else if err != nil {
 		return err
@@ -173,7 +173,7 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				resps, err := adm.DeleteGroups(ctx, names...)
 				if err != nil {
 					return err

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // maxLineBytes is the maximum length of an input line for `moldau produce`. It is far larger than a
@@ -55,12 +55,12 @@ func produceCommand(a *app) *cobra.Command {
 // clientOptions converts the flags of `moldau produce` to franz-go client options.
 func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation(), kgo.MaxBufferedRecords(100_000)}
-	codec, ok := cluster.ParseCompressionCodec(f.compression)
+	codec, ok := client.ParseCompressionCodec(f.compression)
 	if !ok {
 		return nil, usageErrorf("--compression %s: use none, gzip, snappy, lz4 or zstd", f.compression)
 	}
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
-	acks, ok := cluster.ProducerOptionsForAcks(f.acks)
+	acks, ok := client.ProducerOptionsForAcks(f.acks)
 	if !ok {
 		return nil, usageErrorf("--acks %s: use all, 1 or 0", f.acks)
 	}

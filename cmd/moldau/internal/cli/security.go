@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/jaas"
 )
@@ -48,7 +48,7 @@ func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 			return nil, err
 		}
 	}
-	usesTLS, usesSASL, err := cluster.ParseSecurityProtocol(settings["security.protocol"])
+	usesTLS, usesSASL, err := client.ParseSecurityProtocol(settings["security.protocol"])
 	if err != nil {
 		return nil, err
 	}
@@ -74,5 +74,5 @@ func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 		settings["sasl.jaas.config"] = fmt.Sprintf(`%s required username="%s" password="%s";`,
 			jaas.SCRAMModule, jaasEscaper.Replace(f.user), jaasEscaper.Replace(password))
 	}
-	return cluster.SecurityOptions(settings, cluster.SetupTimeout)
+	return client.SecurityOptions(settings, client.SetupTimeout)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 func topicsCommand(a *app) *cobra.Command {
@@ -24,7 +24,7 @@ func topicsListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List topics", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx)
 				if err != nil {
 					return err
@@ -59,7 +59,7 @@ func topicsCreateCommand(a *app) *cobra.Command {
 			for k, v := range set {
 				configs[k] = &v
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				resps, err := adm.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err
@@ -124,7 +124,7 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx, names...)
 				if err != nil {
 					return err
@@ -177,7 +177,7 @@ func topicsAlterCommand(a *app) *cobra.Command {
 			if partitions <= 0 && len(changes) == 0 {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				var errs []error
 				if partitions > 0 {
 					resps, err := adm.UpdatePartitions(ctx, partitions, names...)
@@ -233,7 +233,7 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
 				resps, err := adm.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err

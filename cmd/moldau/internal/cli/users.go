@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 func usersCommand(a *app) *cobra.Command {
@@ -21,7 +21,7 @@ func usersListCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(&cobra.Command{
 		Use: "list", Short: "List the users and their SCRAM mechanisms", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				users, err := cl.DescribeUserSCRAMs(ctx)
 				if err := errors.Join(err, users.Error()); err != nil {
 					return err
@@ -49,7 +49,7 @@ func usersSetPasswordCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				if err := cl.SetUserPassword(ctx, args[0], password); err != nil {
 					return err
 				}
@@ -76,7 +76,7 @@ func usersDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a user and its delegation tokens; its ACLs and quotas remain", Args: requireArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				found, err := cl.DeleteUser(ctx, args[0])
 				if err != nil {
 					return err

@@ -10,14 +10,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // aclTool holds the state of one run of kafka-acls.
 type aclTool struct {
 	e       *Env
 	o       *parsedOptions
-	cl      *cluster.Client
+	cl      *client.Client
 	answers *bufio.Scanner // Reads the user's answers from standard input.
 }
 
@@ -69,7 +69,7 @@ func (t *aclTool) fetchMatchingACLs(ctx context.Context, filter aclResourcePatte
 	if filter != everyResource {
 		req.ResourceName = &filter.name
 	}
-	resp, err := cluster.SendRequest[*kmsg.DescribeACLsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeACLsResponse](ctx, t.cl, req)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (t *aclTool) fetchMatchingACLs(ctx context.Context, filter aclResourcePatte
 		}
 		found[aclResourcePattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}] = entries
 	}
-	return found, cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+	return found, client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func (t *aclTool) list(ctx context.Context, filters aclsByResourcePattern) error {
@@ -137,12 +137,12 @@ func (t *aclTool) add(ctx context.Context, acls aclsByResourcePattern) error {
 			continue
 		}
 		fmt.Fprintf(t.e.Out, "Adding ACLs for resource `%v`: \n %v\n", p, added)
-		resp, err := cluster.SendRequest[*kmsg.CreateACLsResponse](ctx, t.cl, req)
+		resp, err := client.SendRequest[*kmsg.CreateACLsResponse](ctx, t.cl, req)
 		if err != nil {
 			return err
 		}
 		for _, r := range resp.Results {
-			if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+			if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 				return err
 			}
 		}
@@ -176,14 +176,14 @@ func (t *aclTool) remove(ctx context.Context, acls aclsByResourcePattern) error 
 				continue
 			}
 		}
-		resp, err := cluster.SendRequest[*kmsg.DeleteACLsResponse](ctx, t.cl, req)
+		resp, err := client.SendRequest[*kmsg.DeleteACLsResponse](ctx, t.cl, req)
 		if err != nil {
 			return err
 		}
 		for _, r := range resp.Results {
-			err = errors.Join(err, cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
+			err = errors.Join(err, client.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
 			for _, m := range r.MatchingACLs {
-				err = errors.Join(err, cluster.ErrorFromCode(m.ErrorCode, m.ErrorMessage))
+				err = errors.Join(err, client.ErrorFromCode(m.ErrorCode, m.ErrorMessage))
 			}
 		}
 		if err != nil {

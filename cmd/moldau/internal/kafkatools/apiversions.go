@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var apiVersionOptions = []optionSpec{
@@ -61,7 +61,7 @@ func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error
 	}
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
-	if cluster.IsLoginError(err) {
+	if client.IsLoginError(err) {
 		return e.exitWithExceptionMessage(err)
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func newAPIVersionsRequest() *kmsg.ApiVersionsRequest {
 }
 
 // printAPIVersions asks each broker for its API versions and prints them.
-func printAPIVersions(ctx context.Context, e *Env, cl *cluster.Client, brokers kadm.BrokerDetails) {
+func printAPIVersions(ctx context.Context, e *Env, cl *client.Client, brokers kadm.BrokerDetails) {
 	slices.SortFunc(brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range brokers {
 		node := formatBrokerNode(b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.Rack)

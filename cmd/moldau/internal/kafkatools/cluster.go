@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var clusterCommand = &commandSpec{prog: "kafka-cluster", help: "Show information about a cluster.", subs: []*commandSpec{
@@ -95,7 +95,7 @@ func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error
 
 // connectAdminClient connects to the cluster given by --bootstrap-server. call is the name of the
 // tool's first request. It appears in the error message if no broker responds.
-func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string) (*cluster.Client, error) {
+func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string) (*client.Client, error) {
 	settings, err := loadCommandConfig(e, p)
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func loadCommandConfig(e *Env, p *parsedArgs) (properties, error) {
 	return loadProperties(file)
 }
 
-func printClusterID(ctx context.Context, w io.Writer, cl *cluster.Client) error {
+func printClusterID(ctx context.Context, w io.Writer, cl *client.Client) error {
 	meta, err := cl.BrokerMetadata(ctx)
 	if err != nil {
 		return err
@@ -145,16 +145,16 @@ func printClusterID(ctx context.Context, w io.Writer, cl *cluster.Client) error 
 }
 
 // unregisterBroker removes the registration of a broker.
-func unregisterBroker(ctx context.Context, e *Env, cl *cluster.Client, id int32) error {
+func unregisterBroker(ctx context.Context, e *Env, cl *client.Client, id int32) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
-	resp, err := cluster.SendRequest[*kmsg.UnregisterBrokerResponse](ctx, cl, req)
-	if cluster.IsUnsupportedAPIError(err) {
+	resp, err := client.SendRequest[*kmsg.UnregisterBrokerResponse](ctx, cl, req)
+	if client.IsUnsupportedAPIError(err) {
 		fmt.Fprintln(e.Out, "The target cluster does not support the broker unregistration API.")
 		return nil
 	}
 	if err == nil {
-		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		err = client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err != nil {
 		e.printLogLine("ERROR", "org.apache.kafka.clients.admin.KafkaAdminClient",
@@ -166,10 +166,10 @@ func unregisterBroker(ctx context.Context, e *Env, cl *cluster.Client, id int32)
 }
 
 // unregisterController removes the registration of a controller (KIP-1312).
-func unregisterController(ctx context.Context, e *Env, cl *cluster.Client, id int32) error {
-	resp, err := cluster.SendRequest[*kmsg.UnregisterControllerResponse](ctx, cl, &kmsg.UnregisterControllerRequest{ControllerID: id})
+func unregisterController(ctx context.Context, e *Env, cl *client.Client, id int32) error {
+	resp, err := client.SendRequest[*kmsg.UnregisterControllerResponse](ctx, cl, &kmsg.UnregisterControllerRequest{ControllerID: id})
 	if err == nil {
-		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		err = client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err == nil {
 		fmt.Fprintf(e.Out, "Controller %d is no longer registered.\n", id)
@@ -177,14 +177,14 @@ func unregisterController(ctx context.Context, e *Env, cl *cluster.Client, id in
 	return err
 }
 
-func listEndpoints(ctx context.Context, w io.Writer, cl *cluster.Client, fenced bool) error {
+func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced bool) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, fenced
-	resp, err := cluster.SendRequest[*kmsg.DescribeClusterResponse](ctx, cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeClusterResponse](ctx, cl, req)
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var configOptions = []optionSpec{
@@ -76,7 +76,7 @@ type configTool struct {
 	o     *parsedOptions
 	types []string
 	names []string // "" is the default entity.
-	cl    *cluster.Client
+	cl    *client.Client
 }
 
 // runKafkaConfigs implements the kafka-configs command.
@@ -114,8 +114,8 @@ func hideSecretArgs(args []string) []string {
 	args = slices.Clone(args)
 	for i, arg := range args {
 		words := strings.FieldsFunc(arg, func(r rune) bool { return r == ',' || r == '=' || unicode.IsSpace(r) })
-		if strings.Contains(arg, "=") && slices.ContainsFunc(words, cluster.IsSecretSetting) {
-			args[i] = cluster.Hidden
+		if strings.Contains(arg, "=") && slices.ContainsFunc(words, client.IsSecretSetting) {
+			args[i] = client.Hidden
 		}
 	}
 	return args
@@ -376,12 +376,12 @@ func (t *configTool) alterEntityConfigs(ctx context.Context, set properties, rem
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, r)
-	resp, err := cluster.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Resources {
-		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return wrapBrokerError(err)
 		}
 	}

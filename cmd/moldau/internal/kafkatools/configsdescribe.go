@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // describe shows the settings of one entity, or of all entities of a type.
@@ -71,14 +71,14 @@ func (t *configTool) fetchEntityConfigs(ctx context.Context, kind, name string) 
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName = entityKinds[kind].resource, name
 	req.Resources = append(req.Resources, r)
-	resp, err := cluster.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return nil, err
 	}
 	if len(resp.Resources) != 1 {
 		return nil, fmt.Errorf("the broker answered for %d resources instead of one", len(resp.Resources))
 	}
-	return &resp.Resources[0], wrapBrokerError(cluster.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
+	return &resp.Resources[0], wrapBrokerError(client.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
 }
 
 // listEntityNames returns the names of all entities of a type. The default entity has the name "".
@@ -110,13 +110,13 @@ func (t *configTool) listEntityNames(ctx context.Context, kind string) ([]string
 	if kind == "groups" || kind == "client-metrics" {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.ResourceTypes = []int8{int8(entityKinds[kind].resource)}
-		resp, err := cluster.SendRequest[*kmsg.ListConfigResourcesResponse](ctx, t.cl, req)
+		resp, err := client.SendRequest[*kmsg.ListConfigResourcesResponse](ctx, t.cl, req)
 		switch {
-		case cluster.IsUnsupportedAPIError(err) && kind == "groups":
+		case client.IsUnsupportedAPIError(err) && kind == "groups":
 			if len(t.names) > 0 {
 				names = append(names, t.names[0]) // The group may have settings even though this broker cannot list them.
 			}
-		case cluster.IsUnsupportedAPIError(err):
+		case client.IsUnsupportedAPIError(err):
 			return nil, &javaException{errorsPackage + "UnsupportedVersionException", "The node does not support LIST_CONFIG_RESOURCES"}
 		case err != nil:
 			return nil, err

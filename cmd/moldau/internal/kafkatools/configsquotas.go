@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // quotaEntityTypes maps the values of --entity-type that have quotas to their names in requests.
@@ -90,12 +90,12 @@ func (t *configTool) alterQuotas(ctx context.Context, set properties, remove []s
 		entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: true})
 	}
 	req := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
-	resp, err := cluster.SendRequest[*kmsg.AlterClientQuotasResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.AlterClientQuotasResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Entries {
-		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return wrapBrokerError(err)
 		}
 	}
@@ -122,11 +122,11 @@ func (t *configTool) quotaFilter() []kmsg.DescribeClientQuotasRequestComponent {
 
 func (t *configTool) listQuotas(ctx context.Context) ([]kmsg.DescribeClientQuotasResponseEntry, error) {
 	req := &kmsg.DescribeClientQuotasRequest{Components: t.quotaFilter(), Strict: true}
-	resp, err := cluster.SendRequest[*kmsg.DescribeClientQuotasResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeClientQuotasResponse](ctx, t.cl, req)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Entries, wrapBrokerError(cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage))
+	return resp.Entries, wrapBrokerError(client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage))
 }
 
 // describeQuotaEntities shows quotas and, for users, also SCRAM credentials.

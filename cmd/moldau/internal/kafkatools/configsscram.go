@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -40,7 +40,7 @@ func (t *configTool) alterSCRAMCredentials(ctx context.Context, set properties, 
 		}
 		parts := credentialPattern.FindStringSubmatch(value)
 		if parts == nil {
-			return newIllegalArgumentException(fmt.Sprintf("Invalid credential property %v=%s; use [password=...] or [iterations=N,password=...]", m, cluster.Hidden))
+			return newIllegalArgumentException(fmt.Sprintf("Invalid credential property %v=%s; use [password=...] or [iterations=N,password=...]", m, client.Hidden))
 		}
 		iterations := int32(scram.MinIterations)
 		if n, err := strconv.ParseInt(parts[1], 10, 32); err == nil && n != -1 {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -64,12 +64,12 @@ func (p properties) durationFromMillis(name string, without time.Duration) time.
 }
 
 func (p properties) connectionSetupTimeout() time.Duration {
-	return p.durationFromMillis("socket.connection.setup.timeout.ms", cluster.SetupTimeout)
+	return p.durationFromMillis("socket.connection.setup.timeout.ms", client.SetupTimeout)
 }
 
 // securityOptions returns the client options for TLS and SASL.
 func (p properties) securityOptions() ([]kgo.Opt, error) {
-	opts, err := cluster.SecurityOptions(p, p.connectionSetupTimeout())
+	opts, err := client.SecurityOptions(p, p.connectionSetupTimeout())
 	if err != nil {
 		return nil, &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
 	}
@@ -86,7 +86,7 @@ func newClientAndCheckLogin(ctx context.Context, seeds []string, settings proper
 	if err != nil || len(security) == 0 {
 		return cl, err
 	}
-	if err := cluster.CheckLogin(ctx, cl); err != nil {
+	if err := client.CheckLogin(ctx, cl); err != nil {
 		cl.Close()
 		return nil, err
 	}
@@ -106,7 +106,7 @@ type connectionConfig struct {
 
 // connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
 // up after default.api.timeout.ms (default 1 minute).
-func (e *Env) connect(ctx context.Context, c connectionConfig) (*cluster.Client, error) {
+func (e *Env) connect(ctx context.Context, c connectionConfig) (*client.Client, error) {
 	security, err := c.settings.securityOptions()
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (e *Env) connect(ctx context.Context, c connectionConfig) (*cluster.Client,
 	opts := slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID), kgo.DialTimeout(c.settings.connectionSetupTimeout()),
 	}, security, c.opts)
-	cl, err := cluster.NewClient(timeout, opts...)
+	cl, err := client.NewClient(timeout, opts...)
 	if err != nil || c.call == "" {
 		return cl, err
 	}
@@ -128,7 +128,7 @@ func (e *Env) connect(ctx context.Context, c connectionConfig) (*cluster.Client,
 
 // connectAdmin creates an admin client from the options --bootstrap-server and --command-config.
 // The parameter "call" is the operation name to show in a timeout error.
-func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*cluster.Client, error) {
+func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*client.Client, error) {
 	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
 		return nil, err
@@ -145,12 +145,12 @@ func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (
 }
 
 // waitForBroker waits until a broker answers or refuses the login.
-func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectionConfig) error {
+func (e *Env) waitForBroker(ctx context.Context, cl *client.Client, c connectionConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for backoff := reconnectBackoff; ; backoff = min(2*backoff, reconnectAtMost) {
 		err := cl.Raw.Ping(ctx)
-		if err == nil || cluster.IsLoginError(err) {
+		if err == nil || client.IsLoginError(err) {
 			return err
 		}
 		if _, ok := errors.AsType[*net.OpError](err); ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var consumerOptions = []optionSpec{
@@ -202,9 +202,9 @@ func (c *consoleConsumerTool) configure() error {
 }
 
 func (c *consoleConsumerTool) parseStartOffset() error {
-	c.offset = cluster.Latest
+	c.offset = client.Latest
 	if c.o.has("from-beginning") {
-		c.offset = cluster.Earliest
+		c.offset = client.Earliest
 	}
 	if !c.o.has("offset") {
 		return nil
@@ -212,9 +212,9 @@ func (c *consoleConsumerTool) parseStartOffset() error {
 	given := c.o.stringValue("offset")
 	switch strings.ToLower(given) {
 	case "earliest":
-		c.offset = cluster.Earliest
+		c.offset = client.Earliest
 	case "latest":
-		c.offset = cluster.Latest
+		c.offset = client.Latest
 	default:
 		n, err := strconv.ParseInt(given, 10, 64)
 		if err != nil || n < 0 {
@@ -270,9 +270,9 @@ func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 	switch {
 	case c.o.has("partition"):
 		at := kgo.NewOffset().At(c.offset)
-		if c.offset == cluster.Earliest {
+		if c.offset == client.Earliest {
 			at = kgo.NewOffset().AtStart()
-		} else if c.offset == cluster.Latest {
+		} else if c.offset == client.Latest {
 			at = kgo.NewOffset().AtEnd()
 		}
 		return append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
@@ -385,7 +385,7 @@ func firstFatalFetchError(fetches kgo.Fetches) *javaException {
 		f := toJavaException(e.Err)
 		place := e.Topic
 		if e.Partition >= 0 {
-			place = cluster.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String()
+			place = client.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String()
 		}
 		if strings.Contains(f.message, "no prior committed offset") { // franz-go does not export this error.
 			return &javaException{

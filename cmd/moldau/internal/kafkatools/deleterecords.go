@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var deleteRecordsOptions = []optionSpec{
@@ -78,7 +78,7 @@ func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error
 		return err
 	}
 	for _, r := range resps.Sorted() {
-		p := cluster.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+		p := client.TopicPartition{Topic: r.Topic, Partition: r.Partition}
 		if r.Err != nil {
 			fmt.Fprintf(e.Out, "partition: %s\terror: %s\n", p, toJavaException(r.Err).String())
 		} else {
@@ -115,7 +115,7 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	var twice []string
 	for _, p := range *plan.Partitions {
 		if _, ok := offsets.Lookup(p.Topic, p.Partition); ok {
-			twice = append(twice, cluster.TopicPartition{Topic: p.Topic, Partition: p.Partition}.String())
+			twice = append(twice, client.TopicPartition{Topic: p.Topic, Partition: p.Partition}.String())
 		}
 		offsets.AddOffset(p.Topic, p.Partition, p.Offset, -1)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // javaException represents the Java exception that Kafka's tool would throw. It includes the class
@@ -78,10 +78,10 @@ func toJavaException(err error) *javaException {
 	if f, ok := errors.AsType[*javaException](err); ok {
 		return f
 	}
-	if refused, ok := errors.AsType[*cluster.BrokerError](err); ok {
+	if refused, ok := errors.AsType[*client.BrokerError](err); ok {
 		return exceptionForErrorCode(refused.Err, refused.Message)
 	}
-	if cluster.IsTLSError(err) {
+	if client.IsTLSError(err) {
 		return &javaException{errorsPackage + "SslAuthenticationException", err.Error()}
 	}
 	if errors.Is(err, kerr.SaslAuthenticationFailed) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -65,8 +65,8 @@ func runKafkaFeatures(ctx context.Context, e *Env, args []string) error {
 	return updateFeatures(ctx, e, cl, p, levels)
 }
 
-func describeFeatures(ctx context.Context, e *Env, cl *cluster.Client) error {
-	resp, err := cluster.SendRequest[*kmsg.ApiVersionsResponse](ctx, cl, newAPIVersionsRequest())
+func describeFeatures(ctx context.Context, e *Env, cl *client.Client) error {
+	resp, err := client.SendRequest[*kmsg.ApiVersionsResponse](ctx, cl, newAPIVersionsRequest())
 	if err != nil {
 		return e.exitWithExceptionMessage(wrapInExecutionException(err))
 	}
@@ -115,7 +115,7 @@ func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 }
 
 // updateFeatures changes feature levels and prints a line for each. All changes succeed, or none.
-func updateFeatures(ctx context.Context, e *Env, cl *cluster.Client, p *parsedArgs, levels map[string]int16) error {
+func updateFeatures(ctx context.Context, e *Env, cl *client.Client, p *parsedArgs, levels map[string]int16) error {
 	const upgrade, safeDowngrade, unsafeDowngrade int8 = 1, 2, 3
 	kind := safeDowngrade
 	if p.command == "upgrade" {
@@ -128,11 +128,11 @@ func updateFeatures(ctx context.Context, e *Env, cl *cluster.Client, p *parsedAr
 	for _, name := range slices.Sorted(maps.Keys(levels)) {
 		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: levels[name], UpgradeType: kind})
 	}
-	resp, err := cluster.SendRequest[*kmsg.UpdateFeaturesResponse](ctx, cl, req)
+	resp, err := client.SendRequest[*kmsg.UpdateFeaturesResponse](ctx, cl, req)
 	if err == nil {
-		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		err = client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 		for _, r := range resp.Results { // Only Kafka before 4.0 reports errors here.
-			err = cmp.Or(err, cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
+			err = cmp.Or(err, client.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
 		}
 	}
 	success, failure := "was", "Could not"

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var getOffsetsOptions = []optionSpec{
@@ -88,21 +88,21 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if err != nil {
 		return err
 	}
-	var partitions []cluster.TopicPartition
+	var partitions []client.TopicPartition
 	for _, d := range topics {
 		if o.has("exclude-internal-topics") && (d.IsInternal || isInternalTopic(d.Topic)) {
 			continue
 		}
 		for p := range d.Partitions {
 			if wanted(d.Topic, p) {
-				partitions = append(partitions, cluster.TopicPartition{Topic: d.Topic, Partition: p})
+				partitions = append(partitions, client.TopicPartition{Topic: d.Topic, Partition: p})
 			}
 		}
 	}
 	if len(partitions) == 0 {
 		return newIllegalArgumentException("Could not match any topic-partitions with the specified filters")
 	}
-	slices.SortFunc(partitions, func(a, b cluster.TopicPartition) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(partitions, func(a, b client.TopicPartition) int { return strings.Compare(a.String(), b.String()) })
 	offsets, err := cl.OffsetsForTimestamp(ctx, partitions, at)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ var offsetTimes = map[string]int64{"latest": -1, "earliest": -2, "max-timestamp"
 // parseTimeOption parses --time.
 func parseTimeOption(given string) (int64, error) {
 	if given == "" {
-		return cluster.Latest, nil
+		return client.Latest, nil
 	}
 	if at, ok := offsetTimes[given]; ok {
 		return at, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var groupOptions = []optionSpec{
@@ -58,7 +58,7 @@ var resetScenarios = []string{
 type consumerGroupTool struct {
 	e  *Env
 	o  *parsedOptions
-	cl *cluster.Client
+	cl *client.Client
 }
 
 // runKafkaConsumerGroups implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
@@ -395,9 +395,9 @@ func (t *consumerGroupTool) deleteOffsets(ctx context.Context) error {
 		return err
 	}
 	group := t.o.stringValue("group")
-	outcome := map[cluster.TopicPartition]error{}
+	outcome := map[client.TopicPartition]error{}
 	partitions, err := t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(topic string, err error) error {
-		outcome[cluster.TopicPartition{Topic: topic, Partition: -1}] = err
+		outcome[client.TopicPartition{Topic: topic, Partition: -1}] = err
 		return nil
 	})
 	if err != nil {
@@ -423,10 +423,10 @@ func (t *consumerGroupTool) deleteOffsets(ctx context.Context) error {
 }
 
 // printOffsetDeletionResults prints, for each partition, whether the group's committed offset was deleted.
-func (t *consumerGroupTool) printOffsetDeletionResults(group string, outcome map[cluster.TopicPartition]error) error {
+func (t *consumerGroupTool) printOffsetDeletionResults(group string, outcome map[client.TopicPartition]error) error {
 	var first error
 	width := 15
-	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b cluster.TopicPartition) int {
+	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b client.TopicPartition) int {
 		return strings.Compare(fmt.Sprint(a.Topic, a.Partition), fmt.Sprint(b.Topic, b.Partition))
 	})
 	for _, p := range parts {

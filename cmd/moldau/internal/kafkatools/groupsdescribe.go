@@ -9,13 +9,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // fetchGroupDescriptions describes the named groups.
-func (t *consumerGroupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]cluster.Group, error) {
+func (t *consumerGroupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]client.Group, error) {
 	found, err := t.cl.DescribeClassicOrConsumerGroups(ctx, names...)
-	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
+	if _, ok := errors.AsType[*client.BrokerError](err); ok {
 		err = wrapBrokerError(err)
 	}
 	return found, err
@@ -48,7 +48,7 @@ func (t *consumerGroupTool) describe(ctx context.Context) error {
 
 // shouldPrintGroupTable reports whether the group exists and its table has at least one row. It also
 // prints a notice if the group does not exist, has no members or is rebalancing.
-func (t *consumerGroupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
+func (t *consumerGroupTool) shouldPrintGroupTable(g client.Group, rows int) bool {
 	switch g.State {
 	case "Dead":
 		t.printError("Consumer group '%s' does not exist.", g.Name)
@@ -60,7 +60,7 @@ func (t *consumerGroupTool) shouldPrintGroupTable(g cluster.Group, rows int) boo
 	return g.State != "Dead" && rows > 0
 }
 
-func (t *consumerGroupTool) printGroupState(g cluster.Group) {
+func (t *consumerGroupTool) printGroupState(g client.Group) {
 	if !t.shouldPrintGroupTable(g, 1) {
 		return
 	}
@@ -85,7 +85,7 @@ func valueOrDash[T any](v *T) string {
 	return fmt.Sprint(*v)
 }
 
-func (t *consumerGroupTool) printMembers(g cluster.Group) {
+func (t *consumerGroupTool) printMembers(g client.Group) {
 	w := struct{ group, id, instance, host, client, current, target int }{15, 15, 17, 15, 15, 20, 20}
 	instances, classic, modern := false, false, false
 	if t.shouldPrintGroupTable(g, len(g.Members)) {
@@ -121,7 +121,7 @@ func (t *consumerGroupTool) printMembers(g cluster.Group) {
 }
 
 // formatAssignment formats partitions as TOPIC:PARTITION,PARTITION;TOPIC:PARTITION.
-func formatAssignment(partitions []cluster.TopicPartition) string {
+func formatAssignment(partitions []client.TopicPartition) string {
 	if len(partitions) == 0 {
 		return "-"
 	}
@@ -138,7 +138,7 @@ func formatAssignment(partitions []cluster.TopicPartition) string {
 	return strings.Join(out, ";")
 }
 
-func (t *consumerGroupTool) printOffsets(ctx context.Context, g cluster.Group) error {
+func (t *consumerGroupTool) printOffsets(ctx context.Context, g client.Group) error {
 	rows, err := t.cl.GroupLag(ctx, g)
 	if err != nil {
 		return err
@@ -169,9 +169,9 @@ func (t *consumerGroupTool) printOffsets(ctx context.Context, g cluster.Group) e
 
 // assignedMemberOrPlaceholder returns the member that a partition is assigned to. For an unassigned partition it
 // returns a placeholder whose fields are "-".
-func assignedMemberOrPlaceholder(p cluster.PartitionLag) cluster.GroupMember {
+func assignedMemberOrPlaceholder(p client.PartitionLag) client.GroupMember {
 	if p.Member == nil {
-		return cluster.GroupMember{ID: "-", Host: "-", Client: "-"}
+		return client.GroupMember{ID: "-", Host: "-", Client: "-"}
 	}
 	return *p.Member
 }

@@ -16,14 +16,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
 // partitions. For the form TOPIC, it asks the broker for the topic's partitions. If the broker
 // returns an error for a topic, it calls the missing callback.
-func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.TopicPartition, error) {
-	var out []cluster.TopicPartition
+func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]client.TopicPartition, error) {
+	var out []client.TopicPartition
 	var whole []string
 	for _, arg := range args {
 		if !strings.Contains(arg, ":") {
@@ -39,7 +39,7 @@ func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []str
 			if err != nil {
 				return nil, newIllegalArgumentException("Invalid partition '" + number + "' specified in topic arg '" + arg + "''")
 			}
-			out = append(out, cluster.TopicPartition{Topic: parts[0], Partition: int32(p)})
+			out = append(out, client.TopicPartition{Topic: parts[0], Partition: int32(p)})
 		}
 	}
 	if len(whole) == 0 {
@@ -56,7 +56,7 @@ func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []str
 			}
 		}
 		for _, p := range d.Partitions.Sorted() {
-			out = append(out, cluster.TopicPartition{Topic: d.Topic, Partition: p.Partition})
+			out = append(out, client.TopicPartition{Topic: d.Topic, Partition: p.Partition})
 		}
 	}
 	return out, nil
@@ -65,7 +65,7 @@ func (t *consumerGroupTool) resolvePartitionArgs(ctx context.Context, args []str
 // offsetResetPlan holds the offsets to which a consumer group will be reset.
 type offsetResetPlan struct {
 	group string
-	to    map[cluster.TopicPartition]int64
+	to    map[client.TopicPartition]int64
 }
 
 func (t *consumerGroupTool) resetOffsets(ctx context.Context) error {
@@ -125,8 +125,8 @@ func (t *consumerGroupTool) commitOffsets(ctx context.Context, m offsetResetPlan
 
 // sortedPartitions returns the keys of m, sorted by topic and partition number. This differs from
 // Kafka's tool, which prints partitions in hash map order.
-func sortedPartitions(m map[cluster.TopicPartition]int64) []cluster.TopicPartition {
-	return slices.SortedFunc(maps.Keys(m), cluster.TopicPartition.Compare)
+func sortedPartitions(m map[client.TopicPartition]int64) []client.TopicPartition {
+	return slices.SortedFunc(maps.Keys(m), client.TopicPartition.Compare)
 }
 
 func (t *consumerGroupTool) printNewOffsets(moves []offsetResetPlan) {
@@ -172,7 +172,7 @@ func (t *consumerGroupTool) exportOffsetsAsCSV(moves []offsetResetPlan) error {
 // computeResetOffsets returns the offsets that a group should be reset to.
 func (t *consumerGroupTool) computeResetOffsets(ctx context.Context, group string,
 	fetchCurrent func(ctx context.Context, group string) (kadm.OffsetResponses, error),
-) (map[cluster.TopicPartition]int64, error) {
+) (map[client.TopicPartition]int64, error) {
 	o := t.o
 	committed := kadm.OffsetResponses{}
 	var err error
@@ -192,11 +192,11 @@ func (t *consumerGroupTool) computeResetOffsets(ctx context.Context, group strin
 	case o.has("to-offset"):
 		return t.clampOffsetsToLogRange(ctx, mapPartitionsToOffset(partitions, o.intValue("to-offset", 0)))
 	case o.has("to-earliest"):
-		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
+		return t.listOffsetsAtTimestamp(ctx, partitions, client.Earliest)
 	case o.has("to-latest"):
-		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Latest)
+		return t.listOffsetsAtTimestamp(ctx, partitions, client.Latest)
 	case o.has("shift-by"):
-		want := map[cluster.TopicPartition]int64{}
+		want := map[client.TopicPartition]int64{}
 		for _, p := range partitions {
 			c, ok := committed.Lookup(p.Topic, p.Partition)
 			if !ok || c.At < 0 {
@@ -230,13 +230,13 @@ func (t *consumerGroupTool) computeResetOffsets(ctx context.Context, group strin
 }
 
 // selectedPartitions returns the partitions that the options select.
-func (t *consumerGroupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]cluster.TopicPartition, error) {
+func (t *consumerGroupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]client.TopicPartition, error) {
 	switch {
 	case t.o.has("all-topics"):
-		var out []cluster.TopicPartition
+		var out []client.TopicPartition
 		for topic, partitions := range committed {
 			for p := range partitions {
-				out = append(out, cluster.TopicPartition{Topic: topic, Partition: p})
+				out = append(out, client.TopicPartition{Topic: topic, Partition: p})
 			}
 		}
 		return out, nil
@@ -249,7 +249,7 @@ func (t *consumerGroupTool) selectedPartitions(ctx context.Context, committed ka
 }
 
 // checkPartitionsExist returns an error if a partition does not exist.
-func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.TopicPartition) error {
+func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions []client.TopicPartition) error {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -276,8 +276,8 @@ func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions
 	return nil
 }
 
-func mapPartitionsToOffset(partitions []cluster.TopicPartition, at int64) map[cluster.TopicPartition]int64 {
-	out := map[cluster.TopicPartition]int64{}
+func mapPartitionsToOffset(partitions []client.TopicPartition, at int64) map[client.TopicPartition]int64 {
+	out := map[client.TopicPartition]int64{}
 	for _, p := range partitions {
 		out[p] = at
 	}
@@ -285,9 +285,9 @@ func mapPartitionsToOffset(partitions []cluster.TopicPartition, at int64) map[cl
 }
 
 // listOffsetsAtTimestamp returns the offset of each partition at a timestamp. The parameter place is
-// that timestamp: Unix milliseconds, or a special value such as cluster.Latest.
-func (t *consumerGroupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.TopicPartition, place int64) (map[cluster.TopicPartition]int64, error) {
-	out := map[cluster.TopicPartition]int64{}
+// that timestamp: Unix milliseconds, or a special value such as client.Latest.
+func (t *consumerGroupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []client.TopicPartition, place int64) (map[client.TopicPartition]int64, error) {
+	out := map[client.TopicPartition]int64{}
 	if len(partitions) == 0 {
 		return out, nil
 	}
@@ -306,13 +306,13 @@ func (t *consumerGroupTool) listOffsetsAtTimestamp(ctx context.Context, partitio
 
 // clampOffsetsToLogRange limits each offset to the range between the earliest and the latest offset of its
 // partition.
-func (t *consumerGroupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.TopicPartition]int64) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) clampOffsetsToLogRange(ctx context.Context, want map[client.TopicPartition]int64) (map[client.TopicPartition]int64, error) {
 	partitions := sortedPartitions(want)
-	first, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
+	first, err := t.listOffsetsAtTimestamp(ctx, partitions, client.Earliest)
 	if err != nil {
 		return nil, err
 	}
-	last, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Latest)
+	last, err := t.listOffsetsAtTimestamp(ctx, partitions, client.Latest)
 	if err != nil {
 		return nil, err
 	}
@@ -335,7 +335,7 @@ func (t *consumerGroupTool) warnOffsetOutOfRange(format string, args ...any) {
 
 // offsetsAtTimeOrLogEnd returns, for each partition, the offset of the first record at or after the given
 // time. If there is no such record, it returns the partition's end offset.
-func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []cluster.TopicPartition, at time.Time) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []client.TopicPartition, at time.Time) (map[client.TopicPartition]int64, error) {
 	out, err := t.listOffsetsAtTimestamp(ctx, partitions, at.UnixMilli())
 	if err != nil {
 		return nil, err
@@ -345,7 +345,7 @@ func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partition
 			continue
 		}
 		fmt.Fprintf(t.e.Out, "\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.Partition, p.Topic)
-		end, err := t.listOffsetsAtTimestamp(ctx, []cluster.TopicPartition{p}, cluster.Latest)
+		end, err := t.listOffsetsAtTimestamp(ctx, []client.TopicPartition{p}, client.Latest)
 		if err != nil {
 			return nil, err
 		}
@@ -354,9 +354,9 @@ func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partition
 	return out, nil
 }
 
-func (t *consumerGroupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.TopicPartition, committed kadm.OffsetResponses) (map[cluster.TopicPartition]int64, error) {
-	var without []cluster.TopicPartition
-	out := map[cluster.TopicPartition]int64{}
+func (t *consumerGroupTool) committedOrEndOffsets(ctx context.Context, partitions []client.TopicPartition, committed kadm.OffsetResponses) (map[client.TopicPartition]int64, error) {
+	var without []client.TopicPartition
+	out := map[client.TopicPartition]int64{}
 	for _, p := range partitions {
 		if c, ok := committed.Lookup(p.Topic, p.Partition); ok && c.At >= 0 {
 			out[p] = c.At
@@ -364,13 +364,13 @@ func (t *consumerGroupTool) committedOrEndOffsets(ctx context.Context, partition
 			without = append(without, p)
 		}
 	}
-	ends, err := t.listOffsetsAtTimestamp(ctx, without, cluster.Latest)
+	ends, err := t.listOffsetsAtTimestamp(ctx, without, client.Latest)
 	maps.Copy(out, ends)
 	return out, err
 }
 
 // readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
-func (t *consumerGroupTool) readOffsetsFile(group string) (map[cluster.TopicPartition]int64, error) {
+func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicPartition]int64, error) {
 	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err
@@ -381,7 +381,7 @@ func (t *consumerGroupTool) readOffsetsFile(group string) (map[cluster.TopicPart
 	if err != nil {
 		return nil, err
 	}
-	out := map[cluster.TopicPartition]int64{}
+	out := map[client.TopicPartition]int64{}
 	found := false
 	for _, rec := range records {
 		if len(rec) == 4 {
@@ -399,7 +399,7 @@ func (t *consumerGroupTool) readOffsetsFile(group string) (map[cluster.TopicPart
 			return nil, err
 		}
 		found = true
-		out[cluster.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
+		out[client.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
 	}
 	if !found {
 		t.printError("No reset plan for group %s found.", group)

@@ -8,7 +8,7 @@
 // the first line of the trace (failure.go). Start reading at topics.go.
 //
 // The tests in the integration module run both Kafka's tools and these tools against the same brokers
-// and compare the output. docs/kafka-tools.md lists the missing features.
+// and compare the output. docs/reference/kafka-tools.md lists the missing features.
 //
 // Moldau's own commands are in package cli.
 package kafkatools

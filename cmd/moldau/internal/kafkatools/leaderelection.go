@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var electionOptions = []optionSpec{
@@ -143,7 +143,7 @@ func printElectionResults(e *Env, kind string, results kadm.ElectLeadersResults)
 	var elected, unchanged, failed []string
 	for _, topic := range slices.Sorted(maps.Keys(results)) {
 		for _, n := range slices.Sorted(maps.Keys(results[topic])) {
-			r, name := results[topic][n], cluster.TopicPartition{Topic: topic, Partition: n}.String()
+			r, name := results[topic][n], client.TopicPartition{Topic: topic, Partition: n}.String()
 			switch known, refused := errors.AsType[*kerr.Error](r.Err); {
 			case !refused:
 				elected = append(elected, name)

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var producerOptions = []optionSpec{
@@ -215,7 +215,7 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 			fmt.Sprintf("Invalid value %s for configuration %s: String must be one of: %s", s[name], name, words),
 		}
 	}
-	codec, ok := cluster.ParseCompressionCodec(s["compression.type"])
+	codec, ok := client.ParseCompressionCodec(s["compression.type"])
 	if !ok {
 		return nil, invalid("compression.type", "none, gzip, snappy, lz4, zstd")
 	}
@@ -229,7 +229,7 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(20), kgo.RecordDeliveryTimeout(s.durationFromMillis("delivery.timeout.ms", 2*time.Minute)),
 		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
 	}
-	acks, ok := cluster.ProducerOptionsForAcks(s["acks"])
+	acks, ok := client.ProducerOptionsForAcks(s["acks"])
 	if !ok {
 		return nil, invalid("acks", "all, -1, 0, 1")
 	}

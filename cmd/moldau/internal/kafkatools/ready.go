@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // runNetcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
@@ -130,7 +130,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	seeds, err := e.parseBootstrapServers(ctx, servers)
-	var cl *cluster.Client
+	var cl *client.Client
 	if err == nil {
 		cl, err = e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
 	}

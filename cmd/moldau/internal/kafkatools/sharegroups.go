@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // shareGroupTool holds the state of one run of kafka-share-groups.
@@ -193,7 +193,7 @@ func (t *shareGroupTool) describe(ctx context.Context) error {
 	return nil
 }
 
-func (t *shareGroupTool) printStateOrMembers(g cluster.Group) {
+func (t *shareGroupTool) printStateOrMembers(g client.Group) {
 	if len(g.Members) == 0 {
 		fmt.Fprintf(t.e.Err, "\nShare group '%s' has no active members.\n", g.Name)
 	}
@@ -204,7 +204,7 @@ func (t *shareGroupTool) printStateOrMembers(g cluster.Group) {
 		return
 	}
 	var rows [][]any
-	slices.SortFunc(g.Members, func(a, b cluster.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(g.Members, func(a, b client.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
 	for _, m := range g.Members {
 		rows = append(rows, []any{g.Name, m.ID, m.Host, m.Client, len(m.Assigned), *m.Epoch, formatAssignment(m.Assigned)})
 	}
@@ -257,7 +257,7 @@ func (t *shareGroupTool) delete(ctx context.Context) error {
 func (t *shareGroupTool) deleteOffsets(ctx context.Context, group string) error {
 	topics := slices.Compact(slices.Sorted(slices.Values(t.o.allValues("topic"))))
 	failed, err := t.cl.DeleteShareOffsets(ctx, group, topics)
-	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
+	if _, ok := errors.AsType[*client.BrokerError](err); ok {
 		t.printError("%s", toJavaException(err).message)
 	} else if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 var tokenOptions = []optionSpec{
@@ -47,7 +47,7 @@ var tokenActions = map[string]struct {
 type delegationTokenTool struct {
 	e    *Env
 	o    *parsedOptions
-	cl   *cluster.Client
+	cl   *client.Client
 	hmac []byte
 }
 
@@ -129,11 +129,11 @@ func (t *delegationTokenTool) create(ctx context.Context) error {
 		req.OwnerPrincipalType, req.OwnerPrincipalName = &kind, &name
 	}
 	fmt.Fprintf(t.e.Out, "Calling create token operation with renewers :%s , max-life-time-period :%d\n", formatJavaList(renewers), req.MaxLifetimeMillis)
-	r, err := cluster.SendRequest[*kmsg.CreateDelegationTokenResponse](ctx, t.cl, req)
+	r, err := client.SendRequest[*kmsg.CreateDelegationTokenResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorFromCode(r.ErrorCode, nil); err != nil {
+	if err := client.ErrorFromCode(r.ErrorCode, nil); err != nil {
 		return err
 	}
 	fmt.Fprintf(t.e.Out, "Created delegation token with tokenId : %s\n", r.TokenID)
@@ -146,8 +146,8 @@ func (t *delegationTokenTool) create(ctx context.Context) error {
 
 func (t *delegationTokenTool) renew(ctx context.Context) error {
 	req := &kmsg.RenewDelegationTokenRequest{HMAC: t.hmac, RenewTimeMillis: t.o.intValue("renew-time-period", -1)}
-	fmt.Fprintf(t.e.Out, "Calling renew token operation with hmac :%s , renew-time-period :%d\n", cluster.Hidden, req.RenewTimeMillis)
-	resp, err := cluster.SendRequest[*kmsg.RenewDelegationTokenResponse](ctx, t.cl, req)
+	fmt.Fprintf(t.e.Out, "Calling renew token operation with hmac :%s , renew-time-period :%d\n", client.Hidden, req.RenewTimeMillis)
+	resp, err := client.SendRequest[*kmsg.RenewDelegationTokenResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func (t *delegationTokenTool) renew(ctx context.Context) error {
 
 func (t *delegationTokenTool) expire(ctx context.Context) error {
 	req := &kmsg.ExpireDelegationTokenRequest{HMAC: t.hmac, ExpiryPeriodMillis: t.o.intValue("expiry-time-period", -1)}
-	fmt.Fprintf(t.e.Out, "Calling expire token operation with hmac :%s , expire-time-period :%d\n", cluster.Hidden, req.ExpiryPeriodMillis)
-	resp, err := cluster.SendRequest[*kmsg.ExpireDelegationTokenResponse](ctx, t.cl, req)
+	fmt.Fprintf(t.e.Out, "Calling expire token operation with hmac :%s , expire-time-period :%d\n", client.Hidden, req.ExpiryPeriodMillis)
+	resp, err := client.SendRequest[*kmsg.ExpireDelegationTokenResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (t *delegationTokenTool) printNewExpiry(action string, errorCode int16, exp
 	if errorCode == 0 {
 		fmt.Fprintf(t.e.Out, "Completed %s operation. New expiry date : %s", action, formatTokenDate(expiryMillis))
 	}
-	return cluster.ErrorFromCode(errorCode, nil)
+	return client.ErrorFromCode(errorCode, nil)
 }
 
 func (t *delegationTokenTool) describe(ctx context.Context) error {
@@ -183,11 +183,11 @@ func (t *delegationTokenTool) describe(ctx context.Context) error {
 	} else {
 		fmt.Fprintln(t.e.Out, "Calling describe token operation for owners:", formatJavaList(owners))
 	}
-	resp, err := cluster.SendRequest[*kmsg.DescribeDelegationTokenResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeDelegationTokenResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorFromCode(resp.ErrorCode, nil); err != nil {
+	if err := client.ErrorFromCode(resp.ErrorCode, nil); err != nil {
 		return err
 	}
 	fmt.Fprintf(t.e.Out, "Total number of tokens : %d", len(resp.TokenDetails))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -176,7 +176,7 @@ type topicTool struct {
 	e          *Env
 	o          *parsedOptions
 	connection connectionConfig
-	cl         *cluster.Client
+	cl         *client.Client
 }
 
 func (t *topicTool) run(ctx context.Context) error {
@@ -330,12 +330,12 @@ func (t *topicTool) create(ctx context.Context) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
 	req.Topics = append(req.Topics, *topic)
-	resp, err := cluster.SendRequest[*kmsg.CreateTopicsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.CreateTopicsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage)
+		err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage)
 		if err == nil {
 			fmt.Fprintf(t.e.Out, "Created topic %s.\n", r.Topic)
 			continue
@@ -407,12 +407,12 @@ func (t *topicTool) delete(ctx context.Context) error {
 		rt.Topic = kmsg.StringPtr(name)
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := cluster.SendRequest[*kmsg.DeleteTopicsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DeleteTopicsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}
@@ -446,12 +446,12 @@ func (t *topicTool) alter(ctx context.Context) error {
 		}
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := cluster.SendRequest[*kmsg.CreatePartitionsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.CreatePartitionsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // topicDescription holds the information that --describe prints for a topic.
@@ -166,7 +166,7 @@ func (t *topicTool) fetchTopicDescriptions(ctx context.Context) ([]*topicDescrip
 		return nil, err
 	}
 	found, err := t.describeByName(ctx, names)
-	if cluster.IsUnsupportedAPIError(err) {
+	if client.IsUnsupportedAPIError(err) {
 		return t.describeWithMetadataRequest(ctx, names)
 	}
 	return found, err
@@ -208,12 +208,12 @@ func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topi
 	byName := map[string]*topicDescription{}
 	var found []*topicDescription
 	for {
-		resp, err := cluster.SendRequest[*kmsg.DescribeTopicPartitionsResponse](ctx, t.cl, req)
+		resp, err := client.SendRequest[*kmsg.DescribeTopicPartitionsResponse](ctx, t.cl, req)
 		if err != nil {
 			return nil, err
 		}
 		for _, rt := range resp.Topics {
-			if err := cluster.ErrorFromCode(rt.ErrorCode, nil); err != nil {
+			if err := client.ErrorFromCode(rt.ErrorCode, nil); err != nil {
 				return nil, err
 			}
 			name := stringOrDefault(rt.Topic, "")
@@ -299,12 +299,12 @@ func (t *topicTool) fetchTopicConfigs(ctx context.Context, described []*topicDes
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, d.name
 		req.Resources = append(req.Resources, r)
 	}
-	resp, err := cluster.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
+	resp, err := client.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Resources {
-		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := client.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 		for _, d := range described {
@@ -331,14 +331,14 @@ func (t *topicTool) loadOngoingReassignments(ctx context.Context, described []*t
 	if len(described) == 0 {
 		return nil
 	}
-	resp, err := cluster.SendRequest[*kmsg.ListPartitionReassignmentsResponse](ctx, t.cl, req)
-	if cluster.IsUnsupportedAPIError(err) {
+	resp, err := client.SendRequest[*kmsg.ListPartitionReassignmentsResponse](ctx, t.cl, req)
+	if client.IsUnsupportedAPIError(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
 			return nil
 		}

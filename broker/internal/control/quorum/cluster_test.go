@@ -1,0 +1,401 @@
+package quorum
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// cluster is a set of nodes on an in-memory network. Nodes 1 to 3 are static voters
+// (controller.quorum.voters), and all other nodes are observers.
+type cluster struct {
+	t       *testing.T
+	network *memnet.Network
+	disks   map[int32]*vfs.MemFS
+	nodes   map[int32]*node
+	change  []func(*Options)
+	alone   atomic.Int32 // The id of the isolated node, or 0 if there is none.
+}
+
+const listenerName = "CONTROLLER"
+
+func newCluster(t *testing.T, change ...func(*Options)) *cluster {
+	return &cluster{t: t, network: memnet.New(), disks: map[int32]*vfs.MemFS{}, nodes: map[int32]*node{}, change: change}
+}
+
+func host(id int32) string { return fmt.Sprintf("node-%d", id) }
+
+func endpoints(id int32) []metadata.VoterEndpoint {
+	return []metadata.VoterEndpoint{{Name: listenerName, Host: host(id), Port: 9093}}
+}
+
+// start starts the given nodes. A node that ran before keeps its disk, and a new node gets a freshly
+// formatted disk.
+func (c *cluster) start(ids ...int32) {
+	c.t.Helper()
+	for _, id := range ids {
+		disk := c.disks[id]
+		if disk == nil {
+			disk = vfs.NewMemFS()
+			if err := errors.Join(disk.MkdirAll(dataDir, 0o755), disk.SyncDir("/"), WriteBootstrapSnapshot(disk, metaDir, nil, nil, 1)); err != nil {
+				c.t.Fatal(err)
+			}
+			c.disks[id] = disk
+		}
+		c.nodes[id] = startNode(c.t, disk, append([]func(*Options){func(o *Options) {
+			o.Quorum.Replica = kraft.ReplicaKey{ID: id, DirectoryID: [16]byte{15: byte(100 + id)}}
+			o.Quorum.Controller = id <= 3
+			o.Quorum.Listener = listenerName
+			o.Quorum.Endpoints = endpoints(id)
+			for v := range int32(3) {
+				o.Quorum.StaticVoters = append(o.Quorum.StaticVoters, metadata.VoterNode{ID: v + 1, Endpoints: endpoints(v + 1)})
+			}
+			o.Peers.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if alone := c.alone.Load(); alone != 0 && (id == alone) != (address == host(alone)+":9093") {
+					return nil, errors.New("the cable is out")
+				}
+				return c.network.Dial(ctx, network, address)
+			}
+			o.Peers.ClientID = fmt.Sprint(id)
+		}}, c.change...)...)
+		c.serve(c.nodes[id], host(id)+":9093")
+	}
+}
+
+// kill stops a node and simulates a power failure on its disk.
+func (c *cluster) kill(id int32) {
+	n := c.nodes[id]
+	delete(c.nodes, id)
+	after := c.disks[id].SimulateCrash(rand.New(rand.NewPCG(uint64(id), 7)), vfs.CrashModes()[0])
+	c.disks[id] = after
+	n.stop()
+}
+
+// isolate disconnects a node from all other nodes until the test sets c.alone to 0.
+func (c *cluster) isolate(id int32) {
+	c.alone.Store(id)
+	for other := range c.nodes {
+		c.network.ResetConnsTo(host(other) + ":9093")
+	}
+}
+
+// serve answers the requests of other nodes until the node stops.
+func (c *cluster) serve(n *node, address string) {
+	l, err := c.network.Listen("tcp", address)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	stop := n.stop
+	n.stop = func() {
+		l.Close()
+		c.network.ResetConnsTo(address)
+		cancel()
+		stop()
+	}
+	c.t.Cleanup(n.stop)
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go serveConn(ctx, conn, n.Node)
+		}
+	}()
+}
+
+// serveConn serves the requests of one connection, like the broker's server.
+func serveConn(ctx context.Context, conn net.Conn, n *Node) {
+	defer conn.Close()
+	for {
+		var size [4]byte
+		if _, err := io.ReadFull(conn, size[:]); err != nil {
+			return
+		}
+		frame := make([]byte, binary.BigEndian.Uint32(size[:]))
+		if _, err := io.ReadFull(conn, frame); err != nil {
+			return
+		}
+		h, body, err := protocol.ReadRequestHeader(frame)
+		if err != nil {
+			return
+		}
+		req := kmsg.RequestForKey(h.Key)
+		req.SetVersion(h.Version)
+		if err := req.ReadFrom(body); err != nil {
+			return
+		}
+		var resp kmsg.Response
+		if h.Key == int16(kmsg.ApiVersions) {
+			served := kmsg.NewPtrApiVersionsResponse()
+			served.Version = h.Version
+			for key, newest := range versions {
+				served.ApiKeys = append(served.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MaxVersion: newest})
+			}
+			resp = served
+		} else if resp, err = n.HandleRequest(ctx, req); err != nil {
+			return
+		}
+		resp.SetVersion(h.Version)
+		out := protocol.AppendResponseHeader(make([]byte, 4), h.Key, h.Version, h.Correlation)
+		out = resp.AppendTo(out)
+		binary.BigEndian.PutUint32(out, uint32(len(out)-4))
+		if _, err := conn.Write(out); err != nil {
+			return
+		}
+	}
+}
+
+// waitForLeader waits until a running node is the leader, and returns its controller log. If several nodes
+// claim to lead, it picks the one with the highest epoch.
+func (c *cluster) waitForLeader() *controllerLog {
+	c.t.Helper()
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
+		var newest *LeaderHandle
+		for _, n := range c.nodes {
+			if l := n.Status().Leadership; l != nil && (newest == nil || l.epoch > newest.epoch) {
+				newest = l
+			}
+		}
+		if newest != nil {
+			return newest.NewControllerLog(0).(*controllerLog)
+		}
+	}
+	for id, n := range c.nodes {
+		st := n.Status()
+		c.t.Logf("node %d: epoch %d, log end %d, catching up: %v", id, st.Epoch, st.End, st.CatchingUp)
+	}
+	c.t.Fatal("no node leads after a minute")
+	return nil
+}
+
+// expectCommitted waits until all running nodes have committed the leader's whole log. It then checks that each
+// node reads the feature levels in want.
+func (c *cluster) expectCommitted(want ...int) {
+	c.t.Helper()
+	c.expectCommittedOn(slices.Collect(maps.Keys(c.nodes)), want...)
+}
+
+// expectCommittedOn waits until the given nodes have committed the leader's whole log. It then checks that each
+// of them reads the feature levels in want.
+func (c *cluster) expectCommittedOn(ids []int32, want ...int) {
+	c.t.Helper()
+	to := c.waitForLeader().LogEndOffset()
+	for _, id := range ids {
+		n := c.nodes[id]
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= to && !st.CatchingUp })
+		cancel()
+		if err != nil {
+			c.t.Fatalf("node %d has committed up to %d, the leader is at %d: %v", id, st.Committed, to, err)
+		}
+		if diff := cmp.Diff(want, n.committedLevels(c.t)); diff != "" {
+			c.t.Errorf("node %d: %s", id, diff)
+		}
+	}
+}
+
+func TestThreeVotersAndAnObserver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1)
+		time.Sleep(5 * time.Second)
+		if st := c.nodes[1].Status(); st.Leadership != nil || st.Committed >= 0 {
+			t.Fatalf("one of three voters alone: %+v", st)
+		}
+		c.start(4, 3)
+		c.waitForLeader().commitLevels(t, 1, 2)
+		c.start(2)
+		c.expectCommitted(1, 2)
+
+		for _, n := range c.nodes {
+			st := n.Status()
+			if st.LeaderID != c.waitForLeader().node.opts.Quorum.Replica.ID || st.Leader.Host != host(st.LeaderID) {
+				t.Errorf("a node takes %d at %v for the leader", st.LeaderID, st.Leader)
+			}
+		}
+	})
+}
+
+// TestLeadersDie kills the leader six times with a simulated power failure. It checks that the other
+// nodes elect a new leader, and that no committed record is lost.
+func TestLeadersDie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1, 2, 3, 4)
+		c.expectCommitted() // A voter that has missed the first election can vote only after it has caught up.
+		var want []int
+		for i := range 6 {
+			l := c.waitForLeader()
+			l.commitLevels(t, i)
+			want = append(want, i)
+			// The test does not wait for the commit, so this record may be lost.
+			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}}); err != nil {
+				t.Fatal(err)
+			}
+			dead := l.node.opts.Quorum.Replica.ID
+			c.kill(dead)
+			if next := c.waitForLeader(); next.Epoch() <= l.Epoch() {
+				t.Errorf("epoch %d after %d", next.Epoch(), l.Epoch())
+			}
+			c.start(dead)
+		}
+		c.expectCommitted(want...)
+	})
+}
+
+// TestCutOffLeaderIsOverwritten checks that an isolated leader cannot commit, and that its
+// uncommitted records are truncated when it reconnects to the new leader.
+func TestCutOffLeaderIsOverwritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1, 2, 3)
+		old := c.waitForLeader()
+		old.commitLevels(t, 1)
+		c.expectCommitted(1)
+		id, committed := old.node.opts.Quorum.Replica.ID, old.LogEndOffset()
+		c.isolate(id)
+		for range 3 {
+			if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cut := c.nodes[id]
+		delete(c.nodes, id)
+		c.waitForLeader().commitLevels(t, 2)
+		if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); err != nil && !errors.Is(err, coordinator.ErrNotCoordinator) {
+			t.Errorf("append by the old leader: %v", err)
+		}
+		c.alone.Store(0)
+		c.nodes[id] = cut
+		c.expectCommitted(1, 2)
+		if got := old.CommittedOffset(); got != committed {
+			t.Errorf("the old leader takes its records below %d for committed, want %d", got, committed)
+		}
+		if _, err := old.Append(time.Now(), []coordinator.Record{featureRecord(99)}); !errors.Is(err, coordinator.ErrNotCoordinator) {
+			t.Errorf("append by the old leader after another's epoch: %v", err)
+		}
+	})
+}
+
+// TestSnapshotIsFetched checks that a node fetches a snapshot if the leader has deleted the records
+// that it needs, and that the node's reader restarts from that snapshot.
+func TestSnapshotIsFetched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, func(o *Options) { o.RetentionBytes = 0 })
+		c.start(1, 2, 3, 4)
+		c.waitForLeader().commitLevels(t, 1)
+		c.expectCommitted(1)
+		r := &levelReader{reader: c.nodes[4].NewCommittedLogReader()}
+		for !slices.Equal(r.levels, []int{1}) {
+			r.next(t)
+		}
+
+		c.isolate(4)
+		l := c.waitForLeader()
+		l.commitLevels(t, 2)
+		large := make([][]byte, 0, 1000) // Too large for one FetchSnapshot response.
+		for i := range 1000 {
+			large = append(large, metadata.EncodeRecord(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
+		}
+		large = append(large, featureRecord(3).Value)
+		if err := l.node.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), slices.Values(large)); err != nil {
+			t.Fatal(err)
+		}
+		start := l.node.log.StartOffset()
+		if start == 0 {
+			t.Fatal("the log still goes back to its beginning")
+		}
+		l.commitLevels(t, 4)
+		c.alone.Store(0)
+		c.start(5) // Node 5 starts with an empty log.
+		c.expectCommittedOn([]int32{4, 5}, 3, 4)
+		for _, id := range []int32{4, 5} {
+			if got := c.nodes[id].log.StartOffset(); got != start {
+				t.Errorf("the log of node %d begins at %d, the leader's at %d", id, got, start)
+			}
+		}
+		for r.next(t).Committed < l.CommittedOffset() {
+		}
+		if r.resets != 2 || !slices.Equal(r.levels, []int{3, 4}) {
+			t.Errorf("a reader began %d times and has read %v", r.resets, r.levels)
+		}
+	})
+}
+
+func TestStrangersAreRefused(t *testing.T) {
+	n := startNode(t, newFormattedFS(t))
+	n.waitForLeader(t)
+	other := "another cluster"
+	vote := kmsg.NewPtrVoteRequest()
+	vote.Version, vote.ClusterID = 2, &other
+	resp, err := n.HandleRequest(t.Context(), vote)
+	if err != nil || resp.(*kmsg.VoteResponse).ErrorCode != kerr.InconsistentClusterID.Code {
+		t.Errorf("a vote for another cluster: %+v, %v", resp, err)
+	}
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.Version = 17
+	fetch.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{3}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
+	resp, err = n.HandleRequest(t.Context(), fetch)
+	if err != nil || resp.(*kmsg.FetchResponse).ErrorCode == 0 {
+		t.Errorf("a fetch of another topic: %+v, %v", resp, err)
+	}
+}
+
+// TestSecondLeaderOfAnEpoch restarts a voter that remembers another leader for the current epoch than
+// the majority has. The voter must say so once, and must not copy from the majority's leader.
+func TestSecondLeaderOfAnEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.start(1, 2, 3)
+		l := c.waitForLeader()
+		l.commitLevels(t, 1)
+		c.expectCommitted(1)
+		leader := l.node.opts.Quorum.Replica.ID
+		id := leader%3 + 1
+		remembered, end := id%3+1, c.nodes[id].Status().End
+		c.kill(id)
+		l.commitLevels(t, 2)
+		election := kraft.NoElection
+		election.Epoch, election.LeaderID = l.Epoch(), remembered
+		if err := writeElectionState(c.disks[id], metaDir, election, 0); err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		c.change = append(c.change, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		c.start(id)
+		time.Sleep(time.Minute)
+		if got := c.nodes[id].Status().End; got != end {
+			t.Errorf("the log grew from %d to %d with records of the second leader", end, got)
+		}
+		c.kill(id)
+		want := fmt.Sprintf("epoch=%d leader=%d other_leader=%d", l.Epoch(), remembered, leader)
+		if got := log.String(); strings.Count(got, "level=ERROR") != 1 || !strings.Contains(got, want) {
+			t.Errorf("want one error with %q, got:\n%s", want, got)
+		}
+	})
+}

@@ -1,0 +1,121 @@
+package quorum
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// This file has safety checks. They prevent a node from starting or voting when doing so could
+// destroy committed metadata.
+
+// conflictFile is the name of a marker file that prevents the node from starting. A node writes this
+// file and stops if it has committed records that the leader lacks. After a restart, the node would
+// no longer know that these records were committed. It could then truncate its log and delete the
+// last copy of them.
+const conflictFile = "quorum-conflict"
+
+// writeFatalErrorMarker writes the text of the given error to conflictFile. It returns that error,
+// joined with any write error.
+func writeFatalErrorMarker(fsys vfs.FS, dir string, reason error) error {
+	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
+}
+
+// checkNoFatalErrorMarker returns an error if the file quorum-conflict exists. A node writes this
+// file when it stops because the leader lacks committed records.
+func checkNoFatalErrorMarker(fsys vfs.FS, dir string) error {
+	path := filepath.Join(dir, conflictFile)
+	reason, err := vfs.ReadFile(fsys, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("this node had stopped because %s; back up %s, decide which log is right, then delete %s", reason, dir, path)
+}
+
+// logSecondLeader logs, once for each epoch, that the epoch has two leaders. The node does not stop,
+// because the nodes of the working majority hear of the conflict, too.
+func (n *Node) logSecondLeader(other int32) {
+	if n.splitEpoch == n.state.Epoch() {
+		return
+	}
+	n.splitEpoch = n.state.Epoch()
+	n.opts.Logger.Error("one epoch of the metadata quorum has two leaders, probably because a controller was restored from a copy; "+
+		"the metadata logs may differ. Ask moldau cluster which node leads now. Stop each node that logs this with another node as its leader, "+
+		"move only its metadata log out of the data directory, and start it again; one node at a time, and only while the quorum has a leader",
+		slog.Int("epoch", int(n.splitEpoch)), slog.Int("leader", int(n.state.Leader().ID)), slog.Int("other_leader", int(other)),
+		slog.String("metadata_log", n.log.Dir()))
+}
+
+// voterJSON is an element of currentVoters in the file quorum-state.
+type voterJSON struct {
+	ID int32 `json:"voterId"`
+}
+
+// checkAtMostOneVoterChanged returns an error if the static voters differ by more than one node from
+// the voters of the previous run. With a larger change, the new voters could elect a leader
+// without a majority of the old voters.
+func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
+	path := filepath.Join(dir, stateFile)
+	var stored electionStateJSON
+	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {
+		return nil // readElectionState reports a damaged file.
+	}
+	var before []int32
+	kept := 0
+	for _, old := range stored.CurrentVoters {
+		before = append(before, old.ID)
+		if slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return v.ID == old.ID }) {
+			kept++
+		}
+	}
+	if len(before)+len(voters)-2*kept <= 1 {
+		return nil
+	}
+	return fmt.Errorf("this node belongs to a cluster with the voters %v, but controller.quorum.voters names others or none: "+
+		"start it with its own settings; if the old list was wrong, delete %s", before, path)
+}
+
+// suspendVotingIfRecordsLost checks whether the log lost synced records while the node was stopped.
+// If so, it persists election.CatchingUp, so that the node does not vote until it has caught up. The
+// only voter cannot catch up, so it gets an error. The result is the offset in syncedEndFile afterwards.
+func suspendVotingIfRecordsLost(opts Options, log kraft.LogSummary, election *kraft.ElectionState) (syncedEnd int64, err error) {
+	dir := opts.Log.Dir()
+	if syncedEnd, err = readSyncedEnd(opts.FS, dir); err != nil {
+		return 0, err
+	}
+	if log.End >= syncedEnd && !opts.LostRecords {
+		if syncedEnd < 0 {
+			return 0, WriteSyncedEnd(opts.FS, dir, 0)
+		}
+		return syncedEnd, nil
+	}
+	if voters := latestVoterSet(log, opts.Quorum); len(voters) == 1 && voters[0].ID == opts.Quorum.Replica.ID {
+		return 0, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d on are missing", log.End)}
+	}
+	opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
+		slog.String("dir", dir), slog.Int64("from_offset", log.End))
+	if opts.Quorum.Controller {
+		election.CatchingUp = true
+		var kraftVersion int16
+		if sets := log.VoterSets; len(sets) > 0 {
+			kraftVersion = sets[len(sets)-1].KRaftVersion
+		}
+		if err := writeElectionState(opts.FS, dir, *election, kraftVersion, opts.Quorum.StaticVoters...); err != nil {
+			return 0, err
+		}
+	}
+	// The offset stays above 0, so that the node remembers after a restart that its cluster is not new.
+	syncedEnd = max(log.Flushed, 1)
+	return syncedEnd, WriteSyncedEnd(opts.FS, dir, syncedEnd)
+}

@@ -1,0 +1,256 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// versions holds the highest version that this node sends for each API. Vote needs version 2
+// to support pre-votes.
+var versions = map[kmsg.Key]int16{
+	kmsg.Vote: 2, kmsg.BeginQuorumEpoch: 1, kmsg.EndQuorumEpoch: 1, kmsg.Fetch: 18, kmsg.FetchSnapshot: 1,
+}
+
+// preVoteVersion is the first version of Vote that supports pre-votes (KIP-996).
+const preVoteVersion = 2
+
+// peerConnection is the connection to one other node.
+type peerConnection struct {
+	client *peer.Client
+	to     kraft.Endpoint
+	cancel context.CancelFunc // Cancels the most recent request.
+}
+
+func (l *peerConnection) close() {
+	l.cancel()
+	l.client.Close()
+}
+
+// preparePeerConnection returns the connection to a node and a context for the next request. It cancels the
+// previous request to that node, and replaces the connection if the node's address has changed. It
+// runs on the event loop.
+func (n *Node) preparePeerConnection(p kraft.Peer) (*peerConnection, context.Context) {
+	l := n.links[p.ID]
+	if l != nil && l.to != p.Endpoint {
+		n.background.Go(l.close)
+		l = nil
+	}
+	if l == nil {
+		at := peer.Endpoint{Listener: n.opts.Quorum.Listener, Host: p.Host, Port: int(p.Port)}
+		l = &peerConnection{client: peer.NewClient(n.opts.Peers, at), to: p.Endpoint, cancel: func() {}}
+		n.links[p.ID] = l
+	}
+	l.cancel()
+	var ctx context.Context
+	ctx, l.cancel = context.WithCancel(context.Background())
+	return l, ctx
+}
+
+// sendRaftRequest sends a request in the background and passes the response to the KRaft state machine.
+func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
+	l, ctx := n.preparePeerConnection(s.To)
+	n.background.Go(func() {
+		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
+		if err != nil {
+			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
+		}
+		n.recordSuccessfulFetch(resp)
+		n.postToEventLoop(func() {
+			n.checkClusterID(s.To, resp)
+			n.stepStateMachine(kraft.OutboundRequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
+		})
+	})
+}
+
+// recordSuccessfulFetch records the time of the last successful fetch, which HasLiveLeader uses. It
+// does nothing unless resp is a Fetch or FetchSnapshot response without an error. resp may be nil.
+func (n *Node) recordSuccessfulFetch(resp kraft.Response) {
+	switch resp.(type) {
+	case *kraft.FetchResponse, *kraft.FetchSnapshotResponse:
+		if kraft.ErrorFromResponse(resp) == nil { // Nodes that do not lead answer with an error.
+			n.mu.Lock()
+			n.mu.fetchedAt = time.Now()
+			n.mu.Unlock()
+		}
+	}
+}
+
+// ClusterIDMismatchError means that every known controller has a different cluster id than this
+// node.
+type ClusterIDMismatchError struct {
+	At        kraft.Endpoint // The address of one of those controllers.
+	ClusterID string         // This node's cluster id.
+	Dir       string
+}
+
+func (e *ClusterIDMismatchError) Error() string {
+	return fmt.Sprintf("the controller at %s:%d belongs to another cluster than this node, whose cluster id is %s (%s): "+
+		"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this node an empty data directory",
+		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
+}
+
+// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. If all known
+// controllers return this error, it stops the node, which would otherwise wait for a leader forever.
+// The check is disabled once any controller of the node's own cluster has responded.
+func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
+	if resp == nil || n.foreign == nil {
+		return
+	}
+	if kraft.ErrorFromResponse(resp) != kerr.InconsistentClusterID {
+		n.foreign = nil // This controller belongs to our cluster.
+		return
+	}
+	err := &ClusterIDMismatchError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir()}
+	if !n.foreign[from.Endpoint] {
+		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
+	}
+	n.foreign[from.Endpoint] = true
+	if len(n.foreign) >= n.countKnownPeers() && n.failed == nil {
+		n.failed = err
+	}
+}
+
+// roundTrip sends a request and reads the response. resp is nil if no usable response arrived.
+func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in fetchResponsePayload, err error) {
+	req := n.wire.EncodeRequest(r)
+	req.SetVersion(versions[kmsg.Key(req.Key())])
+	oldest := int16(0)
+	if v, ok := r.(*kraft.VoteRequest); ok && v.PreVote {
+		oldest = preVoteVersion
+	}
+	raw, err := c.DoWithMinVersion(ctx, req, oldest)
+	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok && oldest > 0 {
+		return &kraft.VoteResponse{ResponseHeader: kraft.ResponseHeader{Err: kerr.UnsupportedVersion, LeaderID: -1, Epoch: -1}}, in, err
+	}
+	if err != nil {
+		return nil, in, err
+	}
+	if resp, err = n.wire.DecodeResponse(raw); err != nil {
+		return nil, in, err
+	}
+	switch resp := resp.(type) {
+	case *kraft.FetchResponse:
+		if f := raw.(*kmsg.FetchResponse); len(f.Topics) > 0 {
+			in.records, resp.Batches, err = parseCompleteBatches(f.Topics[0].Partitions[0].RecordBatches)
+		}
+	case *kraft.FetchSnapshotResponse:
+		if f := raw.(*kmsg.FetchSnapshotResponse); len(f.Topics) > 0 {
+			in.snapshot, in.position = f.Topics[0].Partitions[0].Bytes, resp.Position
+		}
+	}
+	if err != nil {
+		return nil, in, err
+	}
+	return resp, in, nil
+}
+
+// parseCompleteBatches returns the complete batches in records. It drops a truncated last batch, which
+// Kafka may send.
+func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.BatchSummary, err error) {
+	var all []batch.Batch
+	size := 0
+	for rest := records; len(rest) > 0; {
+		b, next, err := batch.ParseFirstBatch(rest)
+		if errors.Is(err, io.ErrUnexpectedEOF) {
+			break
+		}
+		if err == nil {
+			err = b.CheckCRC()
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		all, rest = append(all, b), next
+		size += len(b)
+	}
+	summary, err = kraft.SummarizeBatches(all)
+	return records[:size], summary, err
+}
+
+// HandleRequest answers the requests of the Raft protocol: Vote, BeginQuorumEpoch, EndQuorumEpoch,
+// Fetch of the metadata log, and FetchSnapshot. A Fetch may wait for new records. HandleRequest also
+// answers the requests that change the voter set: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter.
+func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	switch req := req.(type) {
+	case *kmsg.AddRaftVoterRequest:
+		return n.addVoter(ctx, req), nil
+	case *kmsg.RemoveRaftVoterRequest:
+		return n.removeVoter(ctx, req), nil
+	case *kmsg.UpdateRaftVoterRequest:
+		return n.updateVoter(ctx, req), nil
+	}
+	r, refusal := n.wire.DecodeRequest(req)
+	if r == nil {
+		return refusal, nil
+	}
+	reply := make(chan kraft.OutboundResponse, 1)
+	var ticket kraft.RequestID
+	if err := n.runOnEventLoop(ctx, func() {
+		n.lastTicket++
+		ticket = n.lastTicket
+		n.tickets[ticket] = reply
+		n.stepStateMachine(kraft.RequestReceived{Ticket: ticket, Request: r}, fetchResponsePayload{})
+	}); err != nil {
+		return nil, err
+	}
+	select {
+	case a := <-reply:
+		return n.buildResponse(req, a)
+	case <-n.stopped:
+		return nil, ErrStopped
+	case <-ctx.Done():
+		n.postToEventLoop(func() { delete(n.tickets, ticket) })
+		return nil, context.Cause(ctx)
+	}
+}
+
+// buildResponse builds the Kafka response from the state machine's answer. It adds the log
+// records or snapshot bytes, which the state machine does not hold.
+func (n *Node) buildResponse(req kmsg.Request, a kraft.OutboundResponse) (kmsg.Response, error) {
+	resp := n.wire.EncodeResponse(req, a.Response)
+	switch r := resp.(type) {
+	case *kmsg.FetchResponse:
+		if a.Read == (kraft.OffsetRange{}) {
+			break
+		}
+		records, err := n.readRecords(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
+		if err != nil {
+			return nil, err
+		}
+		r.Topics[0].Partitions[0].RecordBatches = records
+	case *kmsg.FetchSnapshotResponse:
+		if a.Response.(*kraft.FetchSnapshotResponse).Err == nil {
+			n.addSnapshotChunkToResponse(&r.Topics[0].Partitions[0], int(req.(*kmsg.FetchSnapshotRequest).MaxBytes))
+		}
+	}
+	return resp, nil
+}
+
+// readRecords reads complete batches from the log, up to maxBytes. It returns the first batch even
+// if that batch is larger.
+func (n *Node) readRecords(r kraft.OffsetRange, maxBytes int) ([]byte, error) {
+	maxBytes = min(maxBytes, kraft.MaxFetchBytes)
+	var out []byte
+	for b, err := range n.log.Batches(r.From, r.To) {
+		if err != nil {
+			return nil, err
+		}
+		if len(out) > 0 && len(out)+len(b) > maxBytes {
+			break
+		}
+		out = append(out, b...)
+	}
+	return out, nil
+}

@@ -1,0 +1,251 @@
+package quorum
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// LogScan describes the files of a metadata log that no node has open.
+type LogScan struct {
+	// Damage says why a start would lose records that were synced. It is empty if the log is intact,
+	// or has only the unsynced end that a crash leaves.
+	Damage string
+	// Lost describes each part of the log that cannot be read.
+	Lost []string
+
+	End       int64 // The end offset that a start would recover.
+	Highest   int64 // The highest end offset that any file mentions.
+	SyncedEnd int64 // -1 if Moldau has not run on this log, or has lost that file.
+	Epoch     int32 // The highest leader epoch that any file mentions.
+
+	HasSnapshot  bool                   // An intact snapshot exists. It may be the bootstrap snapshot.
+	Voters       *metadata.VotersRecord // The newest readable voter set; nil with static voters.
+	StaticVoters []int32                // The static voters of the last run, from quorum-state.
+}
+
+// ScanLog reads the metadata log in dir and changes no file. It passes each readable data batch of the
+// newest snapshot, and of the log after it, to visit. The argument intact is false from the first
+// damaged byte on. clean says whether the node's last shutdown was clean.
+func ScanLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, intact bool)) (LogScan, error) {
+	s := logScanner{fs: fsys, dir: dir, visit: visit}
+	var err error
+	if s.SyncedEnd, err = readSyncedEnd(fsys, dir); err != nil {
+		return s.LogScan, err
+	}
+	bases, err := listSegments(fsys, dir)
+	if err != nil {
+		return s.LogScan, err
+	}
+	if err := s.scanSnapshots(bases); err != nil {
+		return s.LogScan, err
+	}
+	for _, base := range bases {
+		if err := s.scanSegment(base); err != nil {
+			return s.LogScan, err
+		}
+	}
+	s.readElectionFile()
+	s.conclude(clean)
+	return s.LogScan, nil
+}
+
+// logScanner is the state of ScanLog.
+type logScanner struct {
+	LogScan
+
+	fs    vfs.FS
+	dir   string
+	visit func(b batch.Batch, intact bool)
+
+	snapshotEnd int64  // The snapshot has replaced the records below this offset.
+	next        int64  // The offset that the next batch should have.
+	lastEpoch   int32  // Of the previous batch.
+	defect      string // The first thing that is wrong in the files.
+	skipping    bool   // Bytes were skipped since the last readable batch.
+}
+
+// listSegments returns the base offsets of the segments in dir, ascending.
+func listSegments(fsys vfs.FS, dir string) (bases []int64, err error) {
+	files, err := fsys.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, f := range files {
+		base, err := strconv.ParseInt(strings.TrimSuffix(f.Name(), ".log"), 10, 64)
+		if err == nil && f.Name() == segmentFileName(base) {
+			bases = append(bases, base)
+		}
+	}
+	slices.Sort(bases)
+	return bases, nil
+}
+
+func segmentFileName(base int64) string { return fmt.Sprintf("%020d.log", base) }
+
+// scanSnapshots reads the snapshot from which a start would begin: the newest intact one. If only
+// the bootstrap snapshot is intact and the log cannot replace a damaged one, it reads the intact
+// batches of the damaged snapshot.
+func (s *logScanner) scanSnapshots(bases []int64) error {
+	ids, err := listSnapshots(s.fs, s.dir)
+	if err != nil {
+		return err
+	}
+	var damaged kraft.SnapshotID
+	for _, id := range slices.Backward(ids) {
+		s.Highest, s.Epoch = max(s.Highest, id.End), max(s.Epoch, id.Epoch)
+		snap, err := readSnapshot(s.fs, s.dir, id)
+		if _, ok := errors.AsType[*corruptFileError](err); ok {
+			damaged = cmp.Or(damaged, id)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		s.HasSnapshot, s.Voters, s.snapshotEnd, s.End = true, snap.voters, id.End, id.End
+		if id != bootstrapID { // The first leader copies the bootstrap records to the log.
+			for _, b := range snap.batches {
+				s.visit(b, true)
+			}
+		}
+		break
+	}
+	s.next = s.snapshotEnd
+	if len(bases) > 0 {
+		s.next = min(bases[0], s.snapshotEnd)
+	}
+	if s.snapshotEnd > 0 || damaged == bootstrapID || len(bases) > 0 && bases[0] == 0 {
+		return nil
+	}
+	s.defect = snapshotFileName(damaged) + " is damaged"
+	s.Lost = append(s.Lost, "a part of the snapshot "+snapshotFileName(damaged))
+	s.snapshotEnd, s.next = damaged.End, damaged.End
+	if len(bases) > 0 {
+		s.next = min(bases[0], damaged.End)
+	}
+	content, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, snapshotFileName(damaged)))
+	forEachReadableBatch(content, s.useBatch, func(int) {})
+	return err
+}
+
+// forEachReadableBatch calls readable for each batch with a correct checksum, and unreadable with the
+// position of each byte between such batches.
+func forEachReadableBatch(content []byte, readable func(batch.Batch), unreadable func(position int)) {
+	for at := 0; at < len(content); {
+		if b := batch.Batch(content[at:]); len(b) >= batch.HeaderLen && b.Magic() == batch.Magic {
+			if b, _, err := batch.ParseFirstBatch(b); err == nil && b.CheckCRC() == nil {
+				readable(b)
+				at += len(b)
+				continue
+			}
+		}
+		unreadable(at)
+		at++
+	}
+}
+
+func (s *logScanner) scanSegment(base int64) error {
+	name := segmentFileName(base)
+	content, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, name))
+	if err != nil {
+		return err
+	}
+	if base != s.next {
+		s.defect = cmp.Or(s.defect, fmt.Sprintf("the records before %s end at offset %d", name, s.next))
+	}
+	s.skipTo(base)
+	forEachReadableBatch(content, func(b batch.Batch) { s.scanBatch(name, b) }, func(position int) {
+		if !s.skipping {
+			s.defect, s.skipping = cmp.Or(s.defect, fmt.Sprintf("%s cannot be read at byte %d", name, position)), true
+		}
+	})
+	return nil
+}
+
+// skipTo continues at the given offset, and notes the records before it as lost.
+func (s *logScanner) skipTo(offset int64) {
+	if from := max(s.next, s.snapshotEnd); offset > from {
+		s.Lost = append(s.Lost, fmt.Sprintf("the records at the offsets %d to %d", from, offset-1))
+	}
+	s.next, s.skipping = offset, false
+}
+
+func (s *logScanner) scanBatch(file string, b batch.Batch) {
+	switch {
+	case s.skipping && b.BaseOffset() < s.next:
+		return // A power failure can bring back a batch that was truncated.
+	case s.skipping:
+		s.skipTo(b.BaseOffset())
+	case b.BaseOffset() != s.next || b.LeaderEpoch() < s.lastEpoch:
+		// The checksum does not cover these two fields, so the records are still right.
+		s.defect = cmp.Or(s.defect, fmt.Sprintf("the batch at offset %d in %s has a wrong offset or leader epoch", s.next, file))
+	}
+	if s.next >= s.snapshotEnd {
+		s.useBatch(b)
+	}
+	s.next += int64(b.LastOffsetDelta()) + 1
+	s.lastEpoch, s.Epoch, s.Highest = b.LeaderEpoch(), max(s.Epoch, b.LeaderEpoch()), max(s.Highest, s.next)
+	if s.defect == "" {
+		s.End = max(s.End, s.next)
+	}
+}
+
+// useBatch passes a data batch to the caller, and takes the voters from a control batch.
+func (s *logScanner) useBatch(b batch.Batch) {
+	if !b.IsControl() {
+		s.visit(b, s.defect == "")
+		return
+	}
+	var control decodedSnapshot
+	if _, err := control.readControlBatch(b); err == nil && control.voters != nil {
+		s.Voters = control.voters
+	}
+}
+
+// readElectionFile takes the epoch and the static voters from quorum-state. Open reports a damaged file.
+func (s *logScanner) readElectionFile() {
+	var stored electionStateJSON
+	if in, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, stateFile)); err != nil || json.Unmarshal(in, &stored) != nil {
+		return
+	}
+	s.Epoch = max(s.Epoch, stored.LeaderEpoch)
+	for _, v := range stored.CurrentVoters {
+		s.StaticVoters = append(s.StaticVoters, v.ID)
+	}
+}
+
+// conclude decides whether the defects are damage or the result of a crash.
+func (s *logScanner) conclude(clean bool) {
+	ids, _ := listSnapshots(s.fs, s.dir) // scanSnapshots has reported an error.
+	synced := s.SyncedEnd
+	if len(ids) > 0 {
+		synced = max(synced, ids[len(ids)-1].End) // A snapshot has only committed records.
+	}
+	switch {
+	case s.End < synced:
+		s.Damage = cmp.Or(s.defect, fmt.Sprintf("it ends at offset %d", s.End)) + fmt.Sprintf(", but it had records up to offset %d", synced)
+	case s.defect == "":
+	case clean && s.SyncedEnd != s.End: // A clean shutdown leaves no unsynced end.
+		s.Damage = s.defect
+	case s.SyncedEnd < 0 && (s.Highest > s.End || len(s.Lost) > 0):
+		// A power failure can leave a hole in the unsynced end, too. Without the synced end, it is
+		// safer to call every hole damage.
+		s.Damage = s.defect
+	}
+	s.Highest = max(s.Highest, synced)
+	if s.skipping && s.Highest <= s.next && s.SyncedEnd != s.next {
+		s.Lost = append(s.Lost, fmt.Sprintf("the records from offset %d on", s.next))
+	}
+	s.skipTo(s.Highest)
+}

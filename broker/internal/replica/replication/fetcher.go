@@ -1,0 +1,380 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+)
+
+// errNews is the cancellation cause for an in-flight fetch that is out of date: a partition was added
+// to the fetcher, or the leader's address changed. Without the cancellation, the affected partitions
+// and their producers would have to wait until the old fetch returns.
+var errNews = errors.New("more partitions are fetched, or the leader has moved")
+
+var errNoAddress = errors.New("the leader has no listener with the name in inter.broker.listener.name")
+
+// gather is how long a fetcher waits after a partition is added, before it restarts the in-flight
+// fetch. One metadata update often adds thousands of partitions. With this delay, one restart covers
+// many of them.
+const gather = 5 * time.Millisecond
+
+// firstBackoff is the initial retry delay after a failed request to the leader.
+const firstBackoff = 10 * time.Millisecond
+
+// fetcher replicates the partitions that this broker follows and that one other broker leads.
+type fetcher struct {
+	opt      *FetcherOptions
+	leader   int32
+	stop     context.CancelFunc
+	answered instrument.RateMeter // Fetches that got a response.
+	wake     chan struct{}
+
+	mu struct {
+		sync.Mutex
+
+		at     peer.Endpoint
+		news   map[*replica.Partition]struct{}
+		arrive context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
+	}
+
+	// The following fields are used only by the fetcher's goroutine.
+	client  *peer.Client
+	session *fetchsession.FollowerFetchSession
+	parts   map[fetchsession.PartitionKey]*replica.Partition
+	asked   map[fetchsession.PartitionKey]state.FetchRequest
+	paused  map[*replica.Partition]time.Time
+	resume  time.Time // When the next paused partition resumes; zero if none is paused.
+	backoff peer.Backoff
+	failing bool
+	stalls  stallLog
+}
+
+func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
+	f := &fetcher{
+		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: fetchsession.NewFollowerFetchSession(),
+		parts: map[fetchsession.PartitionKey]*replica.Partition{}, asked: map[fetchsession.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
+		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
+		stalls:  stallLog{logger: opt.Logger, leader: leader, stalls: map[fetchsession.PartitionKey]stall{}},
+	}
+	f.mu.at, f.mu.news = at, map[*replica.Partition]struct{}{}
+	return f
+}
+
+// notifyPartitionChanged tells the fetcher that the fetch state of p may have changed. arrives is true if p is
+// new to this fetcher.
+func (f *fetcher) notifyPartitionChanged(p *replica.Partition, arrives bool) {
+	f.mu.Lock()
+	f.mu.news[p] = struct{}{}
+	if cut := f.mu.arrive; cut != nil && arrives {
+		f.mu.arrive = nil
+		time.AfterFunc(gather, func() { cut(errNews) })
+	}
+	f.mu.Unlock()
+	f.wakeUp()
+}
+
+func (f *fetcher) wakeUp() {
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
+// setAddress updates the leader's address and cancels an in-flight fetch to the old address.
+func (f *fetcher) setAddress(at peer.Endpoint) {
+	f.mu.Lock()
+	if cut := f.mu.arrive; cut != nil && f.mu.at != at {
+		f.mu.arrive = nil
+		cut(errNews) // The old address may never answer.
+	}
+	f.mu.at = at
+	f.mu.Unlock()
+	f.wakeUp()
+}
+
+// run fetches until ctx ends.
+func (f *fetcher) run(ctx context.Context) {
+	defer func() {
+		if f.client != nil {
+			f.client.Close()
+		}
+	}()
+	for ctx.Err() == nil {
+		f.resume = f.updateFetchSession(time.Now())
+		if f.session.Len() == 0 || !f.connect() {
+			f.waitForWork(ctx, f.resume)
+			continue
+		}
+		f.fetch(ctx)
+	}
+}
+
+// waitForWork waits until there is something to fetch.
+func (f *fetcher) waitForWork(ctx context.Context, next time.Time) {
+	var due <-chan time.Time
+	if !next.IsZero() {
+		t := time.NewTimer(time.Until(next))
+		defer t.Stop()
+		due = t.C
+	}
+	select {
+	case <-f.wake:
+	case <-due:
+	case <-ctx.Done():
+	}
+}
+
+// connect ensures that the fetcher has a client for the leader's current address. It returns
+// false if the address is unknown.
+func (f *fetcher) connect() bool {
+	f.mu.Lock()
+	at := f.mu.at
+	f.mu.Unlock()
+	if f.client != nil && f.client.Endpoint() == at {
+		return true
+	}
+	if f.client != nil {
+		f.client.Close()
+		f.client = nil
+	}
+	f.session.OnFetchFailed()
+	if at.Host == "" {
+		f.warnOnce(errNoAddress)
+		return false
+	}
+	f.client = peer.NewClient(f.opt.Peers, at)
+	return true
+}
+
+// updateFetchSession updates the fetch session for the partitions that have changed or whose
+// backoff has ended. It returns the time at which the next backoff ends, or zero if no
+// partition is paused.
+func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
+	f.mu.Lock()
+	news := f.mu.news
+	f.mu.news = map[*replica.Partition]struct{}{}
+	f.mu.Unlock()
+	for p := range news {
+		delete(f.paused, p)
+		f.updateSessionPartition(now, p)
+	}
+	for p, until := range f.paused {
+		switch {
+		case !now.Before(until):
+			delete(f.paused, p)
+			f.updateSessionPartition(now, p)
+		case next.IsZero() || until.Before(next):
+			next = until
+		}
+	}
+	return next
+}
+
+// updateSessionPartition adds the partition to the fetch session or updates its fetch parameters. If the
+// partition should not be fetched from this leader now, it removes the partition from the session.
+func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
+	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
+	want, retry, ok := p.NextFetchRequest(now)
+	if !ok || want.Leader != f.leader {
+		if f.parts[key] == p {
+			delete(f.parts, key)
+			delete(f.asked, key)
+			f.session.RemovePartition(key)
+		}
+		if p.LeaderAndISR().Leader != f.leader {
+			f.stalls.forget(key)
+		} else if retry.After(now) {
+			f.paused[p] = retry
+		}
+		return
+	}
+	f.parts[key], f.asked[key] = p, want
+	f.session.SetPartition(key, fetchsession.PartitionFetchParams{
+		Offset: want.Offset, LogStart: want.LogStart, MaxBytes: f.opt.PartitionMaxBytes,
+		CurrentEpoch: want.CurrentEpoch, LastEpoch: want.LastEpoch,
+	})
+}
+
+// fetch sends one Fetch request and delivers the response to the partitions.
+func (f *fetcher) fetch(ctx context.Context) {
+	ctx, cut := context.WithCancelCause(ctx)
+	defer cut(nil)
+	f.mu.Lock()
+	if len(f.mu.news) > 0 || f.mu.at != f.client.Endpoint() {
+		f.mu.Unlock()
+		return // Partitions or the leader's address just changed; apply that first.
+	}
+	f.mu.arrive = cut
+	f.mu.Unlock()
+	resp, err := f.client.Do(ctx, f.buildFetchRequest())
+	if err == nil {
+		f.answered.Add(time.Now(), 1)
+	}
+	f.mu.Lock()
+	f.mu.arrive = nil
+	f.mu.Unlock()
+	if err == nil {
+		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
+	}
+	switch {
+	case err == nil:
+		if f.failing {
+			f.failing = false
+			f.backoff.Reset()
+			f.opt.Logger.Info("records are fetched from the leader again", slog.Int("leader", int(f.leader)))
+		}
+		f.session.OnFetchSucceeded(resp.(*kmsg.FetchResponse).SessionID)
+		f.deliverResponseToPartitions(ctx, resp.(*kmsg.FetchResponse))
+		return
+	case errors.Is(err, errNews), errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
+		f.session.OnFetchFailed() // The next request begins a new session.
+		return
+	case ctx.Err() != nil:
+		return
+	}
+	f.session.OnFetchFailed()
+	f.warnOnce(err)
+	f.waitForBackoff(ctx)
+}
+
+// warnOnce logs err, unless a failure was logged since the last successful fetch.
+func (f *fetcher) warnOnce(err error) {
+	if !f.failing {
+		f.failing = true
+		f.opt.Logger.Warn("records cannot be fetched from the leader, this is tried until it works or another broker leads",
+			slog.Int("leader", int(f.leader)), slog.Any("err", err))
+	}
+}
+
+// waitForBackoff sleeps after a failed request, and returns early if the leader's address changes.
+// The first delays are short, because the request may have failed only because a restart of the
+// leader broke the old connection.
+func (f *fetcher) waitForBackoff(ctx context.Context) {
+	t := time.NewTimer(f.backoff.Next())
+	defer t.Stop()
+	at := f.client.Endpoint()
+	for {
+		select {
+		case <-t.C:
+			return
+		case <-ctx.Done():
+			return
+		case <-f.wake:
+			f.mu.Lock()
+			moved := f.mu.at != at
+			f.mu.Unlock()
+			if moved {
+				return
+			}
+		}
+	}
+}
+
+// maxWait returns how long the leader may delay the next fetch response. If a partition's backoff
+// ends before that time, maxWait returns a shorter time. The reason is that the partition cannot be
+// fetched until the response has arrived.
+func (f *fetcher) maxWait() time.Duration {
+	if f.resume.IsZero() {
+		return f.opt.MaxWait
+	}
+	return min(f.opt.MaxWait, max(time.Until(f.resume), 0)+time.Millisecond)
+}
+
+func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
+	next := f.session.NextRequest()
+	req := kmsg.NewPtrFetchRequest()
+	req.Version = peer.ReplicaFetcherAPIVersion(f.opt.Level(), kmsg.Fetch)
+	req.ReplicaID = f.opt.NodeID
+	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
+	req.SessionID, req.SessionEpoch = next.SessionID, next.Epoch
+	topics := map[[16]byte]int{}
+	for _, part := range next.Parts {
+		i, ok := topics[part.TopicID]
+		if !ok {
+			i = len(req.Topics)
+			topics[part.TopicID] = i
+			t := kmsg.NewFetchRequestTopic()
+			t.TopicID = part.TopicID
+			req.Topics = append(req.Topics, t)
+		}
+		rp := kmsg.NewFetchRequestTopicPartition()
+		rp.Partition, rp.CurrentLeaderEpoch, rp.FetchOffset = part.Partition, part.CurrentEpoch, part.Offset
+		rp.LastFetchedEpoch, rp.LogStartOffset, rp.PartitionMaxBytes = part.LastEpoch, part.LogStart, part.MaxBytes
+		rp.HighWatermark = f.asked[part.PartitionKey].HighWatermark
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
+	}
+	clear(topics)
+	for _, key := range next.Forgotten {
+		i, ok := topics[key.TopicID]
+		if !ok {
+			i = len(req.ForgottenTopics)
+			topics[key.TopicID] = i
+			t := kmsg.NewFetchRequestForgottenTopic()
+			t.TopicID = key.TopicID
+			req.ForgottenTopics = append(req.ForgottenTopics, t)
+		}
+		req.ForgottenTopics[i].Partitions = append(req.ForgottenTopics[i].Partitions, key.Partition)
+	}
+	return req
+}
+
+// deliverResponseToPartitions hands each partition its part of a response.
+func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.FetchResponse) {
+	now := time.Now()
+	var outside []*replica.Partition
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			rp := &t.Partitions[j]
+			key := fetchsession.PartitionKey{TopicID: t.TopicID, Partition: rp.Partition}
+			p, ok := f.parts[key]
+			if !ok {
+				continue
+			}
+			f.stalls.observe(now, key, p.Topic(), rp)
+			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
+				outside = append(outside, p)
+			}
+			f.updateSessionPartition(now, p)
+		}
+	}
+	f.stalls.flush()
+	if len(outside) > 0 {
+		f.listLeaderStartAndEndOffsets(ctx, outside)
+	}
+}
+
+// toFetchResponseEvent converts one partition of a Fetch response to a state.FetchResponseReceived event.
+func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicPartition) state.FetchResponseReceived {
+	out := state.FetchResponseReceived{Request: asked, Failure: classifyFetchError(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
+	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
+		out.Diverging = &state.EpochEndOffset{Epoch: d.Epoch, End: d.EndOffset}
+	}
+	return out
+}
+
+func classifyFetchError(code int16) state.FetchErrorKind {
+	switch code {
+	case 0:
+		return state.OK
+	case kerr.OffsetOutOfRange.Code:
+		return state.OutOfRange
+	case kerr.FencedLeaderEpoch.Code:
+		return state.Fenced
+	case kerr.UnknownLeaderEpoch.Code, kerr.NotLeaderForPartition.Code, kerr.UnknownTopicID.Code, kerr.UnknownTopicOrPartition.Code:
+		return state.Early
+	}
+	return state.Later
+}

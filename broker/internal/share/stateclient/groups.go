@@ -1,0 +1,127 @@
+package stateclient
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
+// for each topic that has a failed partition.
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest) map[[16]byte]int16 {
+	codes := map[[16]byte]int16{}
+	for i, result := range c.sendAllWithRetries(ctx, requests) {
+		if result.ErrorCode == 0 {
+			continue
+		}
+		if len(codes) == 0 && ctx.Err() == nil {
+			c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", requests[i].String()),
+				slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
+		}
+		codes[requests[i].TopicID] = result.ErrorCode
+	}
+	return codes
+}
+
+// InitializeStates creates a group's partition states at the share coordinators, and then reports the
+// result to the group coordinator. It returns an error code for each topic that failed. The error
+// is non-nil if the group coordinator did not accept the report.
+func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
+	var requests []share.PartitionStateRequest
+	for topicID, offsets := range in.StartOffsets {
+		for partition, offset := range offsets {
+			requests = append(requests, share.PartitionStateRequest{
+				Operation: share.Initialize, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition},
+				PartitionState: share.PartitionState{StateEpoch: in.StateEpoch, StartOffset: offset},
+			})
+		}
+	}
+	codes := c.sendAndCollectTopicErrors(ctx, requests)
+	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
+	if err == nil && !current.(bool) {
+		err = coordinator.ErrUnavailable
+	}
+	return codes, err
+}
+
+// deleteStates deletes a share group's state for the given topics, and reports the outcome to the
+// group coordinator. It returns an error code for each topic that failed.
+func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStateRequest) (codes map[[16]byte]int16, err error) {
+	if len(in.Topics) == 0 {
+		return codes, nil
+	}
+	var requests []share.PartitionStateRequest
+	for _, topicID := range in.Topics {
+		for partition := range CountPartitions(c.opts.Image(), topicID) {
+			requests = append(requests, share.PartitionStateRequest{Operation: share.Delete, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition}})
+		}
+	}
+	codes = c.sendAndCollectTopicErrors(ctx, requests)
+	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteShareStateResult{DeleteShareStateRequest: in, Errors: codes})
+	return codes, err
+}
+
+func errorMessageForCode(code int16) *string { return new(kerr.TypedErrorForCode(code).Description) }
+
+// AlterOffsets executes an AlterShareGroupOffsets request. It returns an error only if a call to
+// the group coordinator fails. Other failures are error codes in the response.
+func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.ClientRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
+	if err != nil {
+		return nil, err
+	}
+	alteration := reply.(sharegroup.AlterOffsetsPlan)
+	if len(alteration.StartOffsets) == 0 {
+		return alteration.Response, nil
+	}
+	codes, err := c.InitializeStates(ctx, alteration.InitializeShareStateRequest)
+	for _, topic := range alteration.Response.Topics {
+		for i := range topic.Partitions {
+			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
+				p.ErrorCode, p.ErrorMessage = code, errorMessageForCode(code)
+			}
+		}
+	}
+	return alteration.Response, err
+}
+
+// DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to
+// the group coordinator fails. Errors of single topics are in the response.
+func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.ClientRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
+	if err != nil {
+		return nil, err
+	}
+	deletion := reply.(sharegroup.DeleteOffsetsPlan)
+	codes, err := c.deleteStates(ctx, deletion.DeleteShareStateRequest)
+	for i := range deletion.Response.Topics {
+		topic := &deletion.Response.Topics[i]
+		if code := codes[topic.TopicID]; code != 0 {
+			topic.ErrorCode, topic.ErrorMessage = code, errorMessageForCode(code)
+		}
+	}
+	return deletion.Response, err
+}
+
+// DeleteGroupStates deletes the stored state of every partition of an empty share group. It does
+// nothing for any other group. If it returns an error code, the group must not be deleted.
+func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.BeginGroupDeletionRequest{Group: groupID})
+	if err != nil {
+		return c.opts.ErrorCode(err)
+	}
+	deletion := reply.(sharegroup.DeleteShareStateRequest)
+	codes, err := c.deleteStates(ctx, deletion)
+	for _, code := range codes {
+		return code
+	}
+	return cmp.Or(deletion.ErrorCode, c.opts.ErrorCode(err))
+}

@@ -1,0 +1,194 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// action is a running operation of a plan, together with the broker process that it targets.
+type action struct {
+	operation
+	*process
+
+	dice *rand.Rand
+}
+
+var actions = map[coveragePoint]func(action){
+	"kill":         action.kill,
+	"power cut":    action.cutPower,
+	"stop":         action.stop,
+	"pause":        func(a action) { a.pausedUntil = max(a.pausedUntil, a.endTime()) },
+	"slow disk":    func(a action) { a.quorum.slowUntil = a.endTime() },
+	"sync":         action.syncLogs,
+	"isolate":      action.isolate,
+	"cut":          func(a action) { a.addRandomLinkFault(linkFault{loss: 1}) },
+	"lose":         func(a action) { a.addRandomLinkFault(linkFault{loss: 0.3}) },
+	"delay":        func(a action) { a.addRandomLinkFault(linkFault{delay: millis(pick(a.dice, 200, 900, 4000))}) },
+	"hold":         func(a action) { a.addRandomLinkFault(linkFault{hold: true}) },
+	"crash joiner": action.crashJoiningReplica,
+	"straggle":     action.delaySomeMessages,
+	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
+	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
+
+	// The following actions are in operator_test.go.
+	"late images":            action.holdImages,
+	"replace disk":           action.replaceDisk,
+	"roll back disk":         action.rollBackDisk,
+	"flip bit":               action.flipBit,
+	"delete log":             action.deleteLog,
+	"remove and add replica": action.removeAndAddReplica,
+	"make topic again":       action.makeTopicAgain,
+	"remove and add node":    action.removeAndAddNode,
+}
+
+// runOperation selects the target node of an operation and runs the operation. It does nothing if that
+// node is down.
+func (w *simulation) runOperation(op operation) {
+	dice, at := rand.New(rand.NewPCG(op.Dice, 2)), w.history.assigned[op.Part]
+	id := pick(dice, at.Replicas...)
+	if op.Target == "controller" {
+		id = w.history.controller
+	} else if op.Target == "leader" && at.Leader > 0 {
+		id = at.Leader
+	}
+	if p := w.nodes[id-1].running; p != nil {
+		w.tracef("node %d: %+v", id, op)
+		w.countCoverage(op.Action)
+		actions[op.Action](action{op, p, dice})
+	}
+}
+
+func (a action) endTime() time.Duration { return a.w.now() + millis(a.ForMs) }
+
+// kill ends the process. Its unsynced writes stay unsynced, so a later power cut may lose them.
+func (a action) kill() {
+	a.downtime = millis(a.ForMs)
+	a.stopAndScheduleRestart(false)
+}
+
+func (a action) cutPower() {
+	// If several replicas lose records at once, the run often ends early with allowedLoss. To make
+	// that rarer, sync the logs in half of the cases in which the ISR is too small.
+	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
+		a.syncLogs()
+	}
+	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
+	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...)), true
+	a.kill()
+	a.boots++
+}
+
+// crashJoiningReplica waits until a leader proposes to add a replica to the ISR. It then delays the proposal
+// while that replica loses its unsynced records and registers again (KIP-903). This case has its own
+// action because independent random operations almost never produce it.
+func (a action) crashJoiningReplica() {
+	w := a.w
+	crash := a.Dice%3 > 0 // Otherwise the replica only falls behind.
+	w.onJoin = func(k partitionIndex, leader, joiner int32) {
+		if !crash && (k == sparePart || len(w.history.assigned[k].ISR) < minISR || leader == w.history.controller) {
+			return // Nothing would be committed, or the proposal cannot be delayed.
+		}
+		w.onJoin, a.process = nil, w.nodes[joiner-1].running
+		if a.process == nil || w.load.stopping {
+			return
+		}
+		until := a.endTime() + 2*sessionTimeout
+		w.network.faults = append(w.network.faults,
+			linkFault{from: leader, to: anyNode, traffic: controlTraffic, until: until, hold: true},
+			linkFault{from: joiner, to: leader, traffic: replicaTraffic, until: until, loss: 1})
+		if crash {
+			a.after(0, a.cutPower)
+		}
+	}
+}
+
+func (a action) stop() {
+	a.downtime = millis(a.ForMs)
+	a.after(0, func() { a.stepLifecycle(lifecycle.StopRequested{}) })
+}
+
+// syncLogs syncs the logs of all partitions on the node to disk, as the config flush.ms does.
+func (a action) syncLogs() {
+	for _, topic := range parts {
+		if log, ok := a.store.Log(topic, 0); ok {
+			must(log.Flush())
+		}
+	}
+}
+
+// delaySomeMessages delays a random share of the messages between all nodes by up to 15 seconds. When such a
+// message arrives, its sender has usually retried it and sent newer messages.
+func (a action) delaySomeMessages() {
+	a.addLinkFault(linkFault{delay: 15 * time.Second, spared: 0.95}, anyNode, anyNode)
+	a.Traffic = controlTraffic // These requests are rare, so delay a larger share of them.
+	a.addLinkFault(linkFault{delay: 15 * time.Second, spared: 0.6}, anyNode, anyNode)
+}
+
+// isolate cuts the node off from the other nodes, but not from clients.
+func (a action) isolate() {
+	for _, n := range a.w.nodes {
+		a.addLinkFault(linkFault{loss: 1}, a.id, n.id)
+		a.addLinkFault(linkFault{loss: 1}, n.id, a.id)
+	}
+}
+
+// addRandomLinkFault applies f to the links between the target node and either one other node or all nodes. It
+// chooses at random whether f affects incoming messages, outgoing messages or both.
+func (a action) addRandomLinkFault(f linkFault) {
+	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(nodeCount)), pick(a.dice, "in", "out", "both")
+	if directions != "in" {
+		a.addLinkFault(f, a.id, other)
+	}
+	if directions != "out" {
+		a.addLinkFault(f, other, a.id)
+	}
+}
+
+func (a action) addLinkFault(f linkFault, from, to int32) {
+	f.from, f.to, f.traffic, f.until = from, to, a.Traffic, a.endTime()
+	a.w.network.faults = append(a.w.network.faults, f)
+}
+
+const replicationFactor = 3
+
+// reassignPartition reassigns the partition to a random subset of nodes, and then requests a preferred leader
+// election. It does nothing while an earlier reassignment is still adding replicas.
+func (a action) reassignPartition(nodes []int32) {
+	w := a.w
+	if len(w.history.assigned[a.Part].Adding) > 0 {
+		return
+	}
+	a.dice.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	w.reassignAndElect(a.Part, nodes[:min(len(nodes), replicationFactor)])
+}
+
+// reassignAndElect requests a reassignment and then a preferred leader election. Either request may get lost.
+func (w *simulation) reassignAndElect(k partitionIndex, replicas []int32) {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic: parts[k], Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}},
+	}}
+	w.clients.askController(w.history.controller, requestTraffic, req, func(kmsg.Response) {
+		w.clients.askController(w.history.controller, requestTraffic, &kmsg.ElectLeadersRequest{Version: 2}, func(kmsg.Response) {})
+	})
+}
+
+func (w *simulation) createTopics() {
+	req := &kmsg.CreateTopicsRequest{Version: 4}
+	for _, topic := range parts {
+		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 1, ReplicationFactor: replicationFactor})
+	}
+	w.load.busy++
+	w.clients.askController(w.history.controller, requestTraffic, req, func(resp kmsg.Response) {
+		if slices.Contains(w.history.assigned[:], nil) {
+			failInvariant("commit before answer", "the topics do not exist after the response %+v", resp)
+		}
+		w.load.busy--
+	})
+}

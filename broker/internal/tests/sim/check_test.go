@@ -1,0 +1,391 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// commitHistory records everything that was ever committed in the cluster. Only the test uses it; the
+// simulated brokers cannot see it.
+type commitHistory struct {
+	metadata  committedLog
+	parts     [partCount]committedLog
+	sequences map[sequenceKey]int32 // The next sequence of each producer.
+
+	images   *controller.ImageBuilder
+	assigned [partCount]*controller.Partition // The last committed state; nil before the topic exists.
+	topicIDs [partCount][16]byte              // Zero while the topic is deleted.
+	image    *controller.Image                // The last committed metadata.
+	// forced is true for a partition for which the operator has asked for an unclean election.
+	forced     [partCount]bool
+	controller int32           // The leader of the quorum that was elected last.
+	leaders    map[int32]int32 // The leaders of the quorum, by epoch.
+}
+
+type sequenceKey struct {
+	part  partitionIndex
+	id    int64
+	epoch int16
+}
+
+// committedLog holds the committed batches of one log. A batch counts as committed as soon as it is below
+// the high watermark on any node.
+type committedLog struct {
+	batches map[int64]batch.Batch // By base offset.
+	end     int64
+}
+
+// verifyCursor remembers up to which offset a node's log has been verified against the committed batches.
+type verifyCursor struct {
+	log *logstore.Log
+	end int64
+}
+
+// verifyAndExtend reports whether log matches the committed batches below the offset to. It starts at c and
+// advances c. If log has further batches below that offset, compare stores them as committed and
+// calls added for each.
+func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
+	if c.log != log || log.EndPosition().Offset < c.end {
+		*c = verifyCursor{log: log}
+	}
+	if c.end >= to || log.EndPosition().Offset < to {
+		return c.end >= to
+	}
+	if l.batches == nil {
+		l.batches = map[int64]batch.Batch{}
+	}
+	for b, err := range log.Batches(c.end, to) {
+		must(err)
+		if c.end == l.end && b.BaseOffset() == l.end {
+			l.batches[c.end], l.end = slices.Clone(b), b.NextOffset()
+			added(b)
+		}
+		if !bytes.Equal(b, l.batches[c.end]) {
+			return false
+		}
+		c.end = b.NextOffset()
+	}
+	return c.end >= to
+}
+
+func (l *committedLog) contains(text string) bool {
+	for at := l.end - 1; at >= 0; at-- {
+		if bytes.Contains(l.batches[at], []byte(text)) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkInvariants verifies the invariants of the quorum and of all partitions. It runs after each event of a
+// broker process.
+func (w *simulation) checkInvariants(p *process) {
+	metadataEnd := w.history.metadata.end
+	w.checkQuorum(p)
+	for k := range partCount {
+		end := w.history.parts[k].end
+		w.checkReplica(p, k)
+		if end == w.history.parts[k].end && metadataEnd == w.history.metadata.end {
+			continue
+		}
+		for _, n := range w.nodes { // The new commit affects the other replicas too.
+			w.checkReplica(n.running, k)
+		}
+	}
+}
+
+func (w *simulation) checkQuorumElection(p *process) {
+	h, epoch := &w.history, p.quorum.state.Epoch()
+	w.tracef("node %d leads the quorum in epoch %d", p.id, epoch)
+	if other, ok := h.leaders[epoch]; ok {
+		failInvariant("one leader", "node %d leads the quorum in epoch %d, in which node %d has led", p.id, epoch, other)
+	}
+	if len(h.leaders) > 0 {
+		w.countCoverage(controllerChanged)
+	}
+	h.leaders[epoch], h.controller = p.id, p.id
+}
+
+func (w *simulation) checkQuorum(p *process) {
+	h, q := &w.history, &p.quorum
+	if q.state.ElectionState() != p.election {
+		failInvariant("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
+	}
+	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndPosition().Offset)
+	p.metadataEpoch = q.log.LastEpoch()
+	end := h.metadata.end
+	if !h.metadata.verifyAndExtend(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.onMetadataCommitted) {
+		failInvariant("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
+	}
+	if end == h.metadata.end {
+		return
+	}
+	copies := 0
+	for _, n := range w.nodes[:voterCount] {
+		if max(n.syncedMetadata, n.lostMetadata) >= h.metadata.end {
+			copies++
+		}
+	}
+	if epoch := q.log.EpochForOffset(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
+		failInvariant("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
+	}
+}
+
+func (w *simulation) onMetadataCommitted(b batch.Batch) {
+	h := &w.history
+	w.digest.Write(b)
+	_, err := coordinator.ReplayBatch(h.images, b)
+	must(err)
+	im, ok := h.images.Image(b.NextOffset(), -1, b.LeaderEpoch())
+	if !ok {
+		return
+	}
+	h.image = im
+	for k, was := range h.assigned {
+		t, ok := im.Topic(parts[k])
+		if !ok {
+			h.topicIDs[k] = [16]byte{}
+			continue
+		}
+		if t.ID != h.topicIDs[k] {
+			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{}, nil
+		}
+		now := t.Partitions[0]
+		if now == was {
+			continue
+		}
+		w.tracef("%s: leader %d, epochs %d/%d, replicas %v, ISR %v, ELR %v, unclean %v",
+			parts[k], now.Leader, now.LeaderEpoch, now.PartitionEpoch, now.Replicas, now.ISR, now.ELR, now.Recovering)
+		h.assigned[k] = now
+		if was != nil {
+			w.checkPartitionChange(partitionIndex(k), was, now)
+		}
+	}
+}
+
+func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller.Partition) {
+	if len(was.Replicas) > len(now.Replicas) {
+		w.countCoverage(replicaMoved)
+	}
+	for _, id := range now.Replicas {
+		added := slices.Contains(was.Adding, id) || !slices.Contains(was.Replicas, id)
+		if added && len(now.Adding)+len(now.Removing) == 0 && !slices.Contains(now.ISR, id) {
+			failInvariant("safe reassignment", "%s has moved to node %d, which is not in sync", parts[k], id)
+		}
+	}
+	for _, id := range slices.Concat(now.ISR, now.ELR) {
+		if !slices.Contains(now.Replicas, id) {
+			failInvariant("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
+		}
+	}
+	switch {
+	case now.Leader == was.Leader || now.Leader < 0:
+	case now.LeaderEpoch <= was.LeaderEpoch:
+		failInvariant("one leader", "%s has a second leader in epoch %d", parts[k], now.LeaderEpoch)
+	case slices.Contains(was.ISR, now.Leader):
+		w.countCoverage(leaderFromISR)
+	case slices.Contains(was.ELR, now.Leader):
+		w.countCoverage(leaderFromELR)
+	case slices.Contains(was.LastKnownELR, now.Leader) && w.hasDirectory(was, now.Leader):
+		w.countCoverage(lastLeaderElected)
+	case now.Recovering && w.history.forced[k]:
+		w.countCoverage(operatorElected)
+		if !w.hasDirectory(was, now.Leader) && slices.ContainsFunc(was.Replicas, func(id int32) bool { return w.hasDirectory(was, id) }) {
+			failInvariant("complete leaders", "node %d leads %s without its records, although another replica has kept them", now.Leader, parts[k])
+		}
+	case now.Recovering:
+		failInvariant("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
+	}
+}
+
+// checkISRProposal checks that each replica in a proposed ISR has all committed records. It skips a
+// proposal with an outdated partition epoch, because the controller must reject that proposal.
+func (w *simulation) checkISRProposal(k partitionIndex, change state.ISRProposal) {
+	if change.PartitionEpoch != w.history.assigned[k].PartitionEpoch {
+		return
+	}
+	for _, m := range change.ISR {
+		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
+		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.LogEndOffset() < end {
+			failInvariant("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
+		}
+	}
+}
+
+// allowedLoss is the panic value that ends a run early without a failure, because Kafka's design
+// allows the data loss. If all replicas that could lead have crashed, the controller elects the last
+// known leader (KIP-966). After a power cut, that replica may lack committed records. So may the replica
+// that the operator elects if the last known leader has lost its disk.
+var allowedLoss = &violation{}
+
+func (w *simulation) checkReplica(p *process, k partitionIndex) {
+	if p == nil || p.replicas == nil {
+		return
+	}
+	log, ok := p.store.Log(parts[k], 0)
+	if !ok || log.TopicID() != w.history.topicIDs[k] {
+		return
+	}
+	must(log.Err())
+	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
+	if log.FlushedOffset() > log.EndPosition().Offset {
+		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
+	}
+	p.skipFlippedBatch(k, log)
+	if !l.verifyAndExtend(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
+		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
+	}
+	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
+		return
+	}
+	if a.Recovering && (p.hadPowerCut || w.history.forced[k]) {
+		panic(allowedLoss)
+	}
+	failInvariant("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
+}
+
+func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
+	w.digest.Write(b)
+	if k >= dataParts || b.ProducerID() < 0 || b.IsControl() {
+		return
+	}
+	key := sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}
+	if want := w.history.sequences[key]; b.BaseSequence() != want {
+		failInvariant("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
+	}
+	w.history.sequences[key] += b.RecordCount()
+}
+
+// checkAcknowledged checks that a batch is committed at the offset base. It is called when the leader
+// in the given epoch acknowledges the batch to a producer with acks=all.
+func (w *simulation) checkAcknowledged(k partitionIndex, base int64, sent batch.Batch, epoch int32) {
+	b := w.history.parts[k].batches[base]
+	if b == nil || b.CRC() != sent.CRC() {
+		failInvariant("commit before answer", "a batch is acknowledged at offset %d of %s, but is not committed there", base, parts[k])
+	}
+	w.countCoverage(batchAcknowledged)
+	if b.LeaderEpoch() < epoch {
+		w.countCoverage(duplicateAtNewLeader)
+	}
+}
+
+// healingTime is the time within which the cluster must recover after the last fault has ended.
+const healingTime = 30 * time.Second
+
+// runUntilHealthy runs the simulation until the cluster is healthy and idle. The run fails if that takes
+// longer than healingTime.
+func (w *simulation) runUntilHealthy() {
+	for limit := w.now() + healingTime; w.unhealthyReason() != ""; w.runFor(250 * time.Millisecond) {
+		if w.now() > limit {
+			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
+		}
+		w.electWhereLastLeaderIsLost()
+	}
+}
+
+// unhealthyReason returns the reason why the cluster is not yet healthy and idle, or "" if it is both.
+func (w *simulation) unhealthyReason() string {
+	for _, n := range w.nodes {
+		if p := n.running; p == nil || p.life.State() != lifecycle.Running || p.image.Offset != w.history.metadata.end {
+			return fmt.Sprintf("node %d does not serve the newest metadata", n.id)
+		}
+	}
+	for k, a := range w.history.assigned {
+		if a == nil {
+			continue
+		}
+		if a.Leader < 0 || len(a.ISR) != len(a.Replicas) {
+			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
+		}
+		for _, id := range a.Replicas {
+			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
+				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
+			}
+		}
+	}
+	if w.load.busy > 0 || slices.ContainsFunc(w.load.consumers, func(c *consumer) bool { return c.position != w.history.parts[c.part].end }) {
+		return "a client has not finished"
+	}
+	return ""
+}
+
+// checkEveryReplicaLeads makes each replica the leader in turn, and reads all committed records from it.
+func (w *simulation) checkEveryReplicaLeads() {
+	assigned := w.history.assigned
+	for turn := range nodeCount {
+		var waiting []partitionIndex
+		for k, a := range assigned {
+			if turn < len(a.Replicas) {
+				waiting = append(waiting, partitionIndex(k))
+			}
+		}
+		for limit := w.now() + healingTime; len(waiting) > 0; w.runFor(100 * time.Millisecond) {
+			waiting = slices.DeleteFunc(waiting, func(k partitionIndex) bool {
+				replicas := assigned[k].Replicas
+				if w.servesHistory(replicas[turn], k) {
+					return true
+				}
+				if w.now() > limit {
+					failInvariant("every replica leads", "after %v node %d does not lead %s with all records: %+v", healingTime, replicas[turn], parts[k], w.history.assigned[k])
+				}
+				w.reassignAndElect(k, slices.Concat(replicas[turn:], replicas[:turn]))
+				return false
+			})
+		}
+	}
+	w.runUntilHealthy()
+}
+
+// servesHistory reports whether a node leads a partition and gives a consumer all committed batches.
+func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
+	r, history := w.nodes[id-1].running.replica(k), &w.history.parts[k]
+	if r == nil || r.LeaderAndISR().Role != state.Leader || r.HighWatermark() < history.end {
+		return false
+	}
+	for offset := int64(0); offset < history.end; {
+		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
+		if isErrorType[*logstore.DamagedError](res.err) {
+			return false // The replica has only now found the damage.
+		}
+		must(res.err)
+		if len(res.records) == 0 {
+			return false
+		}
+		for _, b := range splitBatches(res.records) {
+			if !bytes.Equal(b, history.batches[offset]) {
+				failInvariant("every replica leads", "node %d serves another batch in %s at offset %d than was committed", id, parts[k], offset)
+			}
+			offset = b.NextOffset()
+		}
+	}
+	return true
+}
+
+// checkDisks compares all logs with the committed batches again from the start. It also stops each
+// node cleanly and verifies its files.
+func (w *simulation) checkDisks() {
+	for _, n := range w.nodes {
+		p := n.running
+		p.whileDown = nil
+		p.checked, p.checkedMetadata = [partCount]verifyCursor{}, verifyCursor{}
+		w.checkInvariants(p)
+		logs := append(p.store.Logs(), p.quorum.log)
+		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
+		p.stopAndScheduleRestart(true)
+		for _, log := range logs {
+			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {
+				failInvariant("sound files", "node %d: %v", n.id, err)
+			}
+		}
+	}
+}

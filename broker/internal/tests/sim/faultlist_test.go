@@ -1,0 +1,202 @@
+package sim
+
+// injectedBug is a bug that TestPlantedFaults deliberately adds to the source code. The simulation must
+// detect it.
+type injectedBug struct {
+	name  string
+	edits []sourceEdit
+}
+
+// sourceEdit replaces a piece of code in a source file. In the replacement, CODE stands for the original
+// code, and FAULT for a condition that is true if the bug is switched on.
+type sourceEdit struct{ file, code, replacement string }
+
+const (
+	replicaDir    = "broker/internal/replica/"
+	stateDir      = "broker/internal/replica/state/"
+	kraftDir      = "broker/internal/control/quorum/kraft/"
+	controllerDir = "coordinator/controller/"
+)
+
+var faults = []injectedBug{
+	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
+		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
+	}},
+	{"a replica that leaves the ISR stops counting at once", []sourceEdit{
+		{
+			stateDir + "isr.go",
+			"s.pending = p\n",
+			"if FAULT { s.isr = slices.DeleteFunc(slices.Clone(s.isr), func(id int32) bool { return !slices.Contains(isr, id) }) }; CODE",
+		},
+	}},
+	{"a pending ISR satisfies min.insync.replicas", []sourceEdit{
+		{stateDir + "leader.go", "acksAll && len(s.isr) < s.minISR()", "CODE && !(FAULT && s.maximalISRSize() >= s.minISR())"},
+	}},
+	{"a follower joins the ISR below the start of the leader epoch", []sourceEdit{
+		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
+	}},
+	{"a diverging fetch counts as progress", []sourceEdit{
+		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.recordFollowerFetch(now, q, r.End) }; CODE"},
+	}},
+	{"broker epochs of ISR members are not compared", []sourceEdit{
+		{stateDir + "isr.go", "p.BrokerEpoch == b.Epoch", "(FAULT || CODE)"},
+		{controllerDir + "isr.go", "m.BrokerEpoch != -1", "!FAULT && CODE"},
+	}},
+	{"a follower truncates at the leader's end of an epoch, ignoring its own", []sourceEdit{
+		{stateDir + "follower.go", "if d.Epoch < 0 {", "if FAULT || d.Epoch < 0 {"},
+	}},
+	{"a leader epoch without records is not recorded", []sourceEdit{
+		{stateDir + "leader.go", "eff.AssignEpoch = a.LeaderEpoch", "if !FAULT { CODE }"},
+	}},
+	{"the followers' progress survives a change of leader", []sourceEdit{
+		{
+			stateDir + "follower.go",
+			"s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1",
+			"s.isr, s.pending, s.epochStart = nil, nil, -1; if !FAULT { s.followers = nil }",
+		},
+		{stateDir + "leader.go", "*p = FollowerProgress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}", "if !FAULT { CODE }"},
+	}},
+	{"a follower takes a response from an earlier leader epoch", []sourceEdit{
+		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
+	}},
+	{"an unclean stop counts as clean", []sourceEdit{
+		{controllerDir + "leaders.go", "s.isELREnabled() && !clean", "!FAULT && CODE"},
+	}},
+	{"a reassignment completes before the new replicas are in sync", []sourceEdit{
+		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
+	}},
+	{"a broker loads its logs before it has caught up with the metadata", []sourceEdit{
+		{"broker/internal/control/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
+	}},
+	{"producer state survives a truncation", []sourceEdit{
+		{"logstore/snapshots.go", "if err := l.loadProducerState(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
+	}},
+	{"the recovery point stays above a truncation", []sourceEdit{
+		{"logstore/flush.go", "l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))", "if !FAULT { CODE }"},
+	}},
+	{"a majority commits a metadata record of an older epoch", []sourceEdit{
+		{kraftDir + "leader.go", "end > st.leader.epochStart", "(FAULT || CODE)"},
+	}},
+	{"a vote is not stored", []sourceEdit{
+		{kraftDir + "state.go", "st.eff.Persist = st.election != before.election", "CODE && !(FAULT && st.election.Voted != before.election.Voted)"},
+	}},
+	{"the quorum's leader counts records that it has not synced", []sourceEdit{
+		{kraftDir + "leader.go", "ends[i] = st.log.Flushed", "CODE; if FAULT { ends[i] = st.log.End }"},
+	}},
+	{"the quorum's leader leads on after a restart", []sourceEdit{
+		{kraftDir + "state.go", "st.role = Resigned\n", "if FAULT { st.becomeLeader(); return }; CODE"},
+	}},
+	{"a coordinator answers before the commit", []sourceEdit{
+		{"coordinator/serve.go", "a.parked[n].end <= a.published", "(CODE || FAULT && a.parked[n].send == nil)"},
+	}},
+	{"markers leave before the decision is committed", []sourceEdit{
+		{
+			"coordinator/serve.go",
+			"a.parked = append(a.parked, pendingReplyOrMessage{end: end, send: message})",
+			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
+		},
+	}},
+	{"a marker without a response counts as written", []sourceEdit{
+		{"coordinator/txn/marker/answer.go", "case !ok, ", "case !ok && !FAULT, "},
+	}},
+	{"a voter fetches before its log is synced", []sourceEdit{
+		{kraftDir + "follower.go", "!s.requiresLogSync() ||", "FAULT || CODE"},
+	}},
+	{"a candidate with a shorter log gets votes", []sourceEdit{
+		{kraftDir + "vote.go", "upToDate := ", "CODEFAULT || "},
+	}},
+	{"the high watermark rises with too few in-sync replicas", []sourceEdit{
+		{stateDir + "leader.go", "if len(s.isr) >= s.minISR() {", "if FAULT || len(s.isr) >= s.minISR() {"},
+	}},
+	{"a follower joins the ISR below the high watermark", []sourceEdit{
+		{stateDir + "isr.go", "p.End < s.hw", "!FAULT && CODE"},
+	}},
+	{"a proposal without a response counts as refused", []sourceEdit{
+		{stateDir + "isr.go", "eff.Propose = &s.pending.ISRProposal", "if FAULT { s.pending = nil; return eff }; CODE"},
+	}},
+	{"a follower truncates to its high watermark in each leader epoch", []sourceEdit{
+		{stateDir + "follower.go", "s.epochs.LastEpoch() < 0 &&", "(FAULT || s.epochs.LastEpoch() < 0) &&"},
+	}},
+	{"a deposed leader acknowledges the produces that wait", []sourceEdit{
+		{
+			stateDir + "follower.go",
+			"range s.waits.popAll() {",
+			"CODE if FAULT { eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket}); continue }",
+		},
+	}},
+	{"the controller accepts a proposal with an old partition epoch", []sourceEdit{
+		{controllerDir + "isr.go", "rp.PartitionEpoch < p.PartitionEpoch", "!FAULT && CODE"},
+	}},
+	{"replicas stay eligible when the ISR is large enough again", []sourceEdit{
+		{controllerDir + "change.go", "len(c.isr) >= c.minISR", "!FAULT && CODE"},
+	}},
+	{"the controller elects a replica that is out of sync", []sourceEdit{
+		{controllerDir + "change.go", "if c.election == electUnclean {", "if FAULT || c.election == electUnclean {"},
+	}},
+	{"a produce is acknowledged after its leader lost and regained the partition", []sourceEdit{
+		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},
+	}},
+	{"a compacted log rolls without a sync", []sourceEdit{
+		{"logstore/roll.go", "l.config.Load().Compact", "!FAULT && CODE"},
+	}},
+	{"a repeated batch is appended again", []sourceEdit{
+		{"logstore/producer/check.go", "return BatchCheckResult{Duplicate: true,", "if FAULT { return BatchCheckResult{}, nil }; CODE"},
+	}},
+	{"a new transaction coordinator does not send the missing markers", []sourceEdit{
+		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparingCommitOrAbort()", "e := s.ids[id]; !FAULT && e.isPreparingCommitOrAbort()"},
+	}},
+	{"a fenced producer's transaction is committed", []sourceEdit{
+		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},
+	}},
+	{"read_committed reads up to the high watermark", []sourceEdit{
+		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
+	}},
+	{"consumers read up to the end of the log", []sourceEdit{
+		{replicaDir + "read.go", "read := p.log.Read\n", "if FAULT { upTo = end }; CODE"},
+	}},
+	{"the offsets of an aborted transaction count", []sourceEdit{
+		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
+	}},
+	{"a leader keeps the followers' progress if it also led the epoch before", []sourceEdit{
+		{stateDir + "leader.go", "s.role = Leader\n", "keep := FAULT && s.role == Leader && a.LeaderEpoch == s.known.LeaderEpoch+1; CODE"},
+		{stateDir + "leader.go", "s.resetFollowerProgress(now)", "if !keep { CODE }"},
+		{stateDir + "leader.go", "p.HasEpoch = false", "if !FAULT { CODE }"},
+	}},
+	{"a replica on a new disk never claims its directory", []sourceEdit{
+		{stateDir + "directory.go", "s.role != Idle", "CODE && !(FAULT && d == DirHere)"},
+		{controllerDir + "isr.go", "!s.isReplicaDirOnline(p, b.ID)", "!FAULT && CODE"},
+	}},
+	{"a replica on a new disk claims its directory at once", []sourceEdit{
+		{stateDir + "directory.go", "s.known.PartitionEpoch < 0", "!FAULT && CODE"},
+	}},
+	{"an older copy of a disk is not noticed", []sourceEdit{
+		{replicaDir + "lostrecords.go", "last.Epoch > epoch", "!FAULT && CODE"},
+	}},
+	{"a missing log is not noticed", []sourceEdit{
+		{replicaDir + "lostrecords.go", "rolledBack || end < expected[dir]", "rolledBack || !FAULT && end < expected[dir]"},
+	}},
+	{"a broker is unfenced before the controller knows of its lost records", []sourceEdit{
+		{replicaDir + "lostrecords.go", "if m.hasUnreportedLoss() {", "if !FAULT && m.hasUnreportedLoss() {"},
+	}},
+	{"a replica keeps its log when its topic is made again", []sourceEdit{
+		{replicaDir + "apply.go", "if p.id != id {", "if !FAULT && p.id != id {"},
+	}},
+	{"a replica skips damaged records although others have them", []sourceEdit{
+		{stateDir + "damage.go", "case len(a.Replicas) == 1:", "case FAULT || len(a.Replicas) == 1:"},
+	}},
+	{"a damaged replica truncates its log while it can still be elected", []sourceEdit{
+		{stateDir + "damage.go", "case a.Directory == DirLost,", "case FAULT, a.Directory == DirLost,"},
+	}},
+	{"a damaged leader does not hand over", []sourceEdit{
+		{stateDir + "damage.go", "s.damaged && s.known.Substitute", "!FAULT && CODE"},
+	}},
+	{"old bytes are sent without a check", []sourceEdit{
+		{"logstore/holes.go", "if q.sizeOnly ||", "if FAULT || q.sizeOnly ||"},
+	}},
+	{"a start that is killed hides a power cut from the next one", []sourceEdit{
+		{"logstore/store.go", "s.sameBoot = s.isSameBoot()", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
+	}},
+	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
+		{"broker/internal/tests/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},
+	}},
+}

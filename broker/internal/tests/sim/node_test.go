@@ -1,0 +1,298 @@
+package sim
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Nodes 1 to 3 are brokers and controllers. Node 4 is only a broker.
+const (
+	voterCount = 3
+	nodeCount  = 4
+	clusterID  = "c2ltdWxhdGVkLWNsdXN0ZQ"
+)
+
+// These intervals and timeouts are short compared with Kafka's defaults, so that more happens in a
+// run.
+const (
+	heartbeatInterval = 500 * time.Millisecond
+	sessionTimeout    = 2500 * time.Millisecond
+	lagTime           = 1500 * time.Millisecond
+	fetchWait         = 500 * time.Millisecond
+	retryPause        = 150 * time.Millisecond
+)
+
+// partitionIndex identifies one of the simulated partitions. It is an index into the array parts.
+type partitionIndex int
+
+const (
+	dataParts                  = 2 // Partitions 0 and 1 hold the clients' records.
+	offsetsPart partitionIndex = 2
+	txnPart     partitionIndex = 3
+	// sparePart gets records only now and then. Its topic is the one that the operator deletes and
+	// creates again.
+	sparePart partitionIndex = 4
+	partCount partitionIndex = 5
+	minISR                   = 2
+)
+
+// parts holds the topic name of each simulated partition. Each topic has only one partition.
+var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state", "spare"}
+
+func partitionIndexOf(r *replica.Partition) partitionIndex {
+	return partitionIndex(slices.Index(parts[:], r.Topic()))
+}
+
+func topicConfig(topic string) replica.TopicConfig {
+	return replica.TopicConfig{
+		MinISR: minISR,
+		Log: logstore.Config{
+			SegmentBytes: 3000, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
+			Compact: strings.HasPrefix(topic, "__"), // No cleaner runs, but recovery differs.
+		},
+		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
+	}
+}
+
+// node is a simulated machine. It holds the state that survives a restart of the broker process.
+type node struct {
+	id       int32
+	disk     *vfs.MemFS
+	election kraft.ElectionState // The content of the file quorum-state.
+	boots    int                 // How often the machine has lost its power.
+	running  *process            // Nil while the node is down.
+
+	// The operator uses these fields.
+	disks     byte             // How often the disk was replaced.
+	backup    *backup          // The disk before the last start; nil if there is none.
+	whileDown func(clean bool) // Runs once, when the process has ended; may be nil.
+
+	// Only the invariant checks and fault actions use these fields.
+	syncedMetadata int64
+	metadataEpoch  int32 // The last epoch of the metadata log.
+	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
+	hadPowerCut    bool
+	flipped        [partCount]flippedBatch
+}
+
+// process is a broker process on a node, from its start to its stop or crash. It is a simplified
+// replacement for package broker.
+type process struct {
+	*node
+
+	w           *simulation
+	ctx         context.Context
+	cancel      context.CancelFunc
+	dead        bool
+	pausedUntil time.Duration
+	downtime    time.Duration // From the end of this process to the start of the next.
+
+	store  *logstore.Store
+	quorum quorumNode
+	shards coordinators
+
+	life          *lifecycle.StateMachine
+	lifeAlarm     *event
+	image         *controller.Image   // The newest metadata image, or nil if there is none yet.
+	unapplied     []*controller.Image // Images that the replicas have not seen yet.
+	noImagesUntil time.Duration       // The next image has all changes up to this time.
+
+	replicas  *replica.Manager // Nil until the logs are loaded.
+	fetching  [partCount]*state.FetchRequest
+	parked    []*waitingFetch
+	confirmed bool // The broker has asked to be unfenced.
+	assigning bool // The broker is sending AssignReplicasToDirs requests.
+
+	checked         [partCount]verifyCursor
+	checkedMetadata verifyCursor
+}
+
+// startProcess starts a process on a node that is down.
+func (w *simulation) startProcess(n *node) {
+	w.tracef("node %d starts", n.id)
+	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election, n.flipped}
+	store, err := logstore.Open(logstore.Options{
+		Dir: "/data", FS: bootedDisk{n.disk, n.boots}, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
+		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
+	})
+	must(err)
+	if _, formatted := store.MetaProperties(); !formatted {
+		must(store.WriteMetaProperties(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
+	}
+	if _, _, ok := store.LastStart(); ok {
+		n.backup = before
+	}
+	store.ForgetBrokerEpochIfLogsChanged()
+	p := &process{node: n, w: w, store: store}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.startCoordinators()
+	n.running = p
+	previous, clean := store.WasCleanShutdown()
+	if !clean {
+		previous = -1
+	}
+	p.life = lifecycle.New(lifecycle.Config{
+		Registration: p.registrationRequest(), PreviousEpoch: previous,
+		HeartbeatInterval: heartbeatInterval, ShutdownTimeout: 2 * time.Second,
+	})
+	p.startQuorum()
+}
+
+func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} }
+
+func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
+	req := &kmsg.BrokerRegistrationRequest{
+		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: [][16]byte{p.directoryID()},
+		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
+	}
+	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
+	req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, p.directoryID())
+	features := controller.SupportedFeatures()
+	for _, name := range slices.Sorted(maps.Keys(features)) {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name: name, MinSupportedVersion: features[name].Min, MaxSupportedVersion: features[name].Max,
+		})
+	}
+	return req
+}
+
+func (p *process) stepLifecycle(ev lifecycle.Event) {
+	before := p.life.State()
+	eff := p.life.Step(time.Now(), ev)
+	must(eff.Failure)
+	p.setAlarm(&p.lifeAlarm, eff.Wake, func() { p.stepLifecycle(lifecycle.Tick{}) })
+	if eff.Request != nil {
+		p.askController(p.quorum.state.Leader().ID, heartbeatTraffic, eff.Request, func(resp kmsg.Response) {
+			if resp == nil {
+				p.stepLifecycle(lifecycle.RequestFailed{})
+				return
+			}
+			p.stepLifecycle(lifecycle.ResponseReceived{Response: resp})
+		})
+	}
+	switch now := p.life.State(); {
+	case now == before:
+	case now == lifecycle.Recovery:
+		p.loadReplicas()
+	case now == lifecycle.Left:
+		p.stepQuorum(kraft.StopRequested{}, nil)
+		p.after(20*time.Millisecond, func() { p.stopAndScheduleRestart(true) })
+	}
+}
+
+// publishImage makes im the current metadata image of the process. The replica manager receives the image
+// after a short random delay.
+func (p *process) publishImage(im *controller.Image) {
+	p.image = im
+	p.unapplied = append(p.unapplied, im)
+	if p.replicas == nil {
+		p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
+		return
+	}
+	p.after(p.w.randomDuration(30*time.Millisecond), p.applyImage)
+}
+
+func (p *process) loadReplicas() {
+	p.w.tracef("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
+	p.replicas = replica.New(replica.Options{
+		Store: p.store, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
+		Fetch: func(r *replica.Partition) {
+			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.sendFollowerFetch(partitionIndexOf(r)) })
+		},
+		Propose: func(r *replica.Partition, change state.ISRProposal) {
+			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.proposeISR(r, change) })
+		},
+		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
+		Leadership:      p.onLeadershipChange,
+	})
+	must(p.replicas.LoadLogs(p.ctx, p.image, topicConfig))
+	p.unapplied = p.unapplied[len(p.unapplied)-1:]
+	for len(p.unapplied) > 0 {
+		p.applyImage()
+	}
+}
+
+func (p *process) applyImage() {
+	im := p.unapplied[0]
+	p.unapplied = p.unapplied[1:]
+	must(p.replicas.ApplyMetadataImage(im, topicConfig))
+	p.stepMarkerSender(marker.LeadersChangedEvent{})
+	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
+	if !p.confirmed && p.replicas.ConfirmStart() {
+		p.confirmed = true
+		p.stepLifecycle(lifecycle.LogsLoaded{})
+		p.runMaintenance()
+	}
+}
+
+func (p *process) runMaintenance() {
+	must(p.store.RunMaintenance(time.Now()))
+	p.replicas.ShrinkISRsIfLagging(time.Now())
+	p.after(lagTime/2, p.runMaintenance)
+}
+
+// replica returns this process's copy of a partition, or nil. p may be nil.
+func (p *process) replica(k partitionIndex) *replica.Partition {
+	if p == nil || p.replicas == nil {
+		return nil
+	}
+	r, _ := p.replicas.Partition(parts[k], 0)
+	return r
+}
+
+// leaderOf returns the leader of a partition in this process's image, or -1. p may be nil.
+func (p *process) leaderOf(k partitionIndex) int32 {
+	if p != nil && p.image != nil {
+		if at, ok := p.image.Partition(parts[k], 0); ok {
+			return at.Leader
+		}
+	}
+	return -1
+}
+
+// stopGoroutines marks the process as dead and stops its goroutines.
+func (p *process) stopGoroutines() {
+	p.dead, p.running = true, nil
+	p.cancel()
+	p.shards.close()
+	synctest.Wait()
+}
+
+// stopAndScheduleRestart stops the process, cleanly or as a crash, and schedules the restart of its node.
+func (p *process) stopAndScheduleRestart(clean bool) {
+	p.w.tracef("node %d ends, clean: %v", p.id, clean)
+	p.stopGoroutines()
+	if clean && p.replicas != nil {
+		must(p.replicas.Close(p.life.BrokerEpoch()))
+	} else {
+		must(p.store.CloseWithoutFlush())
+	}
+	if clean && p.confirmed {
+		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
+		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
+	}
+	if change := p.whileDown; change != nil {
+		p.whileDown = nil
+		change(clean && p.confirmed)
+	}
+	p.w.schedule(nil, p.downtime, func() { p.w.startProcess(p.node) })
+}

@@ -1,0 +1,86 @@
+// Package client connects to a Kafka cluster and queries it. Moldau's own commands (package
+// cli) and Kafka's tools (package kafkatools) share this package, because they send the same
+// requests and differ only in flags and output.
+//
+// Start reading at groups.go. Client embeds kadm.Client, and uses it for all requests that
+// kadm already implements.
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Client is a connection to a cluster. Close closes it.
+type Client struct {
+	*kadm.Client
+
+	Raw *kgo.Client
+	// Timeout limits each request that SendRequest sends.
+	Timeout time.Duration
+}
+
+// NewClient returns a client. It connects when the first request is sent.
+func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
+	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout)}, opts...)...)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout}, nil
+}
+
+// SendRequest sends one request and returns the response. franz-go chooses the broker: it uses the
+// partition leader, coordinator or controller if the request needs one, and otherwise any broker.
+func SendRequest[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	var zero R
+	resp, err := cl.Raw.Request(ctx, req)
+	if err != nil {
+		return zero, err
+	}
+	return resp.(R), nil
+}
+
+// IsUnsupportedAPIError reports whether a request failed because the brokers do not support its API key
+// or its version.
+func IsUnsupportedAPIError(err error) bool {
+	// franz-go does not export these errors.
+	return err != nil && (strings.Contains(err.Error(), "request key is unknown") || strings.Contains(err.Error(), "broker is too old"))
+}
+
+// BrokerError is an error code from a broker, with the broker's message.
+type BrokerError struct {
+	Err     *kerr.Error
+	Message string // Empty if the broker sent none.
+}
+
+func (e *BrokerError) Error() string {
+	if e.Message == "" {
+		return e.Err.Error()
+	}
+	return fmt.Sprintf("%s: %s", e.Err.Message, e.Message)
+}
+
+func (e *BrokerError) Unwrap() error { return e.Err }
+
+// ErrorFromCode returns the *BrokerError for an error code and an optional message, or nil
+// if the code is 0.
+func ErrorFromCode(code int16, message *string) error {
+	known := kerr.TypedErrorForCode(code)
+	if known == nil {
+		return nil
+	}
+	e := &BrokerError{Err: known}
+	if message != nil {
+		e.Message = *message
+	}
+	return e
+}

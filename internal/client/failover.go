@@ -1,0 +1,104 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Cluster metadata keeps listing a failed broker for a few seconds, or forever if the
+// controller quorum is down too. franz-go gives up after a few refused connections, so the
+// functions in this file add further retries.
+
+// sendToAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
+// tries the other known brokers.
+func sendToAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+	resp, err := SendRequest[R](ctx, cl, req)
+	if !isNetworkError(err) {
+		return resp, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	for _, b := range append(cl.Raw.DiscoveredBrokers(), cl.Raw.SeedBrokers()...) {
+		if answer, err := b.Request(ctx, req); err == nil {
+			return answer.(R), nil
+		}
+		if ctx.Err() != nil {
+			return resp, ctx.Err()
+		}
+	}
+	return resp, err
+}
+
+func isNetworkError(err error) bool {
+	_, ok := errors.AsType[*net.OpError](err)
+	return ok
+}
+
+// isFailoverError reports whether err is a temporary error that goes away once a new leader or
+// coordinator has taken over.
+func (cl *Client) isFailoverError(err error) bool {
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
+		err = shards.Errs[0].Err
+	}
+	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.OffsetNotAvailable) ||
+		isNetworkError(err) && len(cl.Raw.DiscoveredBrokers()) > 1
+}
+
+// retryOnLeaderChange calls f and retries it while it fails because of a leader change, for at most
+// cl.Timeout.
+func (cl *Client) retryOnLeaderChange(ctx context.Context, f func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	for {
+		err := f()
+		if !cl.isFailoverError(err) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(100 * time.Millisecond): // Kafka's default retry.backoff.ms.
+		}
+	}
+}
+
+func (cl *Client) listOffsetsWithRetry(ctx context.Context, list func() (kadm.ListedOffsets, error)) (found kadm.ListedOffsets, err error) {
+	err = cl.retryOnLeaderChange(ctx, func() (err error) {
+		found, err = list()
+		found.Each(func(o kadm.ListedOffset) {
+			if err == nil && cl.isFailoverError(o.Err) {
+				err = o.Err
+			}
+		})
+		return err
+	})
+	return found, err
+}
+
+// ListStartOffsets wraps kadm.Client.ListStartOffsets and retries during leader changes.
+func (cl *Client) ListStartOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListStartOffsets(ctx, topics...) })
+}
+
+// ListEndOffsets wraps kadm.Client.ListEndOffsets and retries during leader changes.
+func (cl *Client) ListEndOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListEndOffsets(ctx, topics...) })
+}
+
+// ListCommittedOffsets wraps kadm.Client.ListCommittedOffsets and retries during leader
+// changes.
+func (cl *Client) ListCommittedOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListCommittedOffsets(ctx, topics...) })
+}
+
+// ListOffsetsAfterMilli wraps kadm.Client.ListOffsetsAfterMilli and retries during leader
+// changes.
+func (cl *Client) ListOffsetsAfterMilli(ctx context.Context, milli int64, topics ...string) (kadm.ListedOffsets, error) {
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListOffsetsAfterMilli(ctx, milli, topics...) })
+}

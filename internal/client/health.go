@@ -1,0 +1,238 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Health is the state of a cluster's nodes and partitions.
+type Health struct {
+	ID              string `json:"cluster"`
+	Brokers         int    `json:"brokers"` // The number of brokers that are up.
+	Topics          int    `json:"topics"`
+	UnderReplicated int    `json:"under_replicated"` // Does not count offline partitions.
+	Offline         int    `json:"offline"`
+	// OfflineReplicas counts the replicas that cannot lead although their broker is up.
+	OfflineReplicas int `json:"offline_replicas"`
+	// NoQuorum is true if no active controller answers. The metadata may then be out of date.
+	NoQuorum bool `json:"no_quorum"`
+	// QuorumError is set if the metadata quorum could not be described. The nodes' quorum
+	// roles are then missing.
+	QuorumError string               `json:"quorum_error,omitempty"`
+	Nodes       []NodeStatus         `json:"nodes"`    // Sorted by node id.
+	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
+
+	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
+}
+
+// NodeStatus is the status of one broker or controller in the health report. A broker that is down is
+// listed if it still has replicas.
+type NodeStatus struct {
+	ID       int32  `json:"node"`
+	Address  string `json:"address"` // The address for clients. Empty if the broker is not up.
+	Rack     string `json:"rack"`
+	Broker   string `json:"broker"` // "up", "down", "no answer" or empty.
+	Leads    int    `json:"leads"`
+	Replicas int    `json:"replicas"`
+	Quorum   string `json:"quorum"` // "leader", "voter", "silent voter", "lost disk", "observer" or empty.
+}
+
+// UnhealthyPartition is a partition that is offline, under-replicated, or has an offline replica.
+type UnhealthyPartition struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Leader    int32   `json:"leader"` // -1 if the partition is offline.
+	Replicas  []int32 `json:"replicas"`
+	ISR       []int32 `json:"isr"`
+	Problem   string  `json:"problem"` // "offline", "under-replicated" or "offline replica".
+	// OfflineReplicas cannot lead although their broker is up.
+	OfflineReplicas []int32 `json:"offline_replicas"`
+}
+
+// quorumSilence is how long a KRaft voter may go without fetching from the quorum leader. After that,
+// the health report lists it as a "silent voter". The value is above the normal delays: with Kafka's
+// defaults, voters fetch twice a second and replace a failed leader in about four seconds.
+const quorumSilence = 5 * time.Second
+
+// Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata
+// quorum has no leader.
+func (cl *Client) Health(ctx context.Context) (*Health, error) {
+	m, err := sendToAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
+	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
+	nodes := nodeStatusByID{}
+	for _, b := range m.Brokers {
+		n := nodes.getOrCreate(b.NodeID)
+		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), stringOrEmpty(b.Rack)
+	}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			nodes.incrementReplicaCounts(p)
+			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
+		}
+	}
+	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
+		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
+		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+
+	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
+	defer cancel()
+	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
+	case err == nil:
+		h.Quorum = q
+		nodes.addQuorumMembers(q)
+	case errors.Is(err, kerr.ClusterAuthorizationFailed) || IsUnsupportedAPIError(err):
+		h.QuorumError = err.Error()
+	default:
+		h.NoQuorum = true
+		h.QuorumError = "no active controller answers, so the rest may be out of date; a majority of the controllers must run"
+	}
+	for _, id := range slices.Sorted(maps.Keys(nodes)) {
+		h.Nodes = append(h.Nodes, *nodes[id])
+	}
+	return h, nil
+}
+
+// ProbeBrokers marks the brokers that the metadata lists as up, but that do not answer. The metadata lists
+// a failed broker until its session ends, and for ever if there is no quorum.
+func (cl *Client) ProbeBrokers(ctx context.Context, h *Health) {
+	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
+	defer cancel()
+	var probes sync.WaitGroup
+	for i := range h.Nodes {
+		if n := &h.Nodes[i]; n.Broker == "up" {
+			probes.Go(func() {
+				if cl.ping(ctx, n.Address) != nil {
+					n.Broker = "no answer"
+				}
+			})
+		}
+	}
+	probes.Wait()
+	for _, n := range h.Nodes {
+		if n.Broker == "no answer" {
+			h.Brokers--
+		}
+	}
+}
+
+// ping uses a new connection, because an old one may still wait for an answer of the controller.
+func (cl *Client) ping(ctx context.Context, address string) error {
+	fresh, err := kgo.NewClient(append(slices.Clone(cl.Raw.Opts()), kgo.SeedBrokers(address))...)
+	if err != nil {
+		return err
+	}
+	defer fresh.Close()
+	_, err = fresh.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest())
+	return err
+}
+
+// WorstProblem describes the most serious problem of the cluster. It returns "" if all is well.
+func (h *Health) WorstProblem() string {
+	switch {
+	case h.NoQuorum:
+		return "no active controller answers"
+	case h.Offline > 0:
+		return fmt.Sprintf("%d partitions have no leader", h.Offline)
+	}
+	for _, n := range h.Nodes {
+		switch {
+		case n.Broker == "down":
+			return fmt.Sprintf("broker %d is down", n.ID)
+		case n.Broker == "no answer":
+			return fmt.Sprintf("broker %d does not answer at %s", n.ID, n.Address)
+		case n.Quorum == "lost disk":
+			return fmt.Sprintf("controller %d has a new disk and does not vote; its log says what to do", n.ID)
+		case n.Quorum == "silent voter":
+			return fmt.Sprintf("controller %d does not follow the metadata log", n.ID)
+		}
+	}
+	switch {
+	case h.UnderReplicated > 0:
+		return fmt.Sprintf("%d partitions are under-replicated", h.UnderReplicated)
+	case h.OfflineReplicas > 0:
+		return fmt.Sprintf("%d replicas cannot lead", h.OfflineReplicas)
+	}
+	return ""
+}
+
+func (h *Health) addPartitionIfUnhealthy(topic string, p kmsg.MetadataResponseTopicPartition, nodes nodeStatusByID) {
+	offline := slices.DeleteFunc(append([]int32{}, p.OfflineReplicas...), func(id int32) bool { return nodes.getOrCreate(id).Broker != "up" })
+	h.OfflineReplicas += len(offline)
+	var problem string
+	switch {
+	case p.Leader < 0:
+		h.Offline++
+		problem = "offline"
+	case len(p.ISR) < len(p.Replicas):
+		h.UnderReplicated++
+		problem = "under-replicated"
+	case len(offline) > 0:
+		problem = "offline replica"
+	default:
+		return
+	}
+	h.Problems = append(h.Problems, UnhealthyPartition{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...), problem, offline})
+}
+
+// nodeStatusByID merges the information about each node from several responses, keyed by node id.
+type nodeStatusByID map[int32]*NodeStatus
+
+func (s nodeStatusByID) getOrCreate(id int32) *NodeStatus {
+	if s[id] == nil {
+		s[id] = &NodeStatus{ID: id}
+	}
+	return s[id]
+}
+
+func (s nodeStatusByID) incrementReplicaCounts(p kmsg.MetadataResponseTopicPartition) {
+	for _, id := range p.Replicas {
+		n := s.getOrCreate(id)
+		n.Broker = cmp.Or(n.Broker, "down")
+		n.Replicas++
+		if id == p.Leader {
+			n.Leads++
+		}
+	}
+}
+
+func (s nodeStatusByID) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPartition) {
+	for _, o := range q.Observers {
+		s.getOrCreate(o.ReplicaID).Quorum = "observer"
+	}
+	var now int64 // The leader's current time, which it reports as its own last fetch time.
+	for _, v := range q.CurrentVoters {
+		now = max(now, v.LastFetchTimestamp)
+	}
+	for _, v := range q.CurrentVoters {
+		// With a new disk, a node fetches as an observer. Its old disk can also be listed as one, for a while.
+		isNewDisk := func(o kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+			return o.ReplicaID == v.ReplicaID && o.LastFetchTimestamp > v.LastFetchTimestamp
+		}
+		switch n := s.getOrCreate(v.ReplicaID); {
+		case v.ReplicaID == q.LeaderID:
+			n.Quorum = "leader"
+		case slices.ContainsFunc(q.Observers, isNewDisk):
+			n.Quorum = "lost disk"
+		case now-v.LastFetchTimestamp > quorumSilence.Milliseconds():
+			n.Quorum = "silent voter"
+		default:
+			n.Quorum = "voter"
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// TopicPartition identifies a partition by its topic name and partition number.
+type TopicPartition struct {
+	Topic     string
+	Partition int32
+}
+
+// Compare orders partitions by topic name, then by partition number.
+func (p TopicPartition) Compare(q TopicPartition) int {
+	return cmp.Or(strings.Compare(p.Topic, q.Topic), cmp.Compare(p.Partition, q.Partition))
+}
+
+// String returns the name as Kafka prints it: TOPIC-NUMBER.
+func (p TopicPartition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
+
+// Timestamps with a special meaning in ListOffsets.
+const (
+	Latest   = -1
+	Earliest = -2
+)
+
+// OffsetLookupResult is the result of an offset lookup in one partition: an offset or an error.
+type OffsetLookupResult struct {
+	At          int64 // -1 if no record is at or after the timestamp.
+	TimestampMs int64 // The timestamp of the record at offset At, if the lookup was by time.
+	Err         error
+}
+
+// OffsetsForTimestamp returns, for each partition, the offset of the first record at or after timestamp
+// (in milliseconds). timestamp may also be a special value such as Latest.
+func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPartition, timestamp int64) (map[TopicPartition]OffsetLookupResult, error) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.ReplicaID = -1
+	byTopic := map[string][]int32{}
+	for _, p := range partitions {
+		byTopic[p.Topic] = append(byTopic[p.Topic], p.Partition)
+	}
+	for topic, numbers := range byTopic {
+		rt := kmsg.NewListOffsetsRequestTopic()
+		rt.Topic = topic
+		for _, n := range numbers {
+			rp := kmsg.NewListOffsetsRequestTopicPartition()
+			rp.Partition, rp.Timestamp = n, timestamp
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		req.Topics = append(req.Topics, rt)
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
+	err := cl.retryOnLeaderChange(ctx, func() error {
+		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+			if shard.Err != nil {
+				return shard.Err
+			}
+			for _, rt := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+				for _, rp := range rt.Partitions {
+					err := kerr.ErrorForCode(rp.ErrorCode)
+					if cl.isFailoverError(err) {
+						return err
+					}
+					found[TopicPartition{rt.Topic, rp.Partition}] = OffsetLookupResult{rp.Offset, rp.Timestamp, err}
+				}
+			}
+		}
+		return nil
+	})
+	return found, err
+}

@@ -1,0 +1,27 @@
+package client
+
+import "github.com/twmb/franz-go/pkg/kgo"
+
+// ParseCompressionCodec converts a value of Kafka's compression.type setting, such as "gzip", to a
+// franz-go codec.
+func ParseCompressionCodec(name string) (codec kgo.CompressionCodec, ok bool) {
+	codec, ok = map[string]kgo.CompressionCodec{
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
+		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}[name]
+	return codec, ok
+}
+
+// ProducerOptionsForAcks returns the producer options for a value of Kafka's acks setting: all, -1, 1 or 0.
+// Idempotence is enabled only for acks=all (-1).
+func ProducerOptionsForAcks(value string) (opts []kgo.Opt, ok bool) {
+	switch value {
+	case "all", "-1":
+		return nil, true
+	case "1":
+		return []kgo.Opt{kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()}, true
+	case "0":
+		return []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()}, true
+	}
+	return nil, false
+}

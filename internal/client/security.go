@@ -1,0 +1,184 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/protocol/keystore"
+	"github.com/moldau-broker/moldau/protocol/oauthlogin"
+)
+
+// SetupTimeout is the default time limit for opening a connection. It equals Kafka's default for
+// socket.connection.setup.timeout.ms.
+const SetupTimeout = 10 * time.Second
+
+// SecurityOptions converts the TLS and SASL settings of a Kafka client to franz-go options. The
+// result is empty for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
+func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]kgo.Opt, error) {
+	settings, err := config.ResolveProviderReferences(settings)
+	if err != nil {
+		return nil, err
+	}
+	get := keystore.NewClientSettingLookup(settings)
+	usesTLS, usesSASL, err := ParseSecurityProtocol(get("security.protocol"))
+	if err != nil {
+		return nil, err
+	}
+	var opts []kgo.Opt
+	if usesTLS {
+		stores, err := keystore.Load(get)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, kgo.Dialer(tlsDialer{stores, get, setupTimeout}.dial))
+	}
+	if usesSASL {
+		mechanism, err := newSASLMechanism(get)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, kgo.SASL(mechanism))
+	}
+	return opts, nil
+}
+
+// ParseSecurityProtocol parses the setting security.protocol. An empty value means PLAINTEXT.
+func ParseSecurityProtocol(text string) (usesTLS, usesSASL bool, err error) {
+	switch name := strings.ToUpper(strings.TrimSpace(text)); name {
+	case "", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL":
+		return strings.HasSuffix(name, "SSL"), strings.HasPrefix(name, "SASL"), nil
+	}
+	return false, false, fmt.Errorf("security.protocol cannot be %q; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", text)
+}
+
+// errHandshake marks a TLS handshake that the client has ended, usually because of the broker's certificate.
+var errHandshake = errors.New("TLS handshake failed")
+
+// tlsDialer opens TLS connections. It is safe for concurrent use.
+type tlsDialer struct {
+	stores  keystore.KeyAndTrustStores
+	get     keystore.SettingLookup
+	timeout time.Duration
+}
+
+func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := d.stores.ClientTLSConfig(d.get, host)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errHandshake, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
+	// A closed connection is returned as an ordinary network error, not as errHandshake, so that the
+	// client retries. A retry can succeed, because a proxy closes connections while the broker behind
+	// it is still starting.
+	if err == nil || ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
+		return conn, err
+	}
+	return nil, fmt.Errorf("%s: %w: %w", addr, errHandshake, err)
+}
+
+func newSASLMechanism(get keystore.SettingLookup) (sasl.Mechanism, error) {
+	name := cmp.Or(get("sasl.mechanism"), "GSSAPI") // Kafka's default.
+	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" && name != "OAUTHBEARER" {
+		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", name)
+	}
+	module, err := readJAASLoginModule(get("sasl.jaas.config"))
+	if err != nil {
+		return nil, err
+	}
+	auth := scram.Auth{
+		User: module.Options["username"], Pass: module.Options["password"], IsToken: strings.EqualFold(module.Options["tokenauth"], "true"),
+	}
+	switch {
+	case name == "OAUTHBEARER" && module.Class == jaas.OAuthBearerModule:
+		return oauthlogin.NewMechanism(get, module.Options)
+	case name == "OAUTHBEARER":
+		return nil, fmt.Errorf("sasl.mechanism=OAUTHBEARER needs the login module %s, not %s", jaas.OAuthBearerModule, module.Class)
+	case module.Class != jaas.PlainModule && module.Class != jaas.SCRAMModule:
+		return nil, fmt.Errorf("the login module %s is not supported by moldau's tools: use %s or %s", module.Class, jaas.PlainModule, jaas.SCRAMModule)
+	case auth.User == "" || auth.Pass == "":
+		return nil, fmt.Errorf("the login module %s needs the options username and password", module.Class)
+	case name == "PLAIN":
+		return plain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
+	case name == "SCRAM-SHA-256":
+		return auth.AsSha256Mechanism(), nil
+	}
+	return auth.AsSha512Mechanism(), nil
+}
+
+var jaasFileOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?(\S+)`)
+
+// readJAASLoginModule parses the value of sasl.jaas.config. If that is empty, it reads the JAAS file that
+// the variable KAFKA_OPTS names, as Kafka's tools do.
+func readJAASLoginModule(setting string) (jaas.LoginModule, error) {
+	if setting != "" {
+		module, err := jaas.ParseLoginModule(setting)
+		if err != nil {
+			return jaas.LoginModule{}, fmt.Errorf("sasl.jaas.config: %w", err)
+		}
+		return module, nil
+	}
+	option := jaasFileOption.FindStringSubmatch(os.Getenv("KAFKA_OPTS"))
+	if option == nil {
+		return jaas.LoginModule{}, errors.New("SASL needs a login module; set sasl.jaas.config")
+	}
+	text, err := os.ReadFile(option[1])
+	if err != nil {
+		return jaas.LoginModule{}, fmt.Errorf("the JAAS file of KAFKA_OPTS: %w", err)
+	}
+	sections, err := jaas.ParseFile(string(text))
+	if err != nil {
+		return jaas.LoginModule{}, fmt.Errorf("%s: %w", option[1], err)
+	}
+	if len(sections["KafkaClient"]) == 0 {
+		return jaas.LoginModule{}, fmt.Errorf("%s has no section KafkaClient; add one, or set sasl.jaas.config", option[1])
+	}
+	return sections["KafkaClient"][0], nil
+}
+
+// IsTLSError reports whether the client or the broker has refused a TLS handshake.
+func IsTLSError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, errHandshake) || ok && op.Op == "remote error" // crypto/tls reports the peer's alerts in this way.
+}
+
+// IsLoginError reports whether err is a failure of the TLS handshake or of SASL authentication. A
+// retry does not fix such an error.
+func IsLoginError(err error) bool {
+	return IsTLSError(err) || errors.Is(err, oauthlogin.ErrNoToken) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
+		errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
+}
+
+// CheckLogin connects to a broker once, and returns an error only if TLS or SASL fails. Producers and
+// consumers need this check, because franz-go retries a failed login in the background and does not
+// report the failure.
+func CheckLogin(ctx context.Context, cl *kgo.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, SetupTimeout)
+	defer cancel()
+	if err := cl.Ping(ctx); IsLoginError(err) {
+		return err
+	}
+	return nil
+}

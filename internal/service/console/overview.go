@@ -1,0 +1,118 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	g "maragu.dev/gomponents"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/service/console/ui"
+)
+
+func overviewPage(v *userRequest) (ui.Page, error) {
+	health, err := v.kafka.Health(v.ctx)
+	if err != nil {
+		return ui.Page{}, err
+	}
+	// Only users with Describe permission on the cluster may see the throughput, because it includes
+	// all topics. If DescribeQuorum succeeded, the user has that permission and no further check is
+	// needed.
+	mayDescribeCluster := health.Quorum != nil || v.mayDescribeCluster()
+	partitions := health.Offline
+	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas")
+	for _, n := range health.Nodes {
+		partitions += n.Leads
+		name := g.Textf("Node %d", n.ID)
+		if n.Broker == "up" {
+			name = ui.Link(fmt.Sprintf("Node %d", n.ID), fmt.Sprintf("%snodes/%d", ui.Root, n.ID))
+		}
+		nodes.AddRow(name, renderStateBadge(n.Broker), renderStateBadge(n.Quorum), n.Address, n.Rack, n.Leads, n.Replicas)
+	}
+	problems := ui.NewTable("Partitions that need attention", "", "Topic", "Partition", "State", "Replicas")
+	shown, pageLinks := paginate(v, health.Problems)
+	for _, p := range shown {
+		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
+			renderStateBadge(p.Problem), renderReplicaBadges(p.Replicas, p.ISR))
+	}
+	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
+		renderHealthNotices(health, mayDescribeCluster),
+		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
+			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
+		g.Iff(mayDescribeCluster, func() g.Node {
+			return ui.Section(fmt.Sprintf("Throughput of node %d", v.node.ID), renderThroughputCharts(v.node.Traffic()))
+		}),
+		ui.Section("Nodes", nodes),
+		g.If(len(shown) > 0, ui.Section("Partitions that need attention", g.Group{problems, pageLinks})),
+		renderQuorumSection(health.Quorum),
+	)}}, nil
+}
+
+func (v *userRequest) mayDescribeCluster() bool {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(v.ctx, v.kafka.Raw.SeedBrokers()[0])
+	return err == nil && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) != 0
+}
+
+// renderHealthNotices renders notices about the cluster's problems, with the most serious problem
+// first.
+func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node {
+	var notices g.Group
+	addIf := func(condition bool, tone ui.StatusColor, text string) {
+		if condition {
+			notices = append(notices, ui.NoticeBox(tone, text))
+		}
+	}
+	addIf(health.QuorumError != "" && mayDescribeCluster, ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError)
+	addIf(health.Offline > 0, ui.Bad, "Clients cannot use "+ui.FormatCountWithNoun(health.Offline, "partition")+" without a leader. Start the brokers that have the replicas.")
+	for _, n := range health.Nodes {
+		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.FormatCountWithNoun(n.Replicas, "replica")))
+		addIf(n.Quorum == "silent voter", ui.Warning, fmt.Sprintf("Controller %d does not follow the metadata log.", n.ID))
+		addIf(n.Quorum == "lost disk", ui.Warning, fmt.Sprintf("Controller %d has a new disk and does not vote. Its log says what to do.", n.ID))
+	}
+	addIf(health.OfflineReplicas > 0, ui.Warning, ui.FormatCountWithNoun(health.OfflineReplicas, "replica")+" of running brokers cannot lead.")
+	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.FormatCountWithNoun(health.UnderReplicated, "partition")+".")
+	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
+	return notices
+}
+
+func renderQuorumSection(q *kmsg.DescribeQuorumResponseTopicPartition) g.Node {
+	if q == nil {
+		return nil
+	}
+	t := ui.NewTable("Metadata quorum", "", "Node", "Last caught up (UTC)", "End offset", "Lag")
+	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
+		end := max(r.LogEndOffset, 0)
+		t.AddRow(fmt.Sprintf("Node %d", r.ReplicaID), ui.Timestamp(r.LastCaughtUpTimestamp), end, max(q.HighWatermark-end, 0))
+	}
+	return ui.Section("Metadata quorum", t, ui.MutedText(fmt.Sprintf("Node %d leads in epoch %d", q.LeaderID, q.LeaderEpoch)))
+}
+
+// renderStateBadge shows the state of a node, partition, group, transaction or ACL. It returns nil for an empty state.
+func renderStateBadge(state string) g.Node {
+	switch strings.ToLower(state) {
+	case "":
+		return nil
+	case "up", "leader", "in sync", "stable", "completecommit", "committed", "allow":
+		return ui.Badge(ui.Good, state)
+	case "down", "offline", "dead", "aborted", "deny":
+		return ui.Badge(ui.Bad, state)
+	case "voter", "observer", "empty", "completeabort":
+		return ui.Badge(ui.Neutral, state)
+	}
+	return ui.Badge(ui.Warning, state)
+}
+
+func nodePage(v *userRequest) (ui.Page, error) {
+	id, err := strconv.ParseInt(v.request.PathValue("node"), 10, 32)
+	if err != nil || id < 0 {
+		return ui.Page{}, newHTTPError(http.StatusNotFound, "This node does not exist.")
+	}
+	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeBroker, strconv.FormatInt(id, 10))
+	return ui.Page{Title: fmt.Sprintf("Node %d", id), Parents: []ui.NavLink{{Label: "Overview", URL: ui.Root}}, Content: settings}, err
+}
