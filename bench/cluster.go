@@ -49,7 +49,7 @@ func newClusterBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "cluster",
 		Hidden: true,
-		Short:  "Measure three nodes of this broker and three of Apache Kafka (make bench-cluster)",
+		Short:  "Measure three nodes of this broker and three of Apache Kafka (make check WHAT=bench-cluster)",
 		Args:   cobra.NoArgs,
 		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
 	}

@@ -25,7 +25,7 @@ func newSecurityBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "security",
 		Hidden: true,
-		Short:  "Measure TLS and logins on this broker and on Apache Kafka (make bench-security)",
+		Short:  "Measure TLS and logins on this broker and on Apache Kafka (make check WHAT=bench-security)",
 		Args:   cobra.NoArgs,
 		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
 	}

@@ -43,7 +43,7 @@ func newShareGroupBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "share",
 		Hidden: true,
-		Short:  "Measure share groups on this broker and on Apache Kafka (make bench-share)",
+		Short:  "Measure share groups on this broker and on Apache Kafka (make check WHAT=bench-share)",
 		Args:   cobra.NoArgs,
 		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// apacheHome returns the directory into which "make apache-tools" installs the jars and tools
+// apacheHome returns the directory into which "compat/apache/control tools" installs the jars and tools
 // of Apache Kafka.
 func apacheHome() string {
 	if home := os.Getenv("APACHE_HOME"); home != "" {
@@ -27,7 +27,7 @@ func apacheToolPath(t testing.TB, name string) string {
 	t.Helper()
 	path := filepath.Join(apacheHome(), "bin", name+".sh")
 	if _, err := os.Stat(path); err != nil {
-		t.Skipf("SKIP %s: Apache Kafka's tools are not in %s; make apache-tools fetches them", name, apacheHome())
+		t.Skipf("SKIP %s: Apache Kafka's tools are not in %s; compat/apache/control tools fetches them", name, apacheHome())
 	}
 	return path
 }

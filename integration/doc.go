@@ -15,7 +15,7 @@
 //
 // cluster_test.go runs three nodes and kills, pauses and stops them while clients write and read.
 // faults_test.go adds network partitions and full disks (package testbed). It chooses the faults
-// randomly from a seed, and checks the results with package history. Run it with "make faults".
+// randomly from a seed, and checks the results with package history. Run it with "make check WHAT=faults".
 // Its operator (faults_operator_test.go) replaces disks, moves replicas and adds nodes.
 // procedures_test.go reads the commands for such work from the docs, and plays them. Both end with the
 // check in cluster_liveness_test.go.

@@ -44,7 +44,7 @@ const (
 // sync and have equal logs. The seed determines the faults, but not how they interleave with the clients.
 func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
-		t.Skip("SKIP live faults: they take minutes; run make faults")
+		t.Skip("live faults: they take minutes; run make check WHAT=faults")
 	}
 	if !testbed.EnsureLinuxNamespaces(t, "-binary", brokerBinaryPath(t)) {
 		return

@@ -15,7 +15,7 @@ var javaShare = flag.Bool("java-share", false, "run the tests of Java's share co
 
 func skipWithoutJavaShareFlag(t *testing.T) {
 	if !*javaShare {
-		t.Skip("SKIP Java's share consumer: it takes a minute; run make java-share")
+		t.Skip("Java's share consumer: it takes a minute; run make check WHAT=java-share")
 	}
 }
 

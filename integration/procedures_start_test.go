@@ -31,7 +31,7 @@ func (s *shell) installScript(name, script string) {
 
 // enterRepository makes the working directory look like the repository after "make build".
 func (s *shell) enterRepository() {
-	for _, name := range []string{"Makefile", ".ci", "deploy"} {
+	for _, name := range []string{"Makefile", ".ci", "scripts", "deploy"} {
 		path, err := filepath.Abs(filepath.Join("..", name))
 		s.must(err)
 		s.must(os.Symlink(path, filepath.Join(s.dir, name)))

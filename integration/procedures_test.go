@@ -83,7 +83,7 @@ var notPlayedHere = map[string]string{
 	"operations.md: collect metrics":                                "nothing: it needs Kubernetes",
 	"operations.md: add or remove a client, or change its password": "nothing: it needs Kubernetes",
 	"operations.md: remove everything":                              "nothing: it needs Kubernetes",
-	"security.md: Testing any broker":                               "make suite-security",
+	"security.md: Testing any broker":                               "make check WHAT=suite-security",
 }
 
 // TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads
@@ -96,7 +96,7 @@ func TestProcedures(t *testing.T) {
 		t.Run(strings.ReplaceAll(name, ",", ""), func(t *testing.T) {
 			kind := plays[name].kind
 			if kind != quick && !*allProcedures {
-				t.Skip("SKIP a procedure that needs Java or Linux namespaces; run make procedures")
+				t.Skip("a procedure that needs Java or Linux namespaces; run make check WHAT=procedures")
 			}
 			t.Parallel()
 			if kind == isolated && !testbed.EnsureLinuxNamespaces(t, "-binary", brokerBinaryPath(t)) {

@@ -18,7 +18,7 @@ var (
 // show no anomaly.
 func TestQueueFaults(t *testing.T) {
 	if *queueFaultsTime == 0 {
-		t.Skip("SKIP faults of queues: they take minutes; run make queue-faults")
+		t.Skip("faults of queues: they take minutes; run make check WHAT=queue-faults")
 	}
 	c := startShareGroupCluster(t, *queueNodes)
 	load := startShareGroupLoad(t, c)

@@ -24,7 +24,7 @@ const streamsGroupID = "word-count"
 // processes. It also inspects the group with Apache Kafka's kafka-streams-groups.
 func TestStreamsGroupAcrossKill(t *testing.T) {
 	if !*runStreamsGroups {
-		t.Skip("make streams-groups runs this test")
+		t.Skip("make check WHAT=streams-groups runs this test")
 	}
 	requireJava(t)
 	b := newBrokerWithSettings(t, "group.streams.num.standby.replicas=1",

@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
   The control: which Apache Kafka judges this repository, and everything it
-  needs to run. "make apache-tools" copies these jars into the ignored folder
+  needs to run. "compat/apache/control tools" copies these jars into the ignored folder
   .apache/libs; nothing here is linked into or shipped with the broker.
 
   Every version is pinned, so that a judgement can be repeated. Kafka's own pom

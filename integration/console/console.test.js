@@ -1,4 +1,4 @@
-// Tests the web console in headless Chromium. "make console" runs it. Screenshots go to bin/console.
+// Tests the web console in headless Chromium. "make check WHAT=console" runs it. Screenshots go to bin/console.
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import test from "node:test";

@@ -7,7 +7,7 @@
 //
 // The package is a separate Go module, because testcontainers-go has many dependencies.
 //
-// The tests need a container engine and the image; "make integration" provides both. Begin with
+// The tests need a container engine and the image; "make check WHAT=containers" provides both. Begin with
 // module_test.go.
 //
 // The behavior of a running broker is tested elsewhere: in the packages broker, compat and

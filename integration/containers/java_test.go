@@ -60,7 +60,7 @@ func skipWithoutTools(t *testing.T, tools ...string) {
 	t.Helper()
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is not in PATH", tool)
+			t.Skipf("SKIP %s: not in PATH", tool)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func downloadDependencies(t *testing.T, dir, pinned string, client func(dir stri
 	}
 	cmd := client(dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Skipf("%s could not fetch what %s names: %v\n%s", cmd.Args[0], pinned, err, out)
+		t.Skipf("SKIP %s: it could not fetch what %s names: %v\n%s", cmd.Args[0], pinned, err, out)
 	}
 	if err := os.WriteFile(stamp, want, 0o644); err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func installPythonProgram(t *testing.T, library string) clientProgram {
 }
 
 func installKafkaJSProgram(t *testing.T) clientProgram {
-	dir := t.TempDir() // "make clients" may be using its own installation at the same time.
+	dir := t.TempDir() // "make check WHAT=clients" may be using its own installation at the same time.
 	for _, name := range []string{"package.json", "package-lock.json"} {
 		text, err := os.ReadFile(filepath.Join(pinnedClients, "node", name))
 		must(t, err)
@@ -54,7 +54,7 @@ func installOrSkip(t *testing.T, dir, installer string, args ...string) {
 	cmd := exec.CommandContext(ctx, installer, args...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Skipf("SKIP mixed: %s: %v\n%s", cmd, err, out)
+		t.Skipf("SKIP clients in Python and JavaScript: %s: %v\n%s", cmd, err, out)
 	}
 }
 

@@ -34,7 +34,7 @@ func startOracle(t *testing.T) *oracle {
 	// The Java program uses internal classes of this release.
 	libs := filepath.Join(home, "4.2.2", "libs")
 	if _, err := os.Stat(libs); err != nil {
-		t.Skipf("needs Apache Kafka's jars, run make quorum: %v", err)
+		t.Skipf("SKIP Apache Kafka: its jars are missing; run make check WHAT=quorum: %v", err)
 	}
 	if _, err := exec.LookPath("javac"); err != nil {
 		t.Skipf("needs a Java development kit: %v", err)
