@@ -225,7 +225,8 @@ func holeAttrs(seg *segment.Segment, h segment.Hole) []slog.Attr {
 // these holes. Call it only if no other replica has the records.
 //
 // If a hole held transaction markers, SkipDamage writes them again. Otherwise the producer's next commit
-// would also commit its aborted records, here and on every replica that copies this log.
+// would also commit its aborted records, here and on every replica that copies this log. If they do not
+// fit, the hole stays and the error is ErrNoRoomForMarkers.
 func (l *Log) SkipDamage(from, to int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -238,7 +239,17 @@ func (l *Log) SkipDamage(from, to int64) error {
 			if h.Skipped || max(h.From, from) >= min(h.To, to) {
 				continue
 			}
+			if h == l.writer.noRoom {
+				return ErrNoRoomForMarkers
+			}
 			markers, err := l.markersToRewrite(st, i, h)
+			if errors.Is(err, ErrNoRoomForMarkers) {
+				l.writer.noRoom = h
+				l.logger.LogAttrs(context.Background(), slog.LevelError,
+					"readers stop at damaged records, because aborted transactions could pass for committed behind them; restore the segment from a backup, "+
+						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", holeAttrs(seg, h)...)
+				return err
+			}
 			if err == nil {
 				l.writer.touched = true
 				err = seg.SkipHole(h, markers)

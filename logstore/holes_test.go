@@ -419,3 +419,54 @@ func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 		t.Errorf("the log ends at %d, its damage is %v", l.EndPosition().Offset, l.Damage())
 	}
 }
+
+// TestMoreOpenTxnsThanLostOffsets loses an abort marker and the index that knew it, while three transactions
+// are open. If the hole has no room for all the markers that it may have held, no reader may pass it: a
+// follower, or this log after its next crash, would take the producer's next commit for that of the
+// aborted records.
+func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
+	for aborter := range int64(3) {
+		for _, lostOffsets := range []int64{1, 2, 3} {
+			disk := fixedBootIDFS{vfs.NewMemFS()}
+			s, l := openLog(t, disk, Config{})
+			end := func(id int64, commit bool) {
+				if _, err := l.AppendMarker(t0, markerBatch(id, 0, commit, t0), 1, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for id := range int64(3) {
+				mustAppend(t, l, producerBatch(id, 0, 0, 1, true, t0))
+			}
+			from := l.EndPosition().Position
+			end(aborter, false)
+			for range lostOffsets - 1 {
+				mustAppend(t, l, plainBatch(1, t0, strings.Repeat("x", markerBytes)))
+			}
+			to := l.EndPosition().Position
+			mustAppend(t, l, producerBatch(aborter, 0, 1, 1, true, t0))
+			for id := range int64(3) {
+				end(id, true)
+			}
+			if err := errors.Join(s.CloseWithoutFlush(), disk.Remove(l.filePath(segment.FileName(0, segment.TxnIndexSuffix)))); err != nil {
+				t.Fatal(err)
+			}
+			damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { clear(b[from:to]); return b })
+
+			for start := range 2 {
+				s, l = openLog(t, disk, Config{})
+				skipErr := l.SkipDamage(0, math.MaxInt64)
+				_, follower := openLog(t, vfs.NewMemFS(), Config{})
+				copyErr := copyLog(t, l, follower)
+				if slices.Contains(committedBatches(t, follower), aborter) {
+					t.Errorf("producer %d, %d lost offsets, start %d: the follower delivers the aborted batch", aborter, lostOffsets, start)
+				}
+				if fits := lostOffsets == 3; errors.Is(skipErr, ErrNoRoomForMarkers) == fits || (copyErr == nil) != fits {
+					t.Errorf("producer %d, %d lost offsets, start %d: skipping gives %v, copying %v", aborter, lostOffsets, start, skipErr, copyErr)
+				}
+				if err := s.CloseWithoutFlush(); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+}

@@ -60,6 +60,7 @@ type Log struct {
 		snapshots []int64            // Offsets of the producer snapshots on disk, ascending.
 		aside     []int64            // Base offsets of the segments that are set aside, ascending; see aside.go.
 		lostEnd   *lostBatches       // What is known about batches that the start found missing at the end.
+		noRoom    segment.Hole       // The hole that SkipDamage has refused; each read at it asks again.
 		jitter    time.Duration
 		touched   bool // The files have changed since the last clean shutdown.
 		refused   bool // The last write failed, for example because the disk was full.

@@ -93,7 +93,7 @@ func correctOneBit(b batch.Batch) (batch.Batch, bool) {
 // lostMarkers returns markers for those of the producers' open transactions that ended among the lost
 // batches, in the order of their offsets. Offsets repeat if there are more markers than lost offsets.
 func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) (markers []batch.Batch) {
-	free := lost.to
+	var guessed []batch.Batch
 	for _, e := range producers {
 		if e.TxnFirst < 0 || e.TxnFirst >= lost.from {
 			continue
@@ -103,7 +103,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		}
 		meta := batch.DefaultHeaderFields(lost.from, l.EpochForOffset(lost.from))
 		meta.ProducerID, meta.ProducerEpoch = e.ProducerID, e.Epoch
-		commit := false
+		commit, list := false, &markers
 		attrs := []slog.Attr{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
 		switch i := slices.IndexFunc(lost.aborted, own); {
 		case lost.marker != nil && lost.marker.ProducerID() == e.ProducerID:
@@ -120,16 +120,25 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		default:
 			l.logger.LogAttrs(context.Background(), slog.LevelError,
 				"a transaction may have lost its marker, so its records before the damage count as aborted", attrs...)
-			free = max(free-1, lost.from)
-			meta.BaseOffset = free
+			list = &guessed
 		}
-		markers = append(markers, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
+		*list = append(*list, batch.NewEndTxnMarker(meta, commit, max(e.CoordinatorEpoch, 0), max(e.TimestampMs, 0)))
+	}
+	// The offsets of the known markers are taken, so the others get the highest ones that are left.
+	free := lost.to - 1
+	for _, m := range guessed {
+		for free > lost.from && slices.ContainsFunc(markers, func(o batch.Batch) bool { return o.BaseOffset() == free }) {
+			free--
+		}
+		m.SetBaseOffset(max(free, lost.from))
+		markers = append(markers, m)
 	}
 	slices.SortStableFunc(markers, func(a, b batch.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
 	return markers
 }
 
-// markersToRewrite returns the lost markers of a hole in the i-th segment, as many as fit into it.
+// markersToRewrite returns the lost markers of a hole in the i-th segment. It returns ErrNoRoomForMarkers
+// if they do not fit into it.
 func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Batch, error) {
 	seg := st.segments[i]
 	lost, err := inspectHole(seg, h, abortedTxnsOf(seg))
@@ -142,9 +151,13 @@ func (l *Log) markersToRewrite(st *logState, i int, h segment.Hole) ([]batch.Bat
 	if err != nil {
 		return nil, err
 	}
-	markers := slices.CompactFunc(l.lostMarkers(lost, before.ListProducers()), func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })
-	if i+1 == len(st.segments) || h.Position+h.SizeBytes < seg.Size() {
-		markers = markers[:min(int64(len(markers)), h.SizeBytes/markerBytes)]
+	all := l.lostMarkers(lost, before.ListProducers())
+	n := len(all)
+	markers := slices.CompactFunc(all, func(a, b batch.Batch) bool { return a.BaseOffset() == b.BaseOffset() })
+	canGrow := i+1 < len(st.segments) && h.Position+h.SizeBytes >= seg.Size()
+	// All or none: followers, coordinators and the next recovery learn of an abort only by its marker.
+	if len(markers) < n || !canGrow && int64(n)*markerBytes > h.SizeBytes {
+		return nil, ErrNoRoomForMarkers
 	}
 	return markers, nil
 }

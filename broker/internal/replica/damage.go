@@ -78,7 +78,9 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 	if eff.Skip.From < eff.Skip.To {
 		if err := p.log.SkipDamage(eff.Skip.From, eff.Skip.To); err != nil {
 			// The next read or the next periodic check tries again.
-			p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err))
+			if !errors.Is(err, logstore.ErrNoRoomForMarkers) {
+				p.logger.Error("damaged records could not be skipped; check the disk and its free space", slog.String("dir", p.log.Dir()), slog.Any("err", err))
+			}
 			return false
 		}
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
