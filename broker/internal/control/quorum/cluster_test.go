@@ -24,6 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -398,4 +399,92 @@ func TestSecondLeaderOfAnEpoch(t *testing.T) {
 			t.Errorf("want one error with %q, got:\n%s", want, got)
 		}
 	})
+}
+
+// TestLeaderThatOnceFetchedASnapshot lets a voter lead whose log begins at a fetched snapshot, while its
+// bootstrap snapshot is still on its disk. A new node and a node that is far behind must catch up with it.
+func TestLeaderThatOnceFetchedASnapshot(t *testing.T) {
+	snapshot := func(t *testing.T, n *node, levels ...int) {
+		var records [][]byte
+		for _, level := range levels {
+			records = append(records, featureRecord(level).Value)
+		}
+		if err := n.TakeSnapshot(t.Context(), n.Status().Committed, time.Now(), slices.Values(records)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, then := range map[string]func(*cluster){
+		"it restarts":                func(c *cluster) { c.kill(3); c.start(3) },
+		"it writes its own snapshot": func(c *cluster) { snapshot(c.t, c.nodes[3], 2, 3) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, func(o *Options) {
+					if o.Quorum.Replica.ID < 3 {
+						o.RetentionBytes = 0
+					}
+				})
+				c.start(1, 2, 3, 4)
+				c.waitForLeader().commitLevels(t, 1)
+				c.expectCommitted(1)
+				c.kill(3)
+				c.nodes[4].stop() // A power cut would empty the log of an observer.
+				delete(c.nodes, 4)
+				c.waitForLeader().commitLevels(t, 2)
+				c.expectCommitted(1, 2)
+				snapshot(t, c.nodes[1], 2)
+				snapshot(t, c.nodes[2], 2)
+				c.start(3)
+				c.waitForLeader().commitLevels(t, 3)
+				c.expectCommitted(2, 3)
+				then(c)
+				for l := c.waitForLeader(); l.node != c.nodes[3].Node; l = c.waitForLeader() {
+					id := l.node.opts.Quorum.Replica.ID
+					c.kill(id)
+					c.waitForLeader()
+					c.start(id)
+				}
+				c.start(4, 5)
+				c.waitForLeader().commitLevels(t, 4)
+				c.expectCommitted(2, 3, 4)
+			})
+		})
+	}
+}
+
+// TestStartAfterFetchedSnapshot checks the epoch that a node claims for its last record when it starts with a
+// fetched snapshot. With a lower epoch, it would vote for a candidate that lacks committed records.
+func TestStartAfterFetchedSnapshot(t *testing.T) {
+	fetched := kraft.SnapshotID{End: 5, Epoch: 7}
+	for name, prepare := range map[string]func(*logstore.Log) error{
+		"the log was emptied":          func(l *logstore.Log) error { return l.TruncateFully(fetched.End) },
+		"a crash has left a short log": func(*logstore.Log) error { return nil },
+		"a crash has left a long diverged log": func(l *logstore.Log) (err error) {
+			for offset := range fetched.End + 2 {
+				err = errors.Join(err, l.AppendAsFollower(time.Now(), buildControlBatch(1, offset, 2, soleVoter())))
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := newFormattedFS(t)
+			store, err := logstore.Open(logstore.Options{Dir: dataDir, FS: disk})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer store.CloseWithoutFlush()
+			log, err := store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			content := snapshotToWrite{id: fetched, records: slices.Values([][]byte{})}
+			if err := errors.Join(prepare(log), writeSnapshot(disk, metaDir, fetched, content.encode(1))); err != nil {
+				t.Fatal(err)
+			}
+			got, err := recoverLogState(log, disk, slog.New(slog.DiscardHandler))
+			if err != nil || got.Oldest != fetched || got.Start != fetched.End || got.End != fetched.End {
+				t.Errorf("got %+v and %v, want an empty log after the snapshot %v", got, err, fetched)
+			}
+		})
+	}
 }

@@ -56,6 +56,10 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return out, err
 	}
+	// A diverged log may be longer than the snapshot that replaces it.
+	if err := n.lowerSyncedEnd(id.End); err != nil {
+		return out, err
+	}
 	dir := n.log.Dir()
 	if err := n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id))); err != nil {
 		return out, err

@@ -40,18 +40,21 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	case snap.voters != nil:
 		out.VoterSets = []kraft.VoterSet{{Offset: snap.id.End - 1, KRaftVersion: snap.kraftVersion, Voters: snap.voters.Voters}}
 	}
-	oldest, newest := ids[0], ids[len(ids)-1]
+	newest := ids[len(ids)-1]
 	if log.StartOffset() > newest.End {
 		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.StartOffset())}
 	}
-	if log.EndPosition().Offset < newest.End {
+	diverged := log.StartOffset() < newest.End && log.LastEpoch() >= 0 && log.LastEpoch() < newest.Epoch
+	if log.EndPosition().Offset < newest.End || diverged {
 		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
-		// but before emptying the log. In both cases the snapshot covers the whole log.
+		// but before emptying the log. In both cases the snapshot has all committed records of the log.
 		if err := log.TruncateFully(newest.End); err != nil {
 			return out, err
 		}
-		oldest = newest
 	}
+	// A fetched snapshot leaves older ones behind. Their epoch is not that of the record before the log's
+	// start: with it, this node would vote for shorter logs, and as a leader send snapshots without end.
+	oldest := ids[slices.IndexFunc(ids, func(id kraft.SnapshotID) bool { return id.End >= log.StartOffset() })]
 	log.SetHighWatermark(newest.End) // Snapshots hold committed records only.
 	if err := log.AdvanceStartOffset(oldest.End); err != nil {
 		return out, err

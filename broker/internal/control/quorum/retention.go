@@ -105,7 +105,8 @@ func (n *Node) enforceRetention(now time.Time) error {
 	}
 	large := func() bool { return n.opts.RetentionBytes >= 0 && total > n.opts.RetentionBytes }
 	old := func() bool { return n.opts.RetentionAge >= 0 && now.Sub(infos[0].made) > n.opts.RetentionAge }
-	for len(ids) > 1 && (large() || old()) {
+	// A fetched snapshot leaves older ones behind, from which the log does not go on.
+	for len(ids) > 1 && (ids[0].End < n.log.StartOffset() || large() || old()) {
 		if err := removeSnapshot(n.opts.FS, n.log.Dir(), ids[0]); err != nil {
 			return err
 		}
