@@ -8,32 +8,28 @@ import (
 	"testing"
 )
 
-// apacheHome returns the directory into which "compat/apache/control tools" installs the jars and tools
+// ApacheHome returns the directory into which "compat/apache/control tools" installs the jars and tools
 // of Apache Kafka.
-func apacheHome() string {
+func ApacheHome() string {
 	if home := os.Getenv("APACHE_HOME"); home != "" {
 		return home
 	}
-	home, err := filepath.Abs("../.apache")
-	if err != nil {
-		return "../.apache"
-	}
-	return home
+	return RepoPath(".apache")
 }
 
-// apacheToolPath returns the path of a command-line tool of Apache Kafka. It skips the test if the
+// ApacheToolPath returns the path of a command-line tool of Apache Kafka. It skips the test if the
 // tool is missing.
-func apacheToolPath(t testing.TB, name string) string {
+func ApacheToolPath(t testing.TB, name string) string {
 	t.Helper()
-	path := filepath.Join(apacheHome(), "bin", name+".sh")
+	path := filepath.Join(ApacheHome(), "bin", name+".sh")
 	if _, err := os.Stat(path); err != nil {
-		t.Skipf("SKIP %s: Apache Kafka's tools are not in %s; compat/apache/control tools fetches them", name, apacheHome())
+		t.Skipf("SKIP %s: Apache Kafka's tools are not in %s; compat/apache/control tools fetches them", name, ApacheHome())
 	}
 	return path
 }
 
-// kcatPath returns the path of kcat. It skips the test if kcat is missing.
-func kcatPath(t testing.TB) string {
+// KcatPath returns the path of kcat. It skips the test if kcat is missing.
+func KcatPath(t testing.TB) string {
 	t.Helper()
 	path, err := exec.LookPath("kcat")
 	if err != nil {
@@ -55,7 +51,7 @@ func NewApacheBroker(t testing.TB) *ApacheBroker {
 	t.Helper()
 	// The controller gets its own free port. It cannot simply use the broker's port plus one, because
 	// that port may be in use.
-	port, controller := findTwoFreePorts(t)
+	port, controller := FindTwoFreePorts(t)
 	a := &ApacheBroker{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {
 		if a.running {
@@ -94,16 +90,16 @@ func (a *ApacheBroker) Kill(t testing.TB) {
 
 func (a *ApacheBroker) runStartStopScript(t testing.TB, args ...string) {
 	t.Helper()
-	cmd := exec.Command("../compat/apache/control", args...)
-	cmd.Env = append(os.Environ(), "APACHE_HOME="+apacheHome(), "APACHE_PORT="+a.port,
+	cmd := exec.Command(RepoPath("compat/apache/control"), args...)
+	cmd.Env = append(os.Environ(), "APACHE_HOME="+ApacheHome(), "APACHE_PORT="+a.port,
 		"APACHE_CONTROLLER_PORT="+a.controller, "APACHE_DATA="+a.dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
 }
 
-// findTwoFreePorts returns two different free ports.
-func findTwoFreePorts(t testing.TB) (string, string) {
+// FindTwoFreePorts returns two different free ports.
+func FindTwoFreePorts(t testing.TB) (string, string) {
 	t.Helper()
 	var ports [2]string
 	for i := range ports {

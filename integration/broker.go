@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -26,13 +27,16 @@ type Broker interface {
 	Kill(t testing.TB)
 }
 
-// readyIn is the time limit for a broker to start. Apache Kafka needs about 5 s on two idle
-// cores.
-const readyIn = 2 * time.Minute
+// Against names the kind of broker that NewBroker returns.
+var Against = flag.String("against", "moldau", "the broker under test: moldau, built from this tree, or apache, the control")
 
-// waitUntil polls the function ok every few milliseconds until it returns true. If ctx ends first,
-// waitUntil returns an error that describes the expected condition.
-func waitUntil(ctx context.Context, what string, ok func() bool) error {
+// ReadyIn is the time limit for a broker to start. Apache Kafka needs about 5 s on two idle
+// cores.
+const ReadyIn = 2 * time.Minute
+
+// WaitUntil polls the function ok every few milliseconds until it returns true. If ctx ends first,
+// WaitUntil returns an error that describes the expected condition.
+func WaitUntil(ctx context.Context, what string, ok func() bool) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
@@ -47,9 +51,9 @@ func waitUntil(ctx context.Context, what string, ok func() bool) error {
 
 var portsTried atomic.Int32
 
-// findFreeAddr returns a free loopback address. Each call returns a different port. The port is below
+// FindFreeAddr returns a free loopback address. Each call returns a different port. The port is below
 // the ephemeral port range, so no outgoing connection can take it while a broker restarts.
-func findFreeAddr(t testing.TB) string {
+func FindFreeAddr(t testing.TB) string {
 	t.Helper()
 	const firstPort, ports = 25_000, 4000
 	for range ports {
@@ -61,4 +65,26 @@ func findFreeAddr(t testing.TB) string {
 	}
 	t.Fatal("no free port")
 	return ""
+}
+
+// NewBroker returns a stopped broker of the kind that -against names.
+func NewBroker(t *testing.T) Broker {
+	t.Helper()
+	switch *Against {
+	case "moldau":
+		return NewMoldauBroker(t, "--set", "group.initial.rebalance.delay.ms=0")
+	case "apache":
+		return NewApacheBroker(t)
+	default:
+		t.Fatalf("-against %s: use moldau or apache", *Against)
+		return nil
+	}
+}
+
+// SkipUnlessMoldau skips the test if -against selects a broker other than Moldau.
+func SkipUnlessMoldau(t *testing.T) {
+	t.Helper()
+	if *Against != "moldau" {
+		t.Skipf("SKIP binary: -against %s", *Against)
+	}
 }

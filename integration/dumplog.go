@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// verifyWithDumpLogTool runs Apache's kafka-dump-log on every file of a data directory and fails the test
+// VerifyWithDumpLogTool runs Apache's kafka-dump-log on every file of a data directory and fails the test
 // for each problem that it reports. The broker must not be running.
-func verifyWithDumpLogTool(t *testing.T, dir string) {
+func VerifyWithDumpLogTool(t *testing.T, dir string) {
 	t.Helper()
 	for _, wrong := range runDumpLogTool(t, dir) {
 		t.Error(wrong)
@@ -22,7 +22,7 @@ func verifyWithDumpLogTool(t *testing.T, dir string) {
 // runDumpLogTool returns the problems that kafka-dump-log reports.
 func runDumpLogTool(t *testing.T, dir string) []string {
 	t.Helper()
-	tool := apacheToolPath(t, "kafka-dump-log")
+	tool := ApacheToolPath(t, "kafka-dump-log")
 	byDecoder, err := groupFilesByDumpLogDecoder(dir)
 	if err != nil {
 		t.Fatal(err)

@@ -19,52 +19,35 @@ import (
 
 // MoldauBroker runs the moldau binary under test as a separate process.
 type MoldauBroker struct {
-	bin, dir string
-	args     []string // Arguments in addition to the data directory and the address.
-	env      []string // Environment variables added to the test's environment.
-	addr     string   // Empty until the first start has chosen a port.
-	wrapper  []string // A command that executes the binary, such as nsenter. Optional.
-	log      logBuffer
-	logFile  *os.File // Optional. Receives the log, so a failed test does not print it.
+	Bin, DataDir string
+	Args         []string // Arguments in addition to the data directory and the address.
+	Env          []string // Environment variables added to the test's environment.
+	Address      string   // Empty until the first start has chosen a port.
+	Wrapper      []string // A command that executes the binary, such as nsenter. Optional.
+	Log          LogBuffer
+	LogFile      *os.File // Optional. Receives the log, so a failed test does not print it.
 
-	cmd    *exec.Cmd // Nil while the broker is stopped.
-	exited chan error
+	Cmd    *exec.Cmd // Nil while the broker is stopped.
+	Exited chan error
 }
 
-var binary = flag.String("binary", "", "the binary under test; default: built from this tree")
+var binaryFlag = flag.String("binary", os.Getenv("MOLDAU"), "the binary under test; default: $MOLDAU, or built from this tree")
 
-// built is the directory of the built binary. TestMain removes it.
-var built string
-
-// removeBrokerBinary removes the binary.
-func removeBrokerBinary() {
-	if built != "" {
-		_ = os.RemoveAll(built) // Best effort: it is a temporary directory.
-	}
-}
-
-// build compiles the broker binary once per test process. If the flag -binary is set, build returns
-// that binary instead.
+// build returns the binary that -binary names. Without it, build compiles one into integration/bin. All test
+// packages share that file, and the go command links it again only if the sources have changed.
 var build = sync.OnceValues(func() (string, error) {
-	if *binary != "" {
-		return filepath.Abs(*binary)
+	if *binaryFlag != "" {
+		return filepath.Abs(*binaryFlag)
 	}
-	dir, err := os.MkdirTemp("", "moldau-integration-")
-	if err != nil {
-		return "", err
-	}
-	built = dir
-	bin := filepath.Join(dir, "moldau")
-	cmd := exec.Command("go", "build", "-o", bin, "./cmd/moldau")
-	cmd.Dir = ".."
-	if out, err := cmd.CombinedOutput(); err != nil {
+	bin := RepoPath("integration/bin/moldau")
+	if out, err := exec.Command("go", "build", "-C", RepoPath("."), "-o", bin, "./cmd/moldau").CombinedOutput(); err != nil {
 		return "", errors.Join(err, errors.New(string(out)))
 	}
 	return bin, nil
 })
 
-// brokerBinaryPath returns the path of the binary under test.
-func brokerBinaryPath(t testing.TB) string {
+// BinaryPath returns the path of the binary under test.
+func BinaryPath(t testing.TB) string {
 	t.Helper()
 	bin, err := build()
 	if err != nil {
@@ -77,52 +60,52 @@ func brokerBinaryPath(t testing.TB) string {
 // is killed. If the test has failed, its log is printed.
 func NewMoldauBroker(t testing.TB, args ...string) *MoldauBroker {
 	t.Helper()
-	m := &MoldauBroker{bin: brokerBinaryPath(t), dir: filepath.Join(t.TempDir(), "data"), args: args}
+	m := &MoldauBroker{Bin: BinaryPath(t), DataDir: filepath.Join(t.TempDir(), "data"), Args: args}
 	t.Cleanup(func() {
-		if m.cmd != nil {
+		if m.Cmd != nil {
 			m.Kill(t)
 		}
-		if t.Failed() && m.logFile == nil {
-			t.Logf("log of the broker:\n%s", m.log.String())
+		if t.Failed() && m.LogFile == nil {
+			t.Logf("log of the broker:\n%s", m.Log.String())
 		}
 	})
 	return m
 }
 
 // Addr implements Broker.
-func (m *MoldauBroker) Addr() string { return m.addr }
+func (m *MoldauBroker) Addr() string { return m.Address }
 
 // Dir implements Broker.
-func (m *MoldauBroker) Dir() string { return m.dir }
+func (m *MoldauBroker) Dir() string { return m.DataDir }
 
 // LogOutput returns all log messages that the broker has printed since its first start.
-func (m *MoldauBroker) LogOutput() string { return m.log.String() }
+func (m *MoldauBroker) LogOutput() string { return m.Log.String() }
 
 // Start implements Broker. The first start uses a free port, later ones use the same port
 // again.
 func (m *MoldauBroker) Start(t testing.TB) {
 	t.Helper()
-	listen := m.addr
+	listen := m.Address
 	if listen == "" {
 		listen = "127.0.0.1:0"
 	}
-	m.startWithArgs(t, "--listen", listen)
+	m.StartWithArgs(t, "--listen", listen)
 }
 
-// startWithArgs is like Start, but passes args to the broker instead of the --listen flag.
-func (m *MoldauBroker) startWithArgs(t testing.TB, args ...string) {
+// StartWithArgs is like Start, but passes args to the broker instead of the --listen flag.
+func (m *MoldauBroker) StartWithArgs(t testing.TB, args ...string) {
 	t.Helper()
 	portFile := filepath.Join(t.TempDir(), "port")
-	m.startProcess(t, slices.Concat([]string{"serve", "--data-dir", m.dir, "--port-file", portFile}, args, m.args))
+	m.StartProcess(t, slices.Concat([]string{"serve", "--data-dir", m.DataDir, "--port-file", portFile}, args, m.Args))
 
-	ctx, cancel := context.WithTimeout(context.Background(), readyIn)
+	ctx, cancel := context.WithTimeout(context.Background(), ReadyIn)
 	defer cancel()
 	var port []byte
-	err := waitUntil(ctx, "the port file", func() bool {
+	err := WaitUntil(ctx, "the port file", func() bool {
 		select {
-		case err := <-m.exited:
-			m.exited <- err
-			t.Fatalf("the broker ended while starting: %v\n%s", err, m.log.String())
+		case err := <-m.Exited:
+			m.Exited <- err
+			t.Fatalf("the broker ended while starting: %v\n%s", err, m.Log.String())
 		default:
 		}
 		var err error
@@ -130,38 +113,38 @@ func (m *MoldauBroker) startWithArgs(t testing.TB, args ...string) {
 		return err == nil
 	})
 	if err != nil {
-		t.Fatalf("%v\n%s", err, m.log.String())
+		t.Fatalf("%v\n%s", err, m.Log.String())
 	}
-	m.addr = net.JoinHostPort("127.0.0.1", strings.TrimSpace(string(port)))
+	m.Address = net.JoinHostPort("127.0.0.1", strings.TrimSpace(string(port)))
 }
 
-// startProcess starts the process and does not wait for it.
-func (m *MoldauBroker) startProcess(t testing.TB, args []string) {
+// StartProcess starts the process and does not wait for it.
+func (m *MoldauBroker) StartProcess(t testing.TB, args []string) {
 	t.Helper()
-	line := slices.Concat(m.wrapper, []string{m.bin}, args)
+	line := slices.Concat(m.Wrapper, []string{m.Bin}, args)
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Env = append(cmd.Environ(), m.env...)
-	var log io.Writer = &m.log
-	if m.logFile != nil {
-		log = io.MultiWriter(log, m.logFile)
+	cmd.Env = append(cmd.Environ(), m.Env...)
+	var log io.Writer = &m.Log
+	if m.LogFile != nil {
+		log = io.MultiWriter(log, m.LogFile)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	exited := make(chan error, 1)
-	m.cmd, m.exited = cmd, exited
+	m.Cmd, m.Exited = cmd, exited
 	go func() { exited <- cmd.Wait() }()
 }
 
-// hasCrashed reports whether the process has ended without Stop or Kill.
-func (m *MoldauBroker) hasCrashed() bool { return m.cmd != nil && len(m.exited) > 0 }
+// HasCrashed reports whether the process has ended without Stop or Kill.
+func (m *MoldauBroker) HasCrashed() bool { return m.Cmd != nil && len(m.Exited) > 0 }
 
 // Stop implements Broker. It fails the test if the shutdown takes more than a minute or ends with an
 // error.
 func (m *MoldauBroker) Stop(t testing.TB) {
 	t.Helper()
-	if err := m.signalAndWait(t, syscall.SIGTERM); err != nil {
+	if err := m.SignalAndWait(t, syscall.SIGTERM); err != nil {
 		t.Errorf("the broker ended after SIGTERM with %v", err)
 	}
 }
@@ -169,27 +152,27 @@ func (m *MoldauBroker) Stop(t testing.TB) {
 // Kill implements Broker.
 func (m *MoldauBroker) Kill(t testing.TB) {
 	t.Helper()
-	_ = m.signalAndWait(t, syscall.SIGKILL) // The error is always "signal: killed".
+	_ = m.SignalAndWait(t, syscall.SIGKILL) // The error is always "signal: killed".
 }
 
-// signalAndWait sends a signal and waits until the process ends.
-func (m *MoldauBroker) signalAndWait(t testing.TB, signal syscall.Signal) error {
+// SignalAndWait sends a signal and waits until the process ends.
+func (m *MoldauBroker) SignalAndWait(t testing.TB, signal syscall.Signal) error {
 	t.Helper()
-	if err := m.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := m.Cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		t.Fatal(err)
 	}
-	m.cmd = nil
+	m.Cmd = nil
 	select {
-	case err := <-m.exited:
+	case err := <-m.Exited:
 		return err
 	case <-time.After(time.Minute):
-		t.Fatalf("the broker does not end after %v\n%s", signal, m.log.String())
+		t.Fatalf("the broker does not end after %v\n%s", signal, m.Log.String())
 		return nil
 	}
 }
 
-// logBuffer collects the output of a process. It is safe for concurrent use.
-type logBuffer struct {
+// LogBuffer collects the output of a process. It is safe for concurrent use.
+type LogBuffer struct {
 	mu struct {
 		sync.Mutex
 		text strings.Builder
@@ -197,14 +180,14 @@ type logBuffer struct {
 }
 
 // Write implements io.Writer.
-func (b *logBuffer) Write(p []byte) (int, error) {
+func (b *LogBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.text.Write(p)
 }
 
 // String returns the output so far.
-func (b *logBuffer) String() string {
+func (b *LogBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.text.String()

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/integration"
+)
+
+// CheckReplicas checks that each partition has the same log bytes on all its replicas. It then kills the
+// nodes and checks that the dump-log command finds no error in their logs.
+func (c *Cluster) CheckReplicas(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	differs, partitions := "", c.Partitions(t)
+	if err := integration.WaitUntil(ctx, "equal logs", func() bool {
+		differs = c.findReplicaMismatch(t, partitions)
+		return differs == ""
+	}); err != nil {
+		t.Errorf("%v: %s", err, differs)
+	}
+	for _, i := range c.Members() {
+		n := c.Nodes[i]
+		n.Kill(t)
+		files, err := filepath.Glob(filepath.Join(n.DataDir, "*-*", "*.log"))
+		if err != nil || len(files) == 0 {
+			t.Fatalf("no logs in %s: %v", n.DataDir, err)
+		}
+		out, err := exec.Command(n.Bin, append([]string{"dump-log"}, files...)...).CombinedOutput()
+		if err != nil || bytes.Contains(out, []byte("isvalid: false")) {
+			t.Errorf("dump-log of %s: %v\n%s", n.DataDir, err, out[max(0, len(out)-2000):])
+		}
+	}
+}
+
+// findReplicaMismatch describes the first partition whose log is not the same on all its replicas. It
+// returns "" if all logs are equal.
+func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState) string {
+	t.Helper()
+	for _, p := range partitions {
+		want := readLogBytes(t, c.ReplicaDir(p, p.Replicas[0]))
+		for _, id := range p.Replicas[1:] {
+			if got := readLogBytes(t, c.ReplicaDir(p, id)); !bytes.Equal(got, want) {
+				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.Name(), len(want), p.Replicas[0], len(got), id)
+			}
+		}
+	}
+	return ""
+}
+
+// ReplicaDir returns the directory of a partition on the node with the given id.
+func (c *Cluster) ReplicaDir(p PartitionState, id int32) string {
+	return filepath.Join(c.Nodes[id-1].DataDir, string(p.Name()))
+}
+
+// readLogBytes returns the concatenated segment files of the partition in dir.
+func readLogBytes(t *testing.T, dir string) []byte {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []byte
+	for _, file := range files { // Glob sorts the names, which are offsets.
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, text...)
+	}
+	return all
+}

@@ -1,0 +1,311 @@
+package procedures
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/cluster"
+)
+
+// awaitPartitions waits until ok is true for every partition.
+func (s *shell) awaitPartitions(what string, ok func(cluster.PartitionState) bool) {
+	s.t.Helper()
+	cluster.Retry(s.t, what, func(context.Context) error {
+		for _, p := range s.Partitions(s.t) {
+			if !ok(p) {
+				return fmt.Errorf("%v", p)
+			}
+		}
+		return nil
+	})
+}
+
+// restart stops node i, calls between, and starts the node.
+func (s *shell) restart(i int, between func()) {
+	s.Nodes[i].Stop(s.t)
+	between()
+	s.StartNode(s.t, i)
+}
+
+// checkInSyncNow checks that a command that waits for node i has not returned too early. One broker must
+// know that the node is in every ISR; the others may be a moment behind.
+func (s *shell) checkInSyncNow(i int) {
+	s.t.Helper()
+	for _, id := range s.BrokerIDs() {
+		partitions, err := s.PartitionsAt(s.t.Context(), id)
+		if err == nil && !slices.ContainsFunc(partitions, func(p cluster.PartitionState) bool { return !slices.Contains(p.ISR, int32(i+1)) }) {
+			return
+		}
+	}
+	s.t.Fatalf("the wait has ended, but node %d is not in sync: %v", i+1, s.Partitions(s.t))
+}
+
+func playWatchIt(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		p.Nodes[0].Kill(p.t)
+		// The output must have the headings of the page's example, and its line for the killed node.
+		headings := regexp.MustCompile(`(?m)^ +[A-Z ]+$`).FindAllString(p.step("NODE"), -1)
+		cluster.Retry(p.t, "the output of the page", func(context.Context) error {
+			out, err := p.try("moldau cluster -b $B")
+			words := strings.Join(strings.Fields(out), " ")
+			for _, want := range append(headings, "2 brokers", "down 0", "silent voter") {
+				if err == nil || !strings.Contains(words, strings.Join(strings.Fields(want), " ")) {
+					return fmt.Errorf("want a failure and %q, got:\n%s", want, out)
+				}
+			}
+			return nil
+		})
+		p.StartNode(p.t, 0)
+	})
+}
+
+func playRestartAll(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		for i := range p.Nodes {
+			p.restart(i, func() {})
+			p.runStep("moldau cluster")
+			p.checkInSyncNow(i)
+		}
+	})
+}
+
+func playRestartWithReadyz(p *player) {
+	var files []settingsFile
+	for range 3 {
+		files = append(files, p.pageFile().with("moldau.admin.listener="+integration.FindFreeAddr(p.t)))
+	}
+	p.configure(files...)
+	p.Start(p.t)
+	p.underLoad(func() {
+		for i, f := range files {
+			p.restart(i, func() {})
+			p.runStep("/readyz", "ADMIN="+f.value("moldau.admin.listener"))
+			p.checkInSyncNow(i)
+		}
+	})
+}
+
+func playBalanceLeaders(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		p.restart(0, func() {})
+		p.AwaitReady(p.t, 0)
+		p.AwaitFullISR(p.t)
+		isBalanced := func(p cluster.PartitionState) bool { return p.Leader == p.Replicas[0] }
+		if !slices.ContainsFunc(p.Partitions(p.t), func(p cluster.PartitionState) bool { return !isBalanced(p) }) {
+			p.t.Fatal("the restart has moved no leader")
+		}
+		p.runStep("kafka-leader-election")
+		p.awaitPartitions("the preferred leaders", isBalanced)
+	})
+}
+
+// movePartitions moves all partitions to three brokers.
+func (p *player) movePartitions(ids ...int32) {
+	list := strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ",")
+	p.follow("cluster.md: Move partitions").runStep("kafka-reassign-partitions", "IDS="+list)
+	p.awaitPartitions("the replicas "+list, func(p cluster.PartitionState) bool {
+		return slices.Equal(slices.Sorted(slices.Values(p.Replicas)), ids)
+	})
+}
+
+func playMoveToNewBroker(p *player) {
+	p.startThree(p.pageFile(), p.brokerFile())
+	p.underLoad(func() {
+		p.join(3)
+		p.movePartitions(1, 2, 4)
+	})
+	p.CheckReplicas(p.t)
+}
+
+// playMovePartitions moves all replicas to other brokers and back, so that no original copy is left.
+func playMovePartitions(p *player) {
+	p.startThree(p.pageFile(), p.brokerFile(), p.brokerFile(), p.brokerFile())
+	p.underLoad(func() {
+		for i := 3; i < 6; i++ {
+			p.join(i)
+		}
+		p.movePartitions(4, 5, 6)
+		p.movePartitions(1, 2, 3)
+	})
+	p.CheckReplicas(p.t)
+}
+
+func playRemoveBroker(p *player) {
+	p.startThree(p.pageFile(), p.brokerFile())
+	p.join(3)
+	p.underLoad(func() {
+		if !slices.ContainsFunc(p.Partitions(p.t), func(p cluster.PartitionState) bool { return slices.Contains(p.Replicas, 4) }) {
+			p.t.Fatal("the broker has no replica")
+		}
+		p.movePartitions(1, 2, 3)
+		p.Nodes[3].Stop(p.t)
+		p.Outside[3] = true
+		p.runStep("unregister", "N=4")
+		cluster.Retry(p.t, "the end of the registration", func(context.Context) error {
+			if out := p.run("moldau tool kafka-cluster list-endpoints --include-fenced-brokers -b $B"); strings.Contains(out, "\n4 ") {
+				return fmt.Errorf("broker 4 is listed:\n%s", out)
+			}
+			return nil
+		})
+	})
+}
+
+func playUpgradeFeatures(p *player) {
+	f := p.pageFile()
+	p.configure(f, f, f)
+	for _, file := range p.Configs {
+		p.run("moldau tool kafka-storage format --cluster-id 8vF65iauQ2aMPPfqGMYSiw --release-version 4.0 --config " + file)
+	}
+	p.Start(p.t)
+	p.underLoad(func() {
+		const describe, level = "moldau tool kafka-features --bootstrap-server $B describe", "FinalizedVersionLevel: "
+		p.wantOutput(p.run(describe), level+"4.0-")
+		upgrade := p.step("upgrade")
+		release := p.wantOutput(upgrade, `--release-version (\S+)`)[1]
+		p.run(upgrade)
+		p.run(fmt.Sprintf("until %s | grep '%s-'; do sleep 0.1; done", describe, level+release))
+	})
+}
+
+func playCordon(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		p.runStep("--add-config", "N=2")
+		// The broker reports the change to the controller with a heartbeat.
+		cluster.Retry(p.t, "the cordon", func(ctx context.Context) error {
+			if checked, err := p.Admin.ValidateCreateTopics(ctx, 1, 3, nil, "three"); err != nil || checked.Error() == nil {
+				return cmp.Or(err, errors.New("three brokers still take replicas"))
+			}
+			return nil
+		})
+		for _, created := range p.createTopic("later", 6, 2) {
+			if slices.Contains(created.Replicas, 2) {
+				p.t.Errorf("the broker has got a new replica: %v", created)
+			}
+		}
+		p.runStep("--delete-config", "N=2")
+	})
+}
+
+func (s *shell) replaceDisk(i int) {
+	s.restart(i, func() { s.must(os.RemoveAll(s.Nodes[i].DataDir)) })
+}
+
+// playReplaceDisks replaces all disks, so that no original copy is left.
+func playReplaceDisks(p *player) {
+	p.startThree(p.pageFile())
+	p.underLoad(func() {
+		for i := range p.Nodes {
+			p.replaceDisk(i)
+			p.runStep("moldau cluster")
+			p.checkInSyncNow(i)
+		}
+	})
+	p.CheckReplicas(p.t)
+}
+
+// playUncleanElection kills two of three brokers, and then the third, which loses its disk. The first two
+// are killed together and keep their page cache, so they have all acknowledged records.
+func playUncleanElection(p *player) {
+	controller, broker := p.controllerFile(p.pageFile()), p.brokerFile()
+	p.configure(controller, controller, controller, broker, broker, broker)
+	p.Start(p.t)
+	p.underLoad(func() {
+		p.Nodes[4].Kill(p.t)
+		p.Nodes[5].Kill(p.t)
+		p.awaitPartitions("the last leader", func(p cluster.PartitionState) bool { return slices.Equal(p.ISR, []int32{4}) })
+		p.Nodes[3].Kill(p.t)
+		p.must(os.RemoveAll(p.Nodes[3].DataDir))
+		for i := 5; i >= 3; i-- {
+			p.StartNode(p.t, i)
+			p.AwaitReady(p.t, i)
+		}
+		p.awaitPartitions("offline partitions", func(p cluster.PartitionState) bool { return p.Leader < 0 })
+		p.wantOutput(p.runStep("unclean"), "Successfully completed")
+	})
+}
+
+// replaceDisksOfVoters is playReplaceDisks for a quorum with bootstrap servers.
+func (p *player) replaceDisksOfVoters() {
+	for i, n := range p.Nodes {
+		p.replaceDisk(i)
+		p.AwaitReady(p.t, i)
+		p.run("until { moldau cluster -b $B || true; } | grep 'lost disk'; do sleep 0.1; done")
+		old := p.wantOutput(n.LogOutput(), `old_directory_id=(\S+)`)[1]
+		p.follow("cluster.md: remove a controller").runStep("remove-controller", fmt.Sprint("N=", i+1), "DIRECTORY="+old)
+		p.follow("cluster.md: add a controller").runStep("add-controller", "FILE="+p.Configs[i])
+		p.runStep("moldau cluster")
+		p.checkInSyncNow(i)
+	}
+}
+
+// awaitVoters waits until the quorum has these voters.
+func (s *shell) awaitVoters(want ...int32) {
+	cluster.Retry(s.t, "the voters", func(ctx context.Context) error {
+		q, err := s.DescribeQuorum(ctx, s.BrokerIDs()[0])
+		if err != nil {
+			return err
+		}
+		var got []int32
+		for _, v := range q.CurrentVoters {
+			got = append(got, v.ReplicaID)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("they are %v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+func (p *player) addFourthController() {
+	p.join(3)
+	p.follow("cluster.md: add a controller").runStep("add-controller", "FILE="+p.Configs[3])
+	p.awaitVoters(1, 2, 3, 4)
+}
+
+func playAddController(p *player) {
+	p.startThree(p.dynamicFile(), p.controllerFile(p.dynamicFile()))
+	p.underLoad(func() {
+		p.addFourthController()
+		p.restart(1, func() { p.createTopic("needs-the-new-voter", 1, 2) }) // Three of four are a majority.
+	})
+}
+
+func playRemoveController(p *player) {
+	p.startThree(p.dynamicFile(), p.controllerFile(p.dynamicFile()))
+	p.underLoad(func() {
+		p.addFourthController()
+		directory := p.wantOutput(p.runStep("describe"), `(?m)^4\s+(\S+)`)[1]
+		p.runStep("remove-controller", "N=4", "DIRECTORY="+directory)
+		p.Nodes[3].Stop(p.t)
+		p.Outside[3] = true
+		p.runStep("unregister-controller", "N=4")
+		p.awaitVoters(1, 2, 3)
+		p.restart(1, func() { p.createTopic("needs-no-fourth-voter", 1, 2) })
+	})
+}
+
+// playNewControllerAddresses moves all controllers, so that the quorum cannot use any old address.
+func playNewControllerAddresses(p *player) {
+	p.startThree(p.dynamicFile())
+	p.underLoad(func() {
+		for i := range p.Nodes {
+			p.restart(i, func() {
+				p.Controllers[i] = integration.FindFreeAddr(p.t)
+				p.writeSettings(i, p.dynamicFile())
+			})
+			p.follow("cluster.md: restart all nodes").runStep("moldau cluster")
+			p.run("until moldau tool kafka-metadata-quorum --bootstrap-server $B describe --status | grep " + p.Controllers[i] + "; do sleep 0.1; done")
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package procedures
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/integration"
+)
+
+// procedure is something that a page of the docs tells an operator to do.
+type procedure struct {
+	text  string   // Its part of the page.
+	steps []string // Its commands and settings.
+}
+
+var (
+	codeSpan  = regexp.MustCompile("`([^`]+)`")
+	codeBlock = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$|\n\n((?:\n?    [^\n]*\n)+)")
+	heading   = regexp.MustCompile(`(?m)^#{2,} `)
+	taskTable = regexp.MustCompile(`(?m)^\| (task|case) \|.*\n.*\n((?:\|.*\n)+)`)
+	boldItem  = regexp.MustCompile(`(?m)(?:^- |\n\n)\*\*(.+?)\.?\*\*(.*(?:\n[^-\n].*)*)`)
+)
+
+// findProcedures returns the procedures of a Markdown page by name. A procedure is
+//
+//   - a section with code blocks, which are its steps;
+//   - a row of a table whose first column is "task", or "case" if the row has a command of moldau;
+//   - a paragraph or list item that begins with bold words and has a code span.
+//
+// The steps of the last two are their code spans that have a space or an equals sign.
+func findProcedures(page string) map[string]procedure {
+	found := map[string]procedure{}
+	addWithSpans := func(name, text string) {
+		p := procedure{text: text}
+		for _, span := range codeSpan.FindAllStringSubmatch(text, -1) {
+			if strings.ContainsAny(span[1], " =") {
+				p.steps = append(p.steps, span[1])
+			}
+		}
+		found[name] = p
+	}
+	for n, section := range heading.Split(page, -1) {
+		title, _, _ := strings.Cut(section, "\n")
+		if n == 0 {
+			title = strings.TrimPrefix(title, "# ")
+		}
+		for _, block := range codeBlock.FindAllStringSubmatch(section, -1) {
+			found[title] = procedure{section, append(found[title].steps, block[1]+block[2])}
+		}
+		for _, table := range taskTable.FindAllStringSubmatch(section, -1) {
+			for row := range strings.Lines(table[2]) {
+				task, how, _ := strings.Cut(strings.TrimPrefix(row, "| "), " | ")
+				if table[1] == "task" || strings.Contains(how, "`moldau ") {
+					addWithSpans(task, how)
+				}
+			}
+		}
+		for _, item := range boldItem.FindAllStringSubmatch(section, -1) {
+			if codeSpan.MatchString(item[2]) {
+				addWithSpans(item[1], item[2])
+			}
+		}
+	}
+	return found
+}
+
+// readProcedures returns the procedures of the pages for operators, by names such as "cluster.md: Try it".
+func readProcedures(t *testing.T) map[string]procedure {
+	all := map[string]procedure{}
+	for _, page := range []string{"cluster.md", "operations.md", "security.md"} {
+		for name, p := range findProcedures(string(integration.ReadFile(t, filepath.Join("../../docs/guide", page)))) {
+			all[page+": "+name] = p
+		}
+	}
+	return all
+}
+
+func TestFindProcedures(t *testing.T) {
+	got := map[string][]string{}
+	for name, p := range findProcedures("# Page\n\n## Prose\n\nOnly `a b`.\n\n## Blocks\n\n    one\n    two\n\n```sh\nthree\n```\n\n" +
+		"## Others\n\n- **Item.** Set `a=b`\n  and `c=d`, not `e`.\n- Plain `f=g`.\n- **A warning.** Only words.\n\n**Paragraph** `h i`\n\n" +
+		"| task | how |\n|---|---|\n| first | `j k` |\n| second | prose |\n") {
+		got[name] = p.steps
+	}
+	want := map[string][]string{
+		"Blocks": {"    one\n    two\n", "three\n"}, "Item": {"a=b", "c=d"}, "Paragraph": {"h i"}, "first": {"j k"}, "second": nil,
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+// TestEveryProcedureHasATest fails if a page gets a procedure that no test plays, or loses one.
+func TestEveryProcedureHasATest(t *testing.T) {
+	onPages := readProcedures(t)
+	var known []string
+	for name := range plays {
+		known = append(known, name)
+	}
+	for name := range notPlayedHere {
+		known = append(known, name)
+	}
+	for _, name := range known {
+		if _, ok := onPages[name]; !ok {
+			t.Errorf("the docs no longer have the procedure %q", name)
+		}
+	}
+	for name := range onPages {
+		if !slices.Contains(known, name) {
+			t.Errorf("no test plays the procedure %q; add it to plays in procedures_test.go", name)
+		}
+	}
+}

@@ -1,0 +1,238 @@
+// Package procedures reads an operator's commands from the docs, and plays them on a cluster under load.
+package procedures
+
+import (
+	"context"
+	"flag"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/cluster"
+	"github.com/moldau-broker/moldau/integration/testbed"
+)
+
+var allProcedures = flag.Bool("procedures", false, "TestProcedures also plays the procedures that need Java or Linux namespaces")
+
+// playKind says what a play needs. Only quick plays run by default.
+type playKind int
+
+const (
+	quick    playKind = iota
+	withJava          // It runs Apache's tools.
+	isolated          // It uses fixed ports or paths, so it runs in its own Linux namespaces.
+)
+
+// plays has the test of each procedure in the docs.
+var plays = map[string]struct {
+	kind playKind
+	play func(*player)
+}{
+	"cluster.md: Try it":                   {isolated, playTryIt},
+	"cluster.md: Set it up":                {quick, playSetUp},
+	"cluster.md: More brokers":             {quick, playMoreBrokers},
+	"cluster.md: Separate controllers":     {quick, playSeparateControllers},
+	"cluster.md: Racks":                    {quick, playRacks},
+	"cluster.md: Groups and transactions":  {quick, playTwoBrokers},
+	"cluster.md: A quorum that can change": {quick, playDynamicQuorum},
+	"cluster.md: Watch it":                 {quick, playWatchIt},
+
+	"cluster.md: the replica was the last leader, and no other one is eligible": {quick, playUncleanElection},
+
+	"cluster.md: restart all nodes":                            {quick, playRestartAll},
+	"cluster.md: balance the leaders":                          {quick, playBalanceLeaders},
+	"cluster.md: move partitions, for example to a new broker": {withJava, playMoveToNewBroker},
+	"cluster.md: Move partitions":                              {withJava, playMovePartitions},
+	"cluster.md: turn on new features after an upgrade":        {quick, playUpgradeFeatures},
+	"cluster.md: keep new replicas away from a broker":         {quick, playCordon},
+	"cluster.md: remove a broker":                              {withJava, playRemoveBroker},
+	"cluster.md: replace a disk":                               {quick, playReplaceDisks},
+	"cluster.md: add a controller":                             {withJava, playAddController},
+	"cluster.md: remove a controller":                          {withJava, playRemoveController},
+	"cluster.md: give a controller another address":            {quick, playNewControllerAddresses},
+
+	"operations.md: The admin listener": {isolated, playAdminListener},
+	"operations.md: Health checks":      {quick, playRestartWithReadyz},
+	"operations.md: Logs":               {isolated, playLogLevel},
+	"operations.md: systemd":            {isolated, playSystemd},
+
+	"security.md: One node in two settings": {isolated, playSecuredNode},
+	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
+	"security.md: A cluster":                {quick, playSecuredCluster},
+
+	"security.md: Replace the password between nodes": {quick, playReplaceNodePassword},
+}
+
+// notPlayedHere has the other procedures, and says what tests them instead. These tests do not read
+// their commands from the page.
+var notPlayedHere = map[string]string{
+	"operations.md: Repair the metadata log":                        "TestDamagedFiles, without load",
+	"operations.md: Docker Compose":                                 "TestCompose and TestComposeCluster in integration/containers",
+	"operations.md: Kubernetes":                                     "TestPods in integration/deployment, without a real Kubernetes",
+	"operations.md: encrypt":                                        "TestPods",
+	"operations.md: replace a volume":                               "TestPods",
+	"operations.md: change broker settings":                         "TestOverridesReachTheSettingsAndRestartThePods, which only renders the chart",
+	"operations.md: open the console":                               "TestConsoleUsesTheClientListener, which only renders the chart",
+	"operations.md: use your certificate":                           "nothing: it needs Kubernetes",
+	"operations.md: give the nodes more memory":                     "nothing: it needs Kubernetes",
+	"operations.md: collect metrics":                                "nothing: it needs Kubernetes",
+	"operations.md: add or remove a client, or change its password": "nothing: it needs Kubernetes",
+	"operations.md: remove everything":                              "nothing: it needs Kubernetes",
+	"security.md: Testing any broker":                               "make check WHAT=suite-security",
+}
+
+// TestProcedures does what the docs tell an operator to do, with the commands and settings that it reads
+// from the pages. Clients work meanwhile, and afterwards the cluster must pass CheckLiveness.
+func TestProcedures(t *testing.T) {
+	integration.SkipUnlessMoldau(t)
+	procedures := readProcedures(t)
+	for _, name := range slices.Sorted(maps.Keys(plays)) {
+		// The name becomes part of log.dirs, in which a comma separates directories.
+		t.Run(strings.ReplaceAll(name, ",", ""), func(t *testing.T) {
+			kind := plays[name].kind
+			if kind != quick && !*allProcedures {
+				t.Skip("a procedure that needs Java or Linux namespaces; run make check WHAT=procedures")
+			}
+			t.Parallel()
+			if kind == isolated && !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
+				return
+			}
+			p := newPlayer(t, procedures, name)
+			plays[name].play(p)
+			for _, step := range p.steps {
+				if !p.played[step] {
+					t.Errorf("the test does not play this step: %s", step)
+				}
+			}
+		})
+	}
+}
+
+// player plays one procedure.
+type player struct {
+	procedure
+	*shell
+	all map[string]procedure
+}
+
+// shell is the terminal of an operator. Players that follow a link to another procedure share it.
+type shell struct {
+	*cluster.Cluster
+	t      *testing.T
+	dir    string          // The working directory. Its folder bin is first in PATH.
+	played map[string]bool // By step.
+}
+
+func newPlayer(t *testing.T, all map[string]procedure, name string) *player {
+	p := &player{all: all, shell: &shell{t: t, dir: t.TempDir(), played: map[string]bool{}}}
+	p.must(os.Mkdir(filepath.Join(p.dir, "bin"), 0o700))
+	p.must(os.Symlink(integration.BinaryPath(t), filepath.Join(p.dir, "bin", "moldau")))
+	return p.follow(name)
+}
+
+// follow returns a player for another procedure, with the same cluster.
+func (p *player) follow(name string) *player {
+	other, ok := p.all[name]
+	if !ok {
+		p.t.Fatalf("the docs have no procedure %q", name)
+	}
+	return &player{other, p.shell, p.all}
+}
+
+// step returns the first step that contains the words, and notes it as played.
+func (p *player) step(words string) string {
+	p.t.Helper()
+	for _, step := range p.steps {
+		if strings.Contains(step, words) {
+			p.played[step] = true
+			return step
+		}
+	}
+	p.t.Fatalf("no step has %q: %q", words, p.steps)
+	return ""
+}
+
+// runStep runs the first step that contains the words.
+func (p *player) runStep(words string, variables ...string) string {
+	p.t.Helper()
+	return p.run(p.step(words), variables...)
+}
+
+func (s *shell) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// run runs commands in bash, with variables such as "N=1", and returns their output. They must succeed.
+func (s *shell) run(commands string, variables ...string) string {
+	s.t.Helper()
+	out, err := s.try(commands, variables...)
+	if err != nil {
+		s.t.Fatalf("%s\n%v\n%s", commands, err, out)
+	}
+	return out
+}
+
+var apacheTool = regexp.MustCompile(`(kafka-[a-z-]+)\.sh`)
+
+// try is run for commands that may fail. Processes in the background live until the test ends.
+func (s *shell) try(commands string, variables ...string) (string, error) {
+	s.t.Helper()
+	for _, tool := range apacheTool.FindAllStringSubmatch(commands, -1) {
+		integration.ApacheToolPath(s.t, tool[1])
+	}
+	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", commands)
+	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(cmd.Environ(), "PATH="+filepath.Join(s.dir, "bin")+":"+filepath.Join(integration.ApacheHome(), "bin")+":"+os.Getenv("PATH"))
+	if s.Cluster != nil {
+		cmd.Env = append(cmd.Env, "B="+strings.Join(s.Addrs(), ","))
+	}
+	cmd.Env = append(cmd.Env, variables...)
+	out, err := os.CreateTemp(s.dir, "output") // With a pipe, Run would wait for the background, too.
+	s.must(err)
+	defer out.Close()
+	cmd.Stdout, cmd.Stderr = out, out
+	err = cmd.Run()
+	if cmd.Process != nil && syscall.Kill(-cmd.Process.Pid, 0) == nil {
+		s.t.Cleanup(func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+	}
+	return string(integration.ReadFile(s.t, out.Name())), err
+}
+
+// wantOutput fails the test unless the output of a command matches the pattern. It returns the submatches.
+func (s *shell) wantOutput(out, pattern string) []string {
+	s.t.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(out)
+	if match == nil {
+		s.t.Fatalf("no %q in:\n%s", pattern, out)
+	}
+	return match
+}
+
+// underLoad calls work while the clients of TestHistory run. Then it checks the cluster's liveness and
+// all that the clients have seen.
+func (s *shell) underLoad(work func()) {
+	s.t.Helper()
+	s.AwaitFullISR(s.t)
+	load := s.NewWorkload(s.t, 1, 100*time.Millisecond)
+	load.RunClientsDuring(func() {
+		load.AwaitProgress()
+		s.AwaitFullISR(s.t)
+		work()
+		s.CheckLiveness(s.t, load)
+	})
+	s.t.Logf("%+v", load.CheckHistory())
+	s.CheckNoFatalLogLines(s.t)
+}
