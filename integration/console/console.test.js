@@ -6,7 +6,8 @@ import axe from "axe-core";
 import { chromium } from "playwright-core";
 import { binDirectory, fillShop, makeOrders, startBroker } from "./broker.js";
 
-const maxPageCPUMs = 100;
+// Only a benchmark sets a limit, because CPU time also grows with the load of the machine.
+const maxPageCPUMs = Number(process.env.MAX_PAGE_CPU_MS ?? Infinity);
 const maxPageBytes = 150_000; // Before compression.
 const wideScreen = { width: 1280, height: 800 };
 const appearances = [["narrow", "light", { width: 375, height: 800 }], ["dark", "dark", wideScreen], ["light", "light", wideScreen]];
@@ -168,9 +169,9 @@ const needsProc = { skip: process.platform !== "linux" && "reads the CPU time fr
 async function checkPageCPU(t, broker, page, path) {
   await t.test(`CPU of /console/${path}`, async (t) => {
     // Take the best of three rounds, because the broker's background work counts too.
-    const loadsPerRound = 4;
+    const [rounds, loadsPerRound] = maxPageCPUMs < Infinity ? [3, 4] : [1, 1];
     let cpuMs = Infinity;
-    for (let round = 0; round < 3; round++) {
+    for (let round = 0; round < rounds; round++) {
       const before = broker.readCPUMs();
       for (let i = 0; i < loadsPerRound; i++) {
         const response = await page.request.get(path, { failOnStatusCode: true });

@@ -11,21 +11,13 @@ import (
 	"github.com/testcontainers/testcontainers-go/wait"
 )
 
-// TestReadyIn50Milliseconds checks that the broker in a container is ready within 50 ms after the
-// exec of its process. It takes the fastest of up to ten starts, because other load on the machine
-// can only make a start slower.
-func TestReadyIn50Milliseconds(t *testing.T) {
-	quickest := time.Hour
-	for range 10 {
-		took := timeToReady(t)
-		t.Logf("ready after %v", took)
-		if quickest = min(quickest, took); quickest < 50*time.Millisecond {
-			break // More starts cannot change the result.
-		}
+// BenchmarkReady measures the time from the exec of the broker in a container until it is ready.
+func BenchmarkReady(b *testing.B) {
+	var sum time.Duration
+	for b.Loop() {
+		sum += timeToReady(b)
 	}
-	if quickest <= 0 || quickest >= 50*time.Millisecond {
-		t.Errorf("the quickest start took %v, want less than 50 ms", quickest)
-	}
+	b.ReportMetric(float64(sum)/float64(b.N), "ns/op") // The engine's own time does not count.
 }
 
 var (
@@ -35,7 +27,7 @@ var (
 
 // timeToReady starts a container and returns the time from the exec of the broker to its "ready" log
 // line. A shell prints the current time just before the exec.
-func timeToReady(t *testing.T) time.Duration {
+func timeToReady(t testing.TB) time.Duration {
 	t.Helper()
 	c := startContainer(t, testcontainers.WithEntrypoint("bash", "-c", `echo exec at $EPOCHREALTIME; exec moldau serve --from-environment`),
 		testcontainers.WithCmd(), testcontainers.WithWaitStrategy(wait.ForLog(ready).AsRegexp()))

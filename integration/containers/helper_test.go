@@ -31,7 +31,7 @@ const readyIn = time.Minute
 const ready = `.*Transitioning from RECOVERY to RUNNING.*`
 
 // startContainer starts a container from the image under test. The container is removed when the test ends.
-func startContainer(t *testing.T, opts ...testcontainers.ContainerCustomizer) testcontainers.Container {
+func startContainer(t testing.TB, opts ...testcontainers.ContainerCustomizer) testcontainers.Container {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
@@ -45,13 +45,13 @@ func startContainer(t *testing.T, opts ...testcontainers.ContainerCustomizer) te
 
 // removeAtCleanup removes a container when the test ends, without waiting for a clean stop. TestVolume covers
 // the clean stop.
-func removeAtCleanup(t *testing.T, c testcontainers.Container) {
+func removeAtCleanup(t testing.TB, c testcontainers.Container) {
 	t.Helper()
 	testcontainers.CleanupContainer(t, c, testcontainers.StopTimeout(0))
 }
 
 // logOf returns the output of a container.
-func logOf(t *testing.T, c testcontainers.Container) string {
+func logOf(t testing.TB, c testcontainers.Container) string {
 	t.Helper()
 	if c == nil || c.GetContainerID() == "" {
 		return "(there is no container)"
