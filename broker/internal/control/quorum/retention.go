@@ -20,6 +20,9 @@ import (
 //
 // The file is written on the caller's goroutine. The event loop is blocked only briefly.
 func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
+	if offset <= n.log.StartOffset() {
+		return nil // The log begins at a snapshot that has these records, for example a fetched one.
+	}
 	c := snapshotToWrite{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
 	var err error
 	derr := n.runOnEventLoop(ctx, func() {
