@@ -55,60 +55,27 @@ func TestEnvironmentCommand(t *testing.T) {
 	}
 }
 
-// TestSettingsWithoutAFile checks that group.initial.rebalance.delay.ms defaults to 0 only if the
-// broker has no settings file. With a file, Kafka's documented default applies.
-func TestSettingsWithoutAFile(t *testing.T) {
-	const delay = "group.initial.rebalance.delay.ms"
+// TestSourcesOfSettings checks a start without --from-environment, which kafka-server-start is too.
+func TestSourcesOfSettings(t *testing.T) {
+	const delay, factor = "group.initial.rebalance.delay.ms", "offsets.topic.replication.factor"
 	file := filepath.Join(t.TempDir(), "server.properties")
-	if err := os.WriteFile(file, []byte("num.partitions=2\n"), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte("moldau.console=read-write\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for name, tc := range map[string]struct {
-		flags serveFlags
-		want  string
-	}{
-		"nothing":              {serveFlags{}, "0"},
-		"other flags":          {serveFlags{set: []string{"num.partitions=2"}}, "0"},
-		"its own flag":         {serveFlags{set: []string{delay + "=100"}}, "100"},
-		"a file of the user's": {serveFlags{configFile: file}, ""},
+	t.Setenv("MOLDAU_CONSOLE", "off")
+	for name, tc := range map[string]struct{ file, set, setting, want string }{
+		"without a file, groups start at once":  {"", "num.partitions=2", delay, "0"},
+		"with a file, Kafka's defaults hold":    {file, "", delay, ""},
+		"one node has one replica":              {"", "", factor, "1"},
+		"voters keep three replicas":            {"", "controller.quorum.voters=1@a:9093,2@b:9093", factor, ""},
+		"bootstrap servers keep three replicas": {"", "controller.quorum.bootstrap.servers=a:9093", factor, ""},
+		"a flag overrides a default":            {"", delay + "=100", delay, "100"},
+		"a variable overrides the file":         {file, "", "moldau.console", "off"},
+		"a flag overrides the variable":         {file, "moldau.console=read-only", "moldau.console", "read-only"},
 	} {
-		cfg, err := tc.flags.loadConfig()
-		if err != nil {
-			t.Fatal(err)
+		cfg, err := (&serveFlags{configFile: tc.file, set: strings.Fields(tc.set)}).loadConfig()
+		if got := cfg.Settings[tc.setting]; err != nil || got != tc.want {
+			t.Errorf("%s: %s is %q (%v), want %q", name, tc.setting, got, err, tc.want)
 		}
-		if got := cfg.Settings[delay]; got != tc.want {
-			t.Errorf("%s: %s is %q, want %q", name, delay, got, tc.want)
-		}
-	}
-}
-
-// TestClusterByFlagsReplicatesInternalTopics checks that offsets.topic.replication.factor does not
-// default to 1 if the flags configure a cluster. Otherwise each group's data would be on only one
-// broker.
-func TestClusterByFlagsReplicatesInternalTopics(t *testing.T) {
-	const factor = "offsets.topic.replication.factor"
-	for flags, want := range map[string]string{
-		"num.partitions=2":                                       "1",
-		"controller.quorum.voters=1@a:9093,2@b:9093":             "",
-		"controller.quorum.bootstrap.servers=a:9093":             "",
-		factor + "=1 controller.quorum.voters=1@a:9093,2@b:9093": "1",
-	} {
-		cfg, err := (&serveFlags{set: strings.Fields(flags)}).loadConfig()
-		if got := cfg.Settings[factor]; err != nil || got != want {
-			t.Errorf("%s: %s is %q (%v), want %q", flags, factor, got, err, want)
-		}
-	}
-}
-
-// TestServeWithoutTheContainersVariables checks the variables of a start without --from-environment,
-// which kafka-server-start is too.
-func TestServeWithoutTheContainersVariables(t *testing.T) {
-	t.Setenv("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas")
-	if cfg, err := new(serveFlags).loadConfig(); err != nil || cfg.Settings["moldau.jaas.file"] != "/jaas" {
-		t.Errorf("settings %v and error %v, want the JAAS file", cfg.Settings, err)
-	}
-	t.Setenv("MOLDAU_USERS", "a:b")
-	if _, err := new(serveFlags).loadConfig(); err == nil {
-		t.Error("the broker would start without the users")
 	}
 }

@@ -176,13 +176,14 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 		return cfg, err
 	}
 	cfg.Dir, cfg.Listen = f.dataDir, f.listen
+	src := environment.ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}
 	if !f.fromEnvironment { // BuildStartupConfig has done this for a container.
-		if err := environment.ApplyJVMOptions(os.Environ(), cfg.Settings); err != nil {
+		if err := environment.ApplyVariables(src, cfg.Settings); err != nil {
 			return cfg, err
 		}
 	}
 	maps.Copy(cfg.Settings, set)
-	warnings, err := environment.ReviewVariables(environment.ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}, f.fromEnvironment, cfg.Settings)
+	warnings, err := environment.ReviewVariables(src, f.fromEnvironment, cfg.Settings)
 	if err != nil {
 		return cfg, err
 	}

@@ -72,7 +72,7 @@ spec:
             - {name: KAFKA_DEFAULT_REPLICATION_FACTOR, value: "3"}
             - {name: KAFKA_MIN_INSYNC_REPLICAS, value: "2"}
             - {name: KAFKA_LOG_DIRS, value: /var/lib/kafka/data/moldau}
-            - {name: KAFKA_MOLDAU_ADMIN_LISTENER, value: ":9464"}
+            - {name: MOLDAU_ADMIN_LISTENER, value: ":9464"}
           ports:
             - {name: client, containerPort: 9092}
             - {name: controller, containerPort: 9093}

@@ -199,7 +199,7 @@ func (c securityEnvConverter) setJAASLoginModules(listener string, own []userCre
 }
 
 func (c securityEnvConverter) setInitialUsersConfig(users []userCredentials) error {
-	if len(users) > 0 && cmp.Or(c.env["MOLDAU_USERS"], c.named[config.FirstUsers]) != "" {
+	if len(users) > 0 && c.named[config.FirstUsers] != "" {
 		return errors.New("MOLDAU_USERS and Bitnami's variables, such as KAFKA_CLIENT_USERS, both list users; remove one of the two")
 	}
 	var entries []string

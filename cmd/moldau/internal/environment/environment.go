@@ -5,6 +5,7 @@
 // Start reading at BuildStartupConfig, which converts a ConfigSources into broker settings. names.go
 // maps environment variable names to setting names. security.go and bitnami.go convert the variables
 // for users and certificates. mounted.go builds the ConfigSources for the current container.
+// own.go reads the MOLDAU_ variables, also outside of containers.
 // review.go and jvm.go find the variables and JVM options that have no effect.
 //
 // This package does not interpret or validate the settings; package broker does that.
@@ -73,7 +74,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	named, warnings := settingsFromEnv(env)
 	if src.FileAlone && len(named) > 0 {
 		warnings = []string{"the variables for " + strings.Join(slices.Sorted(maps.Keys(named)), ", ") + " have no effect, because " + bitnamiFile + " disables them"}
-		named = nil
+		named = map[string]string{}
 	}
 	start.Warnings = append(start.Warnings, warnings...)
 	switch {
@@ -154,7 +155,7 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	for _, name := range names {
 		switch {
 		case !strings.HasPrefix(name, prefix), strings.HasPrefix(name, bitnamiPrefix), isIgnoredVariable(name):
-		case secretFileVariables[name] != "", isBitnamiSecurityVariable(name): // See addSecuritySettings.
+		case secretFileVariables[name] != "", isBitnamiSecurityVariable(name), strings.HasPrefix(name, prefix+"MOLDAU_"): // See addSecuritySettings.
 		case isKubernetesServiceVariable(name, env[name]):
 			links = append(links, name)
 		default:

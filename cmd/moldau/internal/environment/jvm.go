@@ -67,18 +67,6 @@ func settingsFromJVMOptions(env map[string]string) (map[string]string, error) {
 	return settings, nil
 }
 
-// ApplyJVMOptions adds the settings that KAFKA_OPTS and the other variables for the JVM ask for, such
-// as the JAAS file. It does not replace a setting. environ has the format of os.Environ.
-func ApplyJVMOptions(environ []string, settings map[string]string) error {
-	fromOptions, err := settingsFromJVMOptions(parseEnviron(environ))
-	for name, value := range fromOptions {
-		if _, set := settings[name]; !set {
-			settings[name] = value
-		}
-	}
-	return err
-}
-
 const (
 	noJMX        = "there is no JMX, and metrics are served at /metrics of " + config.AdminListener
 	oneLogger    = "the log goes to standard output and has one level, which --log-level or KAFKA_LOG4J_ROOT_LOGLEVEL sets"

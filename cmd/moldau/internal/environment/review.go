@@ -8,19 +8,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ownVariables lists the MOLDAU_ variables that need no --from-environment. Some are for other commands
-// or for compose files, and are listed because a broker often runs in the same shell.
+// ownVariables lists the MOLDAU_ variables that are not settings; ownSettings has the others. Some are for
+// other commands or for compose files, and are listed because a broker often runs in the same shell.
 var ownVariables = []string{
 	"MOLDAU_LOG_FORMAT", "MOLDAU_IN_CONTAINER",
 	"MOLDAU_TEST_API", "MOLDAU_TEST_API_ALLOW_REMOTE", "MOLDAU_TEST_KEEP_DATA", "MOLDAU_TEST_NODES", "MOLDAU_TEST_SEED",
 	"MOLDAU_ADMIN", "MOLDAU_PASSWORD", "MOLDAU_IMAGE",
 }
 
-// protectingVariables maps the variables that protect a broker, but only with --from-environment, to
-// their settings.
-var protectingVariables = map[string]string{
-	"MOLDAU_USERS": config.FirstUsers, "MOLDAU_USERS_FILE": config.FirstUsers, "MOLDAU_TLS": config.GenerateTLS,
-	"KAFKA_MOLDAU_USERS": config.FirstUsers, "KAFKA_MOLDAU_TLS": config.GenerateTLS,
+// isOwnVariable reports whether Moldau reads a variable with this name.
+func isOwnVariable(name string) bool {
+	own := ownSettings()
+	secret := own[strings.TrimSuffix(name, "_FILE")]
+	return slices.Contains(ownVariables, name) || own[name] != nil || secret != nil && secret.IsSensitive()
 }
 
 const noNodeIDCommand = "no command runs, and node.id is 1 unless it is set"
@@ -59,7 +59,7 @@ func ReviewVariables(src ConfigSources, fromEnvironment bool, settings map[strin
 	}
 	findings := reviewJVMOptions(env, settings)
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if f := src.reviewVariable(name, env[name], fromEnvironment, settings); f.Instead != "" {
+		if f := reviewVariable(name, env[name], fromEnvironment, settings); f.Instead != "" {
 			findings = append(findings, f)
 		}
 	}
@@ -73,31 +73,20 @@ func ReviewVariables(src ConfigSources, fromEnvironment bool, settings map[strin
 }
 
 // reviewVariable returns the finding for one variable, or the zero value if there is none.
-func (src ConfigSources) reviewVariable(name, value string, fromEnvironment bool, settings map[string]string) config.Finding {
-	const notRead = "only `moldau serve --from-environment` reads it"
-	script, isScript := scriptVariables[name]
-	switch setting, protects := protectingVariables[name]; {
-	case slices.Contains(ownVariables, name), isKubernetesServiceVariable(name, value):
-	case protects:
-		if strings.HasSuffix(name, "_FILE") {
-			value, _ = src.readSecret(value) // An unreadable file counts as another value.
-		}
-		asksForNothing := setting == config.GenerateTLS && strings.EqualFold(value, "false")
-		// With --from-environment, only a KAFKA_ variable can be unread: a mounted file disables those.
-		if !asksForNothing && (settings[setting] == "" || !fromEnvironment && settings[setting] != value) {
-			return config.Finding{Name: name, Severity: config.Unsafe, Instead: notRead + ", and only the setting " + setting + " counts here"}
-		}
-	case strings.HasPrefix(name, "MOLDAU_"): // A misspelled MOLDAU_USERS would leave the broker open.
-		return config.Finding{
-			Name: name, Severity: config.Unsafe,
-			Instead: "there is no such variable; MOLDAU_USERS and MOLDAU_TLS exist, and a setting such as moldau.console is KAFKA_MOLDAU_CONSOLE",
+func reviewVariable(name, value string, fromEnvironment bool, settings map[string]string) config.Finding {
+	switch script, isScript := scriptVariables[name]; {
+	case isKubernetesServiceVariable(name, value):
+	case strings.HasPrefix(strings.TrimPrefix(name, prefix), "MOLDAU_"):
+		// A misspelled MOLDAU_USERS would leave the broker open.
+		if !isOwnVariable(name) && ownSettings()[strings.TrimPrefix(name, prefix)] == nil {
+			return config.Finding{Name: name, Severity: config.Unsafe, Instead: "there is no such variable; docs/reference/all-settings.md lists them"}
 		}
 	case isScript && value != "" && value != script.same && (fromEnvironment || script.severity != config.Unsafe):
 		return config.Finding{Name: name, Severity: script.severity, Instead: script.instead}
 	case !fromEnvironment && strings.HasPrefix(name, prefix):
 		setting := envVarToSettingName(strings.Replace(name, bitnamiPrefix, prefix, 1))
 		if _, known := config.LookupBrokerSetting(setting); known && settings[setting] != value || name == "KAFKA_LOG4J_ROOT_LOGLEVEL" || name == "KAFKA_CREATE_TOPICS" {
-			return config.Finding{Name: name, Instead: notRead}
+			return config.Finding{Name: name, Instead: "only `moldau serve --from-environment` reads it"}
 		}
 	}
 	return config.Finding{}

@@ -21,12 +21,9 @@ func TestReviewVariables(t *testing.T) {
 	}{
 		"a misspelled variable": {variables: "MOLDAU_USER=a:hunter2", fromEnvironment: true, refused: "moldau.accept.unsupported=MOLDAU_USER"},
 		"the user accepts it":   {variables: "MOLDAU_USER=a:hunter2", settings: settings{"moldau.accept.unsupported": "x,MOLDAU_USER"}, warned: "MOLDAU_USER has no effect"},
-		"users are not read":    {variables: "MOLDAU_USERS=a:hunter2", refused: "--from-environment"},
-		"nor is their file":     {variables: "MOLDAU_USERS_FILE=/users", refused: "MOLDAU_USERS_FILE"},
-		"nor is TLS":            {variables: "KAFKA_MOLDAU_TLS=true", refused: "KAFKA_MOLDAU_TLS"},
-		"other users are set":   {variables: "MOLDAU_USERS=a:hunter2", settings: settings{"moldau.users": "b:c"}, refused: "MOLDAU_USERS"},
-		"the same users":        {variables: "MOLDAU_USERS=a:hunter2|MOLDAU_TLS=false", settings: settings{"moldau.users": "a:hunter2"}},
-		"users are read":        {variables: "MOLDAU_USERS=a:hunter2", fromEnvironment: true, settings: settings{"moldau.users": "a:hunter2"}},
+		"our variables":         {variables: "MOLDAU_USERS_FILE=/users|KAFKA_MOLDAU_TLS=true|MOLDAU_JAAS_FILE=/j|MOLDAU_CONSOLE=off"},
+		"only secrets in files": {variables: "MOLDAU_TLS_FILE=/users", refused: "MOLDAU_TLS_FILE"},
+		"a file with a prefix":  {variables: "KAFKA_MOLDAU_USERS_FILE=/users", refused: "KAFKA_MOLDAU_USERS_FILE"},
 		"services of Kubernetes": {
 			variables: "MOLDAU_PORT=tcp://10.0.0.1:9092|MOLDAU_SERVICE_HOST=10.0.0.1|MOLDAU_SERVICE_PORT_CLIENT=9092|MOLDAU_PORT_9092_TCP_PROTO=tcp|" +
 				"MOLDAU_HEADLESS_SERVICE_PORT=9092|MOLDAU_0_EXTERNAL_PORT_9094_TCP=tcp://10.0.0.2:9094",
@@ -59,7 +56,7 @@ func TestReviewVariables(t *testing.T) {
 // TestOurOwnVariablesStart checks that no MOLDAU_ variable of our documents, examples and deployments
 // stops a container.
 func TestOurOwnVariablesStart(t *testing.T) {
-	for _, pattern := range []string{"README.md", "docs/*.md", "examples/*/*", "deploy/*/*", "deploy/helm/*/templates/*"} {
+	for _, pattern := range []string{"README.md", "docs/*/*.md", "examples/*/*", "deploy/*/*", "deploy/helm/*/templates/*"} {
 		paths, _ := filepath.Glob("../../../../" + pattern)
 		if len(paths) == 0 {
 			t.Errorf("no file matches %s", pattern)
@@ -67,7 +64,7 @@ func TestOurOwnVariablesStart(t *testing.T) {
 		for _, path := range paths {
 			text, _ := os.ReadFile(path) // A directory has no text.
 			for _, name := range regexp.MustCompile(`\bMOLDAU_[A-Z_]*[A-Z]\b`).FindAllString(string(text), -1) {
-				if _, err := ReviewVariables(fakeContainer(name+"=x"), true, map[string]string{"moldau.users": "x", "moldau.tls": "x"}); err != nil {
+				if _, err := ReviewVariables(fakeContainer(name+"=x"), true, nil); err != nil {
 					t.Errorf("%s: %v", path, err)
 				}
 			}
@@ -75,10 +72,13 @@ func TestOurOwnVariablesStart(t *testing.T) {
 	}
 }
 
-func TestJVMOptionsOutsideContainers(t *testing.T) {
-	settings := map[string]string{}
-	err := ApplyJVMOptions([]string{`KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config="/my files/jaas"`}, settings)
-	if diff := cmp.Diff(map[string]string{"moldau.jaas.file": "/my files/jaas"}, settings); diff != "" || err != nil {
+func TestVariablesOutsideContainers(t *testing.T) {
+	src := fakeContainer("MOLDAU_USERS_FILE=/a:b KAFKA_MOLDAU_TLS=true KAFKA_MOLDAU_CONSOLE=read-write MOLDAU_CONSOLE=off KAFKA_NODE_ID=2", "/a:b")
+	src.Environ = append(src.Environ, `KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config="/my files/jaas"`)
+	settings := map[string]string{"moldau.users": "of:file"}
+	err := ApplyVariables(src, settings)
+	want := map[string]string{"moldau.jaas.file": "/my files/jaas", "moldau.users": "a:b", "moldau.tls": "true", "moldau.console": "off"}
+	if diff := cmp.Diff(want, settings); diff != "" || err != nil {
 		t.Error(diff, err)
 	}
 }

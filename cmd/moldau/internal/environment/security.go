@@ -30,8 +30,7 @@ var secretFileVariables = map[string]string{
 	"KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
 
-// securityEnvConverter converts special environment variables for TLS and SASL, such as MOLDAU_USERS,
-// to broker settings.
+// securityEnvConverter converts the special variables of Kafka's images for TLS and SASL to broker settings.
 type securityEnvConverter struct {
 	src      ConfigSources
 	env      map[string]string
@@ -40,13 +39,17 @@ type securityEnvConverter struct {
 	used     map[string]bool   // The variables of Bitnami's image that had an effect.
 }
 
-// addSecuritySettings adds the settings for users, keystores and the JAAS file. They override the
-// mounted server.properties. They do not override a setting that the user has set directly with its
-// own environment variable.
+// addSecuritySettings adds Moldau's own settings, and those for users, keystores and the JAAS file. They
+// override the mounted server.properties. They do not override a setting that the user has set directly
+// with its own environment variable.
 func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
 	c := securityEnvConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
-	c.setUnlessConfiguredByEnv(config.FirstUsers, env["MOLDAU_USERS"])
-	c.setUnlessConfiguredByEnv(config.GenerateTLS, env["MOLDAU_TLS"])
+	own, err := src.settingsFromOwnVariables(env)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(settings, own)
+	maps.Copy(named, own)
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
 		settings[config.AdminListener] = defaultAdminListener
 	}
@@ -98,28 +101,29 @@ func (c securityEnvConverter) convertSecretFileVariables() (err error) {
 }
 
 // loadSecretEnvVarsFromFiles handles security variables with the suffix _FILE. For example, if env
-// contains MOLDAU_USERS_FILE, it sets MOLDAU_USERS to the content of that file and removes
-// MOLDAU_USERS_FILE.
+// contains KAFKA_OPTS_FILE, it sets KAFKA_OPTS to the content of that file and removes KAFKA_OPTS_FILE.
 func (src ConfigSources) loadSecretEnvVarsFromFiles(env map[string]string) (err error) {
-	// Reject empty values, because they would silently disable security. Docker Compose passes an
-	// empty value if a variable is not set on the host.
-	for _, name := range []string{"MOLDAU_USERS", "MOLDAU_USERS_FILE", "MOLDAU_TLS"} {
-		if value, set := env[name]; set && value == "" {
-			return fmt.Errorf("%s is empty; give it a value or remove it", name)
-		}
-	}
-	for _, name := range append([]string{"MOLDAU_USERS", "KAFKA_OPTS", "KAFKA_CFG_SASL_ENABLED_MECHANISMS"}, bitnamiSecurityVariables...) {
+	for _, name := range append([]string{"KAFKA_OPTS", "KAFKA_CFG_SASL_ENABLED_MECHANISMS"}, bitnamiSecurityVariables...) {
 		if path := env[name+"_FILE"]; path != "" {
-			if env[name], err = src.readSecret(path); err != nil {
-				return fmt.Errorf("%s_FILE must name a readable file: %w", name, err)
-			}
-			if env[name] == "" {
-				return fmt.Errorf("%s_FILE names an empty file; fill the file or remove the variable", name)
+			if env[name], err = src.readSecretVariable(name+"_FILE", path); err != nil {
+				return err
 			}
 		}
 		delete(env, name+"_FILE")
 	}
 	return nil
+}
+
+// readSecretVariable returns the text of the file that a variable names. The file must not be empty.
+func (src ConfigSources) readSecretVariable(variable, path string) (string, error) {
+	text, err := src.readSecret(path)
+	if err != nil {
+		return "", fmt.Errorf("%s must name a readable file: %w", variable, err)
+	}
+	if text == "" {
+		return "", fmt.Errorf("%s names an empty file; fill the file or remove the variable", variable)
+	}
+	return text, nil
 }
 
 // readSecret returns the text of a file without its final line breaks. The returned error omits the

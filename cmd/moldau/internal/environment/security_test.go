@@ -40,7 +40,7 @@ func TestSecurityVariables(t *testing.T) {
 			map[string]string{"moldau.users": "a:b", "moldau.tls": "true", "moldau.admin.listener": ":9464", "offsets.topic.replication.factor": "1"},
 		},
 		"the admin listener can stay closed": {
-			fakeContainer("MOLDAU_TLS=true KAFKA_MOLDAU_ADMIN_LISTENER="), map[string]string{"moldau.admin.listener": ""},
+			fakeContainer("MOLDAU_TLS=true MOLDAU_ADMIN_LISTENER="), map[string]string{"moldau.admin.listener": ""},
 		},
 		"users come from a file": {
 			fakeContainer("MOLDAU_USERS_FILE=/run/a:b", "/run/a:b"), map[string]string{"moldau.users": "a:b", "moldau.admin.listener": ""},
@@ -151,6 +151,7 @@ func TestSecurityVariablesAreNeverIgnored(t *testing.T) {
 		"TLS needs a listener":               {fakeContainer("KAFKA_TLS_TYPE=JKS"), "KAFKA_TLS_TYPE has no effect"},
 		"TLS needs a keystore":               {fakeContainer(sasl + "KAFKA_CERTIFICATE_PASSWORD=hunter2"), "kafka.keystore.jks"},
 		"a password is not a file name":      {fakeContainer("KAFKA_SSL_KEY_CREDENTIALS=hunter2"), "KAFKA_SSL_KEY_CREDENTIALS must name"},
+		"TLS is not turned off in silence":   {fakeContainer("MOLDAU_TLS="), "MOLDAU_TLS is empty"},
 		"a file of users must not be empty":  {fakeContainer("MOLDAU_USERS_FILE=/empty"), "empty file"},
 		"the JAAS option needs a path":       {fakeContainer("KAFKA_OPTS=-Djava.security.auth.login.config="), "config=PATH"},
 	} {
