@@ -55,7 +55,7 @@ func checkGoldenSession(t *testing.T, golden, addr string, lines []string) {
 		}
 		full := args
 		if addr != "" {
-			full = append(full, "--bootstrap", addr)
+			full = append(full, "--bootstrap-server", addr)
 		}
 		out, errs, code := executeCommand(t, stdin, full...)
 		got.WriteString("$ moldau " + cmd + "\n" + out + errs)
@@ -107,20 +107,24 @@ func TestSessions(t *testing.T) {
 		"topics list",
 	})
 	checkGoldenSession(t, "records.golden", mb.Addr(), []string{
-		"topics create lines -p 1",
+		"topics create --topic lines --partitions 1 --replication-factor 1",
 		`printf one\ntwo\nthree\n | produce lines`,
 		`printf k:v\n | produce lines -k : -H h=1 -z zstd --acks 1`,
 		`printf no separator | produce lines -k :`,
 		`printf x | produce lines -z brotli`,
-		"consume lines",
-		`consume lines -o -2 --output %o:%k=%v[%h]\n`,
+		"consume --topic lines --from-beginning",
+		"consume lines --from-beginning --offset latest",
+		"consume lines --offset latest",
+		"consume lines -o 2100-01-01T00:00:00Z",
+		"consume lines --property print.key=true",
+		`consume lines -o -2 --output %o:%k=%v[%h{%k=%v}]\n`,
 		`consume lines -o 1 -n 1 --output %p/%o\t%v\n`,
 		"consume lines -p 7",
 		"consume lines -o sometime",
 		"consume lines --output %q",
 		"consume lines -g readers -n 3",
 		"groups list",
-		"groups describe readers",
+		"groups describe --group readers",
 		"groups reset-offsets readers --to -1 --dry-run",
 		"groups reset-offsets readers --to beginning",
 		"consume lines -g readers -n 1",
@@ -211,7 +215,7 @@ func TestWithoutBroker(t *testing.T) {
 		"config retention.ms --format json",
 		"topics list --bootstrap 127.0.0.1:1 --timeout 1s",
 		"topics paint", "topics create", "serve --log-level loud", "serve --set nonsense", "topics list --format xml",
-		"dump-log testdata/no-such.log",
+		"dump-log testdata/no-such.log", "--version", "serve no-such.properties", "serve a --config b", "serve --override nonsense",
 	})
 }
 

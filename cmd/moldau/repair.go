@@ -10,7 +10,7 @@ func repairMetadataCommand() *cobra.Command {
 	var f serveFlags
 	var apply bool
 	cmd := &cobra.Command{
-		Use:   "repair-metadata",
+		Use:   "repair-metadata [server.properties]",
 		Short: "Repair the damaged metadata log of a stopped node",
 		Long: "Repair the damaged metadata log of a stopped node that is the only controller of its cluster.\n\n" +
 			"The repair keeps all readable records, and restores lost topics from the directories of\n" +
@@ -18,7 +18,6 @@ func repairMetadataCommand() *cobra.Command {
 			"stay in the data directory.\n\n" +
 			"Without --apply it only shows what it would do. Give it the same settings as\n" +
 			"`moldau serve`. See docs/guide/operations.md.",
-		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.loadConfig()
 			if err != nil {

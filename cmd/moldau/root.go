@@ -15,9 +15,11 @@ func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "moldau",
 		Short:         "A Kafka broker in one binary",
+		Version:       version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+	root.SetVersionTemplate("moldau {{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &cli.UsageError{Err: fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	})

@@ -45,12 +45,12 @@ const defaultDataDir = "moldau-data"
 func serveCommand() *cobra.Command {
 	var f serveFlags
 	cmd := &cobra.Command{
-		Use:   "serve",
+		Use:   "serve [server.properties]",
 		Short: "Run a broker",
 		Long: "Run a broker until SIGTERM, SIGINT or SIGHUP.\n\n" +
 			"Without flags it listens on localhost:9092 and keeps its data in ./" + defaultDataDir + ".\n" +
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
-			"those of the files that Kafka ships; with --config they are Kafka's documented\n" +
+			"those of the files that Kafka ships; with a settings file they are Kafka's documented\n" +
 			"defaults. `moldau config` lists all settings.\n\n" +
 			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
 			"docs/guide/cluster.md. For TLS, authentication and ACLs, see docs/guide/security.md.\n\n" +
@@ -61,8 +61,8 @@ func serveCommand() *cobra.Command {
 			"--from-environment is for containers. It reads the variables of the images\n" +
 			"apache/kafka, confluentinc/cp-kafka, bitnami/kafka and wurstmeister/kafka. They\n" +
 			"override the server.properties that is mounted where those images expect it, or the\n" +
-			"file of --config. `moldau environment` prints the resulting settings.",
-		Args: cobra.NoArgs,
+			"settings file. `moldau environment` prints the resulting settings. Moldau's own settings\n" +
+			"are always read from variables too: moldau.admin.listener from MOLDAU_ADMIN_LISTENER.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.levelGiven = cmd.Flags().Changed("log-level")
 			err := serve(cmd.Context(), f)
@@ -85,14 +85,25 @@ func serveCommand() *cobra.Command {
 	return cmd
 }
 
-// defineSettingFlags defines the flags from which loadConfig reads the settings of a node.
+// defineSettingFlags defines the argument and the flags from which loadConfig reads the settings of a
+// node. The argument and --override are those of kafka-server-start.
 func (f *serveFlags) defineSettingFlags(cmd *cobra.Command) {
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 || len(args) == 1 && f.configFile != "" {
+			return &cli.UsageError{Err: fmt.Errorf("%s takes one settings file; see %[1]s --help", cmd.CommandPath())}
+		}
+		if len(args) == 1 {
+			f.configFile = args[0]
+		}
+		return nil
+	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.configFile, "config", "", "a Kafka server.properties `file`")
+	flags.StringVar(&f.configFile, "config", "", "a Kafka server.properties `file`, instead of the argument")
 	flags.BoolVar(&f.fromEnvironment, "from-environment", false,
 		"read settings from KAFKA_ variables, as Kafka's container images do (they override the file)")
 	flags.StringVar(&f.dataDir, "data-dir", "", "the data `directory` (overrides log.dirs)")
 	flags.StringArrayVar(&f.set, "set", nil, "a broker setting as `key=value` (overrides the file; may be repeated)")
+	flags.Var(flags.Lookup("set").Value, "override", "the same as --set `key=value`")
 }
 
 func serve(ctx context.Context, f serveFlags) error {

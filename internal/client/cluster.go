@@ -8,6 +8,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -71,16 +72,16 @@ func (e *BrokerError) Error() string {
 
 func (e *BrokerError) Unwrap() error { return e.Err }
 
+// WithMessage adds the broker's message to an error code of kadm's results. Other errors, and nil, stay.
+func WithMessage(err error, message string) error {
+	if known, ok := errors.AsType[*kerr.Error](err); ok {
+		return &BrokerError{known, message}
+	}
+	return err
+}
+
 // ErrorFromCode returns the *BrokerError for an error code and an optional message, or nil
 // if the code is 0.
 func ErrorFromCode(code int16, message *string) error {
-	known := kerr.TypedErrorForCode(code)
-	if known == nil {
-		return nil
-	}
-	e := &BrokerError{Err: known}
-	if message != nil {
-		e.Message = *message
-	}
-	return e
+	return WithMessage(kerr.ErrorForCode(code), stringOrEmpty(message))
 }

@@ -50,14 +50,13 @@ func (cl *Client) isFailoverError(err error) bool {
 		isNetworkError(err) && len(cl.Raw.DiscoveredBrokers()) > 1
 }
 
-// retryOnLeaderChange calls f and retries it while it fails because of a leader change, for at most
-// cl.Timeout.
-func (cl *Client) retryOnLeaderChange(ctx context.Context, f func() error) error {
+// retryWhile calls f, and calls it again while it fails with a temporary error, for at most cl.Timeout.
+func (cl *Client) retryWhile(ctx context.Context, temporary func(error) bool, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for {
 		err := f()
-		if !cl.isFailoverError(err) {
+		if !temporary(err) {
 			return err
 		}
 		select {
@@ -69,7 +68,7 @@ func (cl *Client) retryOnLeaderChange(ctx context.Context, f func() error) error
 }
 
 func (cl *Client) listOffsetsWithRetry(ctx context.Context, list func() (kadm.ListedOffsets, error)) (found kadm.ListedOffsets, err error) {
-	err = cl.retryOnLeaderChange(ctx, func() (err error) {
+	err = cl.retryWhile(ctx, cl.isFailoverError, func() (err error) {
 		found, err = list()
 		found.Each(func(o kadm.ListedOffset) {
 			if err == nil && cl.isFailoverError(o.Err) {
@@ -95,10 +94,4 @@ func (cl *Client) ListEndOffsets(ctx context.Context, topics ...string) (kadm.Li
 // changes.
 func (cl *Client) ListCommittedOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
 	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListCommittedOffsets(ctx, topics...) })
-}
-
-// ListOffsetsAfterMilli wraps kadm.Client.ListOffsetsAfterMilli and retries during leader
-// changes.
-func (cl *Client) ListOffsetsAfterMilli(ctx context.Context, milli int64, topics ...string) (kadm.ListedOffsets, error) {
-	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListOffsetsAfterMilli(ctx, milli, topics...) })
 }

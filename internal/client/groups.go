@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -66,20 +65,10 @@ func (cl *Client) DescribeGroupOfAnyType(ctx context.Context, name string) (Grou
 // is unavailable. Such failures are normal in a new cluster, because the cluster creates
 // __consumer_offsets only when a client first looks up a coordinator.
 func (cl *Client) RetryUntilCoordinatorReady(ctx context.Context, f func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
-	defer cancel()
-	for {
-		err := f()
-		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) &&
-			!cl.isFailoverError(err) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(100 * time.Millisecond): // Kafka's default retry.backoff.ms.
-		}
-	}
+	return cl.retryWhile(ctx, func(err error) bool {
+		return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) ||
+			errors.Is(err, kerr.NotCoordinator) || cl.isFailoverError(err)
+	}, f)
 }
 
 // describeGroupsWithClassicFallback first sends ConsumerGroupDescribe for all groups. It then sends the
@@ -105,11 +94,8 @@ func (cl *Client) describeGroupsWithClassicFallback(ctx context.Context, names [
 		}
 		for _, name := range rest {
 			g := classic[name]
-			if known, ok := errors.AsType[*kerr.Error](g.Err); ok {
-				return nil, &BrokerError{known, g.ErrMessage}
-			}
 			if g.Err != nil {
-				return nil, g.Err
+				return nil, WithMessage(g.Err, g.ErrMessage)
 			}
 			found = append(found, groupFromClassicDescription(g))
 		}
@@ -191,14 +177,7 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 	if err != nil {
 		return nil, err
 	}
-	unassigned := map[TopicPartition]bool{}
-	for topic, partitions := range committed {
-		for p, c := range partitions {
-			if c.At >= 0 {
-				unassigned[TopicPartition{topic, p}] = true
-			}
-		}
-	}
+	unassigned := OffsetsByPartition(committed)
 	var rows []PartitionLag
 	add := func(partitions []TopicPartition, m *GroupMember) {
 		slices.SortFunc(partitions, TopicPartition.Compare)

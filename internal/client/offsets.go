@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -23,6 +24,17 @@ func (p TopicPartition) Compare(q TopicPartition) int {
 
 // String returns the name as Kafka prints it: TOPIC-NUMBER.
 func (p TopicPartition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
+
+// OffsetsByPartition returns the committed offsets that exist.
+func OffsetsByPartition(committed kadm.OffsetResponses) map[TopicPartition]int64 {
+	offsets := map[TopicPartition]int64{}
+	committed.Each(func(o kadm.OffsetResponse) {
+		if o.At >= 0 {
+			offsets[TopicPartition{o.Topic, o.Partition}] = o.At
+		}
+	})
+	return offsets
+}
 
 // Timestamps with a special meaning in ListOffsets.
 const (
@@ -59,7 +71,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
-	err := cl.retryOnLeaderChange(ctx, func() error {
+	err := cl.retryWhile(ctx, cl.isFailoverError, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if shard.Err != nil {
 				return shard.Err

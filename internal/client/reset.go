@@ -10,69 +10,113 @@ import (
 	"time"
 )
 
-// ErrInvalidResetTarget means that PlanOffsetReset cannot parse its target.
+// ResetKind says how a reset finds the new offset of a partition.
+type ResetKind int8
+
+// The kinds of resets. Those without a comment ignore ResetTarget.Value.
+const (
+	ToStart ResetKind = iota
+	ToEnd
+	ToOffset  // Value is the offset.
+	ToTime    // Value is a time in Unix milliseconds. The end stands in if no record is as new.
+	ShiftBy   // Value is added to the current offset, or to the start if that is greater.
+	ToCurrent // The current offset stays, even outside the log. The end stands in if there is none.
+)
+
+// ResetTarget says where a reset moves an offset.
+type ResetTarget struct {
+	Kind  ResetKind
+	Value int64
+}
+
+// ErrInvalidResetTarget means that PlanTopicsReset cannot parse its target.
 var ErrInvalidResetTarget = errors.New("use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z")
 
-// PartitionOffsetReset is the planned change of a group's offset in one partition. From is the
-// current offset, or -1 if the group has no offset in that partition.
+func parseResetTarget(text string) (ResetTarget, error) {
+	switch n, err := strconv.ParseInt(text, 10, 64); {
+	case text == "beginning" || text == "earliest":
+		return ResetTarget{Kind: ToStart}, nil
+	case text == "end" || text == "latest":
+		return ResetTarget{Kind: ToEnd}, nil
+	case err == nil && (text[0] == '+' || text[0] == '-'):
+		return ResetTarget{ShiftBy, n}, nil
+	case err == nil:
+		return ResetTarget{ToOffset, n}, nil
+	}
+	when, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return ResetTarget{}, ErrInvalidResetTarget
+	}
+	return ResetTarget{ToTime, when.UnixMilli()}, nil
+}
+
+// PartitionOffsetReset is the planned change of a group's offset in one partition.
 type PartitionOffsetReset struct {
 	Partition TopicPartition
-	From, To  int64
+	From, To  int64 // From is -1 if the group has no offset in the partition.
+	AfterLast bool  // No record is as new as the target's time, so To is the end.
 }
 
-// PlanOffsetReset computes a group's new offsets for all partitions of the given topics. It does not
-// commit them.
-//
-// target is "beginning", "end", an absolute offset, a shift (+N or -N) from the current offset, or an
-// RFC 3339 time. Each new offset is clamped to the partition's start and end offsets. PlanOffsetReset
-// fails if the offset lookup fails for any partition.
-func (cl *Client) PlanOffsetReset(ctx context.Context, topics []string, current map[TopicPartition]int64, target string) (plan []PartitionOffsetReset, _ error) {
-	starts, err := cl.ListStartOffsets(ctx, topics...)
-	if err = cmp.Or(err, starts.Error()); err != nil {
-		return nil, err
-	}
-	ends, err := cl.ListEndOffsets(ctx, topics...)
-	if err = cmp.Or(err, ends.Error()); err != nil {
-		return nil, err
-	}
-	choose, err := cl.parseResetTarget(ctx, target, topics)
+// PlanTopicsReset is PlanOffsetReset for all partitions of topics. The target is "beginning", "end", an
+// offset, a shift (+N or -N), or a time in RFC 3339.
+func (cl *Client) PlanTopicsReset(ctx context.Context, topics []string, current map[TopicPartition]int64, text string) ([]PartitionOffsetReset, error) {
+	target, err := parseResetTarget(text)
 	if err != nil {
 		return nil, err
 	}
-	for _, topic := range topics {
-		for _, number := range slices.Sorted(maps.Keys(starts[topic])) {
-			p, start, end := TopicPartition{topic, number}, starts[topic][number].Offset, ends[topic][number].Offset
-			from, ok := current[p]
-			if !ok {
-				from = -1
-			}
-			plan = append(plan, PartitionOffsetReset{p, from, min(max(choose(p, max(from, start), end), start), end)})
+	details, err := cl.ListTopicsWithInternal(ctx, topics...)
+	if err = cmp.Or(err, details.Error()); err != nil {
+		return nil, err
+	}
+	targets := map[TopicPartition]ResetTarget{}
+	for _, topic := range topics { // Not details: without a name, it has every topic.
+		for number := range details[topic].Partitions {
+			targets[TopicPartition{topic, number}] = target
 		}
+	}
+	return cl.PlanOffsetReset(ctx, targets, current)
+}
+
+// PlanOffsetReset computes a group's new offsets, sorted by partition, and commits nothing. A new offset
+// lies between the start and the end of its log. If one lookup fails, there is no plan.
+func (cl *Client) PlanOffsetReset(ctx context.Context, targets map[TopicPartition]ResetTarget, current map[TopicPartition]int64) (plan []PartitionOffsetReset, err error) {
+	partitions := slices.SortedFunc(maps.Keys(targets), TopicPartition.Compare)
+	found := map[int64]map[TopicPartition]OffsetLookupResult{} // One request for each timestamp serves all partitions.
+	lookUp := func(p TopicPartition, timestamp int64) int64 {
+		if found[timestamp] == nil && err == nil {
+			found[timestamp], err = cl.OffsetsForTimestamp(ctx, partitions, timestamp)
+		}
+		err = cmp.Or(err, found[timestamp][p].Err)
+		return found[timestamp][p].At
+	}
+	for _, p := range partitions {
+		r := PartitionOffsetReset{Partition: p, From: -1}
+		if from, ok := current[p]; ok {
+			r.From = from
+		}
+		start, end := lookUp(p, Earliest), lookUp(p, Latest)
+		switch t := targets[p]; {
+		case t.Kind == ToStart:
+			r.To = start
+		case t.Kind == ToOffset:
+			r.To = min(max(t.Value, start), end)
+		case t.Kind == ShiftBy:
+			base := max(r.From, start)
+			r.To = max(base+min(t.Value, end-base), start) // In this order, the sum cannot overflow.
+		case t.Kind == ToTime:
+			// Negative timestamps have other meanings in the request: -1 would ask for the end.
+			if r.To = lookUp(p, max(t.Value, 0)); r.To < 0 {
+				r.To, r.AfterLast = end, true
+			}
+		case t.Kind == ToCurrent && r.From >= 0:
+			r.To = r.From
+		default:
+			r.To = end
+		}
+		if err != nil {
+			return nil, err
+		}
+		plan = append(plan, r)
 	}
 	return plan, nil
-}
-
-// parseResetTarget returns a function that computes a partition's new offset, which may lie outside the log.
-func (cl *Client) parseResetTarget(ctx context.Context, target string, topics []string) (func(p TopicPartition, current, end int64) int64, error) {
-	switch n, err := strconv.ParseInt(target, 10, 64); {
-	case target == "beginning":
-		return func(TopicPartition, int64, int64) int64 { return 0 }, nil
-	case target == "end":
-		return func(_ TopicPartition, _, end int64) int64 { return end }, nil
-	case err == nil && (target[0] == '+' || target[0] == '-'):
-		return func(_ TopicPartition, current, end int64) int64 { return current + min(n, end-current) }, nil
-	case err == nil:
-		return func(TopicPartition, int64, int64) int64 { return n }, nil
-	}
-	when, err := time.Parse(time.RFC3339, target)
-	if err != nil {
-		return nil, ErrInvalidResetTarget
-	}
-	byTime, err := cl.ListOffsetsAfterMilli(ctx, max(when.UnixMilli(), 0), topics...)
-	return func(p TopicPartition, _, end int64) int64 {
-		if found, ok := byTime.Lookup(p.Topic, p.Partition); ok && found.Offset >= 0 {
-			return found.Offset
-		}
-		return end
-	}, cmp.Or(err, byTime.Error())
 }

@@ -18,8 +18,8 @@ import (
 func (cl *Client) AlterSCRAMCredentials(ctx context.Context, remove []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
 	results, err := cl.AlterUserSCRAMs(ctx, remove, set)
 	for _, r := range results.Sorted() {
-		if known, ok := errors.AsType[*kerr.Error](r.Err); ok {
-			return &BrokerError{Err: known, Message: r.ErrMessage}
+		if r.Err != nil {
+			return WithMessage(r.Err, r.ErrMessage)
 		}
 	}
 	return err

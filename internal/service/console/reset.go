@@ -94,7 +94,7 @@ func (v *userRequest) planOffsetReset(gr *group) ([]client.PartitionOffsetReset,
 	if at, ok := parseTime(target, time.Now()); ok {
 		target = at.Format(time.RFC3339Nano)
 	}
-	plan, err := v.kafka.PlanOffsetReset(v.ctx, topics, gr.offsets, target)
+	plan, err := v.kafka.PlanTopicsReset(v.ctx, topics, gr.offsets, target)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return nil, newHTTPError(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
 	}

@@ -2,7 +2,7 @@
 // records, groups, settings, users, and finding connection problems. `moldau dump-log` reads log
 // files and needs no cluster.
 //
-// There is one file per command. Each command queries the cluster through package cluster, and
+// There is one file per command. Each command queries the cluster through package client, and
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
@@ -82,9 +82,10 @@ func Commands() []*cobra.Command {
 	}
 	for _, c := range cmds {
 		flags := c.PersistentFlags()
-		flags.StringVarP(&a.bootstrap, "bootstrap", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
+		flags.StringVarP(&a.bootstrap, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
 		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
 		a.security.registerFlags(c)
+		acceptKafkaFlags(c)
 	}
 	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand(), testAPICommand())
 }
@@ -110,7 +111,7 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*client.Client, e
 		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
 	}, opts, security)...)
 	if err != nil {
-		return nil, usageErrorf("--bootstrap %s: %w", a.bootstrap, err)
+		return nil, usageErrorf("--bootstrap-server %s: %w", a.bootstrap, err)
 	}
 	if len(security) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, a.timeout)
@@ -146,13 +147,13 @@ func (a *app) addErrorHint(err error) error {
 	}
 	switch {
 	case client.IsTLSError(err):
-		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --client-config", err)
+		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --command-config", err)
 	case errors.Is(err, oauthlogin.ErrNoToken):
 		return err
 	case client.IsLoginError(err):
 		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism and $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no answer from %s within %v; `moldau doctor --bootstrap %[1]s` looks for the reason", a.bootstrap, a.timeout)
+		return fmt.Errorf("no answer from %s within %v; `moldau doctor -b %[1]s` looks for the reason", a.bootstrap, a.timeout)
 	case strings.Contains(err.Error(), "unable to dial"):
 		return fmt.Errorf("no broker answers at %s: %w; is one running? `moldau serve` starts one", a.bootstrap, err)
 	}

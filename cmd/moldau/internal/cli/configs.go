@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -117,7 +118,7 @@ func configsAlterCommand(a *app) *cobra.Command {
 				var errs []error
 				for _, resp := range got {
 					if resp.Err != nil {
-						errs = append(errs, newBrokerResponseError("settings were not changed", resp.Err, resp.ErrMessage))
+						errs = append(errs, fmt.Errorf("settings were not changed: %w", client.WithMessage(resp.Err, resp.ErrMessage)))
 					}
 				}
 				return errors.Join(errs...)

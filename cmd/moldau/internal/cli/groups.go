@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -145,15 +146,11 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	current := map[client.TopicPartition]int64{}
-	committed.Each(func(o kadm.OffsetResponse) {
-		current[client.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = o.At
-	})
-	plan, err := adm.PlanOffsetReset(ctx, topics, current, to)
+	plan, err := adm.PlanTopicsReset(ctx, topics, client.OffsetsByPartition(committed), to)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
 	} else if err != nil {
-		return err
+		return wrapTopicOrGroupError("topic", strings.Join(topics, " or "), err)
 	}
 	next := kadm.Offsets{}
 	t := newTable("TOPIC", "PARTITION", "FROM", "TO")

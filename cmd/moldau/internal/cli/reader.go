@@ -19,7 +19,7 @@ import (
 // there are none.
 type topicReader struct {
 	topic     string
-	layout    []recordFieldWriter
+	layout    *kgo.RecordFormatter
 	committed bool // Skip records of open and aborted transactions.
 	out       *bufio.Writer
 	max       int64
@@ -39,7 +39,7 @@ type topicReader struct {
 	}
 }
 
-func newTopicReader(topic string, layout []recordFieldWriter, f consumeFlags, out io.Writer) *topicReader {
+func newTopicReader(topic string, layout *kgo.RecordFormatter, f consumeFlags, out io.Writer) *topicReader {
 	return &topicReader{
 		topic: topic, layout: layout, committed: f.committed, max: f.max,
 		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10),
@@ -204,12 +204,8 @@ func (r *topicReader) printRecord(rec *kgo.Record) error {
 		return nil
 	}
 	r.seen++
-	for _, p := range r.layout {
-		if err := p(r.out, rec); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := r.out.Write(r.layout.AppendRecord(r.out.AvailableBuffer(), rec))
+	return err
 }
 
 // timeoutError returns an error that lists the partitions that were not read up to their end

@@ -26,7 +26,7 @@ type securityFlags struct {
 
 func (f *securityFlags) registerFlags(c *cobra.Command) {
 	flags := c.PersistentFlags()
-	flags.StringVar(&f.configFile, "client-config", "", "read Kafka's client settings for TLS and SASL from this properties `file`")
+	flags.StringVar(&f.configFile, "command-config", "", "read Kafka's client settings for TLS and SASL from this properties `file`")
 	flags.StringVar(&f.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
 	flags.StringVar(&f.mechanism, "mechanism", "", "the SASL `mechanism`: SCRAM-SHA-512 (default), SCRAM-SHA-256 or PLAIN")
 	flags.BoolVar(&f.tls, "tls", false, "connect with TLS")
@@ -36,13 +36,13 @@ func (f *securityFlags) registerFlags(c *cobra.Command) {
 var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 // clientOptions returns the client options for TLS and SASL. Flags override the settings in the
-// --client-config file. A flag can turn TLS or SASL on, but never off.
+// --command-config file. A flag can turn TLS or SASL on, but never off.
 func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 	settings := map[string]string{}
 	if f.configFile != "" {
 		text, err := os.ReadFile(f.configFile)
 		if err != nil {
-			return nil, fmt.Errorf("--client-config: %w", err)
+			return nil, fmt.Errorf("--command-config: %w", err)
 		}
 		if settings, err = config.ParseProperties(f.configFile, text); err != nil {
 			return nil, err

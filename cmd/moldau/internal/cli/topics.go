@@ -70,7 +70,7 @@ func topicsCreateCommand(a *app) *cobra.Command {
 					case ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
 						fmt.Fprintf(cmd.OutOrStdout(), "topic %s exists already\n", r.Topic)
 					case r.Err != nil:
-						errs = append(errs, newBrokerResponseError("topic "+r.Topic+" was not created", r.Err, r.ErrMessage))
+						errs = append(errs, fmt.Errorf("topic %s was not created: %w", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "created topic %s\n", r.Topic)
 					}
@@ -80,31 +80,10 @@ func topicsCreateCommand(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().Int32VarP(&partitions, "partitions", "p", -1, "the `number` of partitions; -1 is the broker's default")
-	c.Flags().Int16VarP(&replicas, "replicas", "r", -1, "the `number` of replicas of each partition; -1 is the broker's default")
+	c.Flags().Int16VarP(&replicas, "replication-factor", "r", -1, "the `number` of replicas of each partition; -1 is the broker's default")
 	c.Flags().StringArrayVarP(&settings, "config", "c", nil, "a setting as `key=value` (may be repeated)")
 	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists already")
 	return c
-}
-
-// brokerResponseError is an error code from a broker. message is the broker's explanation, or
-// empty.
-type brokerResponseError struct {
-	what    string
-	err     error
-	message string
-}
-
-func (e *brokerResponseError) Error() string {
-	if known, ok := errors.AsType[*kerr.Error](e.err); ok && e.message != "" {
-		return fmt.Sprintf("%s: %s: %s", e.what, known.Message, e.message)
-	}
-	return fmt.Sprintf("%s: %v", e.what, e.err)
-}
-
-func (e *brokerResponseError) Unwrap() error { return e.err }
-
-func newBrokerResponseError(what string, err error, message string) error {
-	return &brokerResponseError{what, err, message}
 }
 
 // parseKeyValuePairs parses the key=value items of a flag.
@@ -186,7 +165,7 @@ func topicsAlterCommand(a *app) *cobra.Command {
 					}
 					for _, r := range resps.Sorted() {
 						if r.Err != nil {
-							errs = append(errs, newBrokerResponseError("topic "+r.Topic, r.Err, r.ErrMessage))
+							errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
 						}
 					}
 				}
@@ -197,7 +176,7 @@ func topicsAlterCommand(a *app) *cobra.Command {
 					}
 					for _, r := range resps {
 						if r.Err != nil {
-							errs = append(errs, newBrokerResponseError("topic "+r.Name, r.Err, r.ErrMessage))
+							errs = append(errs, wrapTopicOrGroupError("topic", r.Name, client.WithMessage(r.Err, r.ErrMessage)))
 						}
 					}
 				}

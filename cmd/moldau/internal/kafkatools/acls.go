@@ -28,7 +28,7 @@ func runKafkaACLs(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	err = (&aclTool{e: e, o: o, answers: bufio.NewScanner(e.In)}).run(ctx)
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+	if isReported(err) {
 		return err
 	}
 	f := toJavaException(err)

@@ -42,13 +42,9 @@ func runKafkaCluster(ctx context.Context, e *Env, args []string) error {
 		return &exitError{1} // Exits with 1 even for --help, unlike Kafka's other argparse4j tools.
 	}
 	if err != nil {
-		return exitIfUnsupportedOption(e, err)
-	}
-	err = dispatchClusterSubcommand(ctx, e, p)
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithExceptionMessage(err)
+	return e.exitWithExceptionMessage(dispatchClusterSubcommand(ctx, e, p))
 }
 
 func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error {
@@ -96,15 +92,19 @@ func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error
 // connectAdminClient connects to the cluster given by --bootstrap-server. call is the name of the
 // tool's first request. It appears in the error message if no broker responds.
 func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string) (*client.Client, error) {
-	settings, err := loadCommandConfig(e, p)
+	file := p.stringValue("--command-config")
+	if p.has("--config") {
+		if file != "" {
+			return nil, exitWithMessage(e, "--config and --command-config cannot be specified together.")
+		}
+		fmt.Fprintln(e.Out, "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		file = p.stringValue("--config")
+	}
+	connection, err := e.adminConnection(ctx, p.stringValue("--bootstrap-server"), file)
 	if err != nil {
 		return nil, err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
-	if err != nil {
-		return nil, newClientCreationException(noAdminClient)
-	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connection.forCall(call))
 	if err != nil {
 		return nil, wrapInExecutionException(err)
 	}
@@ -115,20 +115,6 @@ func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string)
 // do, so that the printed message includes the name of the original exception.
 func wrapInExecutionException(err error) error {
 	return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
-}
-
-// loadCommandConfig reads the client properties file given with --command-config or with the older
-// --config option.
-func loadCommandConfig(e *Env, p *parsedArgs) (properties, error) {
-	file := p.stringValue("--command-config")
-	if p.has("--config") {
-		if file != "" {
-			return nil, errors.New("--config and --command-config cannot be specified together.") //nolint:staticcheck,revive // Kafka's exact error message.
-		}
-		fmt.Fprintln(e.Out, "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
-		file = p.stringValue("--config")
-	}
-	return loadProperties(file)
 }
 
 func printClusterID(ctx context.Context, w io.Writer, cl *client.Client) error {

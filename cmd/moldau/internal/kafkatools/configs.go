@@ -83,11 +83,11 @@ type configTool struct {
 func runKafkaConfigs(ctx context.Context, e *Env, args []string) error {
 	t := &configTool{e: e}
 	err := t.run(ctx, args)
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+	if isReported(err) {
 		return err
 	}
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
-		return exitIfUnsupportedOption(e, r)
+		return r
 	}
 	f := toJavaException(err)
 	switch f.class {
@@ -145,16 +145,12 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if err := t.validateOptions(); err != nil {
 		return err
 	}
-	settings, err := loadProperties(t.o.stringValue("command-config"))
-	if err != nil {
-		return err
-	}
 	if t.o.has("alter") && len(t.types) != len(t.names) {
 		return newIllegalArgumentException("An entity name must be specified for every entity type")
 	}
-	seeds, err := t.e.parseBootstrapServers(ctx, t.o.stringValue("bootstrap-server"))
+	connection, err := t.e.adminConnection(ctx, t.o.stringValue("bootstrap-server"), t.o.stringValue("command-config"))
 	if err != nil {
-		return newClientCreationException(noAdminClient)
+		return err
 	}
 	var set properties
 	if t.o.has("alter") {
@@ -171,7 +167,7 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	case t.o.has("all") && len(t.names) > 0 || call == "":
 		call = "describeConfigs"
 	}
-	t.cl, err = t.e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	t.cl, err = t.e.connect(ctx, connection.forCall(call))
 	if err != nil {
 		return wrapBrokerError(err)
 	}

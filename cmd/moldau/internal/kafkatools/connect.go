@@ -104,6 +104,25 @@ type connectionConfig struct {
 	opts []kgo.Opt
 }
 
+// adminConnection returns the connection of an admin client, from its bootstrap servers and the path of
+// its properties file.
+func (e *Env) adminConnection(ctx context.Context, servers, file string) (connectionConfig, error) {
+	settings, err := loadProperties(file)
+	if err != nil {
+		return connectionConfig{}, err
+	}
+	seeds, err := e.parseBootstrapServers(ctx, servers)
+	if err != nil {
+		return connectionConfig{}, newClientCreationException(noAdminClient)
+	}
+	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}, nil
+}
+
+func (c connectionConfig) forCall(call string) connectionConfig {
+	c.call = call
+	return c
+}
+
 // connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
 // up after default.api.timeout.ms (default 1 minute).
 func (e *Env) connect(ctx context.Context, c connectionConfig) (*client.Client, error) {
@@ -126,18 +145,13 @@ func (e *Env) connect(ctx context.Context, c connectionConfig) (*client.Client, 
 	return cl, nil
 }
 
-// connectAdmin creates an admin client from the options --bootstrap-server and --command-config.
-// The parameter "call" is the operation name to show in a timeout error.
+// connectAdmin is adminConnection and connect, for the tools that do nothing between the two.
 func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*client.Client, error) {
-	settings, err := loadProperties(o.stringValue("command-config"))
+	connection, err := e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
 	if err != nil {
 		return nil, err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return nil, newClientCreationException(noAdminClient)
-	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connection.forCall(call))
 	if err != nil {
 		return nil, wrapInExecutionException(err)
 	}

@@ -47,11 +47,11 @@ var consumerOptions = []optionSpec{
 func runKafkaConsoleConsumer(ctx context.Context, e *Env, args []string) error {
 	o, err := parseConsumerArgs(e, args)
 	if err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	c := &consoleConsumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10), logger: "org.apache.kafka.tools.consumer.ConsoleConsumer"}
 	if err := c.configure(); err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	opts, err := c.clientOptions()
 	if err == nil {
@@ -64,23 +64,11 @@ func runKafkaConsoleConsumer(ctx context.Context, e *Env, args []string) error {
 // 1. If err is nil or already an exitError, it prints nothing and returns err.
 func (c *consoleConsumerTool) reportFailure(err error) error {
 	e := c.e
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+	if isReported(err) {
 		return err
 	}
 	e.printLogLine("ERROR", c.logger, "Unknown error when running consumer: ")
 	fmt.Fprintln(e.Err, toJavaException(err).String())
-	return &exitError{1}
-}
-
-// exitWithUncaughtException prints an exception as Java does if the program does not catch it.
-func (e *Env) exitWithUncaughtException(err error) error {
-	if _, ok := errors.AsType[*exitError](err); ok {
-		return err
-	}
-	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
-		return exitIfUnsupportedOption(e, r)
-	}
-	fmt.Fprintln(e.Err, `Exception in thread "main"`, toJavaException(err).String())
 	return &exitError{1}
 }
 

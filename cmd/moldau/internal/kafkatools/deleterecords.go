@@ -33,11 +33,7 @@ type offsetJSONFileContent struct {
 
 // runKafkaDeleteRecords implements kafka-delete-records.
 func runKafkaDeleteRecords(ctx context.Context, e *Env, args []string) error {
-	err := parseArgsAndDeleteRecords(ctx, e, args)
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
-		return err
-	}
-	return e.exitWithExceptionMessage(err)
+	return e.exitWithExceptionMessage(parseArgsAndDeleteRecords(ctx, e, args))
 }
 
 func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error {
@@ -54,13 +50,9 @@ func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error
 	if err := o.validateValues("command-config", "bootstrap-server", "offset-json-file"); err != nil {
 		return err
 	}
-	settings, err := loadProperties(o.stringValue("command-config"))
+	connection, err := e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
 	if err != nil {
 		return err
-	}
-	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return newClientCreationException(noAdminClient)
 	}
 	offsets, err := readOffsetJSONFile(o.stringValue("offset-json-file"))
 	if err != nil {
@@ -68,7 +60,7 @@ func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error
 	}
 	fmt.Fprintln(e.Out, "Executing records delete operation")
 	fmt.Fprintln(e.Out, "Records delete operation completed:")
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "deleteRecords"})
+	cl, err := e.connect(ctx, connection.forCall("deleteRecords"))
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ var featuresCommand = &commandSpec{
 func runKafkaFeatures(ctx context.Context, e *Env, args []string) error {
 	p, err := featuresCommand.parse(e, args)
 	if err != nil {
-		return exitIfUnsupportedOption(e, err)
+		return err
 	}
 	cl, err := connectAdminClient(ctx, e, p, "describeFeatures")
 	if err != nil {

@@ -71,15 +71,12 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if err != nil {
 		return err
 	}
-	settings, err := loadProperties(o.stringValue("command-config"))
+	connection, err := e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return newClientCreationException(noAdminClient)
-	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
+	connection.clientID = "GetOffsetShell"
+	cl, err := e.connect(ctx, connection.forCall("listTopics"))
 	if err != nil {
 		return err
 	}

@@ -66,11 +66,11 @@ type consumerGroupTool struct {
 func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(groupOptions, args)
 	if err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	t := &consumerGroupTool{e: e, o: o}
 	if err := t.validateOptions(args); err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	if o.has("validate-regex") {
 		t.validateRegex()
@@ -84,7 +84,7 @@ func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 // "share", appears in the message.
 func (t *consumerGroupTool) reportFailure(groupType string, err error) error {
 	e := t.e
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+	if isReported(err) {
 		return err
 	}
 	f := toJavaException(err)
@@ -197,18 +197,11 @@ func (t *consumerGroupTool) readConnectionOptions(ctx context.Context) (connecti
 	if err := o.validateValues("bootstrap-server", "command-config", "timeout", "to-offset", "shift-by", "to-datetime", "by-duration", "from-file", "state", "type"); err != nil {
 		return connectionConfig{}, err
 	}
-	settings, err := loadProperties(o.stringValue("command-config"))
-	if err != nil {
-		return connectionConfig{}, err
+	c, err := t.e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
+	if err == nil && (o.has("timeout") || c.settings["default.api.timeout.ms"] == "") {
+		c.settings["default.api.timeout.ms"] = strconv.FormatInt(o.intValue("timeout", 30000), 10)
 	}
-	if o.has("timeout") || settings["default.api.timeout.ms"] == "" {
-		settings["default.api.timeout.ms"] = strconv.FormatInt(o.intValue("timeout", 30000), 10)
-	}
-	seeds, err := t.e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return connectionConfig{}, newClientCreationException(noAdminClient)
-	}
-	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"}, nil
+	return c.forCall("listGroups"), err
 }
 
 func (t *consumerGroupTool) run(ctx context.Context) error {
@@ -244,29 +237,27 @@ func (t *consumerGroupTool) run(ctx context.Context) error {
 
 // parseListFilters parses the values of --state and --type.
 func (t *consumerGroupTool) parseListFilters() (types, states []string, err error) {
-	for item := range strings.SplitSeq(t.o.stringValue("state"), ",") {
-		item = strings.TrimSpace(item)
-		if t.o.stringValue("state") == "" {
-			break
-		}
-		i := slices.IndexFunc(groupStates, func(s string) bool { return strings.EqualFold(s, item) })
-		if i < 0 {
-			return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", t.o.stringValue("state"), strings.Join(groupStates, ", ")))
-		}
-		states = append(states, groupStates[i])
+	state, kind := t.o.stringValue("state"), t.o.stringValue("type")
+	states, ok := parseNameList(state, groupStates)
+	if !ok {
+		return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", state, strings.Join(groupStates, ", ")))
 	}
-	for item := range strings.SplitSeq(t.o.stringValue("type"), ",") {
-		item = strings.TrimSpace(item)
-		if t.o.stringValue("type") == "" {
-			break
-		}
-		i := slices.IndexFunc(groupTypes, func(s string) bool { return strings.EqualFold(s, item) })
-		if i < 0 {
-			return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(t.o.stringValue("type")), strings.Join(groupTypes, ", ")))
-		}
-		types = append(types, groupTypes[i])
+	if types, ok = parseNameList(kind, groupTypes); !ok {
+		return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(kind), strings.Join(groupTypes, ", ")))
 	}
 	return types, states, nil
+}
+
+// parseNameList returns the items of a list with commas, spelled as in known. It fails for any other item.
+func parseNameList(list string, known []string) (names []string, ok bool) {
+	for item := range strings.SplitSeq(list, ",") {
+		i := slices.IndexFunc(known, func(name string) bool { return strings.EqualFold(name, strings.TrimSpace(item)) })
+		if i < 0 {
+			return nil, list == ""
+		}
+		names = append(names, known[i])
+	}
+	return names, true
 }
 
 var (

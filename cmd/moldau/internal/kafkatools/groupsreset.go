@@ -82,7 +82,7 @@ func (t *consumerGroupTool) resetOffsets(ctx context.Context) error {
 		case state != "Empty" && state != "Dead":
 			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
-			if m.to, err = t.computeResetOffsets(ctx, name, t.cl.FetchOffsets); err != nil {
+			if m.to, err = t.computeResetOffsets(ctx, name, t.fetchCommittedOffsets); err != nil {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
@@ -169,77 +169,102 @@ func (t *consumerGroupTool) exportOffsetsAsCSV(moves []offsetResetPlan) error {
 	return w.Error()
 }
 
-// computeResetOffsets returns the offsets that a group should be reset to.
+func (t *consumerGroupTool) fetchCommittedOffsets(ctx context.Context, group string) (map[client.TopicPartition]int64, error) {
+	committed, err := t.cl.FetchOffsets(ctx, group)
+	return client.OffsetsByPartition(committed), err
+}
+
+// computeResetOffsets returns the offsets that a group should be reset to, and prints Kafka's warnings
+// about targets outside the log.
 func (t *consumerGroupTool) computeResetOffsets(ctx context.Context, group string,
-	fetchCurrent func(ctx context.Context, group string) (kadm.OffsetResponses, error),
-) (map[client.TopicPartition]int64, error) {
-	o := t.o
-	committed := kadm.OffsetResponses{}
-	var err error
-	if o.has("all-topics") || o.has("shift-by") || o.has("to-current") {
-		if committed, err = fetchCurrent(ctx, group); err != nil {
+	fetchCurrent func(ctx context.Context, group string) (map[client.TopicPartition]int64, error),
+) (offsets map[client.TopicPartition]int64, err error) {
+	var current map[client.TopicPartition]int64
+	if t.o.countGivenOptions("all-topics", "shift-by", "to-current") > 0 {
+		if current, err = fetchCurrent(ctx, group); err != nil {
 			return nil, err
 		}
 	}
-	partitions, err := t.selectedPartitions(ctx, committed)
+	partitions, err := t.selectedPartitions(ctx, current)
 	if err != nil {
 		return nil, err
 	}
 	if err := t.checkPartitionsExist(ctx, partitions); err != nil {
 		return nil, err
 	}
-	switch {
-	case o.has("to-offset"):
-		return t.clampOffsetsToLogRange(ctx, mapPartitionsToOffset(partitions, o.intValue("to-offset", 0)))
-	case o.has("to-earliest"):
-		return t.listOffsetsAtTimestamp(ctx, partitions, client.Earliest)
-	case o.has("to-latest"):
-		return t.listOffsetsAtTimestamp(ctx, partitions, client.Latest)
-	case o.has("shift-by"):
-		want := map[client.TopicPartition]int64{}
-		for _, p := range partitions {
-			c, ok := committed.Lookup(p.Topic, p.Partition)
-			if !ok || c.At < 0 {
-				return nil, newIllegalArgumentException(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
-			}
-			want[p] = c.At + o.intValue("shift-by", 0)
+	targets, err := t.resetTargets(group, partitions, current)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := t.cl.PlanOffsetReset(ctx, targets, current)
+	warn := func(r client.PartitionOffsetReset, where string) {
+		t.e.printLogLine("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(
+			"New offset (%d) is %s offset for topic partition %s. Value will be set to %d.", targets[r.Partition].Value, where, r.Partition, r.To))
+	}
+	offsets = map[client.TopicPartition]int64{}
+	for _, r := range plan {
+		offsets[r.Partition] = r.To
+		switch target := targets[r.Partition]; {
+		case r.AfterLast:
+			fmt.Fprintf(t.e.Out, "\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", r.Partition.Partition, r.Partition.Topic)
+		case target.Kind == client.ToOffset && target.Value > r.To:
+			warn(r, "higher than latest")
+		case target.Kind == client.ToOffset && target.Value < r.To:
+			warn(r, "lower than earliest")
 		}
-		return t.clampOffsetsToLogRange(ctx, want)
+	}
+	return offsets, wrapBrokerError(err)
+}
+
+// resetTargets returns the target that the options give to each partition.
+func (t *consumerGroupTool) resetTargets(group string, partitions []client.TopicPartition, current map[client.TopicPartition]int64,
+) (map[client.TopicPartition]client.ResetTarget, error) {
+	var target client.ResetTarget
+	switch o := t.o; {
+	case o.has("from-file"):
+		return t.readOffsetsFile(group)
+	case o.has("to-offset"), o.has("shift-by"):
+		target = client.ResetTarget{Kind: client.ToOffset, Value: o.intValue("to-offset", 0)}
+	case o.has("to-earliest"):
+		target.Kind = client.ToStart
+	case o.has("to-latest"):
+		target.Kind = client.ToEnd
+	case o.has("to-current"):
+		target.Kind = client.ToCurrent
 	case o.has("to-datetime"):
 		at, err := parseDateTime(o.stringValue("to-datetime"))
 		if err != nil {
 			return nil, err
 		}
-		return t.offsetsAtTimeOrLogEnd(ctx, partitions, at)
+		target = client.ResetTarget{Kind: client.ToTime, Value: at.UnixMilli()}
 	case o.has("by-duration"):
 		ago, err := parseDuration(o.stringValue("by-duration"))
 		if err != nil {
 			return nil, err
 		}
-		return t.offsetsAtTimeOrLogEnd(ctx, partitions, time.Now().Add(-ago))
-	case o.has("from-file"):
-		want, err := t.readOffsetsFile(group)
-		if err != nil {
-			return nil, err
-		}
-		return t.clampOffsetsToLogRange(ctx, want)
-	case o.has("to-current"):
-		return t.committedOrEndOffsets(ctx, partitions, committed)
+		target = client.ResetTarget{Kind: client.ToTime, Value: time.Now().Add(-ago).UnixMilli()}
+	default:
+		return nil, t.e.exitWithUsage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
 	}
-	return nil, t.e.exitWithUsage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
+	targets := map[client.TopicPartition]client.ResetTarget{}
+	for _, p := range partitions {
+		if t.o.has("shift-by") { // Unlike client.ShiftBy, Kafka's tool never counts from the start of the log.
+			from, ok := current[p]
+			if !ok {
+				return nil, newIllegalArgumentException(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
+			}
+			target.Value = from + t.o.intValue("shift-by", 0)
+		}
+		targets[p] = target
+	}
+	return targets, nil
 }
 
 // selectedPartitions returns the partitions that the options select.
-func (t *consumerGroupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]client.TopicPartition, error) {
+func (t *consumerGroupTool) selectedPartitions(ctx context.Context, current map[client.TopicPartition]int64) ([]client.TopicPartition, error) {
 	switch {
 	case t.o.has("all-topics"):
-		var out []client.TopicPartition
-		for topic, partitions := range committed {
-			for p := range partitions {
-				out = append(out, client.TopicPartition{Topic: topic, Partition: p})
-			}
-		}
-		return out, nil
+		return sortedPartitions(current), nil
 	case t.o.has("topic"):
 		return t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(_ string, err error) error { return err })
 	case t.o.has("from-file"):
@@ -276,101 +301,8 @@ func (t *consumerGroupTool) checkPartitionsExist(ctx context.Context, partitions
 	return nil
 }
 
-func mapPartitionsToOffset(partitions []client.TopicPartition, at int64) map[client.TopicPartition]int64 {
-	out := map[client.TopicPartition]int64{}
-	for _, p := range partitions {
-		out[p] = at
-	}
-	return out
-}
-
-// listOffsetsAtTimestamp returns the offset of each partition at a timestamp. The parameter place is
-// that timestamp: Unix milliseconds, or a special value such as client.Latest.
-func (t *consumerGroupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []client.TopicPartition, place int64) (map[client.TopicPartition]int64, error) {
-	out := map[client.TopicPartition]int64{}
-	if len(partitions) == 0 {
-		return out, nil
-	}
-	found, err := t.cl.OffsetsForTimestamp(ctx, partitions, place)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range partitions {
-		if found[p].Err != nil {
-			return nil, wrapBrokerError(found[p].Err)
-		}
-		out[p] = found[p].At
-	}
-	return out, nil
-}
-
-// clampOffsetsToLogRange limits each offset to the range between the earliest and the latest offset of its
-// partition.
-func (t *consumerGroupTool) clampOffsetsToLogRange(ctx context.Context, want map[client.TopicPartition]int64) (map[client.TopicPartition]int64, error) {
-	partitions := sortedPartitions(want)
-	first, err := t.listOffsetsAtTimestamp(ctx, partitions, client.Earliest)
-	if err != nil {
-		return nil, err
-	}
-	last, err := t.listOffsetsAtTimestamp(ctx, partitions, client.Latest)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range partitions {
-		switch at := want[p]; {
-		case at > last[p]:
-			t.warnOffsetOutOfRange("New offset (%d) is higher than latest offset for topic partition %s. Value will be set to %d.", at, p, last[p])
-			want[p] = last[p]
-		case at < first[p]:
-			t.warnOffsetOutOfRange("New offset (%d) is lower than earliest offset for topic partition %s. Value will be set to %d.", at, p, first[p])
-			want[p] = first[p]
-		}
-	}
-	return want, nil
-}
-
-func (t *consumerGroupTool) warnOffsetOutOfRange(format string, args ...any) {
-	t.e.printLogLine("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(format, args...))
-}
-
-// offsetsAtTimeOrLogEnd returns, for each partition, the offset of the first record at or after the given
-// time. If there is no such record, it returns the partition's end offset.
-func (t *consumerGroupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []client.TopicPartition, at time.Time) (map[client.TopicPartition]int64, error) {
-	out, err := t.listOffsetsAtTimestamp(ctx, partitions, at.UnixMilli())
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range sortedPartitions(out) {
-		if out[p] >= 0 {
-			continue
-		}
-		fmt.Fprintf(t.e.Out, "\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.Partition, p.Topic)
-		end, err := t.listOffsetsAtTimestamp(ctx, []client.TopicPartition{p}, client.Latest)
-		if err != nil {
-			return nil, err
-		}
-		out[p] = end[p]
-	}
-	return out, nil
-}
-
-func (t *consumerGroupTool) committedOrEndOffsets(ctx context.Context, partitions []client.TopicPartition, committed kadm.OffsetResponses) (map[client.TopicPartition]int64, error) {
-	var without []client.TopicPartition
-	out := map[client.TopicPartition]int64{}
-	for _, p := range partitions {
-		if c, ok := committed.Lookup(p.Topic, p.Partition); ok && c.At >= 0 {
-			out[p] = c.At
-		} else {
-			without = append(without, p)
-		}
-	}
-	ends, err := t.listOffsetsAtTimestamp(ctx, without, client.Latest)
-	maps.Copy(out, ends)
-	return out, err
-}
-
 // readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
-func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicPartition]int64, error) {
+func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicPartition]client.ResetTarget, error) {
 	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err
@@ -381,8 +313,7 @@ func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicParti
 	if err != nil {
 		return nil, err
 	}
-	out := map[client.TopicPartition]int64{}
-	found := false
+	out := map[client.TopicPartition]client.ResetTarget{}
 	for _, rec := range records {
 		if len(rec) == 4 {
 			if rec[0] != group {
@@ -398,10 +329,9 @@ func (t *consumerGroupTool) readOffsetsFile(group string) (map[client.TopicParti
 		if err := errors.Join(err1, err2); err != nil {
 			return nil, err
 		}
-		found = true
-		out[client.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
+		out[client.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = client.ResetTarget{Kind: client.ToOffset, Value: at}
 	}
-	if !found {
+	if len(out) == 0 {
 		t.printError("No reset plan for group %s found.", group)
 	}
 	return out, nil

@@ -2,7 +2,7 @@
 // binary is started under the name kafka-topics, it has the same flags, output and exit codes as
 // Kafka's kafka-topics.
 //
-// There is one file per tool. A tool parses its flags, queries the cluster through package cluster,
+// There is one file per tool. A tool parses its flags, queries the cluster through package client,
 // and prints the result. Flag parsing imitates the Java libraries joptsimple (options.go) and
 // argparse4j (subcommands.go). Where Kafka's tool prints a Java stack trace, this package prints only
 // the first line of the trace (failure.go). Start reading at topics.go.
@@ -96,6 +96,10 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 	if x, ok := errors.AsType[*exitError](err); ok {
 		return x.code
 	}
+	if _, ok := errors.AsType[*unsupportedOptionError](err); ok {
+		fmt.Fprintln(e.Err, err)
+		return 1
+	}
 	// Imitate the JVM, which prints an uncaught exception and exits with code 1.
 	fmt.Fprintln(e.Err, `Exception in thread "main"`, toJavaException(err).String())
 	return 1
@@ -105,6 +109,26 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 type exitError struct{ code int }
 
 func (x *exitError) Error() string { return fmt.Sprintf("exit code %d", x.code) }
+
+// isReported reports whether nothing remains to be printed about err.
+func isReported(err error) bool {
+	_, ok := errors.AsType[*exitError](err)
+	return ok || err == nil
+}
+
+// exitWithMessage prints a message and makes the tool exit with code 1.
+func exitWithMessage(e *Env, format string, args ...any) error {
+	fmt.Fprintf(e.Err, format+"\n", args...)
+	return &exitError{1}
+}
+
+// exitWithExceptionMessage is exitWithMessage for an error that may be nil or already reported.
+func (e *Env) exitWithExceptionMessage(err error) error {
+	if isReported(err) {
+		return err
+	}
+	return exitWithMessage(e, "%s", toJavaException(err).message)
+}
 
 // printLogLine writes a line to standard error in the log layout of Kafka's tools.
 func (e *Env) printLogLine(level, class, message string) {

@@ -31,11 +31,7 @@ var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPrefe
 
 // runKafkaLeaderElection implements kafka-leader-election.
 func runKafkaLeaderElection(ctx context.Context, e *Env, args []string) error {
-	err := parseArgsAndElectLeaders(ctx, e, args)
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
-		return err
-	}
-	return e.exitWithExceptionMessage(err)
+	return e.exitWithExceptionMessage(parseArgsAndElectLeaders(ctx, e, args))
 }
 
 func parseArgsAndElectLeaders(ctx context.Context, e *Env, args []string) error {
@@ -61,15 +57,11 @@ func parseArgsAndElectLeaders(ctx context.Context, e *Env, args []string) error 
 		fmt.Fprintln(e.Out, "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.")
 		file = o.stringValue("admin.config")
 	}
-	settings, err := loadProperties(file)
+	connection, err := e.adminConnection(ctx, o.stringValue("bootstrap-server"), file)
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return newClientCreationException(noAdminClient)
-	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
+	cl, err := e.connect(ctx, connection.forCall("electLeaders"))
 	if err != nil {
 		return err
 	}

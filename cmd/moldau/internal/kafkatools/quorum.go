@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -41,12 +40,6 @@ func runKafkaMetadataQuorum(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		err = describeQuorum(ctx, e, p)
 	}
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
-		return err
-	}
-	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
-		return exitIfUnsupportedOption(e, r)
-	}
 	return e.exitWithExceptionMessage(err)
 }
 
@@ -73,7 +66,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	}
 	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
-		return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
+		return wrapInExecutionException(err)
 	}
 	defer cl.Close()
 	meta, err := cl.BrokerMetadata(ctx)

@@ -14,7 +14,7 @@ func runKafkaConsoleShareConsumer(ctx context.Context, e *Env, args []string) er
 	const defaultName = "console-share-consumer"
 	o, err := parseShareConsumerArgs(e, args)
 	if err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	c := &consoleConsumerTool{
 		e: e, o: o, out: bufio.NewWriter(e.Out), logger: "org.apache.kafka.tools.consumer.ConsoleShareConsumer", acknowledgement: kgo.AckAccept,
@@ -25,7 +25,7 @@ func runKafkaConsoleShareConsumer(ctx context.Context, e *Env, args []string) er
 		c.acknowledgement = kgo.AckRelease
 	}
 	if err := c.configure(); err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	return c.reportFailure(c.run(ctx, []kgo.Opt{
 		kgo.ClientID(cmp.Or(c.settings["client.id"], defaultName)), kgo.ShareGroup(cmp.Or(c.group, defaultName)),

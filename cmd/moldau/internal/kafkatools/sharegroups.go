@@ -31,7 +31,7 @@ func runKafkaShareGroups(ctx context.Context, e *Env, args []string) error {
 		err = t.validateOptions(args)
 	}
 	if err != nil {
-		return e.exitWithUncaughtException(err)
+		return err
 	}
 	return t.reportFailure("share", t.run(ctx))
 }
@@ -295,13 +295,12 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	return nil
 }
 
-// fetchStartOffsets returns a share group's start offsets. It uses the result type of committed
-// consumer offsets, so that share groups can reuse the offset reset code of consumer groups.
-func (t *shareGroupTool) fetchStartOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
+// fetchStartOffsets returns a share group's start offsets. It has -1 for a partition that no member has read.
+func (t *shareGroupTool) fetchStartOffsets(ctx context.Context, group string) (map[client.TopicPartition]int64, error) {
 	offsets, err := t.cl.FetchShareOffsets(ctx, group)
-	committed := kadm.OffsetResponses{}
+	starts := map[client.TopicPartition]int64{}
 	for _, o := range offsets {
-		committed.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Partition.Topic, Partition: o.Partition.Partition, At: o.Start}})
+		starts[o.Partition] = o.Start
 	}
-	return committed, err
+	return starts, err
 }

@@ -45,7 +45,7 @@ var storageCommand = &commandSpec{prog: "kafka-storage", help: "Show or format t
 func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 	p, err := storageCommand.parse(e, args)
 	if err != nil {
-		return exitIfUnsupportedOption(e, err)
+		return err
 	}
 	if p.command == "random-uuid" {
 		fmt.Fprintln(e.Out, randomBase64UUID())
@@ -63,16 +63,6 @@ func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 		return printStorageInfo(e, dirs)
 	}
 	return formatStorageDirs(e, p, settings, dirs)
-}
-
-// exitIfUnsupportedOption checks whether err reports an unsupported option. If so, it prints the
-// error and makes the tool exit with code 1. Other errors are returned unchanged.
-func exitIfUnsupportedOption(e *Env, err error) error {
-	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
-		fmt.Fprintln(e.Err, r.Error())
-		return &exitError{1}
-	}
-	return err
 }
 
 // randomBase64UUID returns a random UUID in base64, the form in which Kafka prints IDs. The result
@@ -187,12 +177,6 @@ func printLinesUnderHeading(e *Env, one, several string, lines []string) {
 		fmt.Fprintln(e.Out, "  "+line)
 	}
 	fmt.Fprintln(e.Out)
-}
-
-// exitWithMessage prints one line to standard error and makes the tool exit with code 1.
-func exitWithMessage(e *Env, format string, args ...any) error {
-	fmt.Fprintf(e.Err, format+"\n", args...)
-	return &exitError{1}
 }
 
 func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string) error {

@@ -58,21 +58,13 @@ func runKafkaTopics(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		err = o.validateValues("command-config", "bootstrap-server")
 	}
-	var settings properties
+	t := &topicTool{e: e, o: o}
 	if err == nil {
-		settings, err = loadProperties(o.stringValue("command-config"))
-	}
-	if _, ok := errors.AsType[*exitError](err); ok {
-		return err
+		t.connection, err = e.adminConnection(ctx, o.stringValue("bootstrap-server"), o.stringValue("command-config"))
 	}
 	if err != nil {
 		return e.exitWithExceptionMessage(err)
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
-	if err != nil {
-		return e.exitWithExceptionMessage(newClientCreationException(noAdminClient))
-	}
-	t := &topicTool{e: e, o: o, connection: connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
 		f := toJavaException(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
@@ -80,12 +72,6 @@ func runKafkaTopics(ctx context.Context, e *Env, args []string) error {
 		return &exitError{1}
 	}
 	return nil
-}
-
-// exitWithExceptionMessage prints an error and makes the tool exit with code 1.
-func (e *Env) exitWithExceptionMessage(err error) error {
-	fmt.Fprintln(e.Err, toJavaException(err).message)
-	return &exitError{1}
 }
 
 // parseTopicArgs parses the command line and checks which options may be combined.
@@ -199,8 +185,7 @@ func (t *topicTool) run(ctx context.Context) error {
 // perform, such as "listTopics" (the name in Kafka's Java admin client). If no broker responds, the
 // error message includes this name.
 func (t *topicTool) connect(ctx context.Context, call string) (err error) {
-	t.connection.call = call
-	t.cl, err = t.e.connect(ctx, t.connection)
+	t.cl, err = t.e.connect(ctx, t.connection.forCall(call))
 	return err
 }
 
