@@ -28,6 +28,7 @@ func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) er
 	f.doubtful = true
 	if err := checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), sortedCheckpointEntries(values)); err != nil {
 		for key, v := range values {
+			// The rename may have happened, and an offset that is too high would skip recovery.
 			f.most[key] = max(f.most[key], v)
 		}
 		return err

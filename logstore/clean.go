@@ -171,6 +171,7 @@ func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b ba
 		if _, _, err := txns.TrackControlBatch(b); err != nil {
 			return false, err
 		}
+	// An aborted record must not enter the map, or it would replace the committed value of its key.
 	case !txns.TrackDataBatch(b):
 		return keys.AddKeysFromBatch(b)
 	}
@@ -228,6 +229,7 @@ func (c *compactionRound) filterBatch(f *compact.RecordFilter, seg *segment.Segm
 	if err := c.errIfStopped(); err != nil {
 		return compact.CompactedBatch{}, err
 	}
+	// The filter gives the batch a new checksum, which would hide damage for good.
 	if err := b.CheckCRC(); err != nil {
 		return compact.CompactedBatch{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}
@@ -359,11 +361,14 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	st := l.state.Load()
 	at := slices.Index(st.segments, sources[0])
 	switch {
+	// The round has run without the lock. A truncation or retention may have changed the sources, and a hole
+	// would look like compacted records afterwards.
 	case c.errIfStopped() != nil, l.Damage() != nil, at < 0, st.stable.Offset < end,
 		len(st.segments)-at <= len(sources), !slices.Equal(st.segments[at:at+len(sources)], sources):
 		return errCleaningStopped
 	}
 	l.writer.touched = true
+	// The first segment comes last: while its .cleaned file exists, a start undoes the whole replacement.
 	for _, seg := range slices.Backward(fresh) {
 		if err := seg.RenameFilesToSuffix(segment.SwapSuffix); err != nil {
 			return l.undoSegmentSwap(fresh, err)

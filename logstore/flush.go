@@ -38,7 +38,7 @@ type diskSyncState struct {
 type sealedSegment struct{ *segment.Segment }
 
 // dirSyncTracker tracks which changes to a directory are durable, by giving each change a
-// sequence number. A sync covers only the changes made before the sync began.
+// sequence number.
 type dirSyncTracker struct{ changed, synced atomic.Int64 }
 
 // recordChange records a change to the directory and returns the change's sequence number.
@@ -56,6 +56,7 @@ func (u *dirSyncTracker) syncIfNeeded(number int64, do func() error) error {
 // syncAndMarkDurable runs the callback that syncs the directory. It then marks all changes made
 // before the sync as durable.
 func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
+	// Read it first, because a sync covers only the changes that were made before it began.
 	upTo := u.changed.Load()
 	if err := do(); err != nil {
 		return err
@@ -90,8 +91,7 @@ func (l *Log) recoveryPoint() int64 {
 // Flush syncs everything that was appended before the call. Concurrent calls share one sync.
 //
 // If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
-// restarts. A retry would be unsafe, because the kernel may have dropped the data and would still
-// report success for the next sync.
+// restarts.
 func (l *Log) Flush() error { return l.flushTo(l.EndPosition().Offset, true) }
 
 // flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
@@ -142,6 +142,7 @@ func (l *Log) flushTo(target int64, active bool) error {
 			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
 		}
 		if err != nil {
+			// Do not retry. The kernel may have dropped the data, and would report success for the next sync.
 			return l.markFailed(err)
 		}
 		if end < target {
@@ -160,6 +161,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	l.mu.Unlock()
 	st := l.state.Load()
 	last := len(st.segments) - 1
+	// Take the end before the sync. Records that arrive during it may not be covered.
 	end = st.end.Offset
 	l.sync.mu.Lock()
 	waiting := l.sync.mu.sealed
@@ -183,6 +185,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	if len(waiting) > 0 {
 		l.writeSegmentList(amongSealed)
 	}
+	// Recovery trusts all files below the recovery point, so these must be durable before it advances.
 	if err := l.syncAuxiliaryFiles(); err != nil {
 		return 0, err
 	}
@@ -196,8 +199,7 @@ func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
-// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries. They
-// must be durable before the recovery point advances.
+// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries.
 func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncProducerSnapshots(); err != nil {
 		return err
@@ -249,11 +251,11 @@ func (l *Log) syncFile(name string) (err error) {
 }
 
 // advanceFlushedOffset records the result of a sync: the log is durable up to the offset end. st is
-// the log's state from before the sync. If the log has been truncated since then, the function does
-// nothing. The parameter "all" is true if the sync included the active segment.
+// the log's state from before the sync. The parameter "all" is true if the sync included the active segment.
 func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
+	// After a truncation, the same offsets may hold newer records that this sync has not covered.
 	if l.state.Load().cuts != st.cuts {
 		return
 	}

@@ -44,6 +44,7 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 		if err != nil {
 			return removed, l.wrapIOError("retention", err)
 		}
+		// Followers may still need the records above the high watermark, whatever their age.
 		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark().Offset))
 		if n == 0 {
 			continue
@@ -146,12 +147,12 @@ func countOldestSegmentsWhile(segs []segmentRetentionInfo, goes func(segmentRete
 }
 
 // removeOldestSegments removes the n oldest segments. If they include the active segment, it first
-// rolls a new segment. It advances the log start offset before it removes anything, so that no new
-// read reaches a removed segment.
+// rolls a new segment.
 func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	st := l.state.Load()
 	start := st.end.Offset
 	if n == len(st.segments) {
+		// The name of the new, empty segment keeps the log's end offset over a restart.
 		if err := l.roll(now, l.writer.tail); err != nil {
 			return l.wrapIOError("roll", err)
 		}
@@ -160,6 +161,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 		start = st.segments[n].BaseOffset()
 	}
 	l.writer.retired = append(l.writer.retired, st.segments[:n]...)
+	// Raise the start first, so that no new read reaches a removed segment.
 	l.advanceStartOffset(start)
 	l.updateAndPublishState(func(s *logState) { s.segments = s.segments[n:] })
 	return nil

@@ -42,6 +42,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := old.FinalizeIndexes(); err != nil {
 		return err
 	}
+	// The producers' state must outlive the old segment, or retention would let a retry in as a duplicate.
 	if err := l.takeProducerSnapshot(base); err != nil {
 		return err
 	}

@@ -205,13 +205,13 @@ func (l *Log) advanceStartOffset(offset int64) {
 	l.requestFlushCheck()
 }
 
-// removeTrailingSegments removes the given segments from the end of the log, newest first. It syncs
-// each removal before it starts the next one, so that a crash cannot leave a gap in the log.
+// removeTrailingSegments removes the given segments from the end of the log, newest first.
 func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
 	for i := len(doomed) - 1; i >= 0; i-- {
 		if err := l.scheduleSegmentDeletion(l.store.now(), doomed[i:i+1]); err != nil {
 			return err
 		}
+		// Sync each removal before the next, so that a crash cannot leave a gap in the log.
 		if err := l.syncDirectories(); err != nil {
 			return err
 		}

@@ -108,6 +108,7 @@ func (s *StateManager) CheckDataBatch(h batch.Batch, o AppendOrigin, g Verificat
 		return BatchCheckResult{}, nil
 	}
 	e, ok := s.producers[h.ProducerID()]
+	// Look for a duplicate first: its sequence is old, so the checks below would refuse it.
 	if ok && o == Client {
 		if a, ok := e.findDuplicateBatch(h); ok {
 			return BatchCheckResult{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
@@ -138,6 +139,7 @@ func (e *producerEntry) findDuplicateBatch(h batch.Batch) (batchMetadata, bool) 
 		return batchMetadata{}, false
 	}
 	for _, a := range e.window[:e.n] {
+		// Both ends must match. A batch that only overlaps has records that were never written.
 		if a.lastSeq >= 0 && a.firstSeq() == h.BaseSequence() && a.lastSeq == h.LastSequence() {
 			return a, true
 		}
@@ -191,6 +193,7 @@ func (s *StateManager) CheckTxnMarker(h batch.Batch, m TxnMarker, o AppendOrigin
 	if epoch < e.epoch || (strict && epoch == e.epoch && !resent) {
 		return &StaleEpochError{ProducerID: h.ProducerID(), Epoch: epoch, Current: e.epoch, Strict: strict}
 	}
+	// A late marker of a replaced coordinator could end the producer's next transaction (KIP-98).
 	if m.CoordinatorEpoch < e.coordinatorEpoch {
 		return &CoordinatorFencedError{ProducerID: h.ProducerID(), Epoch: m.CoordinatorEpoch, Current: e.coordinatorEpoch}
 	}

@@ -117,6 +117,7 @@ func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
 // Append appends a batch to the leader's log. Unlike Produce, it expects a batch that is already
 // validated or that the broker itself built.
 func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (AppendResult, error) {
+	// Read it before the append, so that WaitUntilCommitted sees every loss of leadership after it.
 	resignations := p.resignations.Load()
 	a, err := p.append(now, b, o, -1)
 	if err != nil {
@@ -148,6 +149,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 		return logstore.AppendResult{}, err
 	}
 	v := p.view.Load()
+	// A coordinator of an earlier epoch lacks the records that another leader has written since.
 	if epoch >= 0 && epoch != v.LeaderEpoch {
 		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}

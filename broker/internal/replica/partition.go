@@ -163,6 +163,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		v := p.owner.state.LeaderAndISR()
 		was := p.view.Swap(v)
 		if was.Role == state.Leader && v.Role != state.Leader {
+			// Producers that have appended and do not wait yet must not take later records for theirs.
 			p.resignations.Add(1)
 		}
 		p.opt.Metrics.countISRChange(was, v)

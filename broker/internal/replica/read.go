@@ -99,6 +99,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
 		}
 		if d != nil {
+			// This fetch must not count as progress: the follower has other records below its offset.
 			r.Diverging = d
 			return r, nil
 		}
@@ -122,6 +123,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			return ReadResult{}, err
 		}
 	}
+	// Only now, because a fetch that has failed must not bring a follower into the ISR.
 	if q.Follower != nil && !q.Follower.Again {
 		if err := p.recordFollowerFetch(now, q, r.End); err != nil {
 			span.Release()

@@ -7,8 +7,7 @@ import (
 )
 
 // Truncate removes every batch whose last offset is at or above the offset "to". It also removes the
-// index entries of these batches. It syncs the data file, so that a power failure cannot make the
-// removed batches reappear after newer batches.
+// index entries of these batches.
 func (s *Segment) Truncate(to int64, now time.Time) error {
 	p, ok, err := s.FindBatchByOffset(to, s.Size())
 	if err != nil {
@@ -35,10 +34,12 @@ func (s *Segment) truncateData(pos int64) error {
 		return err
 	}
 	defer f.Unpin()
+	// Lower the size first, so that no new reader goes beyond the end of the file.
 	s.shorten(pos)
 	if err := f.Truncate(pos); err != nil {
 		return err
 	}
+	// Without it, a power failure could bring the removed batches back behind newer ones.
 	return f.Sync()
 }
 

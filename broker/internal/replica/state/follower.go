@@ -50,6 +50,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 	s.role = Follower
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
+	// The new leader may lack these records, so their producers must send them again.
 	for _, w := range s.waits.popAll() {
 		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: s.notLeaderError()})
 	}
@@ -97,10 +98,10 @@ func (s *ReplicaStateMachine) FetchBackoffDeadline() time.Time {
 	return s.fetch.after
 }
 
-// onFetchResponse handles the leader's fetch response. It discards the response if the leader changed
-// or the log was truncated after the request was sent.
+// onFetchResponse handles the leader's fetch response.
 func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects {
 	eff := newEmptyEffects()
+	// If the leader has changed or the log was truncated since the request, the records may not fit the log.
 	if ask, ok := s.NextFetchRequest(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
 		ask.Offset != ev.Request.Offset || ask.LastEpoch != ev.Request.LastEpoch {
 		return eff
@@ -185,6 +186,7 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 		s.loss = *before // Retention has removed the hole. Nothing must be copied, so no response may come.
 	}
 	s.start, s.end, s.fetch.lossBefore = ev.Start, ev.End, nil
+	// Other records will get these offsets, and they are not synced.
 	s.flushed = min(s.flushed, s.end)
 	s.hw = max(min(s.hw, s.end), s.start)
 	s.fetch.status = fetching
@@ -274,10 +276,9 @@ func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(eff *Effects) {
 	eff.Fetch = true
 }
 
-// adoptLeaderHighWatermark raises the follower's high watermark to the leader's. It never lowers
-// the value: a new leader may report a lower high watermark, but still has all committed
-// records.
+// adoptLeaderHighWatermark raises the follower's high watermark to the leader's.
 func (s *ReplicaStateMachine) adoptLeaderHighWatermark(eff *Effects) {
+	// Never lower it: a new leader may report a lower one, but still has all committed records.
 	if hw := min(s.fetch.leaderHW, s.highWatermarkUpperBound()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw

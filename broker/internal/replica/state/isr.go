@@ -12,10 +12,10 @@ type pendingISR struct {
 }
 
 // isInMaximalISR reports whether a replica is in the ISR or is being added by the pending ISR
-// change. A replica that is being removed still counts, because the controller may reject the
-// change. A replica that is being added already counts, because the controller may have
-// accepted the change and may elect that replica.
+// change.
 func (s *ReplicaStateMachine) isInMaximalISR(id int32) bool {
+	// A replica that is being removed still counts, because the controller may reject the change. One that is
+	// being added counts already, because the controller may have accepted it and may elect it (KIP-497).
 	return slices.Contains(s.isr, id) || s.pending != nil && s.pending.adds == id
 }
 
@@ -37,11 +37,10 @@ func (s *ReplicaStateMachine) isISREligible(p *FollowerProgress) bool {
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && p.BrokerEpoch == b.Epoch
 }
 
-// expandISR proposes adding a follower to the ISR if the follower has all committed records. The
-// follower must have reached both the high watermark and the start offset of the current leader
-// epoch. The high watermark alone is not enough, because the previous leader may have committed more
-// records than this broker knows.
+// expandISR proposes adding a follower to the ISR if the follower has all committed records.
 func (s *ReplicaStateMachine) expandISR(p *FollowerProgress, eff *Effects) {
+	// The high watermark alone is not enough. The previous leader may have committed more than this broker
+	// knows, at most up to the start of this epoch.
 	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.isISREligible(p) || p.End < s.hw || p.End < s.epochStart {
 		return
 	}
@@ -107,6 +106,8 @@ func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) 
 				m.BrokerEpoch = b.Epoch
 			}
 		} else if i := followerIndex(s.followers, id); i >= 0 && s.followers[i].HasEpoch {
+			// The epoch of its fetch, not that of the metadata: the controller refuses the change if the
+			// follower has restarted since, perhaps with an empty disk (KIP-903).
 			m.BrokerEpoch = s.followers[i].BrokerEpoch
 		}
 		p.ISR = append(p.ISR, m)
@@ -136,6 +137,7 @@ func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPa
 		return eff
 	case Reverted:
 		s.pending = nil
+	// The change may have been applied, so it stays pending until the metadata tells.
 	case Unsettled:
 		return newEmptyEffects()
 	case Unanswered:

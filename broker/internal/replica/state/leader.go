@@ -35,14 +35,12 @@ func (p *FollowerProgress) isCaughtUp(now time.Time, leaderEnd int64, lag time.D
 }
 
 // recordFetch updates the follower's progress after a fetch.
-//
-// Under constant load, a follower never reaches the leader's current log end. So recordFetch also
-// compares the fetch offset with the leader's log end at the time of the previous fetch. If the
-// follower has reached that offset, it counts as caught up at that earlier time.
 func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetchServed) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
 		p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
+	// Under constant load, a follower never reaches the current log end. If it has reached the end that the
+	// log had at its previous fetch, it was caught up at that time.
 	case ev.Offset >= p.LeaderEnd:
 		p.LastCaughtUp = laterTime(p.LastCaughtUp, p.LastFetch)
 	}
@@ -80,7 +78,10 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
 		eff.AssignEpoch = a.LeaderEpoch
+		// After a clean election among several replicas, the lost end of the log was never committed.
 		eff.EndLostTxns = len(a.Replicas) == 1 || a.Unclean
+		// Also if this broker led the previous epoch, because one image can cover any number of changes. A
+		// follower may have deleted its log and been added again, or have truncated it for another leader.
 		s.resetFollowerProgress(now)
 	}
 	s.advanceHighWatermark(now, &eff)
@@ -89,11 +90,11 @@ func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataRec
 	return eff
 }
 
-// setISR adopts the ISR that the controller has committed. A follower that has left the ISR must fetch
-// again before it can return, because the controller may have removed it for a loss of records.
+// setISR adopts the ISR that the controller has committed.
 func (s *ReplicaStateMachine) setISR(isr []int32) {
 	for i := range s.followers {
 		if p := &s.followers[i]; slices.Contains(s.isr, p.ID) && !slices.Contains(isr, p.ID) {
+			// It must fetch again before it returns: the controller may have removed it for a loss of records.
 			p.HasEpoch = false
 		}
 	}
@@ -119,10 +120,6 @@ func (s *ReplicaStateMachine) rebuildFollowerList(replicas []int32) {
 
 // resetFollowerProgress forgets the followers' progress at the start of a leader epoch. In-sync
 // followers then have Config.LagTime to send a fetch.
-//
-// It does so even if this broker was also the leader in the previous epoch, because one metadata update
-// can cover any number of changes. A follower may have been removed, have deleted its log, and have
-// been added again. Or another broker has led in between, and the followers have truncated their logs.
 func (s *ReplicaStateMachine) resetFollowerProgress(now time.Time) {
 	for i := range s.followers {
 		p := &s.followers[i]
@@ -138,12 +135,12 @@ func followerIndex(ps []FollowerProgress, id int32) int {
 }
 
 // CheckAppendAllowed returns an error if this broker is not the leader. If acksAll is true, it also
-// returns an error if too few replicas are in sync. It counts only the ISR that the controller has
-// committed, because the controller may reject a pending ISR change.
+// returns an error if too few replicas are in sync.
 func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 	if s.role != Leader {
 		return s.notLeaderError()
 	}
+	// Only the committed ISR counts, because the controller may reject a pending change.
 	if acksAll && len(s.isr) < s.minISR() {
 		return &NotEnoughReplicasError{InSync: len(s.isr), Min: s.minISR()}
 	}
@@ -188,22 +185,20 @@ func (s *ReplicaStateMachine) updateWatermarks(now time.Time) Effects {
 // advanceHighWatermark raises the high watermark to the smallest log end offset in the ISR. A replica
 // that the pending ISR change adds counts as a member. The method then answers the requests that were
 // waiting for the high watermark.
-//
-// A follower outside the ISR also limits the high watermark if it has caught up and is eligible to
-// join. Otherwise the high watermark would stay ahead of that follower, and the follower could never
-// join the ISR.
-//
-// The high watermark does not advance while fewer than min.insync.replicas replicas are in sync
-// (KIP-966).
 func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) {
+	// Nothing commits below min.insync.replicas. So a replica that leaves the ISR then has all committed
+	// records, and the controller may elect it later (KIP-966).
 	if len(s.isr) >= s.minISR() {
 		hw := s.highWatermarkUpperBound()
 		for i := range s.followers {
 			p := &s.followers[i]
+			// A follower that is about to join counts, too. Otherwise the high watermark would stay ahead of
+			// it, and it could never join.
 			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.isISREligible(p)) {
 				hw = p.End
 			}
 		}
+		// A follower that has not fetched in this epoch gives -1. What was committed stays committed.
 		if hw > s.hw {
 			s.hw = hw
 			eff.HighWatermark = hw
@@ -260,6 +255,7 @@ func (s *ReplicaStateMachine) onFollowerFetchServed(now time.Time, ev FollowerFe
 		return eff
 	}
 	b, ok := s.brokers.find(ev.Replica)
+	// A late fetch of an earlier process says nothing about the records that the follower has now (KIP-903).
 	if ok && !b.Fenced && ev.BrokerEpoch != -1 && b.Epoch > ev.BrokerEpoch {
 		eff.Err = &StaleBrokerEpochError{Replica: ev.Replica, Got: ev.BrokerEpoch, Have: b.Epoch}
 		return eff
