@@ -83,9 +83,6 @@ func (m *OffsetMap) Len() int { return m.used }
 // at the offset that NextOffsetToScan returns.
 func (m *OffsetMap) IsFull() bool { return m.full }
 
-// Utilization returns the number of keys divided by the maximum number of slots, from 0 to 1.
-func (m *OffsetMap) Utilization() float64 { return float64(m.used) / float64(m.most) }
-
 // AdvanceNextOffsetToScan marks all records below the given offset as processed, without adding their keys to
 // the map.
 func (m *OffsetMap) AdvanceNextOffsetToScan(offset int64) { m.end = max(m.end, offset) }

@@ -26,6 +26,7 @@ var (
 
 func TestSeeds(t *testing.T) {
 	counts, early := map[coveragePoint]int{}, 0
+	var digest uint64 // A change that is meant to keep all behaviour must keep it.
 	for i := range *seeds {
 		p := randomPlan(*firstSeed + i)
 		res := p.run(t, nil)
@@ -39,6 +40,7 @@ func TestSeeds(t *testing.T) {
 				t.Errorf("seed %d is not deterministic: digests %x and %x", p.Seed, res.digest, again.digest)
 			}
 		}
+		digest ^= res.digest
 		for s, n := range res.counts {
 			counts[s] += n
 		}
@@ -46,7 +48,7 @@ func TestSeeds(t *testing.T) {
 			early++
 		}
 	}
-	t.Logf("%d seeds; %d ended early, because every replica that could be elected had lost records", *seeds, early)
+	t.Logf("%d seeds with the digest %x; %d ended early, because every replica that could be elected had lost records", *seeds, digest, early)
 	reportCoverage(t, counts, *seeds >= coveringSeeds)
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
