@@ -15,7 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // Fuzzer sends the same random requests to two brokers and compares the responses. A sequence of
@@ -299,7 +299,7 @@ func (f Fuzzer) commonAPIVersions(ctx context.Context) (apiVersionRanges, error)
 }
 
 func advertisedVersions(ctx context.Context, addr string) (apiVersionRanges, error) {
-	c, err := compat.Dial(ctx, addr, "fuzz")
+	c, err := scenario.Dial(ctx, addr, "fuzz")
 	if err != nil {
 		return nil, err
 	}

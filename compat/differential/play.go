@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // Timeouts and retry intervals for running a test case.
@@ -33,8 +33,8 @@ var passing = regexp.MustCompile(`\b(COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NO
 type brokerClient struct {
 	addr string
 	view *brokerState
-	conn *compat.Conn
-	all  []*compat.Conn
+	conn *scenario.Conn
+	all  []*scenario.Conn
 }
 
 // requestResult is the result of sending one request to one broker.
@@ -234,7 +234,7 @@ func (s *brokerClient) updateStateAndNormaliseResponse(step RequestStep, a reque
 	switch {
 	case a.late != nil:
 		return &messageTreeNode{text: "no answer yet"}
-	case errors.Is(a.err, compat.ErrClosed):
+	case errors.Is(a.err, scenario.ErrClosed):
 		return &messageTreeNode{text: "the connection is closed"}
 	case a.err != nil:
 		return &messageTreeNode{text: a.err.Error()}
@@ -274,7 +274,7 @@ func (s *brokerClient) sendOnce(ctx context.Context, step RequestStep) requestRe
 // closed or is still waiting for a response.
 func (s *brokerClient) roundTrip(ctx context.Context, req kmsg.Request, mayBlock bool) requestResult {
 	if s.conn == nil {
-		c, err := compat.Dial(ctx, s.addr, "fuzz")
+		c, err := scenario.Dial(ctx, s.addr, "fuzz")
 		if err != nil {
 			return requestResult{err: err}
 		}

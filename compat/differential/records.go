@@ -7,10 +7,11 @@ import (
 	"hash/crc32"
 	"reflect"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // batchDefect is a defect that is deliberately injected into a record batch.
@@ -46,17 +47,12 @@ type batchSpec struct {
 	fault    batchDefect
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Byte positions in an encoded batch.
 const (
 	magicAt  = 16
 	crcAt    = 17
 	afterCRC = 21
 )
-
-// controlBatch is the attribute bit that marks a control batch, such as a transaction marker.
-const controlBatch = 1 << 5
 
 // encode encodes the batch for the given partition, using the broker-specific producer state in
 // v.
@@ -71,14 +67,18 @@ func (b batchSpec) encode(v *brokerState, partition string) []byte {
 		rb.ProducerID, rb.ProducerEpoch, rb.FirstSequence = p.id, p.epoch+b.epoch, p.next[partition]+b.sequence
 	}
 	if b.txn {
-		rb.Attributes |= 1 << 4
+		rb.Attributes |= scenario.AttrTransactional
 	}
 	var records []byte
 	for i := range b.count {
-		records = appendRecord(records, i, b)
+		r := scenario.Record{Value: append(fmt.Appendf(nil, "s%d-%d", b.tag, i), bytes.Repeat([]byte("x"), b.size)...)}
+		if b.fault != faultKey {
+			r.Key = fmt.Appendf(nil, "k%d", i)
+		}
+		records = scenario.AppendRecord(records, r, int64(i), int32(i))
 	}
 	b.corruptHeader(&rb)
-	rb.Records = compress(records, b.codec)
+	rb.Records = scenario.Compress(records, b.codec)
 	if b.fault == faultEmpty {
 		rb.Records = nil
 	}
@@ -87,7 +87,7 @@ func (b batchSpec) encode(v *brokerState, partition string) []byte {
 	if b.fault == faultMagic {
 		out[magicAt] = 1
 	}
-	binary.BigEndian.PutUint32(out[crcAt:], crc32.Checksum(out[afterCRC:], castagnoli))
+	binary.BigEndian.PutUint32(out[crcAt:], crc32.Checksum(out[afterCRC:], scenario.Castagnoli))
 	switch b.fault {
 	case faultCRC:
 		out[crcAt]++
@@ -110,55 +110,12 @@ func (b batchSpec) corruptHeader(rb *kmsg.RecordBatch) {
 	case faultEmpty:
 		rb.NumRecords, rb.LastOffsetDelta = 0, 0
 	case faultControl:
-		rb.Attributes |= controlBatch
+		rb.Attributes |= scenario.AttrControl
 	case faultLogTime:
-		rb.Attributes |= 1 << 3
+		rb.Attributes |= scenario.AttrLogAppendTime
 	case faultSequence:
 		rb.FirstSequence = -1
 	}
-}
-
-func appendRecord(out []byte, i int, b batchSpec) []byte {
-	body := []byte{0}
-	body = binary.AppendVarint(body, int64(i))
-	body = binary.AppendVarint(body, int64(i))
-	if b.fault == faultKey {
-		body = binary.AppendVarint(body, -1)
-	} else {
-		body = appendVarintPrefixedBytes(body, fmt.Appendf(nil, "k%d", i))
-	}
-	body = appendVarintPrefixedBytes(body, append(fmt.Appendf(nil, "s%d-%d", b.tag, i), bytes.Repeat([]byte("x"), b.size)...))
-	body = binary.AppendVarint(body, 0)
-	return append(binary.AppendVarint(out, int64(len(body))), body...)
-}
-
-func appendVarintPrefixedBytes(out, b []byte) []byte {
-	return append(binary.AppendVarint(out, int64(len(b))), b...)
-}
-
-// compressors returns one compressor for each codec. The requests for both brokers use the same
-// compressors, so that they contain the same bytes.
-var compressors = sync.OnceValue(func() map[int16]kgo.Compressor {
-	all := map[int16]kgo.Compressor{}
-	for codec, with := range map[int16]kgo.CompressionCodec{
-		1: kgo.GzipCompression(), 2: kgo.SnappyCompression(), 3: kgo.Lz4Compression(), 4: kgo.ZstdCompression(),
-	} {
-		c, err := kgo.DefaultCompressor(with)
-		if err != nil {
-			panic(fmt.Sprintf("BUG: codec %d: %v", codec, err))
-		}
-		all[codec] = c
-	}
-	return all
-})
-
-func compress(b []byte, codec int16) []byte {
-	c, ok := compressors()[codec]
-	if !ok {
-		return b
-	}
-	out, _ := c.Compress(new(bytes.Buffer), b)
-	return bytes.Clone(out)
 }
 
 // splitBatches returns the bytes of each record batch. Like clients, it ignores an incomplete batch at the end.
@@ -195,10 +152,10 @@ func (v *brokerState) normaliseBatch(in []byte) *messageTreeNode {
 		}
 	}
 	sum := "good"
-	if crc32.Checksum(in[afterCRC:], castagnoli) != binary.BigEndian.Uint32(in[crcAt:]) {
+	if crc32.Checksum(in[afterCRC:], scenario.Castagnoli) != binary.BigEndian.Uint32(in[crcAt:]) {
 		sum = "bad"
 	}
-	if rb.Attributes&controlBatch != 0 && len(body) > 5 {
+	if rb.Attributes&scenario.AttrControl != 0 && len(body) > 5 {
 		// Zero the coordinator epoch at the end of a transaction marker's value, because the
 		// epoch depends on the number of broker restarts.
 		body = slices.Clone(body)

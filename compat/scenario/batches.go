@@ -131,9 +131,9 @@ func (b Batch) Bytes() []byte {
 			first = at
 		}
 		latest = max(latest, at)
-		recs = appendRecord(recs, r, at-first, ValueOrDefault(r.Delta, int32(i)))
+		recs = AppendRecord(recs, r, at-first, ValueOrDefault(r.Delta, int32(i)))
 	}
-	recs = append(compress(recs, b.Codec), b.Extra...)
+	recs = append(Compress(recs, b.Codec), b.Extra...)
 
 	producer, epoch, sequence := int64(-1), int16(-1), int32(-1)
 	if b.idempotent {
@@ -158,7 +158,8 @@ func (b Batch) Bytes() []byte {
 	return out
 }
 
-func appendRecord(out []byte, r Record, timeDelta int64, offsetDelta int32) []byte {
+// AppendRecord appends the encoding of r inside a batch.
+func AppendRecord(out []byte, r Record, timeDelta int64, offsetDelta int32) []byte {
 	body := []byte{0}
 	body = binary.AppendVarint(body, timeDelta)
 	body = binary.AppendVarint(body, int64(offsetDelta))
@@ -179,8 +180,8 @@ func appendNullableBytes(out, b []byte) []byte {
 	return append(binary.AppendVarint(out, int64(len(b))), b...)
 }
 
-// compress compresses b in the same way as the franz-go client.
-func compress(b []byte, codec int16) []byte {
+// Compress compresses b in the same way as the franz-go client. The same input gives the same bytes.
+func Compress(b []byte, codec int16) []byte {
 	if codec == CodecNone || codec > CodecZstd {
 		return b
 	}

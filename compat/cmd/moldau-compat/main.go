@@ -31,6 +31,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 func main() {
@@ -51,7 +52,7 @@ type commandLineFlags struct {
 	restart, againstRestart    string
 	stop, againstStop          string
 	caFile                     string
-	security                   compat.Security
+	security                   scenario.SecurityConfig
 	areas, cases               []string
 	parallel                   int
 	strict, quick, list        bool
@@ -113,7 +114,7 @@ func (o commandLineFlags) runScenarios(ctx context.Context, out, progress io.Wri
 		return listScenarios(out, scenarios)
 	case o.bootstrap == "":
 		return errors.New("--bootstrap HOST:PORT is required")
-	case o.release != "" && !compat.IsValidKafkaRelease(o.release):
+	case o.release != "" && !scenario.IsValidKafkaRelease(o.release):
 		return fmt.Errorf("--release %s: want a release of Kafka, such as 3.9", o.release)
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
@@ -146,14 +147,14 @@ func (o commandLineFlags) runScenarios(ctx context.Context, out, progress io.Wri
 }
 
 // selectScenarios returns the scenarios that match the flags.
-func (o commandLineFlags) selectScenarios(all []compat.Scenario) []compat.Scenario {
-	return slices.DeleteFunc(all, func(s compat.Scenario) bool {
+func (o commandLineFlags) selectScenarios(all []scenario.Scenario) []scenario.Scenario {
+	return slices.DeleteFunc(all, func(s scenario.Scenario) bool {
 		named := slices.ContainsFunc(o.cases, func(id string) bool { return s.ID == id || strings.HasPrefix(s.ID, id+".") })
 		return len(o.areas) > 0 && !slices.Contains(o.areas, s.FeatureArea()) || len(o.cases) > 0 && !named
 	})
 }
 
-func listScenarios(out io.Writer, scenarios []compat.Scenario) error {
+func listScenarios(out io.Writer, scenarios []scenario.Scenario) error {
 	for _, s := range scenarios {
 		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatMinKafkaRelease(s)); err != nil {
 			return err
@@ -164,7 +165,7 @@ func listScenarios(out io.Writer, scenarios []compat.Scenario) error {
 
 // formatMinKafkaRelease formats the note "(since Kafka X)", where X is the first release with the
 // behavior that the scenario expects.
-func formatMinKafkaRelease(s compat.Scenario) string {
+func formatMinKafkaRelease(s scenario.Scenario) string {
 	if s.Since == "" {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // passwordVariable names the environment variable that holds the SASL password. The password is not a
@@ -15,7 +15,7 @@ const passwordVariable = "MOLDAU_PASSWORD"
 
 // loadPasswordAndCACerts reads the SASL password from the environment and the CA certificates from
 // caFile, and stores them in s.
-func loadPasswordAndCACerts(s *compat.Security, caFile string) error {
+func loadPasswordAndCACerts(s *scenario.SecurityConfig, caFile string) error {
 	s.Admin.Password = os.Getenv(passwordVariable)
 	if s.Admin.User != "" && s.Admin.Password == "" {
 		return fmt.Errorf("--user %s: put the password into the environment variable %s", s.Admin.User, passwordVariable)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // TestReplication checks that all replication scenarios pass on a cluster of three nodes. It runs
@@ -17,7 +18,7 @@ func TestReplication(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Config("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"))
-				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.FeatureArea() != "replication" })
+				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return s.FeatureArea() != "replication" })
 				report, err := compat.Runner{
 					Bootstrap: mb.Addrs()[0], Dial: mb.Dial,
 					Stop:    func(context.Context) error { end(mb, 1); return nil },

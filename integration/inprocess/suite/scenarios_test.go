@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/compat"
+	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
 // brokerAddr returns the address of the broker under test. If MOLDAU_COMPAT is set, it returns that
@@ -37,7 +38,7 @@ func TestScenarios(t *testing.T) {
 	began := time.Now()
 	scenarios := compat.Scenarios()
 	for i, s := range scenarios {
-		scenarios[i].Limit = patience * cmp.Or(s.Limit, compat.DefaultLimit)
+		scenarios[i].Limit = patience * cmp.Or(s.Limit, scenario.DefaultLimit)
 	}
 	report, err := r.Run(t.Context(), scenarios)
 	if err != nil {
@@ -70,7 +71,7 @@ func checkNoFailures(t *testing.T, report *compat.Report) {
 func TestSlowScenarios(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
-		slow := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return !s.Slow })
+		slow := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return !s.Slow })
 		r := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}
 		report, err := r.Run(t.Context(), slow)
 		if err != nil {
@@ -88,7 +89,7 @@ func TestSlowScenarios(t *testing.T) {
 func TestKafkasRebalanceDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=3000"))
-		groups := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.FeatureArea() != "groups" || s.Restarts })
+		groups := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return s.FeatureArea() != "groups" || s.Restarts })
 		report, err := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}.Run(t.Context(), groups)
 		if err != nil {
 			t.Fatal(err)
@@ -105,7 +106,7 @@ func TestKafkasRebalanceDelay(t *testing.T) {
 func TestFirstQuestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t)
-		first := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.ID != "groups.consumer.describe-empty-id" })
+		first := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return s.ID != "groups.consumer.describe-empty-id" })
 		report, err := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}.Run(t.Context(), first)
 		if err != nil {
 			t.Fatal(err)
@@ -131,7 +132,7 @@ func TestScenariosAreWellFormed(t *testing.T) {
 			t.Errorf("%s: twice", s.ID)
 		case s.Says == "" || !strings.HasSuffix(s.Says, "."):
 			t.Errorf("%s: %q is no sentence", s.ID, s.Says)
-		case s.Since != "" && !compat.IsValidKafkaRelease(s.Since):
+		case s.Since != "" && !scenario.IsValidKafkaRelease(s.Since):
 			t.Errorf("%s: %q is no release", s.ID, s.Since)
 		case s.Run == nil:
 			t.Errorf("%s: nothing to run", s.ID)
@@ -147,7 +148,7 @@ func TestRestarts(t *testing.T) {
 	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
 			mb := brokertest.Start(t)
-			restarting := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return !s.Restarts })
+			restarting := slices.DeleteFunc(compat.Scenarios(), func(s scenario.Scenario) bool { return !s.Restarts })
 			times := 0
 			r := compat.Runner{Bootstrap: mb.Addr(), Restart: func(context.Context) error {
 				end(mb)
