@@ -1,11 +1,12 @@
 # Moldau's image, which replaces apache/kafka and confluentinc/cp-kafka. deploy/image/build ("make
 # image") prepares the context: the static binary, Debian's static bash and busybox, and
-# the files of rootfs.
+# the files of rootfs. FILES is the folder of the context that holds all but the binary.
 
 # Only the broker. Without a shell, it does not work with test libraries that use scripts.
 FROM scratch AS bare
+ARG FILES=.
 COPY moldau /usr/bin/moldau
-COPY bare /
+ADD $FILES/bare.tar /
 ENV PATH=/usr/bin MOLDAU_IN_CONTAINER=true
 USER 1000:0
 EXPOSE 9092
@@ -15,11 +16,12 @@ CMD ["moldau", "serve", "--from-environment"]
 
 # The broker with a shell, and with the paths of Kafka's images.
 FROM scratch
-COPY dirs rootfs doc /
-COPY busybox /bin/
+ARG FILES=.
+COPY $FILES/dirs $FILES/rootfs $FILES/doc /
+COPY $FILES/busybox /bin/
 RUN ["/bin/busybox", "--install", "-s"]
 RUN ["/bin/busybox", "rm", "/bin/sh"]
-COPY bash sh /bin/
+COPY $FILES/bash $FILES/sh /bin/
 COPY moldau /usr/bin/
 
 # Kafka's tools are links to the binary: with .sh as in apache/kafka and bitnami/kafka, and

@@ -1,0 +1,19 @@
+name: setup
+description: Install Go, Java and the programs that the checks start
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: go.mod
+        cache-dependency-path: "**/go.sum"
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "17"
+    - shell: bash
+      run: |
+        sudo apt-get update -q
+        sudo apt-get install -qy --no-install-recommends kcat maven nftables rpm
+        # Tests make user namespaces, which Ubuntu forbids by default.
+        sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

@@ -1,0 +1,79 @@
+# Run this through deploy/release/build, which sets VERSION and REGISTRY and prepares bin/release
+# and bin/image. docs/internals/releases.md describes a release.
+version: 2
+project_name: moldau
+
+snapshot:
+  version_template: "{{ .Env.VERSION }}-snapshot"
+
+builds:
+  - main: ./cmd/moldau
+    # Static and stripped, with the flags of deploy/image/build.
+    env: [CGO_ENABLED=0]
+    flags: [-trimpath]
+    ldflags: ["-s -w -X main.version={{ .Version }}"]
+    goos: [linux, darwin, windows]
+    goarch: [amd64, arm64]
+    mod_timestamp: "{{ .CommitTimestamp }}"
+
+archives:
+  - wrap_in_directory: true
+    format_overrides:
+      - {goos: windows, formats: [zip]}
+    files:
+      - LICENSE
+      - README.md
+      - CHANGELOG.md
+      - {src: bin/release/THIRD-PARTY-LICENSES, strip_parent: true}
+
+nfpms:
+  - formats: [deb, rpm]
+    description: Kafka broker in one binary
+    homepage: https://github.com/moldau-broker/moldau
+    maintainer: The Moldau authors
+    license: Apache-2.0
+    section: net
+    mtime: "{{ .CommitDate }}"
+    # The data directory is not listed, so no package manager removes it. postinstall creates it.
+    contents:
+      - {src: bin/release/moldau.service, dst: /usr/lib/systemd/system/moldau.service, file_info: {mode: 0644}}
+      - src: deploy/systemd/server.properties
+        dst: /etc/moldau/server.properties
+        type: config|noreplace
+        file_info: {mode: 0640, group: moldau} # It can hold passwords.
+      - {src: LICENSE, dst: /usr/share/doc/moldau/copyright, file_info: {mode: 0644}}
+      - {src: bin/release/THIRD-PARTY-LICENSES, dst: /usr/share/doc/moldau/THIRD-PARTY-LICENSES, file_info: {mode: 0644}}
+    scripts:
+      preinstall: deploy/packages/preinstall
+      postinstall: deploy/packages/postinstall
+      preremove: deploy/packages/preremove
+      postremove: deploy/packages/postremove
+    overrides:
+      deb: {dependencies: [passwd]}
+      rpm: {dependencies: [/usr/sbin/useradd]}
+
+sboms:
+  - artifacts: archive
+
+checksum:
+  name_template: checksums.txt
+  extra_files: &chart
+    - glob: bin/release/moldau-*.tgz
+
+dockers:
+  - id: full
+    image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}"]
+    dockerfile: deploy/image/Dockerfile
+    extra_files: [bin/image]
+    build_flag_templates: [--build-arg=FILES=bin/image, --network=none]
+  - id: scratch
+    image_templates: ["{{ .Env.REGISTRY }}/moldau:{{ .Version }}-scratch"]
+    dockerfile: deploy/image/Dockerfile
+    extra_files: [bin/image]
+    build_flag_templates: [--build-arg=FILES=bin/image, --network=none, --target=bare]
+
+release:
+  # A maintainer reads the page of the release before it becomes public.
+  draft: true
+  prerelease: auto
+  extra_files: *chart
