@@ -75,13 +75,11 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		b.killClustersExceptFirstN(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startCluster(ctx, "Moldau", newMoldauCommandBuilder(b.moldau)); err != nil {
-		return err
+	if !parts[0].withApache {
+		b.apache = ""
 	}
-	if b.apache != "" && parts[0].withApache {
-		if err := b.startCluster(ctx, nameApache, newKafkaCommandBuilder(b.apache)); err != nil {
-			return err
-		}
+	if err := b.startBrokers(ctx, b.startCluster); err != nil {
+		return err
 	}
 	for _, part := range parts {
 		err = errors.Join(err, b.runSection(ctx, part, out))
@@ -117,10 +115,9 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGr
 	if !part.withApache {
 		b.killClustersExceptFirstN(1)
 	}
-	m := readMachineInfo()
 	figures, err := part.measure(b, ctx)
 	if err != nil {
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
-	return b.writeReportSection(out, part.title, m, figures)
+	return b.writeReportSection(out, part.title, figures)
 }

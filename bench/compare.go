@@ -30,7 +30,6 @@ type brokerComparison struct {
 	dir        string
 	report     string
 	picture    string
-	commit     string
 
 	progress io.Writer
 	limit    time.Duration // How long a workload may take on a broker.
@@ -66,7 +65,6 @@ func newCompareCommand() *cobra.Command {
 	set.StringVar(&c.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
 	set.StringVar(&c.report, "report", "", "write the report to this Markdown `file`")
 	set.StringVar(&c.picture, "picture", "", "write the ratios as a picture to this SVG `file`")
-	set.StringVar(&c.commit, "commit", "unknown", "the commit that the report names")
 	return cmd
 }
 
@@ -136,7 +134,6 @@ func (c brokerComparison) run(ctx context.Context, out io.Writer) error {
 	if err := c.runAllMeasurements(ctx, peers, &f); err != nil {
 		return f.printPartialReport(out, err)
 	}
-	f.machine.loadAfter = loadAverage()
 	return errors.Join(f.writeReport(out), f.errorIfAnyFailed())
 }
 

@@ -13,15 +13,13 @@ type machineInfo struct {
 	model, kernel        string
 	cores                int
 	memoryBytes          int64
-	loadBefore           string
-	loadAfter            string
 	when                 time.Time
 	goVersion, goos, gar string
 }
 
 func readMachineInfo() machineInfo {
 	m := machineInfo{
-		model: "unknown processor", cores: runtime.NumCPU(), loadBefore: loadAverage(), when: time.Now().UTC(),
+		model: "unknown processor", cores: runtime.NumCPU(), when: time.Now().UTC(),
 		goVersion: runtime.Version(), goos: runtime.GOOS, gar: runtime.GOARCH,
 	}
 	if name, ok := readProcField("/proc/cpuinfo", "model name"); ok {
@@ -52,14 +50,4 @@ func readProcField(path, name string) (string, bool) {
 		}
 	}
 	return "", false
-}
-
-// loadAverage returns the load average of the last minute.
-func loadAverage() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "?"
-	}
-	one, _, _ := strings.Cut(string(text), " ")
-	return one
 }

@@ -89,8 +89,8 @@ func (f comparisonResults) renderSVGChart() string {
 		labelWidth+plotWidth+2*sideMargin+30, bottom+30)
 	b.WriteString(`<rect width="100%" height="100%" fill="#ffffff"/>` + "\n")
 	fmt.Fprintf(&b, `<text x="%d" y="22" font-size="15" font-weight="bold">CPU for the same work, as a multiple of the floor</text>`+"\n", sideMargin)
-	fmt.Fprintf(&b, `<text x="%d" y="38" fill="#555">less is better; end to end: p99 latency; logarithmic; commit %s, %s</text>`+"\n",
-		sideMargin, html.EscapeString(f.commit), f.machine.when.Format("2006-01-02"))
+	fmt.Fprintf(&b, `<text x="%d" y="38" fill="#555">less is better; end to end: p99 latency; logarithmic; %s</text>`+"\n",
+		sideMargin, f.machine.when.Format("2006-01-02"))
 	f.drawLegend(&b)
 	a.draw(&b, bottom)
 	y := topMargin

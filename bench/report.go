@@ -35,7 +35,6 @@ func (f comparisonResults) writeReport(out io.Writer) error {
 // printPartialReport prints the results collected so far. It is for a comparison that ends early. It
 // does not write the report file or the chart file, because those must hold only complete results.
 func (f comparisonResults) printPartialReport(out io.Writer, cause error) error {
-	f.machine.loadAfter = loadAverage()
 	f.cut = cause
 	_, err := io.WriteString(out, f.renderMarkdown())
 	return errors.Join(cause, err)
@@ -57,15 +56,14 @@ func appendPreviousReportNotes(path, text string) string {
 func (f comparisonResults) renderMarkdown() string {
 	var b strings.Builder
 	m := f.machine
-	fmt.Fprintf(&b, "# Benchmarks\n\n")
-	fmt.Fprintf(&b, "Written by `make bench` at commit %s on %s. Scale %g, sum of %d or more runs; of at most 3 for kfake and Apache Kafka.\n\n",
-		f.commit, m.when.Format("2006-01-02 15:04 MST"), f.scale, f.runs)
+	fmt.Fprintf(&b, "# Speed of one node\n\n")
+	fmt.Fprintf(&b, "Written by `make bench` on %s. Scale %g, sum of %d or more runs; of at most 3 for kfake and Apache Kafka.\n\n",
+		m.when.Format(time.DateOnly), f.scale, f.runs)
 	if f.cut != nil {
 		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows)+len(f.restarted), f.cut)
 	}
-	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers; "+
-		"the load average was %s before and %s after, including this comparison.\n\n",
-		m.model, m.cores, formatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion, m.loadBefore, m.loadAfter)
+	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers.\n\n",
+		m.model, m.cores, formatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion)
 	b.WriteString("All brokers run at the same time, and one client measures them in turn. The *floor* is a probe that does\n" +
 		"only what every broker must do: frames, CRC, write and sendfile. Absolute figures depend on the\n" +
 		"machine, so read the ratio to the floor, which was measured in the same minutes. CPU is the user and\n" +

@@ -160,7 +160,7 @@ func TestCombine(t *testing.T) {
 func TestReport(t *testing.T) {
 	dir := t.TempDir()
 	f := comparisonResults{
-		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
+		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg")},
 		peers:            []string{nameMinimalServer, nameOurs, nameApache},
 		rows: []workloadReportRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
 			nameMinimalServer: {Result: resultWithCPU(time.Second, 1000)}, nameOurs: {Result: resultWithCPU(1250*time.Millisecond, 900)},

@@ -39,7 +39,6 @@ func newSecurityBenchCommand() *cobra.Command {
 func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
-	m := readMachineInfo()
 	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
 		return err
 	}
@@ -53,13 +52,8 @@ func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err := writeKeystore(b.keystore); err != nil {
 		return err
 	}
-	if err := b.startNode(ctx, "Moldau", "", newMoldauCommandBuilder(b.moldau)); err != nil {
+	if err := b.startBrokers(ctx, b.startNode); err != nil {
 		return err
-	}
-	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, newKafkaCommandBuilder(b.apache)); err != nil {
-			return err
-		}
 	}
 	throughput, err := b.measureThroughput(ctx)
 	if err != nil {
@@ -69,7 +63,7 @@ func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.writeReportSection(out, "Results", m, append(throughput, logins...))
+	return b.writeReportSection(out, "Results", append(throughput, logins...))
 }
 
 // produceConsumeResult is the result of filling a topic and reading it.

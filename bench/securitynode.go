@@ -48,7 +48,7 @@ type securedNode struct {
 
 // startNode starts a node, adds it to b.nodes and creates the SCRAM user that the benchmark logs in
 // as.
-func (b *securityBench) startNode(ctx context.Context, name, extraSettings string, command nodeCommandBuilder) error {
+func (b *securityBench) startNode(ctx context.Context, name string, command nodeCommandBuilder) error {
 	addrs, err := freeAddrs(5)
 	if err != nil {
 		return err
@@ -60,7 +60,10 @@ func (b *securityBench) startNode(ctx context.Context, name, extraSettings strin
 	n := &securedNode{brokerProcess: brokerProcess{name: name, addr: addrs[0]}}
 	b.nodes = append(b.nodes, n)
 	settings := fmt.Sprintf(securedNodeSettings, addrs[0], addrs[1], addrs[2], addrs[3], addrs[4], b.keystore)
-	if err := n.startWithSettings(ctx, b.dir, settings+extraSettings, command); err != nil {
+	if name == nameApache {
+		settings += apacheSecuritySettings
+	}
+	if err := n.startWithSettings(ctx, b.dir, settings, command); err != nil {
 		return err
 	}
 	if _, err := n.awaitFirstResponse(ctx); err != nil {

@@ -56,7 +56,6 @@ func newShareGroupBenchCommand() *cobra.Command {
 func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
-	machine := readMachineInfo()
 	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
 		return err
 	}
@@ -66,13 +65,8 @@ func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startNode(ctx, "Moldau", newMoldauCommandBuilder(b.moldau)); err != nil {
+	if err := b.startBrokers(ctx, b.startNode); err != nil {
 		return err
-	}
-	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, newKafkaCommandBuilder(b.apache)); err != nil {
-			return err
-		}
 	}
 	speed, err := b.measureThroughputAndCPU(ctx)
 	if err != nil {
@@ -82,7 +76,7 @@ func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.writeReportSection(out, "Results", machine, append(speed, memory...))
+	return b.writeReportSection(out, "Results", append(speed, memory...))
 }
 
 func (b *shareGroupBench) startNode(ctx context.Context, name string, command nodeCommandBuilder) error {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,8 +14,8 @@ import (
 
 // kafkaComparisonOptions holds the flags of the commands that compare Moldau with Apache Kafka.
 type kafkaComparisonOptions struct {
-	scale                               float64
-	moldau, apache, dir, report, commit string
+	scale                       float64
+	moldau, apache, dir, report string
 }
 
 func (o *kafkaComparisonOptions) addFlags(cmd *cobra.Command) {
@@ -24,7 +25,6 @@ func (o *kafkaComparisonOptions) addFlags(cmd *cobra.Command) {
 	set.StringVar(&o.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
 	set.StringVar(&o.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
 	set.StringVar(&o.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
-	set.StringVar(&o.commit, "commit", "unknown", "the commit that the report names")
 }
 
 // largeBatchProduceConfig returns the load used to measure CPU time: half a GiB in large batches.
@@ -32,12 +32,19 @@ func (o *kafkaComparisonOptions) largeBatchProduceConfig() ProduceConfig {
 	return ProduceConfig{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
 }
 
-// writeReportSection prints a table of results and writes it to the report file, if there is one. The
-// caller must collect m before the benchmark starts, because m supplies the start time and the
-// initial load average.
-func (o *kafkaComparisonOptions) writeReportSection(out io.Writer, title string, m machineInfo, figures []kafkaComparisonRow) error {
-	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
-		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatKafkaComparisonTable(figures))
+// startBrokers calls start for Moldau, and then for Apache Kafka if it is measured.
+func (o *kafkaComparisonOptions) startBrokers(ctx context.Context, start func(context.Context, string, nodeCommandBuilder) error) error {
+	if err := start(ctx, "Moldau", newMoldauCommandBuilder(o.moldau)); err != nil || o.apache == "" {
+		return err
+	}
+	return start(ctx, nameApache, newKafkaCommandBuilder(o.apache))
+}
+
+// writeReportSection prints a table of results and writes it to the report file, if there is one.
+func (o *kafkaComparisonOptions) writeReportSection(out io.Writer, title string, figures []kafkaComparisonRow) error {
+	m := readMachineInfo()
+	body := fmt.Sprintf("Measured on %s at scale %g. %s, %d cores.\n\n%s",
+		m.when.Format(time.DateOnly), o.scale, m.model, m.cores, formatKafkaComparisonTable(figures))
 	fmt.Fprint(out, setMarkdownSection("", title, body))
 	if o.report == "" {
 		return nil

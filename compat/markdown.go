@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,16 +27,9 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 		b.WriteByte('\n')
 	}
 	first := reports[0]
-	for _, l := range []struct {
-		outcome Outcome
-		head    string
-	}{
-		{Failed, "These scenarios fail on " + first.BrokerName() + ":"},
-		{Deviates, "These end differently from Kafka on purpose. They count as passed:"},
-		{NotApplicable, "These do not apply, because the broker does not offer what they need:"},
-	} {
-		b.WriteString(first.formatScenarioList(l.outcome, l.head))
-	}
+	b.WriteString(first.formatScenarioList(Failed, "These scenarios fail on "+first.BrokerName()+":"))
+	b.WriteString(first.formatScenarioList(Deviates, "These end differently from Kafka on purpose. They count as passed:"))
+	b.WriteString(first.formatReasonsNotApplicable())
 	b.WriteString(first.formatUnansweredAPIVersions())
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -80,6 +74,25 @@ func (r *Report) formatScenarioList(outcome Outcome, head string) string {
 		}
 		why, _, _ := strings.Cut(res.Why, "\n")
 		fmt.Fprintf(&b, "- `%s`: %s\n", res.ID, why)
+	}
+	return b.String()
+}
+
+// formatReasonsNotApplicable counts the scenarios that do not apply, by their reason.
+func (r *Report) formatReasonsNotApplicable() string {
+	counts := map[string]int{}
+	for _, res := range r.Results {
+		if res.Outcome == NotApplicable {
+			counts[res.Why]++
+		}
+	}
+	if len(counts) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	b.WriteString("\nThese do not apply, because the broker does not offer what they need:\n\n")
+	for _, why := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(&b, "- %d of the scenarios: %s\n", counts[why], why)
 	}
 	return b.String()
 }

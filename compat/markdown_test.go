@@ -45,7 +45,7 @@ These end differently from Kafka on purpose. They count as passed:
 
 These do not apply, because the broker does not offer what they need:
 
-- ` + "`c.x`" + `: not offered
+- 1 of the scenarios: not offered
 
 Versions that ours advertises and no scenario got a well-formed answer in:
 

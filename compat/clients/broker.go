@@ -54,7 +54,7 @@ func startMoldau(ctx context.Context, root string) (*runningBroker, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("the broker cannot be started; make build makes it: %w", err)
 	}
-	b := &runningBroker{name: "Moldau", version: describeGitVersion(root), stop: func() {
+	b := &runningBroker{name: "Moldau", stop: func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		_ = cmd.Wait()
 		_ = log.Close()
@@ -71,15 +71,6 @@ func startMoldau(ctx context.Context, root string) (*runningBroker, error) {
 			return nil, fmt.Errorf("the broker does not serve: %s", bytes.TrimSpace(said))
 		}
 	}
-}
-
-// describeGitVersion returns the version of this repository.
-func describeGitVersion(root string) string {
-	out, err := exec.Command("git", "-C", root, "describe", "--tags", "--always").Output()
-	if err != nil {
-		return "?"
-	}
-	return strings.TrimSpace(string(out))
 }
 
 func startApacheKafka(ctx context.Context, root string) (*runningBroker, error) {

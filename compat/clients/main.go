@@ -20,7 +20,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 )
 
 func main() {
@@ -81,11 +80,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	installClients(ctx, here, chosen, report.Clients, progress)
 
 	for _, name := range brokers {
-		begin := time.Now()
 		if err := runClientsAgainstBroker(ctx, here, name, s, chosen, &report, progress); err != nil {
 			return 0, err
 		}
-		report.Brokers[len(report.Brokers)-1].Seconds = time.Since(begin).Round(time.Second).Seconds()
 	}
 	if err := report.writeFiles(s.markdown, s.json); err != nil {
 		return 0, err

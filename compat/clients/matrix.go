@@ -17,9 +17,8 @@ type ClientTestReport struct {
 
 // TestedBroker is a broker that the clients ran against.
 type TestedBroker struct {
-	Name    string  `json:"name"`
-	Version string  `json:"version,omitempty"`
-	Seconds float64 `json:"seconds"`
+	Name    string `json:"name"`
+	Version string `json:"version,omitempty"`
 }
 
 // ClientResults has the results of one client.
@@ -113,10 +112,6 @@ func (r ClientTestReport) Markdown() string {
 		r.writeTable(&b, kind)
 	}
 	r.writeFailuresAndSkips(&b)
-	b.WriteString("\n## Time\n\n")
-	for _, broker := range r.Brokers {
-		fmt.Fprintf(&b, "- %s: %.0f s for all clients, one after the other\n", broker.Name, broker.Seconds)
-	}
 	return b.String()
 }
 

@@ -44,7 +44,7 @@ func TestRed(t *testing.T) {
 // report.
 func TestMarkdown(t *testing.T) {
 	r := ClientTestReport{
-		Brokers: []TestedBroker{{"A", "1", 2}, {"B", "2", 3}},
+		Brokers: []TestedBroker{{"A", "1"}, {"B", "2"}},
 		Clients: []ClientResults{
 			newClientResults(general,
 				[]script.Result{{Script: "s", OK: true, Without: []string{"zstd"}}, {Script: "t", Error: "why\nso"}},
@@ -55,7 +55,7 @@ func TestMarkdown(t *testing.T) {
 	page := r.Markdown()
 	for _, want := range []string{
 		"with A 1 / B 2", "| client | version | s | t |", "| c | 1 | ok / ok | **failed** / ok |",
-		"| d | 2 | not installed | not installed |", "- c, t, with A: why so", "- d: no reason", "- c, s, without: zstd", "- B: 3 s",
+		"| d | 2 | not installed | not installed |", "- c, t, with A: why so", "- d: no reason", "- c, s, without: zstd",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)

@@ -312,7 +312,7 @@ func (r *faultRun) logSummary(drawn map[string]int, c cluster.WorkloadCounts) {
 	if r.t.Failed() {
 		result = "FAILED"
 	}
-	r.t.Logf("\n| time | seed | faults | writes committed | aborted | unknown | records acknowledged | records polled | ends seen | offsets seen | anomalies | result |"+
-		"\n| %v | %d | %d: %s | %d | %d | %d | %d | %d | %d | %d | %d | %s |", *faultsTime, *faultsSeed, total, strings.Join(kinds, ", "),
-		c.Committed, c.Aborted, c.Unknown, c.Acknowledged, c.Polled, c.Marks, c.Commits, c.Anomalies, result)
+	r.t.Logf("faults: %s\n| nodes | time | seed | faults | writes committed | aborted | unknown | records acknowledged | records polled | anomalies | result |"+
+		"\n| %d | %v | %d | %d | %d | %d | %d | %d | %d | %d | %s |", strings.Join(kinds, ", "), *faultsNodes, *faultsTime, *faultsSeed, total,
+		c.Committed, c.Aborted, c.Unknown, c.Acknowledged, c.Polled, c.Anomalies, result)
 }

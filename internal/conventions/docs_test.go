@@ -1,6 +1,7 @@
 package conventions
 
 import (
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -11,17 +12,22 @@ import (
 )
 
 var (
-	// quoted matches a Markdown code span. link matches a Markdown link and captures its target.
+	// quoted matches a Markdown code span. link matches a Markdown link and captures its file and its anchor.
 	quoted = regexp.MustCompile("`([^`\n]+)`")
-	link   = regexp.MustCompile(`\]\(([^)#\s]+)(?:#[^)]*)?\)`)
+	link   = regexp.MustCompile(`\]\(([^)#\s]*)(?:#([^)]*))?\)`)
+	// fenced matches a code block, in which "#" begins a comment and not a heading.
+	fenced  = regexp.MustCompile("(?ms)^```.*?^```")
+	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	// notInAnchor matches the characters that GitHub leaves out of the anchor of a heading.
+	notInAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 	// pathLike matches the text of a code span that looks like the path of a file or folder.
 	pathLike = regexp.MustCompile(`^(\.ci/|[a-z0-9_-]+/)*[A-Za-z0-9_.-]+(\.go|\.md|\.xml|\.yml)$|^(\.ci/)?[a-z0-9_-]+(/[a-z0-9_.-]+)+/?$`)
 )
 
 // findMissingPaths returns the paths that a document names but that do not exist below root. It checks the
-// targets of links, which are relative to dir, the folder of the document. It also checks code spans
+// targets of links with their anchors, which are relative to the document. It also checks code spans
 // that look like paths, which are relative to root.
-func findMissingPaths(root, dir, text string) []string {
+func findMissingPaths(root, document, text string) []string {
 	exists := func(name string) bool {
 		if isWithin(name, "bin") {
 			return false // A build creates bin, so a fresh checkout does not have it.
@@ -31,8 +37,16 @@ func findMissingPaths(root, dir, text string) []string {
 	}
 	var found []string
 	for _, m := range link.FindAllStringSubmatch(text, -1) {
-		if target := m[1]; !strings.Contains(target, "://") && !exists(path.Join(dir, target)) {
-			found = append(found, target)
+		target, anchor := path.Join(path.Dir(document), m[1]), m[2]
+		if m[1] == "" {
+			target = document
+		}
+		switch {
+		case strings.Contains(m[1], "://"):
+		case !exists(target):
+			found = append(found, m[1])
+		case anchor != "" && path.Ext(target) == ".md" && !hasAnchor(filepath.Join(root, filepath.FromSlash(target)), anchor):
+			found = append(found, m[1]+"#"+anchor)
 		}
 	}
 	for _, m := range quoted.FindAllStringSubmatch(text, -1) {
@@ -43,6 +57,14 @@ func findMissingPaths(root, dir, text string) []string {
 	return slices.Compact(found)
 }
 
+// hasAnchor reports whether a heading of the Markdown file has the anchor.
+func hasAnchor(file, anchor string) bool {
+	text, err := os.ReadFile(file)
+	return err == nil && slices.ContainsFunc(heading.FindAllSubmatch(fenced.ReplaceAll(text, nil), -1), func(m [][]byte) bool {
+		return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(m[1])), ""), " ", "-") == anchor
+	})
+}
+
 // isExternalImport reports whether a code span is an import path of another module or of the standard library.
 // Such a path looks like a path in this repository, but must not be checked as one.
 func isExternalImport(span string) bool {
@@ -51,29 +73,23 @@ func isExternalImport(span string) bool {
 		slices.Contains([]string{"testing", "net", "math", "log", "sync"}, first)
 }
 
-// documentPaths returns the pages that TestDocumentsNameWhatExists checks.
-func documentPaths(t *testing.T, root string) []string {
+// documentPaths returns the pages at the root, of docs and of deploy.
+func documentPaths(t *testing.T) []string {
 	t.Helper()
-	names := []string{"README.md", "CONTRIBUTING.md"}
-	for _, pattern := range []string{"docs/*.md", "docs/guide/*.md", "docs/reference/*.md", "docs/internals/*.md", "docs/internals/*/*.md"} {
-		found, err := filepath.Glob(filepath.Join(root, filepath.FromSlash(pattern)))
+	var names []string
+	for _, pattern := range []string{"*.md", "deploy/*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md"} {
+		found, err := fs.Glob(os.DirFS("."), pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range found {
-			rel, err := filepath.Rel(root, name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			names = append(names, filepath.ToSlash(rel))
-		}
+		names = append(names, found...)
 	}
 	return names
 }
 
 // TestDocumentsNameWhatExists fails if a document names a file that was renamed or deleted.
 func TestDocumentsNameWhatExists(t *testing.T) {
-	names := documentPaths(t, ".")
+	names := documentPaths(t)
 	if !slices.Contains(names, "docs/internals/architecture.md") {
 		t.Fatalf("documents %q lack the architecture", names)
 	}
@@ -82,8 +98,27 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, gone := range findMissingPaths(".", path.Dir(name), string(text)) {
+		for _, gone := range findMissingPaths(".", name, string(text)) {
 			t.Errorf("%s names %s, which does not exist", name, gone)
+		}
+	}
+}
+
+// TestIndexListsEveryPage fails if a reader cannot reach a page from docs/README.md. The decisions have an index of their own.
+func TestIndexListsEveryPage(t *testing.T) {
+	listed := map[string]bool{"docs/README.md": true}
+	for _, index := range []string{"docs/README.md", "docs/internals/adr/README.md"} {
+		text, err := os.ReadFile(filepath.FromSlash(index))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+			listed[path.Join(path.Dir(index), m[1])] = true
+		}
+	}
+	for _, name := range documentPaths(t) {
+		if isWithin(name, "docs") && !listed[name] {
+			t.Errorf("docs/README.md has no link to %s", name)
 		}
 	}
 }
@@ -95,6 +130,9 @@ func TestMissing(t *testing.T) {
 	writeFileWithImport(t, root, "broker/internal/api/table.go", "fmt")
 	writeFileWithImport(t, root, "docs/there.go", "fmt")
 	writeFileWithImport(t, root, "bin/built.go", "fmt")
+	if err := os.WriteFile(filepath.Join(root, "docs", "page.md"), []byte("## Kafka's `acks`\n```\n# comment\n```\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for name, tc := range map[string]struct {
 		text string
 		want []string
@@ -106,6 +144,8 @@ func TestMissing(t *testing.T) {
 		"a file of a build":        {"see `bin/built.go`", []string{"bin/built.go"}},
 		"a file at the root":       {"see `gone_test.go`", []string{"gone_test.go"}},
 		"a link beside it":         {"[x](there.go#l3)", nil},
+		"an anchor":                {"[x](page.md#kafkas-acks) [x](#kafkas-acks)", nil},
+		"a dead anchor":            {"[x](page.md#gone) [x](#comment)", []string{"page.md#gone", "#comment"}},
 		"a dead link":              {"[x](gone.md)", []string{"gone.md"}},
 		"a link into the web":      {"[x](https://kafka.apache.org/gone.md)", nil},
 		"somebody else's module":   {"`go.etcd.io/raft/v3` and `testing/synctest`", nil},
@@ -114,7 +154,7 @@ func TestMissing(t *testing.T) {
 		"a command with arguments": {"`go test ./gone/...`", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := findMissingPaths(root, "docs", tc.text); !slices.Equal(got, tc.want) {
+			if got := findMissingPaths(root, "docs/page.md", tc.text); !slices.Equal(got, tc.want) {
 				t.Errorf("missing %q, want %q", got, tc.want)
 			}
 		})

@@ -65,7 +65,7 @@ func compatPage(kafka []advertisedAPI) []byte {
 
 This page compares the route table (`+"`broker/internal/api/table.go`"+`) with the APIs that
 Apache Kafka 4.4.0 advertises on a client listener. How like Kafka they behave is in the
-[report of the compatibility suite](reports/0005-suite.md). A test fails if this page is
+[report of the compatibility suite](../evidence/suite.md). A test fails if this page is
 out of date; this command writes it:
 
     go test ./broker/internal/api -run TestCompatPage -write-page
