@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // logListenerAddresses logs, for each listener, its bind address, its advertised address, and which
@@ -76,7 +76,7 @@ type loopbackAddressWarner struct {
 //
 // It logs nothing if the client's address looks like the gateway of a container network. Such a
 // client runs on the container's host, where a loopback address does reach a published port.
-func (m *loopbackAddressWarner) warnOncePerListener(c *api.Conn, host string) {
+func (m *loopbackAddressWarner) warnOncePerListener(c *rpc.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
 		return
@@ -101,7 +101,7 @@ func (m *loopbackAddressWarner) warnOncePerListener(c *api.Conn, host string) {
 // suggestAdvertisedListeners returns a value for advertised.listeners that would work for the client
 // on connection c. For that client's listener, the value names the address that the client connected
 // to.
-func (m *loopbackAddressWarner) suggestAdvertisedListeners(c *api.Conn) string {
+func (m *loopbackAddressWarner) suggestAdvertisedListeners(c *rpc.Conn) string {
 	var out []string
 	for _, l := range m.listeners {
 		told, _ := l.advertisedAddress()

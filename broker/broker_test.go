@@ -19,9 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -426,8 +426,8 @@ func sendAndValidate(t *testing.T, w *testBroker, req kmsg.Request) kmsg.Respons
 	if again := resp.AppendTo(nil); !bytes.Equal(wire, again) {
 		t.Errorf("%s: the answer is %x, of which the version has %x", name, wire, again)
 	}
-	for _, field := range api.FindUnknownServerErrors(resp) {
-		t.Errorf("%s: UNKNOWN_SERVER_ERROR in %s", name, field)
+	if wiretest.UnknownServerErrors(resp) > 0 {
+		t.Errorf("%s: UNKNOWN_SERVER_ERROR in %+v", name, resp)
 	}
 	return resp
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -79,7 +80,7 @@ func (w *testBroker) tryConnectFrom(t *testing.T, ip string) string {
 	frame[3] = byte(len(frame) - 4)
 	nc.Write(frame) // If the connection is refused, the read below reports it.
 	nc.SetReadDeadline(time.Now().Add(time.Minute))
-	_, err = protocol.ReadFrame(nc, 1<<20)
+	_, err = wiretest.ReadFrame(nc)
 	switch {
 	case err == nil:
 		return "answered"

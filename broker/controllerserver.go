@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -66,7 +67,7 @@ type controllerHandler struct {
 
 // Serve implements server.Handler. Until this node has a metadata image, it serves only the
 // requests that do not need metadata.
-func (h *controllerHandler) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (h *controllerHandler) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
@@ -74,7 +75,7 @@ func (h *controllerHandler) Serve(ctx context.Context, call *api.RawRequest) (ap
 		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
 			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:
-			return api.EncodedResponse{}, errNoImage
+			return rpc.Response{}, errNoImage
 		}
 	}
 	return h.env.Serve(ctx, call)

@@ -20,7 +20,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -28,63 +30,86 @@ import (
 
 // newHandlerEnv returns what the request handlers need from this broker.
 func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEnv {
-	reached := map[string]bool{}
-	for _, l := range r.settings.listeners {
-		reached[l.Name] = l.AdvertisedHost == ""
-	}
-	layers := func(im *controller.Image) config.LayeredSettings {
-		return staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
-	}
-	settings := func() config.SettingValueGetter { return layers(r.control.image.Load()).BrokerSettingGetter() }
+	deps := handlerDeps{r, &loopbackAddressWarner{log: r.log, listeners: r.settings.listeners}}
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
 		slots = -1 // In fetchsession.Config, 0 would select the default number of slots.
 	}
 	env := &api.HandlerEnv{
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, LogLevel: r.cfg.LogLevel, Buffers: buffers,
-		Image:    r.control.image.Load,
-		Reached:  func(listener string) bool { return reached[listener] },
-		Misled:   (&loopbackAddressWarner{log: r.log, listeners: r.settings.listeners}).warnOncePerListener,
-		Settings: settings,
-		Layers:   layers,
-		Features: r.featuresForAPIVersions,
-		Control:  r.control.CallControllerAndAwaitApply,
-		Ask:      r.control.CallLocalController,
-		Active:   r.control.isActiveController,
-		Forward:  r.control.forwardToController,
-
-		MetadataLog: r.control.node.HandleRequest,
-
-		Quorum: r.describeQuorum,
-		Groups: r.groups,
-
-		ShareState:       r.shareState,
-		Transactions:     r.txns,
-		AddAtCoordinator: r.addPartitionsToTxn,
+		Metadata: deps, Settings: deps, Controller: deps, Quorum: deps, Advertiser: deps, Topics: deps, TxnRouter: deps,
+		Groups: r.groups, Transactions: r.txns, ShareState: r.shareState, ProducerIDs: r.ids,
 
 		Replicas:      r.replicas,
 		Fetches:       api.NewFetchSessions(fetchsession.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
-		ProducerID:    r.ids.NextID,
 
 		SharePartitions: r.sharePartitions,
 
-		Quotas:               r.control.quotas,
-		Requests:             r.serverMetrics().Requests,
-		Telemetry:            r.telemetry,
-		TokenSecret:          r.settings.delegationTokenConfig().Secret,
-		CheckDynamicSettings: r.checkDynamicSettings,
-		Cordoned:             func() bool { return r.settings.isDirCordoned(r.control.image.Load()) },
+		Quotas:           r.control.quotas,
+		Requests:         r.serverMetrics().Requests,
+		Telemetry:        r.telemetry,
+		TokenSecret:      r.settings.delegationTokenConfig().Secret,
+		AutoCreateTopics: r.settings.values.Bool("auto.create.topics.enable"),
 	}
 	protocols := config.SplitList(strings.ToLower(r.settings.values("group.coordinator.rebalance.protocols")))
 	env.NoConsumerProtocol, env.NoStreamsProtocol = !slices.Contains(protocols, "consumer"), !slices.Contains(protocols, "streams")
 	if r.security.Authorizer != nil {
 		env.Authorizer = r.security.Authorizer
 	}
-	if r.settings.values.Bool("auto.create.topics.enable") {
-		env.AutoCreate = r.autoCreateTopic
-	}
 	return env
+}
+
+// handlerDeps implements the interfaces of api.HandlerEnv.
+type handlerDeps struct {
+	r      *runningNode
+	warner *loopbackAddressWarner
+}
+
+func (d handlerDeps) Image() *controller.Image              { return d.r.control.image.Load() }
+func (d handlerDeps) Features() api.Features                { return d.r.featuresForAPIVersions() }
+func (d handlerDeps) IsDirCordoned() bool                   { return d.r.settings.isDirCordoned(d.Image()) }
+func (d handlerDeps) IsActive() bool                        { return d.r.control.isActiveController() }
+func (d handlerDeps) WarnLoopback(c *rpc.Conn, host string) { d.warner.warnOncePerListener(c, host) }
+
+func (d handlerDeps) Layers(im *controller.Image) config.LayeredSettings {
+	return staticAndDynamicSettings(d.r.settings.static, im, d.r.meta.NodeID)
+}
+
+func (d handlerDeps) CheckDynamic(node string, after map[string]string) error {
+	return d.r.checkDynamicSettings(node, after)
+}
+
+func (d handlerDeps) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
+	return d.r.control.CallLocalController(ctx, req)
+}
+
+func (d handlerDeps) CallAndApply(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
+	return d.r.control.CallControllerAndAwaitApply(ctx, req)
+}
+
+func (d handlerDeps) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	return d.r.control.forwardToController(ctx, req)
+}
+
+func (d handlerDeps) Describe(ctx context.Context) (api.QuorumState, error) {
+	return d.r.describeQuorum(ctx)
+}
+
+func (d handlerDeps) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return d.r.control.node.HandleRequest(ctx, req)
+}
+
+func (d handlerDeps) UsesLocalAddress(name string) bool {
+	return slices.ContainsFunc(d.r.settings.listeners, func(l listener) bool { return l.Name == name && l.AdvertisedHost == "" })
+}
+
+func (d handlerDeps) AutoCreate(ctx context.Context, topic string, send api.ControllerSender) error {
+	return d.r.autoCreateTopic(ctx, topic, send)
+}
+
+func (d handlerDeps) AddPartitions(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+	return d.r.addPartitionsToTxn(ctx, in)
 }
 
 // featuresForAPIVersions returns the supported and finalized feature levels for an ApiVersions

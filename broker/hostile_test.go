@@ -19,7 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/tests/hostile"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -70,7 +72,7 @@ type requestFuzzer struct {
 	rng     *rand.Rand
 	fill    *hostile.RequestGenerator
 	env     *api.HandlerEnv
-	conn    api.Conn
+	conn    rpc.Conn
 	log     *logBuffer
 	served  []kmsg.ApiVersionsResponseApiKey
 	last    hostile.EncodedRequest
@@ -86,7 +88,7 @@ func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestF
 	s.stop = stop
 	s.env = r.newHandlerEnv(new(protocol.BufferPool))
 	peer := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
-	s.conn = api.Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS", Peer: peer, Local: peer}
+	s.conn = rpc.Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS", Peer: peer, Local: peer}
 	s.served = s.advertisedAPIs()
 	return s
 }
@@ -197,8 +199,7 @@ const patience = 500 * time.Millisecond
 func (s *requestFuzzer) send(f hostile.EncodedRequest) kmsg.Response {
 	ctx, hangUp := context.WithTimeout(context.Background(), patience)
 	defer hangUp()
-	call := &api.RawRequest{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
-	s.env.Audit = func(_ *api.RawRequest, resp kmsg.Response) { s.checkResponse(f, resp) }
+	call := &rpc.Request{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
 	defer s.reportPanic(f)
 	before := totalAllocatedBytes()
 	answer, err := s.env.Serve(ctx, call)
@@ -243,8 +244,8 @@ func (s *requestFuzzer) fail(f hostile.EncodedRequest, format string, args ...an
 }
 
 func (s *requestFuzzer) checkResponse(f hostile.EncodedRequest, resp kmsg.Response) {
-	if found := api.FindUnknownServerErrors(resp); len(found) > countUninitializedSharePartitions(resp) {
-		s.fail(f, "UNKNOWN_SERVER_ERROR: %v", found)
+	if wiretest.UnknownServerErrors(resp) > countUninitializedSharePartitions(resp) {
+		s.fail(f, "UNKNOWN_SERVER_ERROR in %+v", resp)
 	}
 	s.fill.RememberIDsFromResponse(resp)
 }
@@ -270,7 +271,7 @@ func countUninitializedSharePartitions(resp kmsg.Response) (n int) {
 }
 
 // decodeResponse decodes a response as a client would. It fails the test if that is not possible.
-func (s *requestFuzzer) decodeResponse(f hostile.EncodedRequest, answer api.EncodedResponse) kmsg.Response {
+func (s *requestFuzzer) decodeResponse(f hostile.EncodedRequest, answer rpc.Response) kmsg.Response {
 	var wire []byte
 	for _, p := range answer.Parts {
 		if p.Span == nil {

@@ -299,34 +299,3 @@ func (f *FrameReader) growBuffer(n int) error {
 	f.buf = bigger
 	return nil
 }
-
-// ReadFrame reads one size-prefixed message, and fails if the size exceeds the limit. It allocates
-// a new buffer that grows only as bytes arrive. It is meant for the client side of a connection and
-// for tests.
-func ReadFrame(r io.Reader, limit int) ([]byte, error) {
-	var head [sizeBytes]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, err
-	}
-	size := int64(int32(binary.BigEndian.Uint32(head[:])))
-	if size < 0 || size > int64(limit) {
-		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(limit)}
-	}
-	frame := make([]byte, 0, min(size, SmallBuffer))
-	for int64(len(frame)) < size {
-		if len(frame) == cap(frame) {
-			grown := make([]byte, len(frame), min(size, 4*int64(cap(frame))))
-			copy(grown, frame)
-			frame = grown
-		}
-		n, err := io.ReadFull(r, frame[len(frame):cap(frame)])
-		frame = frame[:len(frame)+n]
-		if err == io.EOF {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return frame, nil
-}

@@ -272,21 +272,6 @@ func TestReaderUnread(t *testing.T) {
 	}
 }
 
-func TestReadFrame(t *testing.T) {
-	for _, size := range []int{10, 4095, 4096, 4097, 100_000} {
-		frame, err := ReadFrame(iotest.HalfReader(bytes.NewReader(frameOf(size, 1))), 1<<20)
-		if err != nil || !bytes.Equal(frame, frameOf(size, 1)[sizeBytes:]) {
-			t.Errorf("size %d: %d bytes, %v", size, len(frame), err)
-		}
-	}
-	if _, err := ReadFrame(bytes.NewReader(frameOf(100, 1)[:60]), 1<<20); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("short frame: %v", err)
-	}
-	if _, err := ReadFrame(bytes.NewReader(frameOf(100, 1)), 99); err == nil {
-		t.Error("took a frame larger than the limit")
-	}
-}
-
 // FuzzReader checks that a FrameReader never returns a frame that was not sent, and never buffers
 // much more than it received.
 func FuzzReader(f *testing.F) {

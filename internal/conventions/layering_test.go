@@ -49,9 +49,9 @@ var forbiddenImports = []struct {
 	why      string
 }{
 	{
-		[]string{"broker/internal/server"},
-		[]string{"broker/internal/replica", "broker/internal/control/quorum", "logstore/internal"},
-		"server hands requests to api and knows nothing below it",
+		[]string{"broker/internal/server", "broker/internal/rpc"},
+		[]string{"broker/internal/api", "broker/internal/replica", "broker/internal/control/quorum", "logstore/internal"},
+		"server hands the requests of package rpc to a Handler and knows nothing below it",
 	},
 	{
 		[]string{"broker/internal/replica", "broker/internal/control/quorum", "broker/internal/peer", "broker/internal/harness/memnet"},
@@ -474,7 +474,7 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"the suite imports the broker":        {"compat/x.go", module + "/broker", "compat may import"},
 
 		"server reaches past api":           {"broker/internal/server/x.go", module + "/broker/internal/replica", "knows nothing below"},
-		"server imports api":                {"broker/internal/server/x.go", module + "/broker/internal/api", ""},
+		"server imports api":                {"broker/internal/server/x.go", module + "/broker/internal/api", "knows nothing below it"},
 		"replica calls upwards":             {"broker/internal/replica/x.go", module + "/broker/internal/api", "downwards"},
 		"api calls downwards":               {"broker/internal/api/x.go", module + "/broker/internal/replica", ""},
 		"quorum imports its neighbour":      {"broker/internal/control/quorum/x.go", module + "/broker/internal/replica", "neighbours"},

@@ -11,9 +11,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -76,12 +76,12 @@ func newStalledNode(t *testing.T) *stalledNode {
 	n.HandlerEnv, n.id = api.NewNodeWithStalledFollower(t)
 	a := blockingCoordinator{waiting: &n.asked}
 	n.Groups, n.Transactions = a, a
-	n.Control = func(ctx context.Context, _ controller.ClientRequest) (kmsg.Response, error) { return nil, a.wait(ctx) }
-	n.AutoCreate = func(ctx context.Context, _ string, _ api.ControllerSender) error { return a.wait(ctx) }
-	n.Features = func() api.Features {
+	n.Fake().OnCallAndApply = func(ctx context.Context, _ controller.ClientRequest) (kmsg.Response, error) { return nil, a.wait(ctx) }
+	n.Fake().OnAutoCreate = func(ctx context.Context, _ string, _ api.ControllerSender) error { return a.wait(ctx) }
+	n.Fake().OnFeatures = func() api.Features {
 		return api.Features{Finalized: map[string]int16{"group.version": 1, "streams.version": 1}}
 	}
-	n.ProducerID = func(ctx context.Context) (int64, error) { return 0, a.wait(ctx) }
+	n.Fake().OnNextID = func(ctx context.Context) (int64, error) { return 0, a.wait(ctx) }
 	return n
 }
 
@@ -246,7 +246,7 @@ func (f *sessionFetcher) fetch(wait bool, id, epoch int32) *kmsg.FetchResponse {
 	answered := make(chan error, 1)
 	go func() {
 		nc.Write(encodeFrame(1, req))
-		b, err := protocol.ReadFrame(nc, 1<<20)
+		b, err := wiretest.ReadFrame(nc)
 		if err == nil {
 			err = resp.ReadFrom(b[5:]) // Skip the response header.
 		}

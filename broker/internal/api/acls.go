@@ -7,12 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
 // serveDescribeACLs serves DescribeAcls (29), versions 0 to 3. Version 1 adds prefixed resources (KIP-290).
-func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
+func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -28,7 +29,7 @@ func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *RawRequest, req
 		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
 	}) {
-		if err := call.reserveResponseMemory(b); err != nil {
+		if err := reserveResponseMemory(call, b); err != nil {
 			return nil, err
 		}
 		kind, pattern := kmsg.ACLResourceType(b.ResourceType), kmsg.ACLResourcePatternType(b.PatternType)
@@ -44,14 +45,14 @@ func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *RawRequest, req
 }
 
 // serveCreateACLs serves CreateAcls (30), versions 0 to 3.
-func serveCreateACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
+func serveCreateACLs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
 	return env.createOrDeleteACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.CreateACLsResponse{Results: slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Creations))}
 	})
 }
 
 // serveDeleteACLs serves DeleteAcls (31), versions 0 to 3.
-func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
+func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
 	return env.createOrDeleteACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.DeleteACLsResponse{Results: slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Filters))}
 	})
@@ -60,7 +61,7 @@ func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req
 // errorResponseFunc returns a response in which the whole request fails with one error.
 type errorResponseFunc func(code int16, message *string) kmsg.Response
 
-func (e *HandlerEnv) createOrDeleteACLs(ctx context.Context, call *RawRequest, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+func (e *HandlerEnv) createOrDeleteACLs(ctx context.Context, call *rpc.Request, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
 	if e.Authorizer == nil {
 		return fail(kerr.SecurityDisabled.Code, new("No Authorizer is configured.")), nil
 	}
@@ -68,11 +69,11 @@ func (e *HandlerEnv) createOrDeleteACLs(ctx context.Context, call *RawRequest, r
 }
 
 // callControllerIfAuthorized passes a request to the controller if the client may do op on the cluster.
-func (e *HandlerEnv) callControllerIfAuthorized(ctx context.Context, call *RawRequest, op kmsg.ACLOperation, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+func (e *HandlerEnv) callControllerIfAuthorized(ctx context.Context, call *rpc.Request, op kmsg.ACLOperation, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
 	if !e.mayAccessCluster(call.Conn, op) {
 		return fail(kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
-	resp, err := e.Control(ctx, controller.ClientRequest{Body: req})
+	resp, err := e.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return fail(controllerErrorCode(err), nil), ctx.Err()
 	}

@@ -8,12 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
 // serveAlterConfigs serves AlterConfigs (33), versions 0 to 2. The new settings of a resource
 // replace all old ones.
-func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
+func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, true, req.ValidateOnly,
 		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
@@ -46,7 +47,7 @@ func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 
 // serveIncrementalAlterConfigs serves IncrementalAlterConfigs (44), versions 0 and 1. It sets
 // or deletes single settings, and adds or removes items of lists.
-func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
+func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, false, req.ValidateOnly,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
@@ -80,7 +81,7 @@ func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *Ra
 // alterResourceConfigs validates the config changes for each resource of a request and sends the valid
 // ones to the controller. It returns the results in request order, even if the controller uses
 // another order.
-func alterResourceConfigs[Q, R any](env *HandlerEnv, call *RawRequest, asked []Q, older, validateOnly bool, of func(Q) resourceConfigChanges,
+func alterResourceConfigs[Q, R any](env *HandlerEnv, call *rpc.Request, asked []Q, older, validateOnly bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]resourceConfigChanges, len(asked)), make(map[configResource]int)
@@ -144,7 +145,7 @@ type resourceConfigChanges struct {
 // checkAlterConfigsResource returns an error if the configs of a resource cannot be changed through
 // this broker. Like Kafka, it validates the request before it checks authorization. The parameter
 // times counts how often the resource appears in the request.
-func (e *HandlerEnv) checkAlterConfigsResource(call *RawRequest, r resourceConfigChanges, times int, older bool) *controller.APIError {
+func (e *HandlerEnv) checkAlterConfigsResource(call *rpc.Request, r resourceConfigChanges, times int, older bool) *controller.APIError {
 	c := call.Conn
 	if times > 1 {
 		return newConfigError(kerr.InvalidRequest, "Each resource must appear at most once.")
@@ -171,7 +172,7 @@ func (e *HandlerEnv) checkAlterConfigsResource(call *RawRequest, r resourceConfi
 // checkBrokerConfigChange validates changes to broker configs. It rejects unknown operations and
 // dynamic settings that this broker cannot run with. It also rejects changes to another broker's
 // configs, unless the request arrived on a controller listener.
-func (e *HandlerEnv) checkBrokerConfigChange(call *RawRequest, r resourceConfigChanges, replacesAll bool) *controller.APIError {
+func (e *HandlerEnv) checkBrokerConfigChange(call *rpc.Request, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	if r.name != "" {
 		if id, refusal := parseNodeID(r.name); refusal != nil {
 			return refusal
@@ -185,7 +186,7 @@ func (e *HandlerEnv) checkBrokerConfigChange(call *RawRequest, r resourceConfigC
 		}
 	}
 	// The broker that forwarded a request has checked it against its own settings.
-	if e.CheckDynamicSettings == nil || call.forwarded && r.name != strconv.Itoa(int(e.NodeID)) {
+	if call.Forwarded && r.name != strconv.Itoa(int(e.NodeID)) {
 		return nil
 	}
 	after := map[string]string{}
@@ -202,7 +203,7 @@ func (e *HandlerEnv) checkBrokerConfigChange(call *RawRequest, r resourceConfigC
 			after[o.Key] = o.AppendOrSubtractListItems(after[o.Key])
 		}
 	}
-	if err := e.CheckDynamicSettings(r.name, after); err != nil {
+	if err := e.Settings.CheckDynamic(r.name, after); err != nil {
 		return newConfigError(kerr.InvalidRequest, "%v", err)
 	}
 	return nil

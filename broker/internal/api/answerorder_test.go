@@ -61,8 +61,8 @@ func TestRefusedAmongServed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := newStubbedEnv(t)
-			create := env.AutoCreate
-			env.AutoCreate = func(ctx context.Context, topic string, send ControllerSender) error {
+			create := env.Fake().OnAutoCreate
+			env.Fake().OnAutoCreate = func(ctx context.Context, topic string, send ControllerSender) error {
 				switch topic {
 				case "new":
 					return create(ctx, topic, send)

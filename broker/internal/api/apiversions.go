@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // Features holds the supported and the finalized feature levels of the cluster (KIP-584).
@@ -31,7 +33,7 @@ type FeatureLevelRange struct {
 // their versions. Version 3 adds the name of the client software. Features whose lowest level is 0
 // are listed only from version 4 on, because older Java clients cannot read them (KAFKA-17492). In
 // version 5 the client may name the cluster and the node that it expects (KIP-1242).
-func serveAPIVersions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+func serveAPIVersions(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if req.Version >= 3 {
 		if !softwareName.MatchString(req.ClientSoftwareName) || !softwareName.MatchString(req.ClientSoftwareVersion) {
@@ -49,14 +51,15 @@ func serveAPIVersions(_ context.Context, env *HandlerEnv, call *RawRequest, req 
 		resp.ErrorCode = kerr.RebootstrapRequired.Code
 		return resp, nil
 	}
+	table := env.routesForListener(call.Conn)
 	// Allocate the slice at its final size to avoid garbage. Every connection begins with this
 	// request, so the garbage would add up when many clients connect.
-	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(call.table))
-	for key, r := range call.table {
+	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(table))
+	for key, r := range table {
 		resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(key))
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
-	addFeaturesToResponse(resp, env.features(), req.Version >= 4)
+	addFeaturesToResponse(resp, env.Features(), req.Version >= 4)
 	return resp, nil
 }
 
@@ -89,7 +92,7 @@ func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero 
 
 // newUnsupportedVersionResponse answers an ApiVersions request of an unknown version. The response
 // has version 0, which every client can read, and the range of valid versions (KIP-511).
-func newUnsupportedVersionResponse(call *RawRequest, r route) *kmsg.ApiVersionsResponse {
+func newUnsupportedVersionResponse(call *rpc.Request, r route) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = kerr.UnsupportedVersion.Code
 	resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(call.Key))

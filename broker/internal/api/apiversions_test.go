@@ -20,7 +20,7 @@ func askAPIVersions(t *testing.T, env *HandlerEnv, version int16) *kmsg.ApiVersi
 
 func TestApiVersionsTellsTheTable(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
-		resp := askAPIVersions(t, new(HandlerEnv), version)
+		resp := askAPIVersions(t, newEnv(), version)
 		if resp.ErrorCode != 0 {
 			t.Fatalf("version %d: error %d", version, resp.ErrorCode)
 		}
@@ -48,7 +48,7 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 	for _, version := range []int16{6, 99, 32767} {
 		call := rawRequestOf(kmsg.NewPtrApiVersionsRequest())
 		call.Version, call.Body = version, []byte{0xff, 0xff, 0xff}
-		answer, err := new(HandlerEnv).Serve(t.Context(), call)
+		answer, err := newEnv().Serve(t.Context(), call)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestClientSoftware(t *testing.T) {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, tc.name, tc.version
 			call := rawRequestOf(req)
-			answer, err := new(HandlerEnv).Serve(t.Context(), call)
+			answer, err := newEnv().Serve(t.Context(), call)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -103,13 +103,14 @@ func TestClientSoftware(t *testing.T) {
 }
 
 func TestFeatures(t *testing.T) {
-	env := &HandlerEnv{Features: func() Features {
+	env := newEnv()
+	env.Fake().OnFeatures = func() Features {
 		return Features{
 			Supported: map[string]FeatureLevelRange{"metadata.version": {7, 29}, "group.version": {0, 1}},
 			Finalized: map[string]int16{"metadata.version": 29, "group.version": 1, "share.version": 0},
 			Epoch:     42,
 		}
-	}}
+	}
 	names := func(version int16) (supported, finalized []string, epoch int64) {
 		resp := askAPIVersions(t, env, version)
 		for _, f := range resp.SupportedFeatures {
@@ -132,7 +133,7 @@ func TestFeatures(t *testing.T) {
 			t.Errorf("version %d, finalized of epoch %d: %s", version, epoch, diff)
 		}
 	}
-	env.Features = nil
+	env = envWithoutMetadata
 	if _, _, epoch := names(4); epoch != -1 {
 		t.Errorf("epoch %d of a cluster that is not known yet", epoch)
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
@@ -15,16 +16,16 @@ type Authorizer interface {
 
 const clusterName = acl.ClusterName
 
-func (c *Conn) newACLAccessRequest(op kmsg.ACLOperation, kind kmsg.ACLResourceType) acl.AccessRequest {
+func newACLAccessRequest(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType) acl.AccessRequest {
 	return acl.AccessRequest{Principal: c.Principal, Host: c.IP(), Operation: op, ResourceType: kind}
 }
 
 // IsAuthorized reports whether the client may do an operation on a resource. It writes denials to
 // the audit log.
-func (e *HandlerEnv) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+func (e *HandlerEnv) IsAuthorized(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	allowed := e.isAuthorizedNoAudit(conn, op, kind, name)
 	if !allowed {
-		e.Authorizer.LogDenial(conn.newACLAccessRequest(op, kind), name)
+		e.Authorizer.LogDenial(newACLAccessRequest(conn, op, kind), name)
 	}
 	return allowed
 }
@@ -32,51 +33,51 @@ func (e *HandlerEnv) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.AC
 // isAuthorizedNoAudit reports whether the client may do an operation on a resource, and logs nothing. Use
 // it where a denial does not fail the request: to filter a list, or when another permission may
 // still allow the request.
-func (e *HandlerEnv) isAuthorizedNoAudit(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-	return e.Authorizer == nil || e.Authorizer.Allows(conn.newACLAccessRequest(op, kind), name)
+func (e *HandlerEnv) isAuthorizedNoAudit(conn *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	return e.Authorizer == nil || e.Authorizer.Allows(newACLAccessRequest(conn, op, kind), name)
 }
 
-func (e *HandlerEnv) mayAccessClusterNoAudit(conn *Conn, op kmsg.ACLOperation) bool {
+func (e *HandlerEnv) mayAccessClusterNoAudit(conn *rpc.Conn, op kmsg.ACLOperation) bool {
 	return e.isAuthorizedNoAudit(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }
 
 // hasClusterActionPermission reports whether the client has the CLUSTER_ACTION permission, which
 // brokers and controllers use for requests to each other.
-func (e *HandlerEnv) hasClusterActionPermission(conn *Conn) bool {
+func (e *HandlerEnv) hasClusterActionPermission(conn *rpc.Conn) bool {
 	return e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationClusterAction)
 }
 
 // mayProduceIdempotently reports whether the client may get a producer id. The client needs
 // IDEMPOTENT_WRITE on the cluster, or WRITE on at least one topic (KIP-679).
-func (e *HandlerEnv) mayProduceIdempotently(conn *Conn) bool {
-	return e.Authorizer == nil || e.Authorizer.AllowsAnyResource(conn.newACLAccessRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic)) ||
+func (e *HandlerEnv) mayProduceIdempotently(conn *rpc.Conn) bool {
+	return e.Authorizer == nil || e.Authorizer.AllowsAnyResource(newACLAccessRequest(conn, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic)) ||
 		e.mayAccessCluster(conn, kmsg.ACLOperationIdempotentWrite)
 }
 
 // authorizedTopicFilter returns a function that reports whether the client may do op on a topic. It
 // returns nil if authorization is disabled. Other goroutines may call the function, even after the
 // request has ended.
-func (e *HandlerEnv) authorizedTopicFilter(conn *Conn, op kmsg.ACLOperation) func(topic string) bool {
+func (e *HandlerEnv) authorizedTopicFilter(conn *rpc.Conn, op kmsg.ACLOperation) func(topic string) bool {
 	if e.Authorizer == nil {
 		return nil
 	}
-	action := conn.newACLAccessRequest(op, kmsg.ACLResourceTypeTopic)
+	action := newACLAccessRequest(conn, op, kmsg.ACLResourceTypeTopic)
 	return func(topic string) bool { return e.Authorizer.Allows(action, topic) }
 }
 
 // mayAccessTopic reports whether the client is authorized for an operation on a topic.
-func (e *HandlerEnv) mayAccessTopic(conn *Conn, op kmsg.ACLOperation, topic string) bool {
+func (e *HandlerEnv) mayAccessTopic(conn *rpc.Conn, op kmsg.ACLOperation, topic string) bool {
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTopic, topic)
 }
 
 // mayAccessGroup reports whether the client is authorized for an operation on a group.
-func (e *HandlerEnv) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group string) bool {
+func (e *HandlerEnv) mayAccessGroup(conn *rpc.Conn, op kmsg.ACLOperation, group string) bool {
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeGroup, group)
 }
 
 // splitGroupsByAuthorization splits groups into two lists: the groups on which the client may do op,
 // and the groups on which it may not.
-func (e *HandlerEnv) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
+func (e *HandlerEnv) splitGroupsByAuthorization(conn *rpc.Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
 	for _, g := range groups {
 		if e.mayAccessGroup(conn, op, g) {
 			may = append(may, g)
@@ -88,6 +89,6 @@ func (e *HandlerEnv) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation
 }
 
 // mayAccessCluster reports whether the client is authorized for an operation on the cluster.
-func (e *HandlerEnv) mayAccessCluster(conn *Conn, op kmsg.ACLOperation) bool {
+func (e *HandlerEnv) mayAccessCluster(conn *rpc.Conn, op kmsg.ACLOperation) bool {
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }

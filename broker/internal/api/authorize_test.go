@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
@@ -20,7 +21,7 @@ type recordingAuthorizer struct {
 	asked map[string]bool
 }
 
-func (a *recordingAuthorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+func (a *recordingAuthorizer) authorize(_ *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	right := strings.TrimSpace(fmt.Sprintf("%v %v %s", op, kind, name))
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -30,16 +31,16 @@ func (a *recordingAuthorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg
 
 // authorizeFunc adapts a function to the Authorizer interface. The function gets an empty name if the
 // check is for any resource of a type.
-type authorizeFunc func(c *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
+type authorizeFunc func(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
 
 func (f authorizeFunc) Allows(a acl.AccessRequest, name string) bool {
-	return f(&Conn{Principal: a.Principal, Peer: &net.TCPAddr{IP: a.Host.AsSlice()}}, a.Operation, a.ResourceType, name)
+	return f(&rpc.Conn{Principal: a.Principal, Peer: &net.TCPAddr{IP: a.Host.AsSlice()}}, a.Operation, a.ResourceType, name)
 }
 func (f authorizeFunc) AllowsAnyResource(a acl.AccessRequest) bool { return f.Allows(a, "") }
 func (authorizeFunc) LogDenial(acl.AccessRequest, string)          {}
 
 // denyResourceType returns an authorization function that denies every operation on one resource type, and allows
 // everything else.
-func denyResourceType(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
-	return func(_ *Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
+func denyResourceType(kind kmsg.ACLResourceType) func(*rpc.Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
+	return func(_ *rpc.Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
 }

@@ -75,7 +75,7 @@ func TestAuthorizedOperations(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			env := newStubbedEnv(t)
-			env.AutoCreate = nil
+			env.AutoCreateTopics = false
 			told := func(grants func(right string) bool) int32 {
 				env.Authorizer = authorizeFunc((&recordingAuthorizer{grants: grants, asked: map[string]bool{}}).authorize)
 				return tc.bits(ask(t, env, tc.req()))

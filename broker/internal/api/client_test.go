@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -50,7 +51,6 @@ func startServer(t *testing.T, env *api.HandlerEnv) *memnet.Network {
 func TestClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
-		env.ProducerID = api.NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).NextID
 		topic("t", 3)
 		network := startServer(t, env)
 		client, err := kgo.NewClient(
@@ -108,7 +108,7 @@ func encodeFrame(correlation int32, req kmsg.Request) []byte {
 // readResponse decodes the next response from nc into resp, and returns its correlation id.
 func readResponse(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
 	t.Helper()
-	b, err := protocol.ReadFrame(nc, 100<<20)
+	b, err := wiretest.ReadFrame(nc)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -36,7 +37,7 @@ func (t endpointType) String() string {
 // advertised addresses for the client's listener. From version 1 on, the request asks for either
 // brokers or controllers; the choice must match the type of the listener. Version 2 can include
 // fenced brokers.
-func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
 	if call.Conn.Controller {
@@ -87,8 +88,8 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *RawRequest
 
 // describeControllers adds to resp the registered controllers that have a listener with the
 // same name as the client's listener.
-func (e *HandlerEnv) describeControllers(ctx context.Context, call *RawRequest, resp *kmsg.DescribeClusterResponse) error {
-	q, err := e.Quorum(ctx)
+func (e *HandlerEnv) describeControllers(ctx context.Context, call *rpc.Request, resp *kmsg.DescribeClusterResponse) error {
+	q, err := e.Quorum.Describe(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,7 +132,7 @@ var (
 )
 
 // authorizedOperations returns the operations that the client may do on a resource, as a bit field.
-func (e *HandlerEnv) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
+func (e *HandlerEnv) authorizedOperations(c *rpc.Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
 	var bits int32
 	for _, op := range ops {
 		if e.isAuthorizedNoAudit(c, op, kind, name) {
@@ -146,12 +147,12 @@ func (e *HandlerEnv) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind
 //
 // If b is the local broker and has no advertised address configured, the result is the address that
 // the client connected to.
-func (e *HandlerEnv) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
+func (e *HandlerEnv) advertisedEndpoint(c *rpc.Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
 			continue
 		}
-		if b.ID == e.NodeID && e.Reached != nil && e.Reached(c.Listener) {
+		if b.ID == e.NodeID && e.Advertiser.UsesLocalAddress(c.Listener) {
 			if host, port, ok := splitAddr(c.Local); ok {
 				return host, port, true
 			}
@@ -161,10 +162,10 @@ func (e *HandlerEnv) advertisedEndpoint(c *Conn, b *controller.Broker) (host str
 	return "", 0, false
 }
 
-// warnIfLoopbackAdvertised calls the warning callback HandlerEnv.Misled if the advertised host is a
+// warnIfLoopbackAdvertised calls Advertiser.WarnLoopback if the advertised host is a
 // loopback address and the client is on another machine.
-func (e *HandlerEnv) warnIfLoopbackAdvertised(c *Conn, host string) {
-	if e.Misled == nil || !isLoopback(host) {
+func (e *HandlerEnv) warnIfLoopbackAdvertised(c *rpc.Conn, host string) {
+	if !isLoopback(host) {
 		return
 	}
 	peer, _, ok := splitAddr(c.Peer)
@@ -176,7 +177,7 @@ func (e *HandlerEnv) warnIfLoopbackAdvertised(c *Conn, host string) {
 	if local, _, ok := splitAddr(c.Local); ok && local == peer {
 		return
 	}
-	e.Misled(c, host)
+	e.Advertiser.WarnLoopback(c, host)
 }
 
 // isLoopback reports whether a host name or address would make a client connect to its own machine.
@@ -203,7 +204,7 @@ func splitAddr(a net.Addr) (host string, port int32, ok bool) {
 
 // liveBrokers lists the brokers that are not fenced and that clients of this listener can
 // reach, sorted by id.
-func (e *HandlerEnv) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
+func (e *HandlerEnv) liveBrokers(c *rpc.Conn, im *controller.Image) []*controller.Broker {
 	var out []*controller.Broker
 	for b := range im.Brokers() {
 		if _, _, ok := e.advertisedEndpoint(c, b); ok && !b.Fenced {
@@ -262,7 +263,7 @@ type QuorumEndpoint struct {
 // serveDescribeQuorum serves DescribeQuorum (55), versions 0 to 2. It returns the leader of the metadata
 // quorum and the progress of each voter and observer. Version 1 adds fetch timestamps. Version 2
 // adds directory ids, endpoints and error messages.
-func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
+func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -284,7 +285,7 @@ func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *RawRequest,
 		return resp, nil
 	}
 	rp := kmsg.NewDescribeQuorumResponseTopicPartition()
-	q, err := env.Quorum(ctx)
+	q, err := env.Quorum.Describe(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -343,11 +344,11 @@ func isMetadataPartitionOnlyRequest(req *kmsg.DescribeQuorumRequest) bool {
 // serveElectLeaders serves ElectLeaders (43), versions 0 to 2. It elects the preferred leaders of
 // partitions. From version 1 on, it can also run an unclean election, which may lose records.
 // A null topic list means all topics.
-func serveElectLeaders(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
+func serveElectLeaders(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newElectLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newElectLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -376,11 +377,11 @@ func newElectLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16
 // serveAlterReassignments serves AlterPartitionReassignments (45), versions 0 and 1. It moves
 // partitions to other brokers, or cancels a move. In version 1, the client can forbid changing
 // the replication factor.
-func serveAlterReassignments(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
+func serveAlterReassignments(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return newAlterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newAlterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -407,11 +408,11 @@ func newAlterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsReque
 
 // serveListReassignments serves ListPartitionReassignments (46), version 0. It lists the partitions
 // that are being reassigned. A null topic list means all topics.
-func serveListReassignments(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListPartitionReassignmentsRequest) (*kmsg.ListPartitionReassignmentsResponse, error) {
+func serveListReassignments(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListPartitionReassignmentsRequest) (*kmsg.ListPartitionReassignmentsResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		return newListReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		return newListReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
@@ -451,13 +452,13 @@ func controllerErrorCode(err error) int16 {
 
 // serveUpdateFeatures serves UpdateFeatures (57), versions 0 to 2. It changes the finalized
 // levels of features. From version 2 on, there is only one error for all features.
-func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
+func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: req})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
 	if err != nil {
 		resp.ErrorCode = controllerErrorCode(err)
 		return resp, ctx.Err()

@@ -51,7 +51,9 @@ func TestDescribeQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				env := &HandlerEnv{NodeID: tc.nodeID, Quorum: func(context.Context) (QuorumState, error) {
+				env := newEnv()
+				env.NodeID = tc.nodeID
+				env.Fake().OnDescribe = func(context.Context) (QuorumState, error) {
 					return QuorumState{
 						LeaderID: 1, Epoch: 3, HighWatermark: 8,
 						Voters: []QuorumReplica{
@@ -63,7 +65,7 @@ func TestDescribeQuorum(t *testing.T) {
 						},
 						Observers: []QuorumReplica{{ID: 3, LogEndOffset: 8, FetchedAt: time.UnixMilli(3000)}},
 					}, nil
-				}}
+				}
 				resp := ask(t, env, tc.req).(*kmsg.DescribeQuorumResponse)
 				if diff := cmp.Diff(tc.want, formatResponse(resp)); diff != "" {
 					t.Error(diff)
@@ -130,7 +132,7 @@ func TestPlacementRefused(t *testing.T) {
 			t.Run(name+"/"+tc.what, func(t *testing.T) {
 				n := newNode(t, 1)
 				n.Authorizer = authorizeFunc(denyResourceType(tc.denied))
-				n.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
+				n.Fake().OnCallAndApply = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 					if tc.control == nil {
 						t.Error("the controller was asked")
 					}

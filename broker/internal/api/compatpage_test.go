@@ -87,7 +87,7 @@ func compatRemark(k advertisedAPI, r route) string {
 		all = append(all, "older clients than Kafka's")
 	}
 	if _, ok := routesWithoutTelemetry[k.key]; !ok {
-		all = append(all, "only with an admin listener, see [telemetry.md](telemetry.md)")
+		all = append(all, "only with an admin listener, see [telemetry.md](../guide/telemetry.md)")
 	}
 	if k.key == kmsg.InitProducerID.Int16() {
 		all = append(all, "two-phase commit (KIP-939) needs version 6, which is not stable in Kafka 4.4")

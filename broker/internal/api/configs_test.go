@@ -160,9 +160,9 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 				lacking, having = tc.older, tc.older
 			}
 			env := newStubbedEnv(t)
-			control := env.Control
+			control := env.Fake().OnCallAndApply
 			asked := false
-			env.Control = func(ctx context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
+			env.Fake().OnCallAndApply = func(ctx context.Context, rq controller.ClientRequest) (kmsg.Response, error) {
 				asked = true
 				return control(ctx, rq)
 			}
@@ -171,7 +171,7 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 			}
 			a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(string) bool { return false }}
 			env.Authorizer = authorizeFunc(a.authorize)
-			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
+			env.Fake().OnCallAndApply = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 				return nil, errors.New("the controller was asked")
 			}
 			if diff := cmp.Diff([]string{lacking}, alterConfigsOf(t, env, older, tc)); diff != "" {
@@ -212,7 +212,7 @@ func TestDescribeConfigs(t *testing.T) {
 	} {
 		n.commitMetadata(&c)
 	}
-	n.Layers = func(*controller.Image) config.LayeredSettings {
+	n.Fake().OnLayers = func(*controller.Image) config.LayeredSettings {
 		return config.LayeredSettings{
 			Broker: map[string]string{"log.retention.ms": "70000", "my.key": "7", "listener.name.in.max.connections": "8"},
 			ClusterDefault: map[string]string{

@@ -11,14 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/config"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -48,17 +45,8 @@ func newNode(t *testing.T, brokers int) *testNode {
 			t.Error(err)
 		}
 	})
-	n.HandlerEnv = &HandlerEnv{
-		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
-		Image: n.image, Replicas: n.manager, Transactions: newMemTxnCoordinator(),
-		Settings: func() config.SettingValueGetter { return config.LayeredSettings{}.BrokerSettingGetter() },
-		Fetches:  NewFetchSessions(fetchsession.Config{}, rand.New(rand.NewPCG(3, 4))),
-		Audit: func(_ *RawRequest, resp kmsg.Response) {
-			if found := FindUnknownServerErrors(resp); found != nil {
-				t.Errorf("UNKNOWN_SERVER_ERROR: %v", found)
-			}
-		},
-	}
+	n.HandlerEnv = newEnv()
+	n.Replicas, n.Fake().OnImage = n.manager, n.image
 	n.commitMetadata(&record.FeatureLevelRecord{Name: record.FeatureMetadataVersion, FeatureLevel: int16(record.Level42IV1)})
 	if err := n.manager.LoadLogs(t.Context(), n.image(), n.topicConfig); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -19,7 +20,7 @@ import (
 // topics, groups, client metrics subscriptions and this broker. It also returns the cluster-wide
 // broker defaults and this broker's log level. Version 1 adds synonyms (values from sources with
 // lower precedence). Version 3 adds types and documentation.
-func serveDescribeConfigs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
+func serveDescribeConfigs(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
 	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !resourceTypeHasConfigs(r.ResourceType) }) {
@@ -44,7 +45,7 @@ func serveDescribeConfigs(_ context.Context, env *HandlerEnv, call *RawRequest, 
 			rr.ErrorCode, rr.ErrorMessage = errorCodeOf(err), nil
 		}
 		rr.Configs = configs
-		if err := call.reserveResponseMemory(&rr); err != nil {
+		if err := reserveResponseMemory(call, &rr); err != nil {
 			return resp, err
 		}
 		resp.Resources = append(resp.Resources, rr)
@@ -106,7 +107,7 @@ func newDescribeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *
 
 // authorizeConfigAccess returns an error if the client is not authorized for the operation on the
 // configs of a resource.
-func (e *HandlerEnv) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
+func (e *HandlerEnv) authorizeConfigAccess(c *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic && !e.mayAccessTopic(c, op, name):
 		return newConfigError(kerr.TopicAuthorizationFailed, "%s", *authorizationFailedMessage(kerr.TopicAuthorizationFailed))
@@ -129,7 +130,7 @@ func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConf
 	if _, ok := d.im.Topic(name); !ok {
 		return nil, &controller.APIError{Kerr: kerr.UnknownTopicOrPartition} // Kafka has no message here.
 	}
-	layers := d.env.Layers(d.im)
+	layers := d.env.Settings.Layers(d.im)
 	layers.Topic = d.im.ResourceConfig(controller.KindTopic, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range config.TopicSettings() {
@@ -141,7 +142,7 @@ func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConf
 }
 
 func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
-	layers := d.env.Layers(d.im)
+	layers := d.env.Settings.Layers(d.im)
 	if name == "" {
 		// The empty name means the dynamic defaults of all brokers.
 		layers = config.LayeredSettings{ClusterDefault: layers.ClusterDefault}
@@ -227,7 +228,7 @@ func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConf
 	if name == "" {
 		return nil, newConfigError(kerr.InvalidRequest, "Group name must not be empty")
 	}
-	layers := d.env.Layers(d.im)
+	layers := d.env.Settings.Layers(d.im)
 	layers.Group = d.im.ResourceConfig(controller.KindGroup, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	defs := slices.Clone(config.GroupSettings())
@@ -313,7 +314,7 @@ var listableKinds = []kmsg.ConfigResourceType{
 // serveListConfigResources serves ListConfigResources (74), versions 0 and 1: the resources that
 // have settings. A group or client metrics subscription is listed only if at least one value
 // is configured for it.
-func serveListConfigResources(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
+func serveListConfigResources(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
@@ -337,7 +338,7 @@ func serveListConfigResources(_ context.Context, env *HandlerEnv, call *RawReque
 		for _, name := range env.configResourceNames(call.Conn, im, kind) {
 			r := kmsg.NewListConfigResourcesResponseConfigResource()
 			r.Type, r.Name = int8(kind), name
-			if err := call.reserveResponseMemory(&r); err != nil {
+			if err := reserveResponseMemory(call, &r); err != nil {
 				return resp, err
 			}
 			resp.ConfigResources = append(resp.ConfigResources, r)
@@ -347,7 +348,7 @@ func serveListConfigResources(_ context.Context, env *HandlerEnv, call *RawReque
 }
 
 // configResourceNames lists the resources of one kind.
-func (e *HandlerEnv) configResourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
+func (e *HandlerEnv) configResourceNames(c *rpc.Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		for t := range im.Topics() {

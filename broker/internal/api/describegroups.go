@@ -8,12 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
 // serveListGroups serves ListGroups (16), versions 0 to 5. It lists the groups that this broker
 // coordinates. Version 4 adds a filter by group state. Version 5 adds a filter by group type.
-func serveListGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+func serveListGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	outs, err := env.Groups.CallAllShards(ctx, func() any { return group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: req} })
 	if err != nil {
@@ -39,7 +40,7 @@ func serveListGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req
 // assignments of classic groups. Version 3 adds authorized operations. From version 6 on, an
 // unknown group gets GROUP_ID_NOT_FOUND. Older versions report it in the state Dead. As in Kafka,
 // groups that the client may not describe come first.
-func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
+func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
 	for i, id := range append(not, may...) {
@@ -55,7 +56,7 @@ func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *RawRequest,
 		} else {
 			g.AuthorizedOperations = unasked
 		}
-		if err := call.reserveResponseMemory(&g); err != nil {
+		if err := reserveResponseMemory(call, &g); err != nil {
 			return resp, err
 		}
 		resp.Groups = append(resp.Groups, g)
@@ -63,7 +64,7 @@ func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *RawRequest,
 	return resp, nil
 }
 
-func (e *HandlerEnv) describeGroup(ctx context.Context, call *RawRequest, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
+func (e *HandlerEnv) describeGroup(ctx context.Context, call *rpc.Request, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
 	one := kmsg.NewPtrDescribeGroupsRequest()
 	one.Version, one.Groups = req.Version, []string{id}
 	out, err := e.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
@@ -85,7 +86,7 @@ func newDescribeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroups
 // serveConsumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1. It returns the
 // state, members and assignments of groups that use the consumer group protocol (KIP-848). Version 1
 // adds the protocol of each member.
-func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
+func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	var err error
 	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), newDescribeConsumerGroupErrorResult,
@@ -99,7 +100,7 @@ func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawR
 // coordinator error, errorResult builds the result for that group. The results have the same order as
 // in Kafka: first the groups that the client may not describe, then the groups with an empty id, then
 // the rest.
-func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *RawRequest, ids []string, isTypeEnabled bool,
+func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *rpc.Request, ids []string, isTypeEnabled bool,
 	errorResult func(id string, errorCode int16) G, describe func(id string) (G, error),
 ) ([]G, error) {
 	var rejected, described []G
@@ -122,7 +123,7 @@ func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *RawReq
 		if err != nil {
 			g = errorResult(id, CoordinatorErrorCode(err))
 		}
-		if err := cmp.Or(ctx.Err(), call.reserveResponseMemory(&g)); err != nil {
+		if err := cmp.Or(ctx.Err(), reserveResponseMemory(call, &g)); err != nil {
 			return nil, err
 		}
 		described = append(described, g)
@@ -130,7 +131,7 @@ func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *RawReq
 	return append(rejected, described...), nil
 }
 
-func (e *HandlerEnv) describeConsumerGroup(ctx context.Context, call *RawRequest, req kmsg.ConsumerGroupDescribeRequest, id string) (g kmsg.ConsumerGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeConsumerGroup(ctx context.Context, call *rpc.Request, req kmsg.ConsumerGroupDescribeRequest, id string) (g kmsg.ConsumerGroupDescribeResponseGroup, err error) {
 	req.Groups = []string{id}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
 	if err != nil {
@@ -169,7 +170,7 @@ func topicsAssignedToMembers(g kmsg.ConsumerGroupDescribeResponseGroup) (topics 
 // serveDeleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and their
 // committed offsets. As in Kafka, the response lists each group only once, and lists last the groups
 // that the client may not delete.
-func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
+func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	add := func(id string, errorCode int16) {
 		g := kmsg.NewDeleteGroupsResponseGroup()

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -19,109 +20,128 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// HandlerEnv holds the dependencies of the request handlers. Package broker fills it in once. It does not
-// change while requests are served, and it is safe for concurrent use. Tests fill in only what the
-// tested handler needs.
+// HandlerEnv holds the dependencies of the request handlers. The node fills it in once. It does not
+// change while requests are served, and it is safe for concurrent use. A field is nil only if its
+// comment says what that means.
 type HandlerEnv struct {
-	// NodeID is this broker's node.id.
-	NodeID int32
-	// ClusterID is the cluster id of the data directory.
+	NodeID    int32
 	ClusterID string
 	// Logger is for messages that an operator may have to act on. It is never used to log
 	// every request.
 	Logger *slog.Logger
-	// Buffers is a pool of buffers for encoded responses. If it is nil, each response allocates a new
-	// buffer.
+	// LogLevel is the level of Logger. If it is nil, clients cannot change the level.
+	LogLevel *slog.LevelVar
+	// Buffers is a pool of buffers for encoded responses.
 	Buffers *protocol.BufferPool
+
+	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
+	TokenSecret string
+	// FetchMaxBytes is Kafka's fetch.max.bytes, the limit for the records of one Fetch response.
+	FetchMaxBytes int
+	// AutoCreateTopics is Kafka's auto.create.topics.enable.
+	AutoCreateTopics bool
+	// NoConsumerProtocol and NoStreamsProtocol are set if group.coordinator.rebalance.protocols
+	// lacks consumer or streams.
+	NoConsumerProtocol, NoStreamsProtocol bool
+
+	Metadata
+	Settings   Settings
+	Controller Controller
+	Quorum     Quorum
+	Advertiser Advertiser
+	Topics     TopicCreator
+
+	Groups       GroupCoordinator
+	Transactions TxnCoordinator
+	TxnRouter    TxnRouter
+	ProducerIDs  ProducerIDs
+	ShareState   *stateclient.Client
+
+	Replicas        ReplicaManager
+	Fetches         *FetchSessions
+	SharePartitions *share.Manager
 
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.
 	Authorizer Authorizer
-	// Quotas throttles clients. It may be nil.
+	// Quotas throttles clients. Nil throttles no client.
 	Quotas *quota.Manager
 	// Telemetry receives the metrics of clients. If it is nil, the telemetry APIs are not served.
 	Telemetry *telemetry.Receiver
-	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
-	TokenSecret string
-	// CheckDynamicSettings returns an error if a node cannot use the given dynamic settings instead of
-	// its current ones. The node is a node id, or "" for all brokers. The function may be nil.
-	CheckDynamicSettings func(node string, after map[string]string) error
-	// LogLevel is the level of Logger. If it is nil, clients cannot change the level.
-	LogLevel *slog.LevelVar
-	// NoConsumerProtocol and NoStreamsProtocol are set if group.coordinator.rebalance.protocols
-	// lacks consumer or streams.
-	NoConsumerProtocol, NoStreamsProtocol bool
-	// Features returns the cluster's feature levels. If this function is nil, the broker reports no
-	// features and an unknown feature epoch.
-	Features func() Features
-
-	// Image returns the newest metadata that this broker knows. A handler calls it once
-	// and uses that image for the whole response.
-	Image func() *controller.Image
-	// Reached reports whether a listener advertises the local address to which the client has
-	// connected. A listener does this if no advertised address is configured for it.
-	Reached func(listener string) bool
-	// Misled, if not nil, is called when the broker advertises a loopback address to a client
-	// on another machine. Without port forwarding, that client will try to connect to its own
-	// machine.
-	Misled func(conn *Conn, host string)
-	// Settings returns the current settings of this broker.
-	Settings func() config.SettingValueGetter
-	// Layers returns the settings of this broker, grouped by their source.
-	Layers func(*controller.Image) config.LayeredSettings
-	// Control sends a request to the controller and waits until the resulting metadata changes are
-	// committed. It then waits up to one more second for this broker to apply the changes.
-	Control func(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error)
-	// Ask sends a request to the controller in this process and waits until the resulting changes are
-	// committed. It fails with NOT_CONTROLLER if the active controller is not in this process.
-	Ask func(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error)
-	// Active reports whether the active controller is in this process. The function is nil in a
-	// single-node cluster.
-	Active func() bool
-	// Forward sends a client's request to the active controller in another process.
-	Forward func(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
-	// MetadataLog serves the Raft requests of other nodes: Fetch, FetchSnapshot, Vote,
-	// BeginQuorumEpoch and EndQuorumEpoch. It also serves the requests that change voters.
-	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
-	// AutoCreate creates a missing topic with the default settings when a Metadata request asks for
-	// the topic. It is nil if auto.create.topics.enable is false. It must call the controller through
-	// send, because send applies the client's quota.
-	AutoCreate func(ctx context.Context, topic string, send ControllerSender) error
-	// Quorum returns the state of the metadata quorum.
-	Quorum func(context.Context) (QuorumState, error)
-	// Groups is the group coordinator.
-	Groups GroupCoordinator
-	// ShareState reaches the share coordinators.
-	ShareState *stateclient.Client
-	// Transactions is the transaction coordinator.
-	Transactions TxnCoordinator
-
-	// AddAtCoordinator asks the transaction coordinator to add partitions to a transaction, or to
-	// verify that they are part of it. The coordinator may be on another broker. The function returns
-	// the same errors as TxnCoordinator.CallShard. If the field is nil, handlers use the coordinator
-	// in this process.
-	AddAtCoordinator func(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
-
-	// Replicas gives access to the partition replicas on this broker.
-	Replicas ReplicaManager
-	// Cordoned reports whether the data directory is cordoned, which means that it accepts no new
-	// replicas (KIP-1066). If the function is nil, the directory is never cordoned.
-	Cordoned func() bool
-	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
-	Fetches *FetchSessions
-	// SharePartitions delivers records to the members of share groups.
-	SharePartitions *share.Manager
-	// FetchMaxBytes is Kafka's fetch.max.bytes. It limits the total size of the records in a Fetch
-	// response. Zero selects the default of 55 MiB.
-	FetchMaxBytes int
-	// ProducerID returns a new producer id.
-	ProducerID func(ctx context.Context) (int64, error)
-
-	// Requests counts the error codes in responses. It may be nil.
+	// Requests counts the error codes in responses. Nil counts nothing.
 	Requests *instrument.RequestMetrics
-	// Audit, if not nil, is called with every response that kmsg encodes. Tests use it to
-	// check rules that apply to all handlers.
-	Audit func(*RawRequest, kmsg.Response)
+}
+
+// Metadata is what this node knows about the cluster.
+type Metadata interface {
+	// Image returns the newest metadata. A handler calls it once and uses that image for the whole
+	// response.
+	Image() *controller.Image
+	// Features returns the supported and the finalized feature levels.
+	Features() Features
+}
+
+// Settings gives the settings of this node that can change while it runs.
+type Settings interface {
+	// Layers returns the settings as of the given image, grouped by their source.
+	Layers(*controller.Image) config.LayeredSettings
+	// CheckDynamic returns an error if a node cannot use the given dynamic settings instead of its
+	// current ones. The node is a node id, or "" for all brokers.
+	CheckDynamic(node string, after map[string]string) error
+	// IsDirCordoned reports whether the data directory accepts no new replicas (KIP-1066).
+	IsDirCordoned() bool
+}
+
+// Controller reaches the active controller.
+type Controller interface {
+	// IsActive reports whether the active controller is in this process.
+	IsActive() bool
+	// CallLocal sends a request to the controller in this process and waits until the resulting changes
+	// are committed. It fails with coordinator.ErrNotCoordinator if that controller is not active.
+	CallLocal(context.Context, controller.ClientRequest) (kmsg.Response, error)
+	// CallAndApply is like CallLocal, but waits for a controller that is still loading. It then waits
+	// up to one more second for this broker to apply the changes.
+	CallAndApply(context.Context, controller.ClientRequest) (kmsg.Response, error)
+	// Forward sends a client's request to the active controller in another process.
+	Forward(context.Context, *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
+}
+
+// Quorum is this node's part of the metadata quorum.
+type Quorum interface {
+	// Describe returns the state of the quorum.
+	Describe(context.Context) (QuorumState, error)
+	// HandleRequest serves the Raft requests of other nodes (Fetch, FetchSnapshot, Vote,
+	// BeginQuorumEpoch and EndQuorumEpoch), and the requests that change voters.
+	HandleRequest(context.Context, kmsg.Request) (kmsg.Response, error)
+}
+
+// Advertiser knows how this node's listeners are advertised.
+type Advertiser interface {
+	// UsesLocalAddress reports whether a listener advertises the address to which the client has
+	// connected. A listener does this if no advertised address is configured for it.
+	UsesLocalAddress(listener string) bool
+	// WarnLoopback is called when the broker advertises a loopback address to a client on another
+	// machine. Without port forwarding, that client will try to connect to its own machine.
+	WarnLoopback(conn *rpc.Conn, host string)
+}
+
+// TopicCreator creates the missing topics that a Metadata request asks for.
+type TopicCreator interface {
+	// AutoCreate creates a topic with the default settings. It must call the controller through send,
+	// because send applies the client's quota.
+	AutoCreate(ctx context.Context, topic string, send ControllerSender) error
+}
+
+// TxnRouter reaches the coordinator of a transaction, which may be on another broker.
+type TxnRouter interface {
+	// AddPartitions adds partitions to a transaction, or verifies that they are part of it. It returns
+	// the same errors as TxnCoordinator.CallShard.
+	AddPartitions(context.Context, txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
+}
+
+// ProducerIDs hands out producer ids that the cluster has never used.
+type ProducerIDs interface {
+	NextID(context.Context) (int64, error)
 }
 
 // ControllerSender sends a request to the active controller, and returns the response.
@@ -134,9 +154,7 @@ type ReplicaManager interface {
 	LogDir() replica.LogDir
 }
 
-func (e *HandlerEnv) features() Features {
-	if e.Features == nil {
-		return Features{Epoch: -1}
-	}
-	return e.Features()
+// brokerSettings returns the current settings of this broker.
+func (e *HandlerEnv) brokerSettings() config.SettingValueGetter {
+	return e.Settings.Layers(e.Image()).BrokerSettingGetter()
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -19,7 +19,7 @@ import (
 // Envelope request, which carries the client's principal and address (KIP-590). ok is false if
 // forwarding has failed, for example because the controller is unreachable. This node must then
 // answer the request itself.
-func (e *HandlerEnv) forwardToController(ctx context.Context, call *RawRequest) (answer EncodedResponse, ok bool) {
+func (e *HandlerEnv) forwardToController(ctx context.Context, call *rpc.Request) (answer rpc.Response, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
 		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientIDBytes(call),
@@ -27,24 +27,24 @@ func (e *HandlerEnv) forwardToController(ctx context.Context, call *RawRequest) 
 	req.RequestData = append(req.RequestData, call.Body...)
 	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal, call.Conn.ByToken)
 	req.ClientHostAddress = clientIPBytes(call.Conn)
-	resp, err := e.Forward(ctx, req)
+	resp, err := e.Controller.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
-		return EncodedResponse{}, false
+		return rpc.Response{}, false
 	}
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
 	endResponseFrame(frame, 0)
-	return EncodedResponse{Parts: []ResponsePart{{Bytes: frame}}}, true
+	return rpc.Response{Parts: []rpc.Part{{Bytes: frame}}}, true
 }
 
 // mustForwardToController reports whether the request came to a broker that is not the active controller,
 // and so must be forwarded.
-func (e *HandlerEnv) mustForwardToController(call *RawRequest) bool {
-	return !call.Conn.Controller && e.Active != nil && !e.Active()
+func (e *HandlerEnv) mustForwardToController(call *rpc.Request) bool {
+	return !call.Conn.Controller && !e.Controller.IsActive()
 }
 
 // sendToControllerOnBehalfOfClient sends req to the active controller on behalf of the client that sent call.
 // The controller applies that client's permissions and controller_mutation_rate quota to req.
-func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
+func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call *rpc.Request, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForwardToController(call) {
 		changed := *call
 		changed.Key, changed.Version, changed.Body = req.Key(), req.GetVersion(), req.AppendTo(nil)
@@ -52,10 +52,10 @@ func (e *HandlerEnv) sendToControllerOnBehalfOfClient(ctx context.Context, call 
 			return decodeForwardedResponse(&changed, answer)
 		}
 	}
-	return e.Control(ctx, controller.ClientRequest{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowTopicAutoCreation})
+	return e.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req, Principal: call.Conn.Principal, AllowMutations: call.Meter.AllowAutoCreate})
 }
 
-func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Response, error) {
+func decodeForwardedResponse(call *rpc.Request, answer rpc.Response) (kmsg.Response, error) {
 	_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
 	if err != nil {
 		return nil, err
@@ -67,18 +67,18 @@ func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Res
 
 // applyQuotasToForwardedResponse applies the client's quotas to the response of a forwarded request. This
 // broker must do the throttling, because the client is not connected to the controller.
-func (e *HandlerEnv) applyQuotasToForwardedResponse(call *RawRequest, answer EncodedResponse) (EncodedResponse, error) {
-	if call.meter == nil {
+func (e *HandlerEnv) applyQuotasToForwardedResponse(call *rpc.Request, answer rpc.Response) (rpc.Response, error) {
+	if call.Meter == nil {
 		return answer, nil
 	}
 	resp, err := decodeForwardedResponse(call, answer)
 	if err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	return e.serializeResponse(call, call.Version, resp), nil
 }
 
-func clientIDBytes(call *RawRequest) []byte {
+func clientIDBytes(call *rpc.Request) []byte {
 	if call.ClientID == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ func clientIDBytes(call *RawRequest) []byte {
 }
 
 // clientIPBytes returns the client's IP address as 4 bytes (IPv4) or 16 bytes (IPv6).
-func clientIPBytes(c *Conn) []byte {
+func clientIPBytes(c *rpc.Conn) []byte {
 	return cmp.Or(c.IP(), netip.IPv4Unspecified()).AsSlice()
 }
 
@@ -96,7 +96,7 @@ func clientIPBytes(c *Conn) []byte {
 //
 // If the Envelope request itself fails, the error code is set in the Envelope response. The
 // forwarding broker then retries, or closes the client's connection.
-func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+func serveEnvelope(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 	resp := kmsg.NewPtrEnvelopeResponse()
 	refuse := func(err *kerr.Error) (*kmsg.EnvelopeResponse, error) {
 		resp.ErrorCode = err.Code
@@ -119,14 +119,14 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 	if r, known := controllerRoutes[header.Key]; !known || !r.forwarded {
 		return refuse(kerr.InvalidRequest)
 	}
-	if !env.Active() {
+	if !env.Controller.IsActive() {
 		return refuse(kerr.NotController)
 	}
 	conn := *call.Conn
 	conn.Principal, conn.ByToken, conn.Peer = principal, byToken, &net.TCPAddr{IP: req.ClientHostAddress}
-	inner := &RawRequest{
+	inner := &rpc.Request{
 		Key: header.Key, Version: header.Version, Correlation: header.Correlation, Body: body,
-		Conn: &conn, Received: call.Received, Reserve: call.Reserve, forwarded: true,
+		Conn: &conn, Received: call.Received, Reserve: call.Reserve, Forwarded: true,
 	}
 	if header.ClientID != nil {
 		id := string(header.ClientID)
@@ -153,11 +153,11 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 // isNotControllerResponse reports whether an encoded response has an error code that means that this
 // node is no longer the active controller. Kafka checks the same codes in its method
 // Request.shouldReturnNotController.
-func isNotControllerResponse(call *RawRequest, frame []byte) bool {
+func isNotControllerResponse(call *rpc.Request, frame []byte) bool {
 	code := kerr.NotController.Code
 	if call.Key == int16(kmsg.DescribeQuorum) {
 		code = kerr.NotLeaderForPartition.Code
 	}
-	resp, err := decodeForwardedResponse(call, EncodedResponse{Parts: []ResponsePart{{Bytes: frame}}})
-	return err == nil && len(findErrorCodeFields(code, "", reflect.ValueOf(resp))) > 0
+	resp, err := decodeForwardedResponse(call, rpc.Response{Parts: []rpc.Part{{Bytes: frame}}})
+	return err == nil && slices.Contains(slices.Collect(protocol.ErrorCodes(resp)), code)
 }

@@ -10,31 +10,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
+
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // controllerNode returns a controller that is active while *active is true. It allows everything, and
 // stores in *asker the principal and host of the last permission check other than CLUSTER_ACTION.
 func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
-	return &HandlerEnv{
-		Active: func() bool { return *active },
-		Authorizer: authorizeFunc(func(c *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
-			if op != kmsg.ACLOperationClusterAction {
-				*asker = c.Principal + " from " + c.Host()
-			}
-			return true
-		}),
-		Image: newNode(t, 1).Image,
-		Control: func(_ context.Context, req controller.ClientRequest) (kmsg.Response, error) {
-			resp := req.Body.ResponseKind().(*kmsg.UpdateFeaturesResponse)
-			message := "done"
-			resp.ErrorMessage = &message
-			return resp, nil
-		},
-	}
+	n := newNode(t, 1)
+	n.Fake().OnIsActive = func() bool { return *active }
+	n.Authorizer = authorizeFunc(func(c *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+		if op != kmsg.ACLOperationClusterAction {
+			*asker = c.Principal + " from " + c.Host()
+		}
+		return true
+	})
+	return n.HandlerEnv
 }
 
 // askController serves a request as if it had arrived on a controller listener, and returns the response.
@@ -54,8 +49,9 @@ func askController(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Respons
 func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 	active, asker := true, ""
 	there := controllerNode(t, &active, &asker)
-	here := &HandlerEnv{Active: func() bool { return false }}
-	here.Forward = func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	here := newEnv()
+	here.Fake().OnIsActive = func() bool { return false }
+	here.Fake().OnForward = func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 		return askController(t, there, req).(*kmsg.EnvelopeResponse), nil
 	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()
@@ -77,15 +73,16 @@ func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 
 func TestEnvelopeFailsIfControllerResignsDuringRequest(t *testing.T) {
 	there := controllerNode(t, new(true), new(""))
-	there.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
+	there.Fake().OnCallAndApply = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
 	}
 	var got int16
-	here := &HandlerEnv{Forward: func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	here := newEnv()
+	here.Fake().OnForward = func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 		resp := askController(t, there, req).(*kmsg.EnvelopeResponse)
 		got = resp.ErrorCode
 		return resp, nil
-	}}
+	}
 	call := rawRequestOf(kmsg.NewPtrUpdateFeaturesRequest())
 	call.Conn.Principal = "User:alice"
 	if _, ok := here.forwardToController(t.Context(), call); ok || got != kerr.NotController.Code {
@@ -130,9 +127,10 @@ func TestEnvelopeRefusals(t *testing.T) {
 // TestRequestsBetweenNodesNeedClusterAction checks that every inter-node API requires CLUSTER_ACTION.
 // Otherwise a client could vote, register as a broker, or forward requests as any user.
 func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
-	env := &HandlerEnv{Authorizer: authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	env := newEnv()
+	env.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
-	})}
+	})
 	for key, r := range betweenNodes {
 		req := key.Request()
 		req.SetVersion(r.max)
@@ -145,16 +143,17 @@ func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 // TestNodesAreToldWhoIsNoController checks that an inactive controller answers a broker with
 // NOT_CONTROLLER, so that the broker looks for the active controller.
 func TestNodesAreToldWhoIsNoController(t *testing.T) {
-	env := &HandlerEnv{Ask: func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
+	env := newEnv()
+	env.Fake().OnCallLocal = func(context.Context, controller.ClientRequest) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
-	}}
+	}
 	for key, r := range betweenNodes {
 		req := kmsg.RequestForKey(key.Int16())
 		req.SetVersion(r.max)
 		switch req.(type) {
 		case *kmsg.EnvelopeRequest, *kmsg.FetchRequest, *kmsg.FetchSnapshotRequest,
 			*kmsg.VoteRequest, *kmsg.BeginQuorumEpochRequest, *kmsg.EndQuorumEpochRequest, *kmsg.UpdateRaftVoterRequest:
-			continue // These requests do not go through HandlerEnv.Ask.
+			continue // These requests do not go through Controller.CallLocal.
 		}
 		resp := askController(t, env, req)
 		if got := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.NotController.Code) {
@@ -173,7 +172,7 @@ func TestDescribeClusterFitsTheListener(t *testing.T) {
 	}})
 	env := n.HandlerEnv
 	env.ClusterID = "id"
-	env.Quorum = func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: 2}, nil }
+	env.Fake().OnDescribe = func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: 2}, nil }
 	for name, tt := range map[string]struct {
 		controller bool
 		asked      int8

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
@@ -19,8 +18,8 @@ import (
 // errorCodeOf converts a Go error from another package to a Kafka error code. It is the central place
 // for this conversion.
 //
-// An unrecognized error becomes UNKNOWN_SERVER_ERROR. That code indicates a bug, except in the cases
-// listed in mayBeUnknown.
+// An unrecognized error becomes UNKNOWN_SERVER_ERROR. That code indicates a bug, except in the few
+// cases in which Kafka uses it too (see wiretest.UnknownServerErrors).
 func errorCodeOf(err error) int16 {
 	if err == nil {
 		return 0
@@ -142,17 +141,4 @@ func authorizationFailedMessage(err *kerr.Error) *string {
 func isErrorOfType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
-}
-
-// mayBeUnknown lists the cases in which Kafka itself answers UNKNOWN_SERVER_ERROR. Tests
-// fail if any other response has this code (see FindUnknownServerErrors).
-var mayBeUnknown = map[kmsg.Key]string{
-	kmsg.JoinGroup:    "the group's record is larger than the topic allows",
-	kmsg.SyncGroup:    "the group's record is larger than the topic allows",
-	kmsg.OffsetCommit: "the commit's record is larger than the topic allows",
-
-	kmsg.ShareAcknowledge: "the share coordinator has no state for the partition",
-
-	kmsg.CreatePartitions:        "more partitions than one change may make",
-	kmsg.IncrementalAlterConfigs: "an operation of no known kind",
 }

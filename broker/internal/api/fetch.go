@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -24,16 +25,13 @@ import (
 // epochs, version 12 the offset where logs diverge, and version 16 the current leader
 // (KIP-951). From version 11 on, followers can serve consumers (KIP-392). Version 13 has topic
 // ids instead of names. Versions 15, 17 and 18 add fields for followers.
-func serveFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+func serveFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Response, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	req := decoded.(*kmsg.FetchRequest)
 	f := &fetchOperation{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
-	if f.fetches == nil {
-		f.fetches = NewFetchSessions(fetchsession.Config{Slots: -1}, nil)
-	}
 	f.initFromRequest()
 	poll, err := f.fetches.beginFetch(f.began, f.toSessionRequest(), f.isolation)
 	if err != nil {
@@ -43,7 +41,7 @@ func serveFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (Encoded
 	if err := f.readUntilMinBytesOrTimeout(ctx); err != nil {
 		f.releaseRecords()
 		f.fetches.cancelFetch(poll)
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	id, err := f.fetches.finishFetch(time.Now(), poll, f.reads)
 	if err != nil {
@@ -91,9 +89,6 @@ type partitionFetchState struct {
 // ListOffsets also works on followers. Fetch treats the id like that of a normal consumer.
 const debugReplica = -2
 
-// defaultFetchBytes is the default of fetch.max.bytes.
-const defaultFetchBytes = 55 << 20
-
 func (f *fetchOperation) isFromFollower() bool { return f.replicaID >= 0 }
 
 func (f *fetchOperation) initFromRequest() {
@@ -109,13 +104,9 @@ func (f *fetchOperation) initFromRequest() {
 	default:
 		f.isolation = replica.Uncommitted
 	}
-	f.maxBytes = f.env.FetchMaxBytes
-	if f.maxBytes == 0 {
-		f.maxBytes = defaultFetchBytes
-	}
-	f.maxBytes = max(0, min(f.maxBytes, int(f.req.MaxBytes)))
-	if f.call.meter != nil && f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn) {
-		f.call.meter = nil
+	f.maxBytes = max(0, min(f.env.FetchMaxBytes, int(f.req.MaxBytes)))
+	if f.call.Meter != nil && f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn) {
+		f.call.Meter = nil
 	}
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
@@ -168,7 +159,7 @@ func (f *fetchOperation) readUntilMinBytesOrTimeout(ctx context.Context) error {
 			return nil
 		}
 	}
-	deadline := f.call.Conn.capDeadlineAtSASLExpiry(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
+	deadline := f.call.Conn.CapAtSASLExpiry(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
 	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -217,7 +208,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		f.fetches.watchPartitions(f.poll, f.reads)
 	}
 
-	allowed := f.call.meter.remainingFetchQuotaBytes()
+	allowed := f.call.Meter.RemainingFetchBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
 	enough = f.req.MaxWaitMillis <= 0
@@ -349,7 +340,7 @@ func (f *fetchOperation) releaseRecords() {
 }
 
 // encodeResponse encodes the response.
-func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) EncodedResponse {
+func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Response {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
 	bytes := 0
 	for i := range f.reads {
@@ -364,12 +355,12 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) Encode
 		}
 	}
 	f.env.Requests.CountError(f.call.Key, errorCode)
-	throttle := f.call.meter.chargeFetchRequest(bytes)
+	throttle := f.call.Meter.ChargeFetch(bytes)
 	resp.throttleMs = int32(throttle.Milliseconds())
 	if !f.isFromFollower() { // Followers have the addresses in their metadata.
 		resp.nodes = f.nodes
 	}
-	buf := f.env.allocateBuffer(0)
+	buf := f.env.Buffers.Get(0)
 	out := beginResponseFrame(buf.B[:0], f.call, f.req.Version)
 	out, cuts := resp.appendTo(out, nil)
 	records := 0
@@ -379,7 +370,7 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) Encode
 	endResponseFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
 	timing := instrument.RequestTiming{Waited: f.waited, WaitMeasured: true, FromFollower: f.isFromFollower()}
-	return EncodedResponse{Parts: insertFileRanges(out, cuts), Throttle: throttle, Timing: timing, Release: func() {
+	return rpc.Response{Parts: insertFileRanges(out, cuts), Throttle: throttle, Timing: timing, Release: func() {
 		f.releaseRecords()
 		if giveBack != nil {
 			giveBack()

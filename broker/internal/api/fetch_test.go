@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -403,7 +404,7 @@ func TestFetchOfFollowers(t *testing.T) {
 	if hw := n.partition("t", 0).HighWatermark(); hw != 2 {
 		t.Errorf("high watermark %d", hw)
 	}
-	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
 	})
 	if diff := cmp.Diff([]string{"0: error 29"}, summarizeFetch(t, follower(17, 2))); diff != "" {
@@ -428,7 +429,7 @@ func TestFetchNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 1)
 	n.appendValues("t", 0, "secret")
-	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationRead
 	})
 	for _, v := range []int16{12, 13} {

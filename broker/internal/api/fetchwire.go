@@ -1,6 +1,9 @@
 package api
 
-import "github.com/moldau-broker/moldau/logstore/producer"
+import (
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/logstore/producer"
+)
 
 // fetchResponse is a Fetch response, versions 4 to 18. It is encoded without the records, which are
 // sent directly from the segment files. The kmsg encoder is not used, because it would copy the
@@ -34,7 +37,7 @@ type fetchPartitionResult struct {
 	preferred     int32
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
-	records       FileRange // Nil if there are no records.
+	records       rpc.FileRange // Nil if there are no records.
 }
 
 type epochEndOffset struct {
@@ -62,7 +65,7 @@ func (p *fetchPartitionResult) recordsSize() int {
 // inserted into the encoded response.
 type fetchResponseFileRange struct {
 	at   int
-	span FileRange
+	span rpc.FileRange
 }
 
 // appendTo appends the encoded response to dst, but leaves out the records. For each partition with
@@ -172,12 +175,12 @@ func (p *fetchPartitionResult) writeTaggedFields(w *wireWriter) {
 
 // insertFileRanges splits an encoded response at the positions of the records and inserts the
 // segment file ranges there. It returns the parts in sending order.
-func insertFileRanges(encoded []byte, cuts []fetchResponseFileRange) []ResponsePart {
-	parts := make([]ResponsePart, 0, 2*len(cuts)+1)
+func insertFileRanges(encoded []byte, cuts []fetchResponseFileRange) []rpc.Part {
+	parts := make([]rpc.Part, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {
-		parts = append(parts, ResponsePart{Bytes: encoded[from:c.at]}, ResponsePart{Span: c.span})
+		parts = append(parts, rpc.Part{Bytes: encoded[from:c.at]}, rpc.Part{Span: c.span})
 		from = c.at
 	}
-	return append(parts, ResponsePart{Bytes: encoded[from:]})
+	return append(parts, rpc.Part{Bytes: encoded[from:]})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// memFileRange is a FileRange whose bytes are in memory.
+// memFileRange is a rpc.FileRange whose bytes are in memory.
 type memFileRange []byte
 
 func (s memFileRange) Len() int { return len(s) }

@@ -6,13 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
 // serveOffsetCommit serves OffsetCommit (8), versions 0 to 10. It returns errors for partitions
 // that do not exist or that the client may not read, and sends the other partitions to the
 // coordinator. Version 10 has topic ids instead of names.
-func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
+func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	refuseAll := func(topics []kmsg.OffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
@@ -125,7 +126,7 @@ func newOffsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16
 // serveOffsetFetch serves OffsetFetch (9), versions 0 to 10. From version 2 on, a null topic list
 // means all topics. Version 8 allows several groups per request. Version 10 has topic ids
 // instead of names.
-func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
+func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
 		for _, g := range req.Groups {
@@ -133,7 +134,7 @@ func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *RawRequest, re
 			if err != nil {
 				return resp, err
 			}
-			if err := call.reserveResponseMemory(&rg); err != nil {
+			if err := reserveResponseMemory(call, &rg); err != nil {
 				return resp, err
 			}
 			resp.Groups = append(resp.Groups, rg)
@@ -192,7 +193,7 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 
 // fetchOffsets returns the committed offsets of one group, in the response format of version 8
 // and later.
-func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *RawRequest, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
+func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *rpc.Request, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
 	rg := kmsg.NewOffsetFetchResponseGroup()
 	rg.Group = g.Group
 	if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
@@ -244,7 +245,7 @@ func newSingleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.Offse
 
 // filterOffsetFetchTopics splits the requested topics into topics to send to the coordinator and topics
 // that are rejected with an error.
-func (e *HandlerEnv) filterOffsetFetchTopics(call *RawRequest, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
+func (e *HandlerEnv) filterOffsetFetchTopics(call *rpc.Request, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
 	asked = g
 	if g.Topics == nil {
 		return asked, nil
@@ -286,7 +287,7 @@ func (e *HandlerEnv) filterOffsetFetchTopics(call *RawRequest, version int16, g 
 
 // serveOffsetDelete serves OffsetDelete (47), version 0. It deletes committed offsets of
 // topics that no member of the group subscribes to.
-func serveOffsetDelete(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
+func serveOffsetDelete(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationDelete, req.Group) {
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code

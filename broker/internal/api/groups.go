@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
@@ -56,7 +57,7 @@ func CoordinatorErrorCode(err error) int16 {
 // callGroupCoordinator sends a request to the group's coordinator and returns the response. If the
 // client is not authorized or the call fails, it returns a new response instead. The callback named
 // failed must store the error code in that response.
-func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
+func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *rpc.Request, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
 		failed(resp, kerr.GroupAuthorizationFailed.Code)
@@ -76,7 +77,7 @@ func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv,
 // serveFindCoordinator serves FindCoordinator (10), versions 0 to 6. It returns the broker that
 // coordinates a group or a transactional id. Version 1 adds the coordinator type. Version 4 allows
 // several keys per request. Version 6 adds the coordinators of share partitions.
-func serveFindCoordinator(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
+func serveFindCoordinator(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	keys := req.CoordinatorKeys
 	if req.Version < 4 {
@@ -95,7 +96,7 @@ func serveFindCoordinator(ctx context.Context, env *HandlerEnv, call *RawRequest
 }
 
 // findCoordinatorForKey returns the FindCoordinator result for one group id or transactional id.
-func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *RawRequest, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *rpc.Request, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	c := kmsg.NewFindCoordinatorResponseCoordinator()
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
@@ -162,7 +163,7 @@ func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *RawRequest
 // when the rebalance is over. Version 1 adds the rebalance timeout. From version 4 on, a new member
 // first receives a member id, and must then repeat the request with that id. Version 5 adds static
 // members.
-func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
+func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
@@ -176,7 +177,7 @@ func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req 
 
 // serveSyncGroup serves SyncGroup (14), versions 0 to 5. The leader of the group sends the
 // assignments of all members, and each member gets its own.
-func serveSyncGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+func serveSyncGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	// From version 5 on, a member must send its protocol type and name (KIP-559). Kafka checks
 	// this before authorization and before it looks up the group.
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
@@ -193,7 +194,7 @@ func serveSyncGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req 
 // the response tells the member if a rebalance has begun. While the coordinator is loading, the
 // response reports success. This is safe because each member gets a full session timeout after
 // loading.
-func serveHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
+func serveHeartbeat(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
 		if errorCode != kerr.CoordinatorLoadInProgress.Code {
 			resp.ErrorCode = errorCode
@@ -203,7 +204,7 @@ func serveHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req 
 
 // serveLeaveGroup serves LeaveGroup (13), versions 0 to 5. From version 3 on, several members
 // can leave at once.
-func serveLeaveGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
+func serveLeaveGroup(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
@@ -216,7 +217,7 @@ const groupFeature = "group.version"
 // consumer uses this request to join a group, to stay in it or to leave it. The response carries the
 // consumer's assignment. Version 1 adds subscriptions by regular expression, and lets the client
 // generate its member id.
-func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {
 	case !env.isConsumerProtocolEnabled():
@@ -239,19 +240,15 @@ func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *Raw
 
 // isConsumerProtocolEnabled reports whether the consumer group protocol of KIP-848 is enabled.
 func (e *HandlerEnv) isConsumerProtocolEnabled() bool {
-	return !e.NoConsumerProtocol && e.features().Finalized[groupFeature] >= 1
+	return !e.NoConsumerProtocol && e.Features().Finalized[groupFeature] >= 1
 }
 
 // newGroupCoordinatorRequest wraps a request for the group coordinator.
-func (e *HandlerEnv) newGroupCoordinatorRequest(call *RawRequest, body kmsg.Request) group.ClientRequest {
-	rq := group.ClientRequest{ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body}
-	if e.Image != nil {
-		if im := e.Image(); im != nil {
-			rq.Cluster = clusterMetadataAdapter{im, e}
-		}
+func (e *HandlerEnv) newGroupCoordinatorRequest(call *rpc.Request, body kmsg.Request) group.ClientRequest {
+	return group.ClientRequest{
+		ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body,
+		Cluster: clusterMetadataAdapter{e.Image(), e}, Visible: e.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribe),
 	}
-	rq.Visible = e.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribe)
-	return rq
 }
 
 // clusterMetadataAdapter gives the group coordinator access to a metadata image.
@@ -311,7 +308,7 @@ func (c clusterMetadataAdapter) TopicNames() iter.Seq[string] {
 
 // GroupConfig implements group.ClusterMetadata.
 func (c clusterMetadataAdapter) GroupConfig(id string) map[string]string {
-	layers := c.env.Layers(c.im)
+	layers := c.env.Settings.Layers(c.im)
 	layers.Group = c.im.ResourceConfig(controller.KindGroup, id)
 	return layers.DynamicGroupSettings()
 }

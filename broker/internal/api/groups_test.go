@@ -6,8 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/config"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -15,7 +13,6 @@ import (
 // request.
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
-	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 	n.commitMetadata(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
 	id := n.createTopic("t", 1, 2, 1, 2)
 	n.createTopic("u", 2, 1)
@@ -60,8 +57,5 @@ func TestGroupCluster(t *testing.T) {
 	}
 	if got := c.GroupConfig("h"); len(got) != 0 {
 		t.Errorf("settings of h: %v", got)
-	}
-	if got := new(HandlerEnv).newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest()); got.Cluster != nil {
-		t.Errorf("a cluster of nothing: %v", got.Cluster)
 	}
 }

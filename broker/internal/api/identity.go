@@ -6,6 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/formation"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol"
 )
 
 // ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata
@@ -23,16 +26,23 @@ const directoryTag = 10_000
 // controllers yet, because such a list also shows that the log has records.
 const hasLogTag = 10_001
 
+// envWithoutMetadata has all that the handlers of ApiVersions and SASL need.
+var envWithoutMetadata = &HandlerEnv{Buffers: new(protocol.BufferPool), Metadata: noMetadata{}}
+
+type noMetadata struct{}
+
+func (noMetadata) Image() *controller.Image { return nil }
+func (noMetadata) Features() Features       { return Features{Epoch: -1} }
+
 // Serve handles a request on a controller that has not loaded any metadata yet. It answers only
 // ApiVersions, the SASL requests and DescribeCluster. Any other request closes the connection.
-func (id ControllerIdentity) Serve(ctx context.Context, call *RawRequest) (EncodedResponse, error) {
-	env := &HandlerEnv{}
+func (id ControllerIdentity) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	r := controllerRoutes[call.Key]
 	switch {
-	case r.early || call.checkAuthenticated(r) != nil:
-		return env.Serve(ctx, call)
+	case r.early || checkAuthenticated(call, r) != nil:
+		return envWithoutMetadata.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
-		return EncodedResponse{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.
+		return rpc.Response{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.
 	}
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.EndpointType, resp.ClusterID = int8(endpointControllers), id.ClusterID
@@ -45,7 +55,7 @@ func (id ControllerIdentity) Serve(ctx context.Context, call *RawRequest) (Encod
 		self.UnknownTags.Set(directoryTag, id.Node.Directory[:])
 		resp.Brokers = append(resp.Brokers, self)
 	}
-	return env.serializeResponse(call, call.Version, resp), nil
+	return envWithoutMetadata.serializeResponse(call, call.Version, resp), nil
 }
 
 // ParseControllerIdentity extracts the ControllerIdentity from the DescribeCluster response of a

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -28,7 +29,7 @@ func (e *HandlerEnv) logLevelName() string {
 	for _, name := range []string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"} {
 		level := log4jLevels[name]
 		if e.LogLevel != nil && level >= e.LogLevel.Level() ||
-			e.LogLevel == nil && e.Logger != nil && level >= slog.LevelDebug && e.Logger.Enabled(context.Background(), level) {
+			e.LogLevel == nil && level >= slog.LevelDebug && e.Logger.Enabled(context.Background(), level) {
 			return name
 		}
 	}
@@ -64,7 +65,7 @@ func (e *HandlerEnv) checkLogLevelChange(r resourceConfigChanges) *controller.AP
 
 // changeLogLevel applies a change that checkLogLevelChange has allowed. As in Kafka, it lasts until the
 // node stops.
-func (e *HandlerEnv) changeLogLevel(c *Conn, r resourceConfigChanges) {
+func (e *HandlerEnv) changeLogLevel(c *rpc.Conn, r resourceConfigChanges) {
 	for _, o := range r.ops {
 		// Log under the more detailed of the two levels, so that a client cannot hide its change.
 		level := log4jLevels[*o.Value]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -27,7 +28,7 @@ import (
 // Moldau brokers also send this request to get record timestamps, from which they compute consumer
 // lag (see package lag). Such a request needs only the CLUSTER_ACTION permission, because that
 // permission already allows a broker to fetch every topic.
-func serveListOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+func serveListOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	view, twice := env.newPartitionLookup(call), duplicateFlagByPartition(req)
 	measuresLag := lag.HasRecordTimestampsTag(req) && env.hasClusterActionPermission(call.Conn)
@@ -147,7 +148,7 @@ func duplicateFlagByPartition(req *kmsg.ListOffsetsRequest) map[topicPartition]b
 // serveOffsetForLeaderEpoch serves OffsetForLeaderEpoch (23), versions 0 to 4. It returns the end
 // offset of a leader epoch. Consumers and followers use this offset to detect that a log was
 // truncated.
-func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
+func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	view := env.newPartitionLookup(call)
 	all := env.hasClusterActionPermission(call.Conn)
@@ -183,7 +184,7 @@ func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *RawRequ
 // serveDeleteRecords serves DeleteRecords (21), versions 0 to 2. It advances the log start offset
 // of partitions. It responds with the new low watermark when all live replicas have advanced
 // their log start offset too, or when the request times out.
-func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
+func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
@@ -248,7 +249,7 @@ func dedupePartitionsKeepLast(topics []kmsg.DeleteRecordsRequestTopic) (once []k
 
 // serveDescribeProducers serves DescribeProducers (61), version 0 (KIP-664). For each partition, it
 // returns the idempotent and transactional producers that the partition's leader knows.
-func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
+func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	view := env.newPartitionLookup(call)
 	for _, t := range req.Topics {
@@ -261,7 +262,7 @@ func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *RawRequest
 			if refusal == 0 {
 				rp.ActiveProducers, rp.ErrorCode = view.activeProducers(t.Topic, n)
 			}
-			if err := call.reserveResponseMemory(&rp); err != nil {
+			if err := reserveResponseMemory(call, &rp); err != nil {
 				return resp, err
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -311,7 +312,7 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 // serveDescribeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this
 // broker's partitions. Version 3 adds a top-level error code. Version 4 adds the size of the
 // volume. Version 5 says whether the directory is cordoned.
-func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
+func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
@@ -323,7 +324,7 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, 
 	if dir.Err != nil {
 		d.ErrorCode = kerr.KafkaStorageError.Code
 	} else {
-		d.Topics, d.IsCordoned = env.describeLogDirTopics(req), env.isLogDirCordoned()
+		d.Topics, d.IsCordoned = env.describeLogDirTopics(req), env.Settings.IsDirCordoned()
 	}
 	resp.Dirs = append(resp.Dirs, d)
 	return resp, nil
@@ -367,12 +368,10 @@ func (e *HandlerEnv) replicasForDescribeLogDirs(req *kmsg.DescribeLogDirsRequest
 	return slices.Compact(found)
 }
 
-func (e *HandlerEnv) isLogDirCordoned() bool { return e.Cordoned != nil && e.Cordoned() }
-
 // serveAlterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. It never moves a
 // replica, because a Moldau broker has only one log directory. The request succeeds only for replicas
 // that are already in the requested directory.
-func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	merged := newTopicResultMerger(func(into *kmsg.AlterReplicaLogDirsResponseTopic, more kmsg.AlterReplicaLogDirsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
@@ -386,7 +385,7 @@ func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *RawReque
 			dirCode = kerr.LogDirNotFound.Code
 		case own.Err != nil:
 			dirCode = kerr.KafkaStorageError.Code
-		case env.isLogDirCordoned():
+		case env.Settings.IsDirCordoned():
 			dirCode = kerr.InvalidReplicaAssignment.Code
 		}
 		for _, t := range dir.Topics {

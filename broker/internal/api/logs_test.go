@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -317,7 +318,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	if dirs := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse).Dirs; len(dirs[0].Topics) != 1 || len(dirs[0].Topics[0].Partitions) != 1 {
 		t.Errorf("asked for one: %+v", dirs)
 	}
-	n.Authorizer = authorizeFunc(func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
+	n.Authorizer = authorizeFunc(func(*rpc.Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
 	if resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse); resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(resp.Dirs) != 0 {
 		t.Errorf("without the right: %+v", resp)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -21,7 +22,7 @@ import (
 // on, the client can disable automatic topic creation. Versions 8 to 10 include the authorized
 // operations of the cluster. Version 10 adds topic ids, and from version 12 on clients can request
 // topics by id.
-func serveMetadata(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+func serveMetadata(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
 	alive := env.liveBrokers(call.Conn, im)
@@ -53,7 +54,7 @@ func serveMetadata(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 // image.
 type topicMetadataBuilder struct {
 	env  *HandlerEnv
-	call *RawRequest
+	call *rpc.Request
 	req  *kmsg.MetadataRequest
 	im   *controller.Image
 }
@@ -173,7 +174,7 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 // the background (docs/reference/deviations.md#auto-create-wait).
 func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
-	if !allowed || m.env.AutoCreate == nil {
+	if !allowed || !m.env.AutoCreateTopics {
 		if controller.CheckTopicName(name) != "" {
 			return nil, kerr.InvalidTopicException
 		}
@@ -182,10 +183,10 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 	if !m.env.mayAccessClusterNoAudit(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
-	err := m.env.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	err := m.env.Topics.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		return m.env.sendToControllerOnBehalfOfClient(ctx, m.call, req)
 	})
-	if t, ok := m.env.Image().Topic(name); ok && m.env.Settings().Bool(config.AutoCreateWait) {
+	if t, ok := m.env.Image().Topic(name); ok && m.env.brokerSettings().Bool(config.AutoCreateWait) {
 		return t, nil
 	}
 	if errors.Is(err, kerr.InvalidTopicException) {
@@ -253,7 +254,7 @@ func (m *topicMetadataBuilder) removeOfflineReplicas(rp *kmsg.MetadataResponseTo
 }
 
 // offlineReplicas lists the replicas of a partition that clients cannot reach, or whose directory is lost.
-func (e *HandlerEnv) offlineReplicas(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
+func (e *HandlerEnv) offlineReplicas(c *rpc.Conn, im *controller.Image, p *controller.Partition) []int32 {
 	var out []int32
 	for _, id := range p.Replicas {
 		b, ok := im.Broker(id)
@@ -281,7 +282,7 @@ func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id [16]byte, er
 // partitions, sorted by topic name. Both the request and max.request.partition.size.limit limit the
 // number of partitions in a page. The cursor in the response tells the client where the next page
 // begins.
-func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
+func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	im := env.Image()
 	names, err := topicNamesStartingAtCursor(im, req)
@@ -291,7 +292,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 		}
 		return resp, nil
 	}
-	left := int32(env.Settings().Int("max.request.partition.size.limit"))
+	left := int32(env.brokerSettings().Int("max.request.partition.size.limit"))
 	left = max(min(left, req.ResponsePartitionLimit), 1)
 	names, hidden := env.splitTopicsByAuthorization(call.Conn, names)
 	for _, name := range names {
@@ -345,7 +346,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 
 // splitTopicsByAuthorization splits topic names into those that the client may describe and those
 // that it may not describe.
-func (e *HandlerEnv) splitTopicsByAuthorization(c *Conn, names []string) (describable, hidden []string) {
+func (e *HandlerEnv) splitTopicsByAuthorization(c *rpc.Conn, names []string) (describable, hidden []string) {
 	for _, name := range names {
 		if e.mayAccessTopic(c, kmsg.ACLOperationDescribe, name) {
 			describable = append(describable, name)
@@ -387,7 +388,7 @@ func newDescribeTopicPartitionsResult(name string, errorCode int16) kmsg.Describ
 	return rt
 }
 
-func (e *HandlerEnv) describePartition(c *Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func (e *HandlerEnv) describePartition(c *rpc.Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	rp.Partition, rp.LeaderEpoch = p.ID, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR

@@ -11,6 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 func askTopicSummaries(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got []string) {
@@ -53,7 +55,7 @@ func TestMetadataOfTopics(t *testing.T) {
 		req := metadataRequest(tc.version)
 		req.Topics, req.AllowAutoTopicCreation = tc.topics, false
 		env := newStubbedEnv(t)
-		env.AutoCreate = nil
+		env.AutoCreateTopics = false
 		if diff := cmp.Diff(tc.want, askTopicSummaries(t, env, req)); diff != "" {
 			t.Errorf("%s: %s", what, diff)
 		}
@@ -87,7 +89,7 @@ func TestMetadataCreates(t *testing.T) {
 	} {
 		n := newNode(t, 1)
 		if tc.create {
-			n.AutoCreate = makes(n, tc.err)
+			n.Fake().OnAutoCreate = makes(n, tc.err)
 		}
 		req := metadataRequest(tc.version, "new")
 		req.AllowAutoTopicCreation = tc.allowed
@@ -97,14 +99,14 @@ func TestMetadataCreates(t *testing.T) {
 	}
 }
 
-// TestMetadataNotesWhoIsMisled checks that Metadata calls HandlerEnv.Misled if this broker advertises
+// TestMetadataWarnsOfLoopback checks that Metadata calls WarnLoopback if this broker advertises
 // its loopback address to a remote client.
-func TestMetadataNotesWhoIsMisled(t *testing.T) {
+func TestMetadataWarnsOfLoopback(t *testing.T) {
 	at := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
 	n := newNode(t, 2)
-	n.Reached = func(string) bool { return true }
+	n.Fake().OnUsesLocalAddress = func(string) bool { return true }
 	var hosts []string
-	n.Misled = func(_ *Conn, host string) { hosts = append(hosts, host) }
+	n.Fake().OnWarnLoopback = func(_ *rpc.Conn, host string) { hosts = append(hosts, host) }
 	call := rawRequestOf(metadataRequest(12))
 	call.Conn.Local, call.Conn.Peer = at("127.0.0.1:9092"), at("10.0.0.9:1")
 	answer, err := n.Serve(t.Context(), call)

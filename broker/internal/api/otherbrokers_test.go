@@ -16,7 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
+
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -161,7 +163,7 @@ func TestContact(t *testing.T) {
 	n := newMixedClusterNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
-		if got := n.controllerIDForClients(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
+		if got := n.controllerIDForClients(n.liveBrokers(&rpc.Conn{Listener: listener}, im)); got != want {
 			t.Errorf("%s: broker %d, want %d", listener, got, want)
 		}
 	}
@@ -223,7 +225,7 @@ func TestLeaderHints(t *testing.T) {
 // that the client connected to. The addresses of other brokers must not change.
 func TestReached(t *testing.T) {
 	n := newMixedClusterNode(t)
-	n.Reached = func(listener string) bool { return listener == "PLAINTEXT" }
+	n.Fake().OnUsesLocalAddress = func(listener string) bool { return listener == "PLAINTEXT" }
 	local := net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.7:1234"))
 	for name, tc := range map[string]struct {
 		local net.Addr
@@ -236,16 +238,16 @@ func TestReached(t *testing.T) {
 		"no port at all": {&net.UnixAddr{Name: "socket"}, 1, "host1 9092"},
 	} {
 		b, _ := n.image().Broker(tc.node)
-		host, port, ok := n.advertisedEndpoint(&Conn{Listener: "PLAINTEXT", Local: tc.local}, b)
+		host, port, ok := n.advertisedEndpoint(&rpc.Conn{Listener: "PLAINTEXT", Local: tc.local}, b)
 		if got := fmt.Sprint(host, " ", port); !ok || got != tc.want {
 			t.Errorf("%s: %s, %v", name, got, ok)
 		}
 	}
 }
 
-// TestMisled checks that HandlerEnv.Misled is called only if a loopback address is advertised to a
+// TestWarnIfLoopbackAdvertised checks that WarnLoopback is called only if a loopback address is advertised to a
 // client on another machine.
-func TestMisled(t *testing.T) {
+func TestWarnIfLoopbackAdvertised(t *testing.T) {
 	at := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
 	for name, tc := range map[string]struct {
 		host        string
@@ -264,20 +266,20 @@ func TestMisled(t *testing.T) {
 		"nobody knows from where":       {"localhost", nil, at("10.0.0.7:9092"), false},
 	} {
 		told := false
-		env := &HandlerEnv{Misled: func(*Conn, string) { told = true }}
-		env.warnIfLoopbackAdvertised(&Conn{Peer: tc.peer, Local: tc.local}, tc.host)
+		env := newEnv()
+		env.Fake().OnWarnLoopback = func(*rpc.Conn, string) { told = true }
+		env.warnIfLoopbackAdvertised(&rpc.Conn{Peer: tc.peer, Local: tc.local}, tc.host)
 		if told != tc.want {
 			t.Errorf("%s: %v", name, told)
 		}
 	}
-	new(HandlerEnv).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Must not panic if HandlerEnv.Misled is nil.
 }
 
 func TestHost(t *testing.T) {
 	for want, peer := range map[string]net.Addr{
 		"": nil, "10.0.0.9": net.TCPAddrFromAddrPort(netip.MustParseAddrPort("10.0.0.9:1")), "socket": &net.UnixAddr{Name: "socket"},
 	} {
-		if got := (&Conn{Peer: peer}).Host(); got != want {
+		if got := (&rpc.Conn{Peer: peer}).Host(); got != want {
 			t.Errorf("%v: %q, want %q", peer, got, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -17,11 +18,11 @@ var errRecreated = fmt.Errorf("the topic was made again: %w", kerr.NotLeaderForP
 // image.
 type partitionLookup struct {
 	env   *HandlerEnv
-	call  *RawRequest
+	call  *rpc.Request
 	image *controller.Image
 }
 
-func (e *HandlerEnv) newPartitionLookup(call *RawRequest) partitionLookup {
+func (e *HandlerEnv) newPartitionLookup(call *rpc.Request) partitionLookup {
 	return partitionLookup{e, call, e.Image()}
 }
 

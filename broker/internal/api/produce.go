@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol"
@@ -33,23 +34,23 @@ import (
 // then finds a malformed partition, it rejects that partition and all later ones, but the earlier
 // batches stay in the log. Kafka rejects all partitions in this case. Transactional requests are an
 // exception: the broker validates the whole request first, so it rejects all partitions too.
-func serveProduce(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+func serveProduce(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Response, error) {
 	p := produceOperation{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
 	bytes := len(call.Body)
 	if call.Stream != nil {
 		bytes = call.Stream.RemainingFrameBytes()
 	}
 	err := p.appendBatches(ctx)
-	p.throttle = call.meter.chargeProduceRequest(bytes, p.q.acks) // Also after an error, because some batches may be stored.
+	p.throttle = call.Meter.ChargeProduce(bytes, p.q.acks) // Also after an error, because some batches may be stored.
 	if err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 		}
 		p.q.returnToPool()
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.canSkipResultMemoryReservation() {
-		return EncodedResponse{Later: p.copyForDelayedResponse().waitUntilBatchesCommitted}, nil
+		return rpc.Response{Later: p.copyForDelayedResponse().waitUntilBatchesCommitted}, nil
 	}
 	return p.waitUntilBatchesCommitted(ctx), nil
 }
@@ -121,7 +122,7 @@ func (p *produceOperation) appendBatches(ctx context.Context) error {
 
 // isTransactional reports whether the request has a transactional id. It ignores read errors,
 // because they occur again when the request is parsed.
-func (p *produceOperation) isTransactional(in RequestBodyStream) bool {
+func (p *produceOperation) isTransactional(in rpc.BodyStream) bool {
 	if p.call.Version >= 9 {
 		b, _ := in.Peek(1)
 		return len(b) == 1 && b[0] != 0
@@ -354,19 +355,19 @@ func (p *produceOperation) addLeaderHints() {
 
 // buildResponse returns the response. With acks=0 no response is sent; if a partition failed, the
 // connection is closed instead, so that the client refreshes its metadata.
-func (p *produceOperation) buildResponse() EncodedResponse {
+func (p *produceOperation) buildResponse() rpc.Response {
 	if p.q.acks == 0 {
-		a := EncodedResponse{None: true, Throttle: p.throttle}
+		a := rpc.Response{None: true, Throttle: p.throttle}
 		for i := range p.q.parts {
 			a.Close = a.Close || p.q.parts[i].code != 0
 		}
 		return a
 	}
-	buf := p.env.allocateBuffer(0)
+	buf := p.env.Buffers.Get(0)
 	out := beginResponseFrame(buf.B[:0], p.call, p.call.Version)
 	out = p.q.appendResponseBody(out, int32(p.throttle.Milliseconds()), p.nodes)
 	endResponseFrame(out, 0)
-	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
+	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
 }
 
 // ProduceToLocalLeader appends a batch that the broker itself has created, such as dead-letter

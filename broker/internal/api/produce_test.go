@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -255,7 +256,7 @@ func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 func TestProduceNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 1)
-	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 		return !(op == kmsg.ACLOperationWrite && kind == kmsg.ACLResourceTypeTopic && (name == "t" || name == "nope"))
 	})
 	for name, req := range map[string]*kmsg.ProduceRequest{

@@ -41,7 +41,7 @@ func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMem
 			break
 		}
 		if until.IsZero() {
-			s := p.env.Settings()
+			s := p.env.brokerSettings()
 			until = time.Now().Add(s.DurationFromMillis("add.partitions.to.txn.retry.backoff.max.ms"))
 			backoff = s.DurationFromMillis("add.partitions.to.txn.retry.backoff.ms")
 		}
@@ -179,7 +179,7 @@ type txnPartitionToVerify struct {
 // verify that they are in it. It skips partitions in which the transaction is already open. It stores
 // the result for each partition in parts. The only possible error is ctx.Err().
 func (e *HandlerEnv) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode txnVerificationMode, parts []txnPartitionToVerify) error {
-	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
+	if mode != addPartitions && !e.brokerSettings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {
 			parts[i].guard = producer.Trusted
 		}

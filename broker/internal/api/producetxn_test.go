@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -39,8 +40,8 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 	return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
-func staticSettings(values map[string]string) func() config.SettingValueGetter {
-	return func() config.SettingValueGetter { return config.LayeredSettings{Static: values}.BrokerSettingGetter() }
+func staticSettings(values map[string]string) func(*controller.Image) config.LayeredSettings {
+	return func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{Static: values} }
 }
 
 func txnProduceRequest(version int16) *kmsg.ProduceRequest {
@@ -89,7 +90,7 @@ func TestProduceAsksAgain(t *testing.T) {
 				n.createTopic("t", 1, 1)
 				coordinator := &busyTxns{began: time.Now(), codes: tc.codes}
 				n.Transactions = coordinator
-				n.Settings = staticSettings(tc.settings)
+				n.Fake().OnLayers = staticSettings(tc.settings)
 				if got := askProduce(t, n, txnProduceRequest(tc.version)); got[0].Code != tc.want {
 					t.Errorf("%+v, want %d", got[0], tc.want)
 				}
@@ -140,7 +141,7 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 			n := newNode(t, 1)
 			n.createTopic("t", 1, 2)
 			coordinator := &busyTxns{}
-			n.Transactions, n.Settings = coordinator, staticSettings(tc.settings)
+			n.Transactions, n.Fake().OnLayers = coordinator, staticSettings(tc.settings)
 			req := txnProduceRequest(tc.version)
 			second := txnProduceRequest(tc.version).Topics[0].Partitions[0]
 			second.Partition = 1

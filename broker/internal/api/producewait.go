@@ -7,6 +7,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // uncommittedBatch is a batch that is appended and waits to be committed.
@@ -35,14 +36,14 @@ func (p *produceOperation) canSkipResultMemoryReservation() bool {
 // copyForDelayedResponse copies the state that is needed to answer the Produce request later. The
 // copy is needed because the connection reuses p.call for its next request.
 func (p *produceOperation) copyForDelayedResponse() *produceOperation {
-	call := &RawRequest{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
+	call := &rpc.Request{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
 	return &produceOperation{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
 }
 
 // waitUntilBatchesCommitted waits until all batches are committed, or until the timeout of the request, and
 // returns the response. Batches that are not committed by then stay in the log, and the
 // client gets REQUEST_TIMED_OUT.
-func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) EncodedResponse {
+func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) rpc.Response {
 	defer p.q.returnToPool()
 	var waitBegan time.Time
 	if !p.allBatchesCommitted() { // Partitions without followers need no timer.

@@ -1,6 +1,9 @@
 package api
 
-import "github.com/moldau-broker/moldau/protocol/batch"
+import (
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
 
 // produceRequest holds the fields of a Produce request (versions 3 to 13) and the result for each
 // partition. It does not hold the records, which stay in the receive buffer. It needs only a few
@@ -59,7 +62,7 @@ type produceRequestReader struct {
 	version int16
 }
 
-func newProduceRequestReader(in RequestBodyStream, version int16) produceRequestReader {
+func newProduceRequestReader(in rpc.BodyStream, version int16) produceRequestReader {
 	return produceRequestReader{wireReader{in: in, flex: version >= 9}, version}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -47,7 +48,7 @@ func drawProduceRequest(t *rapid.T) *kmsg.ProduceRequest {
 }
 
 // readProduce decodes a Produce request with the handler's reader, and converts it to kmsg's type.
-func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, error) {
+func readProduce(in rpc.BodyStream, version int16) (*kmsg.ProduceRequest, error) {
 	r := newProduceRequestReader(in, version)
 	var q produceRequest
 	topics := r.readHeader(&q)
@@ -82,7 +83,7 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 			t.Fatalf("scanned %d topics, %v", topics, err)
 		}
 		m := inMemoryRequestBody(body)
-		for name, in := range map[string]RequestBodyStream{"in memory": &m, "arriving": streamBody(body)} {
+		for name, in := range map[string]rpc.BodyStream{"in memory": &m, "arriving": streamBody(body)} {
 			got, err := readProduce(in, req.Version)
 			if err != nil || in.RemainingFrameBytes() != 0 {
 				t.Fatalf("%s: %d bytes left, %v", name, in.RemainingFrameBytes(), err)
@@ -95,7 +96,7 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 }
 
 // streamBody returns body as the stream of a connection that delivers one byte for each read.
-func streamBody(body []byte) RequestBodyStream {
+func streamBody(body []byte) rpc.BodyStream {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(10+len(body)))
 	frame = append(frame, make([]byte, 10)...) // A header with API key 0, which is Produce.
 	r := protocol.NewFrameReader(iotest.OneByteReader(bytes.NewReader(append(frame, body...))), new(protocol.BufferPool), nil)

@@ -7,12 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // serveDescribeClientQuotas serves DescribeClientQuotas (48), versions 0 and 1 (KIP-546).
-func serveDescribeClientQuotas(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
+func serveDescribeClientQuotas(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -77,7 +79,7 @@ func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, entity []records.
 }
 
 // serveAlterClientQuotas serves AlterClientQuotas (49), versions 0 and 1.
-func serveAlterClientQuotas(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
+func serveAlterClientQuotas(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
 	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlterConfigs, req, func(code int16, message *string) kmsg.Response {
 		resp := kmsg.NewPtrAlterClientQuotasResponse()
 		for _, e := range req.Entries {

@@ -3,6 +3,8 @@ package api
 import (
 	"fmt"
 	"reflect"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // totalMemoryBytes returns how many bytes a decoded request or response takes in memory. It uses
@@ -84,19 +86,9 @@ func countArrayElements(v reflect.Value) (n int) {
 	return n
 }
 
-// chargeStep is the smallest amount of memory, in bytes, that reserveResponseMemory reserves at once.
-// Smaller amounts are added up until they reach chargeStep.
-const chargeStep = 256 << 10
-
 // reserveResponseMemory reserves memory for one piece of a response, covering both the Go value and its
 // encoding. Use it for responses that can be much larger than their requests. If it fails, the
 // handler must return the error.
-func (c *RawRequest) reserveResponseMemory(piece any) error {
-	c.charged += 2 * totalMemoryBytes(piece)
-	if c.charged < chargeStep || c.Reserve == nil {
-		return nil
-	}
-	n := c.charged
-	c.charged = 0
-	return c.Reserve(n)
+func reserveResponseMemory(c *rpc.Request, piece any) error {
+	return c.Charge(2 * totalMemoryBytes(piece))
 }

@@ -9,8 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // TestTooManyElements checks that a request may have maxElements array elements, but no more. The
@@ -61,7 +60,7 @@ func TestTooManyElements(t *testing.T) {
 func TestCharge(t *testing.T) {
 	var asked int64
 	refused := errors.New("no memory")
-	call := &RawRequest{Reserve: func(n int64) error {
+	call := &rpc.Request{Reserve: func(n int64) error {
 		if asked += n; asked > 10<<20 {
 			return refused
 		}
@@ -72,7 +71,7 @@ func TestCharge(t *testing.T) {
 	var err error
 	pieces := 0
 	for err == nil && pieces < 100 {
-		err = call.reserveResponseMemory(&piece)
+		err = reserveResponseMemory(call, &piece)
 		pieces++
 	}
 	if !errors.Is(err, refused) || pieces != 5 && pieces != 6 {
@@ -83,7 +82,7 @@ func TestCharge(t *testing.T) {
 // hugeResponseGroups is a group coordinator that returns very large responses.
 type hugeResponseGroups struct{ stubGroups }
 
-var muchToTell = strings.Repeat("x", chargeStep)
+var muchToTell = strings.Repeat("x", rpc.ChargeStep)
 
 func (g hugeResponseGroups) CallShard(ctx context.Context, name string, in any) (any, error) {
 	out, err := g.stubGroups.CallShard(ctx, name, in)
@@ -119,46 +118,26 @@ func TestAnswersAreCharged(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
 		n.Groups = hugeResponseGroups{}
-		n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 		if name == "ListConfigResources" {
 			for i := range 40 {
 				n.createTopic(fmt.Sprintf("%0200d", i), byte(i+2), 1)
 			}
 		}
 		call := rawRequestOf(req)
-		call.charged = chargeStep / 2 // The response itself must add the rest of a chargeStep.
+		call.Charge(rpc.ChargeStep / 2) // The response itself must add the rest of a rpc.ChargeStep.
 		if name == "ListConfigResources" {
-			call.charged = chargeStep - 10_000
+			call.Charge(rpc.ChargeStep/2 - 10_000)
 		}
 		asked := 0
 		call.Reserve = func(bytes int64) error {
 			asked++
-			if bytes < chargeStep {
+			if bytes < rpc.ChargeStep {
 				t.Errorf("%s: %d bytes asked for at a time", name, bytes)
 			}
 			return refused
 		}
 		if _, err := n.Serve(t.Context(), call); !errors.Is(err, refused) || asked != 1 {
 			t.Errorf("%s: %v, asked %d times", name, err, asked)
-		}
-	}
-}
-
-// TestChargeAtItsBound checks that memory is reserved when the unreserved bytes reach exactly
-// chargeStep, and not one byte earlier.
-func TestChargeAtItsBound(t *testing.T) {
-	piece := kmsg.NewDescribeConfigsResponseResource()
-	each := 2 * totalMemoryBytes(&piece)
-	for name, tc := range map[string]struct{ before, want int64 }{
-		"one byte short": {chargeStep - each - 1, 0}, "just enough": {chargeStep - each, chargeStep},
-	} {
-		asked := int64(0)
-		call := &RawRequest{charged: tc.before, Reserve: func(n int64) error { asked = n; return nil }}
-		if err := call.reserveResponseMemory(&piece); err != nil || asked != tc.want {
-			t.Errorf("%s: %d asked for, %v", name, asked, err)
-		}
-		if left := call.charged; tc.want > 0 && left != 0 || tc.want == 0 && left != tc.before+each {
-			t.Errorf("%s: %d not asked for yet", name, left)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // authzCase is one request with its expected responses for different sets of permissions. A
@@ -30,7 +32,7 @@ type authzCase struct {
 	noAuthorizer string // The response of a broker without an authorizer, if it differs from served.
 }
 
-func (r authzCase) newCall() *RawRequest {
+func (r authzCase) newCall() *rpc.Request {
 	call := rawRequestOf(r.req())
 	if r.principal != "" {
 		call.Conn.Principal = r.principal

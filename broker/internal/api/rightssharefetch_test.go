@@ -45,7 +45,7 @@ var rightsOfShareSessions = []authzCase{
 // openShareSession opens a session for the member m of the group g.
 func (n *testNode) openShareSession() {
 	n.SharePartitions = share.NewManager(share.Config{
-		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
+		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Settings.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	})
 	n.t.Cleanup(n.SharePartitions.Close)
 	if _, err := n.SharePartitions.OpenSession(context.Background(), nil, "", "g", "m"); err != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/txn"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // newStubbedEnv returns broker 1 of a cluster of two. Topics t and u have one record each, and topic r
@@ -29,17 +28,11 @@ func newStubbedEnv(t *testing.T) *HandlerEnv {
 	n.TokenSecret = "secret"
 	n.appendValues("t", 0, "x")
 	n.appendValues("u", 0, "y")
-	n.Groups, n.Transactions, n.Control = stubGroups{}, stubTxns{}, stubController
-	n.ProducerID = func(context.Context) (int64, error) { return 1000, nil }
-	n.Quorum = func(context.Context) (QuorumState, error) {
-		return QuorumState{LeaderID: 1, Epoch: 3, HighWatermark: 9}, nil
-	}
-	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
-	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
-	n.Features = func() Features {
+	n.Transactions = stubTxns{}
+	n.Fake().OnFeatures = func() Features {
 		return Features{Finalized: map[string]int16{groupFeature: 1, "share.version": 1, "streams.version": 1}}
 	}
-	n.AutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
+	n.Fake().OnAutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
 		n.createTopic(topic, 9, 1)
 		return nil
 	}

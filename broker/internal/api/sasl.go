@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 
@@ -18,7 +18,7 @@ var errSessionExpired = errors.New("the SASL session expired, and the client did
 var errSessionRevoked = errors.New("the password or the delegation token of the login was deleted or replaced")
 
 // checkAuthenticated returns an error if the client has not authenticated, or if its session has ended.
-func (c *RawRequest) checkAuthenticated(r route) error {
+func checkAuthenticated(c *rpc.Request, r route) error {
 	if !c.Conn.Authenticated {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
@@ -35,10 +35,10 @@ func (c *RawRequest) checkAuthenticated(r route) error {
 // serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the SASL mechanism. A
 // client that uses version 0 then sends raw SASL messages, without Kafka request headers. A client
 // that uses version 1 then sends SaslAuthenticate requests.
-func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Response, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	mechanism, conn := decoded.(*kmsg.SASLHandshakeRequest).Mechanism, call.Conn
 	resp := kmsg.NewPtrSASLHandshakeResponse()
@@ -51,17 +51,17 @@ func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *RawRequest) 
 	}
 	answer := env.serializeResponse(call, call.Version, resp)
 	if refusal != nil && !conn.Authenticated {
-		return conn.failLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
+		return conn.FailLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
 	}
 	return answer, nil
 }
 
 // serveSaslAuthenticate serves SaslAuthenticate (36), versions 0 to 2. Each request carries one SASL
 // message. From version 1 on, the last response contains the session lifetime (KIP-368).
-func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Response, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	resp, conn := kmsg.NewPtrSASLAuthenticateResponse(), call.Conn
 	switch {
@@ -69,46 +69,15 @@ func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *RawReques
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("SaslAuthenticate request received after successful authentication")
 		return env.serializeResponse(call, call.Version, resp), nil
 	case !conn.SASL.ExpectsAuthMessage():
-		return EncodedResponse{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
+		return rpc.Response{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
 	}
 	var failure *sasl.AuthenticationError
-	if resp.SASLAuthBytes, failure = conn.authenticate(ctx, decoded.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); failure != nil {
+	if resp.SASLAuthBytes, failure = conn.Authenticate(ctx, decoded.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); failure != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
-		return conn.failLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
+		return conn.FailLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
 	}
 	if expires := conn.SASL.ExpiryTime(); conn.Authenticated && !expires.IsZero() {
 		resp.SessionLifetimeMillis = max(1, time.Until(expires).Round(time.Millisecond).Milliseconds()) // 0 would mean no limit.
 	}
 	return env.serializeResponse(call, call.Version, resp), nil
-}
-
-// ServeRawSASLMessage answers a SASL message that has no Kafka request header. Clients send such
-// messages after a SaslHandshake request of version 0. The reply format has no error code, so the
-// broker reports a failure by closing the connection.
-func ServeRawSASLMessage(ctx context.Context, conn *Conn, message []byte) EncodedResponse {
-	reply, failure := conn.authenticate(ctx, message)
-	if failure != nil {
-		return conn.failLogin(ctx, EncodedResponse{None: true}, failure)
-	}
-	return EncodedResponse{Parts: []ResponsePart{{Bytes: kbin.AppendBytes(nil, reply)}}}
-}
-
-// authenticate passes a message to the SASL session. If that completes the login, it sets the principal.
-func (c *Conn) authenticate(ctx context.Context, message []byte) ([]byte, *sasl.AuthenticationError) {
-	reply, failure := c.SASL.Authenticate(ctx, time.Now(), message)
-	if id, ok := c.SASL.Identity(); ok {
-		c.Authenticated, c.Principal, c.ByToken = true, "User:"+id.User, id.ByToken
-	}
-	return reply, failure
-}
-
-// failLogin marks a response so that the connection closes after the response is sent. It also waits
-// before it returns, to slow down password guessing (KIP-306).
-func (c *Conn) failLogin(ctx context.Context, answer EncodedResponse, reason error) EncodedResponse {
-	select {
-	case <-time.After(c.SASL.FailureDelay):
-	case <-ctx.Done():
-	}
-	answer.Close, answer.LoginError = true, reason
-	return answer
 }

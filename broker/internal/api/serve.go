@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -50,27 +51,26 @@ func (e *notAuthenticatedError) Error() string {
 		kmsg.NameForKey(e.Key), e.Listener, e.Protocol)
 }
 
-// Serve handles one request. The caller must call EncodedResponse.Release after it has written or
+// Serve handles one request. The caller must call rpc.Response.Release after it has written or
 // dropped the response. If Serve returns an error, there is no response and the caller must close
 // the connection.
 //
 // ctx is canceled when the client disconnects. Serve recovers only from panics during decoding,
 // because any other panic is a bug in the broker.
-func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedResponse, error) {
-	table := e.routesForListener(call.Conn)
-	r, ok := table[call.Key]
+func (e *HandlerEnv) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
+	r, ok := e.routesForListener(call.Conn)[call.Key]
 	if !ok {
-		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
+		return rpc.Response{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
 	}
 	if call.Version < r.min || call.Version > r.max {
 		if call.Key == int16(kmsg.ApiVersions) {
 			return e.serializeResponse(call, 0, newUnsupportedVersionResponse(call, r)), nil
 		}
-		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
+		return rpc.Response{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
 	if !r.early {
-		if err := call.checkAuthenticated(r); err != nil {
-			return EncodedResponse{}, err
+		if err := checkAuthenticated(call, r); err != nil {
+			return rpc.Response{}, err
 		}
 	}
 	if e.Quotas.HasQuotas() {
@@ -81,14 +81,13 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedRespon
 			return e.applyQuotasToForwardedResponse(call, answer)
 		}
 	}
-	call.table = table
 	return r.serve(ctx, e, call)
 }
 
 // decodeRequest decodes the body of a request. The result shares no memory with the connection's
 // buffer, so a handler may keep any part of the result. Like Kafka, decodeRequest ignores bytes after
 // the last field.
-func decodeRequest(call *RawRequest) (req kmsg.Request, err error) {
+func decodeRequest(call *rpc.Request) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: fmt.Sprint(r)}
@@ -112,37 +111,24 @@ func decodeRequest(call *RawRequest) (req kmsg.Request, err error) {
 }
 
 // serializeResponse encodes a response in the given version.
-func (e *HandlerEnv) serializeResponse(call *RawRequest, version int16, resp kmsg.Response) EncodedResponse {
+func (e *HandlerEnv) serializeResponse(call *rpc.Request, version int16, resp kmsg.Response) rpc.Response {
 	resp.SetVersion(version)
-	throttle := call.meter.applyThrottle(resp)
+	throttle := call.Meter.Throttle(resp)
 	e.Requests.CountResponseErrors(resp)
-	if e.Audit != nil {
-		e.Audit(call, resp)
-	}
-	buf := e.allocateBuffer(protocol.SmallBuffer)
+	buf := e.Buffers.Get(protocol.SmallBuffer)
 	out := beginResponseFrame(buf.B[:0], call, version)
 	out = resp.AppendTo(out)
 	endResponseFrame(out, 0)
-	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
+	return rpc.Response{Parts: []rpc.Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
 }
 
-func (e *HandlerEnv) allocateBuffer(n int) *protocol.PooledBuffer {
-	if e.Buffers == nil {
-		return &protocol.PooledBuffer{B: make([]byte, n)}
-	}
-	return e.Buffers.Get(n)
-}
-
-// bufferReleaseFunc returns a function for EncodedResponse.Release that returns a buffer to the pool.
+// bufferReleaseFunc returns a function for rpc.Response.Release that returns a buffer to the pool.
 func (e *HandlerEnv) bufferReleaseFunc(buf *protocol.PooledBuffer) func() {
-	if e.Buffers == nil {
-		return nil
-	}
 	return func() { e.Buffers.Put(buf) }
 }
 
 // beginResponseFrame appends a placeholder for the size prefix, followed by the response header.
-func beginResponseFrame(dst []byte, call *RawRequest, version int16) []byte {
+func beginResponseFrame(dst []byte, call *rpc.Request, version int16) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	return protocol.AppendResponseHeader(dst, call.Key, version, call.Correlation)
 }

@@ -9,21 +9,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// rawRequestOf encodes req as a RawRequest from an anonymous client on a PLAINTEXT listener.
-func rawRequestOf(req kmsg.Request) *RawRequest {
+// rawRequestOf encodes req as a rpc.Request from an anonymous client on a PLAINTEXT listener.
+func rawRequestOf(req kmsg.Request) *rpc.Request {
 	id := "test-client"
-	return &RawRequest{
+	return &rpc.Request{
 		Key: req.Key(), Version: req.GetVersion(), Correlation: 9, ClientID: &id,
 		Body: req.AppendTo(nil), Received: time.Now(),
-		Conn: &Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS"},
+		Conn: &rpc.Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS"},
 	}
 }
 
@@ -33,7 +34,7 @@ func ask(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	return serveAndDecode(t, env, rawRequestOf(req))
 }
 
-func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Response {
+func serveAndDecode(t *testing.T, env *HandlerEnv, call *rpc.Request) kmsg.Response {
 	t.Helper()
 	answer, err := env.Serve(t.Context(), call)
 	if err != nil {
@@ -47,7 +48,7 @@ func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Respon
 
 // decodeResponse checks the size and the header of an encoded response, and decodes its body into resp.
 // The caller must have set the version of resp.
-func decodeResponse(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
+func decodeResponse(t *testing.T, answer rpc.Response, resp kmsg.Response) {
 	t.Helper()
 	frame := responseBytes(t, answer)
 	if size := int(binary.BigEndian.Uint32(frame)); size != len(frame)-4 {
@@ -61,13 +62,16 @@ func decodeResponse(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	if err := resp.ReadFrom(body); err != nil {
 		t.Fatalf("decode %s v%d: %v", kmsg.NameForKey(resp.Key()), resp.GetVersion(), err)
 	}
+	if wiretest.UnknownServerErrors(resp) > 0 {
+		t.Errorf("UNKNOWN_SERVER_ERROR in %+v", resp)
+	}
 	if answer.Release != nil {
 		answer.Release()
 	}
 }
 
 // responseBytes returns the bytes that the server would send for a response.
-func responseBytes(t *testing.T, answer EncodedResponse) []byte {
+func responseBytes(t *testing.T, answer rpc.Response) []byte {
 	t.Helper()
 	var frame []byte
 	for _, p := range answer.Parts {
@@ -86,17 +90,17 @@ func responseBytes(t *testing.T, answer EncodedResponse) []byte {
 
 func TestServeRefuses(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*RawRequest)
+		change func(*rpc.Request)
 		want   string
 	}{
-		"an API that is not served":  {func(c *RawRequest) { c.Key, c.Version = 4, 0 }, "LeaderAndISR (API key 4) is not served"},
-		"a negative API key":         {func(c *RawRequest) { c.Key = -1 }, "API key -1"},
-		"a body that ends too early": {func(c *RawRequest) { c.Version, c.Body = 3, []byte{5} }, "malformed ApiVersions request, version 3"},
+		"an API that is not served":  {func(c *rpc.Request) { c.Key, c.Version = 4, 0 }, "LeaderAndISR (API key 4) is not served"},
+		"a negative API key":         {func(c *rpc.Request) { c.Key = -1 }, "API key -1"},
+		"a body that ends too early": {func(c *rpc.Request) { c.Version, c.Body = 3, []byte{5} }, "malformed ApiVersions request, version 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			call := rawRequestOf(kmsg.NewPtrApiVersionsRequest())
 			tc.change(call)
-			_, err := new(HandlerEnv).Serve(t.Context(), call)
+			_, err := newEnv().Serve(t.Context(), call)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("error %v, want %q", err, tc.want)
 			}
@@ -105,15 +109,15 @@ func TestServeRefuses(t *testing.T) {
 }
 
 // testRoute returns a route that serves Metadata versions 0 to 9 with the handler h.
-func testRoute(h func(context.Context, *HandlerEnv, *RawRequest, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
-	return newTypedRequestRoute(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
+func testRoute(h func(context.Context, *HandlerEnv, *rpc.Request, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
+	return typed(0, 9, permission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
 // TestDecodedRequestIsTheHandlersOwn checks that a decoded request shares no memory with the
 // connection's buffer, which the next request overwrites.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
-	r := newTypedRequestRoute(0, 5, nothing, func(_ context.Context, _ *HandlerEnv, _ *RawRequest, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+	r := typed(0, 5, nothing, func(_ context.Context, _ *HandlerEnv, _ *rpc.Request, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 		kept = req
 		return kmsg.NewPtrSyncGroupResponse(), nil
 	})
@@ -121,7 +125,7 @@ func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	req.Version = 5
 	req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "a", MemberAssignment: []byte("to a")}}
 	call := rawRequestOf(req)
-	if _, err := r.serve(t.Context(), new(HandlerEnv), call); err != nil {
+	if _, err := r.serve(t.Context(), newEnv(), call); err != nil {
 		t.Fatal(err)
 	}
 	clear(call.Body)
@@ -131,7 +135,7 @@ func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 }
 
 func TestThrottleTimeMutesTheConnection(t *testing.T) {
-	r := testRoute(func(context.Context, *HandlerEnv, *RawRequest, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+	r := testRoute(func(context.Context, *HandlerEnv, *rpc.Request, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 		resp := kmsg.NewPtrMetadataResponse()
 		resp.ThrottleMillis = 250
 		return resp, nil
@@ -140,7 +144,7 @@ func TestThrottleTimeMutesTheConnection(t *testing.T) {
 	for _, version := range []int16{5, 9} { // Before version 6, clients do not wait by themselves (KIP-219).
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = version
-		answer, err := r.serve(t.Context(), new(HandlerEnv), rawRequestOf(req))
+		answer, err := r.serve(t.Context(), newEnv(), rawRequestOf(req))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +158,7 @@ func TestLoginComesFirst(t *testing.T) {
 	call := rawRequestOf(kmsg.NewPtrMetadataRequest())
 	call.Conn.Authenticated, call.Conn.Listener, call.Conn.Protocol = false, "EXTERNAL", "SASL_SSL"
 	call.Key, call.Version = int16(kmsg.ApiVersions), 0
-	if _, err := new(HandlerEnv).Serve(t.Context(), call); err != nil {
+	if _, err := newEnv().Serve(t.Context(), call); err != nil {
 		t.Errorf("ApiVersions before login: %v", err)
 	}
 	for key, r := range routes {
@@ -162,24 +166,26 @@ func TestLoginComesFirst(t *testing.T) {
 			continue
 		}
 		call.Key, call.Version, call.Body = key, r.max, nil
-		_, err := (&HandlerEnv{Telemetry: new(telemetry.Receiver)}).Serve(t.Context(), call)
+		env := newEnv()
+		env.Telemetry = new(telemetry.Receiver)
+		_, err := env.Serve(t.Context(), call)
 		if _, ok := errors.AsType[*notAuthenticatedError](err); !ok {
 			t.Errorf("%s before login: %v", kmsg.NameForKey(key), err)
 		}
 	}
 }
 
-func TestUnknowns(t *testing.T) {
+func TestUnknownServerErrors(t *testing.T) {
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{Partitions: []kmsg.MetadataResponseTopicPartition{
 		{ErrorCode: kerr.NotLeaderForPartition.Code}, {ErrorCode: kerr.UnknownServerError.Code},
 	}})
-	if diff := cmp.Diff([]string{"Metadata.Topics[0].Partitions[1].ErrorCode"}, FindUnknownServerErrors(resp)); diff != "" {
-		t.Error(diff)
+	if got := wiretest.UnknownServerErrors(resp); got != 1 {
+		t.Errorf("got %d unknown errors, want 1", got)
 	}
 	join := kmsg.NewPtrJoinGroupResponse()
 	join.ErrorCode = kerr.UnknownServerError.Code
-	if got := FindUnknownServerErrors(join); got != nil {
+	if got := wiretest.UnknownServerErrors(join); got != 0 {
 		t.Errorf("%v, though Kafka sends it there", got)
 	}
 }
@@ -216,7 +222,7 @@ func FuzzDecode(f *testing.F) {
 		if req == nil || version < 0 || version > req.MaxVersion() {
 			return
 		}
-		call := &RawRequest{Key: key, Version: version, Body: body}
+		call := &rpc.Request{Key: key, Version: version, Body: body}
 		var held int64
 		call.Retain = func(n int64) { held = n }
 		if _, err := decodeRequest(call); err != nil {

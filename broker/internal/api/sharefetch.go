@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -38,10 +39,10 @@ type shareFetchOperation struct {
 // serveShareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the request's
 // acknowledgements, and then acquires records for the share consumer. Version 2 adds acquire modes,
 // and lets a consumer renew its locks on acquired records.
-func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+func serveShareFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Response, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	req := decoded.(*kmsg.ShareFetchRequest)
 	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
@@ -51,7 +52,7 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (En
 			// The broker has too many share sessions. Delay the error response, so that the client
 			// does not retry immediately.
 			if _, err := c.WaitForRecords(nil); err != nil {
-				return EncodedResponse{}, err
+				return rpc.Response{}, err
 			}
 		}
 		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)}), nil
@@ -62,7 +63,7 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (En
 		c.session.Acknowledge(ctx, c.acks)
 		c.session.Close(ctx)
 	} else if c.fetched, err = c.session.Fetch(ctx, fetchRequest); err != nil {
-		return EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	return c.encodeFetchResponse(), nil
 }
@@ -73,10 +74,10 @@ func (c *shareFetchOperation) toInternalFetchRequest(req *kmsg.ShareFetchRequest
 	out := share.FetchRequest{
 		Client: c, MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		Demand:   inflight.AcquireRequest{MaxRecords: int64(req.MaxRecords), ChunkRecords: int64(req.BatchSize), Exact: req.ShareAcquireMode == acquireExactCount},
-		MaxBytes: min(int(req.MaxBytes), cmp.Or(c.env.FetchMaxBytes, defaultFetchBytes), c.call.meter.remainingFetchQuotaBytes()),
+		MaxBytes: min(int(req.MaxBytes), c.env.FetchMaxBytes, c.call.Meter.RemainingFetchBytes()),
 	}
 	out.MinBytes = min(int(req.MinBytes), out.MaxBytes)
-	c.deadline = c.call.Conn.capDeadlineAtSASLExpiry(time.Now().Add(out.MaxWait))
+	c.deadline = c.call.Conn.CapAtSASLExpiry(time.Now().Add(out.MaxWait))
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
@@ -121,7 +122,7 @@ func (c *shareFetchOperation) findFetchSession(req *kmsg.ShareFetchRequest) erro
 
 // serveShareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 lets a
 // consumer renew its locks on acquired records.
-func serveShareAcknowledge(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
+func serveShareAcknowledge(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
 	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
 	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 )
 
@@ -78,14 +79,14 @@ func (c *shareFetchOperation) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeR
 
 // encodeFetchResponse encodes a ShareFetch response except for its records, which are sent directly
 // from the segment files. It does not use the kmsg encoder, because that would copy the records.
-func (c *shareFetchOperation) encodeFetchResponse() EncodedResponse {
+func (c *shareFetchOperation) encodeFetchResponse() rpc.Response {
 	recordBytes := 0
 	for _, f := range c.fetched {
 		recordBytes += f.Records.Len()
 	}
-	throttle := c.call.meter.chargeFetchRequest(recordBytes)
+	throttle := c.call.Meter.ChargeFetch(recordBytes)
 	topics, leaders := c.resultsByTopic()
-	buf := c.env.allocateBuffer(0)
+	buf := c.env.Buffers.Get(0)
 	w := wireWriter{b: beginResponseFrame(buf.B[:0], c.call, c.call.Version), flex: true}
 	w.writeInt32(int32(throttle.Milliseconds()))
 	w.writeErrorCodeAndMessage(nil)
@@ -106,7 +107,7 @@ func (c *shareFetchOperation) encodeFetchResponse() EncodedResponse {
 	w.writeEmptyTaggedFields()
 	endResponseFrame(w.b, recordBytes)
 	releaseBuffer := c.env.bufferReleaseFunc(buf)
-	return EncodedResponse{Parts: insertFileRanges(w.b, fileRanges), Throttle: throttle, Release: func() {
+	return rpc.Response{Parts: insertFileRanges(w.b, fileRanges), Throttle: throttle, Release: func() {
 		for _, f := range c.fetched {
 			f.Records.Release()
 		}

@@ -7,8 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/share"
+
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -17,12 +19,12 @@ import (
 const maxShareMemberIDBytes = 36
 
 func (e *HandlerEnv) areShareGroupsEnabled() bool {
-	return e.features().Finalized[records.FeatureShare] >= 1
+	return e.Features().Finalized[records.FeatureShare] >= 1
 }
 
 // checkShareGroupAccess returns an error if share groups are disabled, or if the client is not
 // authorized for the operation op on the group.
-func (e *HandlerEnv) checkShareGroupAccess(call *RawRequest, op kmsg.ACLOperation, groupID string) *kerr.Error {
+func (e *HandlerEnv) checkShareGroupAccess(call *rpc.Request, op kmsg.ACLOperation, groupID string) *kerr.Error {
 	switch {
 	case !e.areShareGroupsEnabled():
 		return kerr.UnsupportedVersion
@@ -35,7 +37,7 @@ func (e *HandlerEnv) checkShareGroupAccess(call *RawRequest, op kmsg.ACLOperatio
 // serveShareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A consumer uses this
 // request to join a share group, to stay in it or to leave it. The response carries the consumer's
 // assignment.
-func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	switch err := env.checkShareGroupAccess(call, kmsg.ACLOperationRead, req.GroupID); {
 	case err != nil:
@@ -54,7 +56,7 @@ func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawReq
 
 // serveShareGroupDescribe serves ShareGroupDescribe (77), version 1: state, members and assignments of share
 // groups.
-func serveShareGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
+func serveShareGroupDescribe(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
 	var err error
 	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), newDescribeShareGroupErrorResult,
@@ -64,7 +66,7 @@ func serveShareGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequ
 	return resp, err
 }
 
-func (e *HandlerEnv) describeShareGroup(ctx context.Context, call *RawRequest, req *kmsg.ShareGroupDescribeRequest, id string) (g kmsg.ShareGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeShareGroup(ctx context.Context, call *rpc.Request, req *kmsg.ShareGroupDescribeRequest, id string) (g kmsg.ShareGroupDescribeResponseGroup, err error) {
 	one := &kmsg.ShareGroupDescribeRequest{Version: req.Version, GroupIDs: []string{id}}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
 	if err != nil {
@@ -93,7 +95,7 @@ func newDescribeShareGroupErrorResult(id string, errorCode int16) kmsg.ShareGrou
 // serveShareCoordinatorRequest serves the five APIs with which brokers call the share coordinator:
 // InitializeShareGroupState (83), ReadShareGroupState (84), WriteShareGroupState (85),
 // DeleteShareGroupState (86) and ReadShareGroupStateSummary (87).
-func serveShareCoordinatorRequest(ctx context.Context, env *HandlerEnv, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
+func serveShareCoordinatorRequest(ctx context.Context, env *HandlerEnv, call *rpc.Request, req kmsg.Request) (kmsg.Response, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		return stateclient.NewErrorResponse(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
@@ -102,11 +104,11 @@ func serveShareCoordinatorRequest(ctx context.Context, env *HandlerEnv, call *Ra
 
 // serveDescribeShareGroupOffsets serves DescribeShareGroupOffsets (90), versions 0 and 1. It returns the start
 // offsets of share groups. Version 1 adds the lag (KIP-1226).
-func serveDescribeShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
+func serveDescribeShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	for _, rg := range req.Groups {
 		g := env.describeOffsetsOfShareGroup(ctx, call, rg)
-		if err := call.reserveResponseMemory(&g); err != nil {
+		if err := reserveResponseMemory(call, &g); err != nil {
 			return resp, err
 		}
 		resp.Groups = append(resp.Groups, g)
@@ -116,7 +118,7 @@ func serveDescribeShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *
 
 // describeOffsetsOfShareGroup returns a share group's start offsets and lag for the requested topics.
 // If the topic list is null, it uses all of the group's topics that the client may describe.
-func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *RawRequest, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
+func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *rpc.Request, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
 	g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: rg.GroupID}
 	if err := e.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, rg.GroupID); err != nil {
 		g.ErrorCode = err.Code
@@ -150,7 +152,7 @@ func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *RawR
 
 // checkCanAlterShareOffsets checks whether the client may change the offsets of a share group. It
 // returns an error code and a message, or code 0 if the change is allowed.
-func (e *HandlerEnv) checkCanAlterShareOffsets(call *RawRequest, op kmsg.ACLOperation, groupID string) (int16, *string) {
+func (e *HandlerEnv) checkCanAlterShareOffsets(call *rpc.Request, op kmsg.ACLOperation, groupID string) (int16, *string) {
 	switch err := e.checkShareGroupAccess(call, op, groupID); {
 	case err == kerr.GroupAuthorizationFailed:
 		return err.Code, authorizationFailedMessage(err)
@@ -165,7 +167,7 @@ func (e *HandlerEnv) checkCanAlterShareOffsets(call *RawRequest, op kmsg.ACLOper
 // serveAlterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets a share group's
 // start offsets in the given partitions, and discards the delivery state of their records. The group
 // must be new or have no members.
-func serveAlterShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+func serveAlterShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	if code, message := env.checkCanAlterShareOffsets(call, kmsg.ACLOperationRead, req.GroupID); code != 0 {
 		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
 	}
@@ -196,7 +198,7 @@ func serveAlterShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *Raw
 
 // serveDeleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes a share
 // group's stored progress in all partitions of the given topics. The group must have no members.
-func serveDeleteShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+func serveDeleteShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
 	if code, message := env.checkCanAlterShareOffsets(call, kmsg.ACLOperationDelete, req.GroupID); code != 0 {
 		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
 	}

@@ -11,21 +11,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 func (e *HandlerEnv) isStreamsProtocolEnabled() bool {
-	return !e.NoStreamsProtocol && e.features().Finalized[records.FeatureStreams] >= 1
+	return !e.NoStreamsProtocol && e.Features().Finalized[records.FeatureStreams] >= 1
 }
 
 // serveStreamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A Kafka
 // Streams thread uses this request to join a group, to stay in it or to leave it. The response
 // carries the thread's tasks. In version 1, the coordinator can ask for a description of the topology
 // (KIP-1331).
-func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
+func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
 	if code, message := env.checkStreamsHeartbeat(call.Conn, req); code != 0 {
 		return streams.NewHeartbeatErrorReply(req, code, message).StreamsGroupHeartbeatResponse, nil
 	}
@@ -47,7 +49,7 @@ func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawR
 
 // checkStreamsHeartbeat checks the client's ACL permissions, and validates the topic names in the
 // request's topology. It returns code 0 if the heartbeat is allowed.
-func (e *HandlerEnv) checkStreamsHeartbeat(conn *Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
+func (e *HandlerEnv) checkStreamsHeartbeat(conn *rpc.Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
 	switch {
 	case !e.isStreamsProtocolEnabled():
 		return kerr.UnsupportedVersion.Code, nil
@@ -84,14 +86,14 @@ func listSubtopologyTopics(sources, sinks []string, repartitioned, changelogs []
 	return slices.Concat(sources, sinks, topology.TopicNames(repartitioned), topology.TopicNames(changelogs))
 }
 
-func (e *HandlerEnv) mayDescribeAllTopics(conn *Conn, topics []string) bool {
+func (e *HandlerEnv) mayDescribeAllTopics(conn *rpc.Conn, topics []string) bool {
 	return !slices.ContainsFunc(topics, func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationDescribe, topic) })
 }
 
 // createStreamsTopics creates the missing internal topics of a streams group. The client's ACL
 // permissions and quota apply. It returns "" on success, or else a description of the failure. After
 // a failure, the next heartbeat tries again.
-func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, reply *streams.HeartbeatReply) (failure string) {
+func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *rpc.Request, reply *streams.HeartbeatReply) (failure string) {
 	if !e.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationCreate) {
 		denied := slices.DeleteFunc(topology.TopicNames(reply.MissingTopics), func(topic string) bool {
 			return e.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, topic)
@@ -131,7 +133,7 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, 
 
 // serveStreamsGroupDescribe serves StreamsGroupDescribe (89), versions 0 and 1: the topology, members and
 // tasks of streams groups. Version 1 adds the assignor and the description of the topology.
-func serveStreamsGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
+func serveStreamsGroupDescribe(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
 	var err error
 	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), newDescribeStreamsGroupErrorResult,
@@ -141,7 +143,7 @@ func serveStreamsGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRe
 	return resp, err
 }
 
-func (e *HandlerEnv) describeStreamsGroup(ctx context.Context, call *RawRequest, req kmsg.StreamsGroupDescribeRequest, id string) (g kmsg.StreamsGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeStreamsGroup(ctx context.Context, call *rpc.Request, req kmsg.StreamsGroupDescribeRequest, id string) (g kmsg.StreamsGroupDescribeResponseGroup, err error) {
 	req.Groups = []string{id}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
 	if err != nil {
@@ -172,7 +174,7 @@ type topologyDescriptionResponse = kmsg.StreamsGroupTopologyDescriptionUpdateRes
 // serveUpdateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. With
 // this request, a group member uploads a description of its Kafka Streams topology (the graph of
 // processors). StreamsGroupDescribe later returns this description.
-func serveUpdateTopologyDescription(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
+func serveUpdateTopologyDescription(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
 	if !env.isStreamsProtocolEnabled() {
 		return &topologyDescriptionResponse{Version: req.Version, ErrorCode: kerr.UnsupportedVersion.Code}, nil
 	}

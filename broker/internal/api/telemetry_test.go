@@ -22,7 +22,7 @@ var rightsOfTelemetry = []authzCase{
 }
 
 func TestTelemetryIsAdvertisedOnlyWithAReceiver(t *testing.T) {
-	for want, env := range map[bool]*HandlerEnv{false: new(HandlerEnv), true: newStubbedEnv(t)} {
+	for want, env := range map[bool]*HandlerEnv{false: newEnv(), true: newStubbedEnv(t)} {
 		for _, key := range []kmsg.Key{kmsg.GetTelemetrySubscriptions, kmsg.PushTelemetry} {
 			got := slices.ContainsFunc(askAPIVersions(t, env, 3).ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 			if got != want {

@@ -8,8 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
+
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -17,13 +19,13 @@ import (
 // mayManageDelegationTokens reports whether the client may use the delegation token APIs. Anonymous
 // clients may not. Clients that authenticated with a delegation token may not either, because they
 // could otherwise get new tokens forever.
-func (c *Conn) mayManageDelegationTokens() bool {
+func mayManageDelegationTokens(c *rpc.Conn) bool {
 	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
 }
 
 // serveCreateDelegationToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
 // token for another user (KIP-373).
-func serveCreateDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
+func serveCreateDelegationToken(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
 	conn := call.Conn
 	fail := func(code int16) kmsg.Response {
 		resp := controller.NewCreateDelegationTokenResponse(req, conn.Principal, code)
@@ -31,21 +33,21 @@ func serveCreateDelegationToken(ctx context.Context, env *HandlerEnv, call *RawR
 		return resp
 	}
 	owner := controller.DelegationTokenOwner(req, conn.Principal)
-	if conn.mayManageDelegationTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
+	if mayManageDelegationTokens(conn) && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
 		return fail(kerr.DelegationTokenAuthorizationFailed.Code), nil
 	}
 	return env.forwardDelegationTokenRequest(ctx, call, req, fail)
 }
 
 // serveRenewDelegationToken serves RenewDelegationToken (39), versions 0 to 2.
-func serveRenewDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
+func serveRenewDelegationToken(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
 	return env.forwardDelegationTokenRequest(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
 // serveExpireDelegationToken serves ExpireDelegationToken (40), versions 0 to 2.
-func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
+func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
 	return env.forwardDelegationTokenRequest(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
@@ -54,8 +56,8 @@ func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *RawR
 // forwardDelegationTokenRequest forwards a request that creates, renews or expires a delegation token to
 // the controller. It first checks that the client may manage tokens. The broker must make this check
 // itself, because an Apache Kafka controller accepts forwarded requests even from anonymous clients.
-func (e *HandlerEnv) forwardDelegationTokenRequest(ctx context.Context, call *RawRequest, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
-	if !call.Conn.mayManageDelegationTokens() {
+func (e *HandlerEnv) forwardDelegationTokenRequest(ctx context.Context, call *rpc.Request, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
+	if !mayManageDelegationTokens(call.Conn) {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
 	}
 	resp, err := e.sendToControllerOnBehalfOfClient(ctx, call, req)
@@ -67,10 +69,10 @@ func (e *HandlerEnv) forwardDelegationTokenRequest(ctx context.Context, call *Ra
 
 // serveDescribeDelegationTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
 // client owns, has requested, may renew or may describe.
-func serveDescribeDelegationTokens(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
+func serveDescribeDelegationTokens(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
 	resp, conn := kmsg.NewPtrDescribeDelegationTokenResponse(), call.Conn
 	switch {
-	case !conn.mayManageDelegationTokens():
+	case !mayManageDelegationTokens(conn):
 		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
 		return resp, nil
 	case env.TokenSecret == "":

@@ -7,13 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
 // serveCreateTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
 // committed and this broker has applied them. Version 1 adds validate-only requests, version 5
 // adds partitions and settings to the response, and version 7 adds topic ids.
-func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	every := env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationCreate)
 	times := make(map[string]int)
@@ -34,8 +35,8 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{
-		Body: &body, Describable: env.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 6),
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{
+		Body: &body, Describable: env.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.Meter.MutationChecker(req.Version >= 6),
 	})
 	if err != nil {
 		for _, t := range body.Topics {
@@ -58,7 +59,7 @@ func newCreateTopicErrorResult(name string, err *kerr.Error) kmsg.CreateTopicsRe
 // serveDeleteTopics serves DeleteTopics (20), versions 0 to 6. From version 6 on, clients can
 // identify a topic by its id. The response then includes the topic's name only if the client may
 // describe the topic.
-func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
+func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	body := *req
 	body.TopicNames, body.Topics = nil, nil
@@ -77,7 +78,7 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 		}
 		body.Topics = append(body.Topics, t)
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
 			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
@@ -96,14 +97,14 @@ func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 // permissions.
 type topicDeletionAuthorizer struct {
 	env   *HandlerEnv
-	conn  *Conn
+	conn  *rpc.Conn
 	im    *controller.Image
 	every bool           // The client has DELETE on the cluster, so it may delete every topic.
 	names map[string]int // How often the request names each topic.
 	ids   map[[16]byte]int
 }
 
-func (e *HandlerEnv) newTopicDeletionAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
+func (e *HandlerEnv) newTopicDeletionAuthorizer(c *rpc.Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
 	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
 	d.every = e.mayAccessClusterNoAudit(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
@@ -194,7 +195,7 @@ func newDeleteTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.
 
 // serveCreatePartitions serves CreatePartitions (37), versions 0 to 3. The requested count is
 // the total, not the number of new partitions.
-func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
+func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	refuse := func(topic string, errorCode int16) {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
@@ -218,7 +219,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *RawReques
 		rt.Topic, rt.ErrorCode = t.Topic, kerr.TopicAuthorizationFailed.Code
 		resp.Topics = append(resp.Topics, rt)
 	}
-	out, err := env.Control(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 3)})
+	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: &body, AllowMutations: call.Meter.MutationChecker(req.Version >= 3)})
 	if err != nil {
 		for _, t := range body.Topics {
 			refuse(t.Topic, controllerErrorCode(err))

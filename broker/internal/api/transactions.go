@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
@@ -27,7 +28,7 @@ type TxnCoordinator interface {
 
 // mayAccessTransactionalID reports whether the client is authorized for an operation on a
 // transactional id.
-func (e *HandlerEnv) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
+func (e *HandlerEnv) mayAccessTransactionalID(conn *rpc.Conn, op kmsg.ACLOperation, id string) bool {
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
@@ -50,7 +51,7 @@ func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, i
 //
 // Version 3 adds the producer's current id and epoch (KIP-360). Version 4 adds the error
 // PRODUCER_FENCED, and version 5 adds TRANSACTION_ABORTABLE.
-func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
+func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if resp.ErrorCode = env.checkInitProducerID(call.Conn, req); resp.ErrorCode != 0 {
@@ -63,7 +64,7 @@ func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *RawRequest,
 		}
 		return out, nil
 	}
-	id, err := env.ProducerID(ctx)
+	id, err := env.ProducerIDs.NextID(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -79,7 +80,7 @@ func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *RawRequest,
 
 // checkInitProducerID authorizes and validates an InitProducerId request. It returns an error
 // code, or 0 if the request is allowed.
-func (e *HandlerEnv) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int16 {
+func (e *HandlerEnv) checkInitProducerID(c *rpc.Conn, req *kmsg.InitProducerIDRequest) int16 {
 	if req.TransactionalID != nil {
 		switch {
 		case !e.mayAccessTransactionalID(c, kmsg.ACLOperationWrite, *req.TransactionalID):
@@ -106,7 +107,7 @@ const addPartitionsBrokers = 4
 // added it.
 //
 // Version 2 adds the error PRODUCER_FENCED, and version 5 adds TRANSACTION_ABORTABLE.
-func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	if req.Version >= addPartitionsBrokers {
 		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
@@ -146,7 +147,7 @@ func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequ
 
 // addTxnPartitionsIfAuthorized adds partitions to a transaction if the client may write to them. It always
 // rejects internal topics.
-func (e *HandlerEnv) addTxnPartitionsIfAuthorized(ctx context.Context, call *RawRequest, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *HandlerEnv) addTxnPartitionsIfAuthorized(ctx context.Context, call *rpc.Request, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
 		return buildAddPartitionsToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
@@ -196,10 +197,7 @@ func (e *HandlerEnv) addTxnPartitionsLocally(ctx context.Context, in txn.AddPart
 // addTxnPartitionsAtCoordinator asks the coordinator to add partitions to a transaction, or to verify that
 // they are in it. The coordinator may be on this broker or on another one.
 func (e *HandlerEnv) addTxnPartitionsAtCoordinator(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
-	if e.AddAtCoordinator == nil {
-		return e.addTxnPartitionsLocally(ctx, in)
-	}
-	out, err := e.AddAtCoordinator(ctx, in)
+	out, err := e.TxnRouter.AddPartitions(ctx, in)
 	if err == nil {
 		return out, nil
 	}
@@ -238,7 +236,7 @@ func buildAddPartitionsToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction,
 // the transaction protocol of KIP-890 do not send this request.
 //
 // Version 2 adds the error PRODUCER_FENCED, and version 4 adds TRANSACTION_ABORTABLE.
-func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
+func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	switch {
 	case !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
@@ -276,7 +274,7 @@ func downgradeProducerFencedCode(since, version, errorCode int16) int16 {
 //
 // Version 2 adds the error PRODUCER_FENCED, and version 4 adds TRANSACTION_ABORTABLE. Version 5
 // returns the producer epoch for the next transaction (KIP-890).
-func serveEndTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
+func serveEndTxn(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID) {
@@ -293,7 +291,7 @@ func serveEndTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *km
 // serveDescribeTransactions serves DescribeTransactions (65), version 0. It returns the transaction
 // state of each requested transactional id. It leaves out the partitions of topics that the client
 // may not describe.
-func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
+func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range req.TransactionalIDs {
 		st, err := env.describeTransaction(ctx, call, id)
@@ -305,7 +303,7 @@ func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *RawRe
 	return resp, nil
 }
 
-func (e *HandlerEnv) describeTransaction(ctx context.Context, call *RawRequest, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
+func (e *HandlerEnv) describeTransaction(ctx context.Context, call *rpc.Request, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
 	st := kmsg.NewDescribeTransactionsResponseTransactionState()
 	st.TransactionalID = id
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, id) {
@@ -332,7 +330,7 @@ func (e *HandlerEnv) describeTransaction(ctx context.Context, call *RawRequest, 
 // serveListTransactions serves ListTransactions (66), versions 0 to 2. It lists the transactional ids
 // that this broker coordinates. Version 1 adds a filter by duration. Version 2 adds a filter by id
 // pattern.
-func serveListTransactions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
+func serveListTransactions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	filter, unknown, errorCode := txn.NewListFilter(req)
 	if resp.ErrorCode = errorCode; errorCode != 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 	"github.com/moldau-broker/moldau/coordinator/txn"
@@ -73,7 +74,8 @@ func TestInitProducerID(t *testing.T) {
 		}
 		return int64(blocks) * 1000, 2, nil
 	})
-	env := &HandlerEnv{ProducerID: ids.NextID, Transactions: newMemTxnCoordinator()}
+	env := newEnv()
+	env.ProducerIDs = ids
 	for i, want := range []struct {
 		id   int64
 		code int16
@@ -105,7 +107,7 @@ func TestInitProducerID(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	env.Authorizer = authorizeFunc(func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, _ string) bool {
+	env.Authorizer = authorizeFunc(func(_ *rpc.Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, _ string) bool {
 		return kind == kmsg.ACLResourceTypeGroup
 	})
 	req := kmsg.NewPtrInitProducerIDRequest()

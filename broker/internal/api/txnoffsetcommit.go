@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
@@ -24,7 +25,7 @@ const (
 // Version 4 adds TRANSACTION_ABORTABLE. From version 5 on, the request also adds the group's
 // __consumer_offsets partition to the transaction (KIP-890). Version 6 has topic ids instead of names
 // (KIP-1319).
-func serveTxnOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
+func serveTxnOffsetCommit(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	merged := newTopicResultMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
@@ -76,7 +77,7 @@ func serveTxnOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest
 
 // filterTxnOffsetCommitPartitions returns the partitions that exist and that the client may read. It
 // passes all other partitions to the callback, with an error code.
-func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *RawRequest, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
+func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *rpc.Request, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
 	im := e.Image()
 	var known []kmsg.TxnOffsetCommitRequestTopic
 	for _, t := range req.Topics {
@@ -120,7 +121,7 @@ func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *RawRequest, req *kmsg
 // group's __consumer_offsets partition is in the transaction. It then sends the request to the group
 // coordinator. The second result is a Kafka error code. It is not 0 if the write to the log or a call
 // to a coordinator has failed.
-func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
+func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *rpc.Request, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsTopicPartition(req.Group)
 	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
 	if err != nil {

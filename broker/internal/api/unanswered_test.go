@@ -126,8 +126,8 @@ func TestClientIsGone(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			env := newStubbedEnv(t)
 			env.Groups, env.Transactions = unavailableGroups{err: context.Canceled}, unavailableTxns{context.Canceled}
-			env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, context.Canceled }
-			env.ProducerID = func(context.Context) (int64, error) { return 0, context.Canceled }
+			env.Fake().OnCallAndApply = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, context.Canceled }
+			env.Fake().OnNextID = func(context.Context) (int64, error) { return 0, context.Canceled }
 			env.Authorizer = authorizeFunc(denyResourceType(kmsg.ACLResourceTypeUnknown)) // Changes of ACLs need an authorizer.
 			cancel()
 			if _, err := env.Serve(ctx, authzCaseNamed(t, name).newCall()); !errors.Is(err, context.Canceled) {
@@ -172,7 +172,7 @@ func TestNoController(t *testing.T) {
 		for name, want := range uncontrolled {
 			t.Run(name, func(t *testing.T) {
 				env := newStubbedEnv(t)
-				env.Control = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, err }
+				env.Fake().OnCallAndApply = func(context.Context, controller.ClientRequest) (kmsg.Response, error) { return nil, err }
 				// Topics u and b are not authorized. They must keep their authorization errors.
 				a := &recordingAuthorizer{asked: map[string]bool{}, grants: func(right string) bool {
 					return !strings.HasSuffix(right, " u") && !strings.HasSuffix(right, " b") && right != "CREATE CLUSTER "+clusterName && right != "DELETE CLUSTER "+clusterName

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -133,7 +134,7 @@ func nodeWithTxn(t *testing.T) (n *testNode, logs func() int64) {
 	n.createTopic("elsewhere", 4, 3, 2)
 	n.createTopic("r", 5, 3)
 	n.Transactions = &busyTxns{}
-	n.Authorizer = authorizeFunc(func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 		return name != "deny" && (kind != kmsg.ACLResourceTypeTransactionalId || name == "id")
 	})
 	return n, func() (sum int64) {

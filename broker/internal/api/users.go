@@ -8,12 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 // serveDescribeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns
 // the mechanisms and iteration counts of the named users, or of all users if the request names none.
-func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeUserSCRAMCredentialsRequest) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
+func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
 	type result = kmsg.DescribeUserSCRAMCredentialsResponseResult
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
@@ -49,7 +50,7 @@ func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *Raw
 }
 
 // serveAlterSCRAMCredentials serves AlterUserScramCredentials (51), version 0.
-func serveAlterSCRAMCredentials(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
+func serveAlterSCRAMCredentials(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
 	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlter, req, func(code int16, message *string) kmsg.Response {
 		var users []string
 		for _, d := range req.Deletions {

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"math"
 
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
 // wireReader reads the fields of a request from a stream. It stores the first error in err. After
 // an error, all reads return empty values.
 type wireReader struct {
-	in   RequestBodyStream
+	in   rpc.BodyStream
 	flex bool // Compact lengths and tagged fields (KIP-482).
 	err  error
 }
@@ -145,10 +146,10 @@ func (r *wireReader) skipTaggedFields() {
 	}
 }
 
-// inMemoryRequestBody is a RequestBodyStream of bytes in memory.
+// inMemoryRequestBody is a rpc.BodyStream of bytes in memory.
 type inMemoryRequestBody []byte
 
-// Peek implements RequestBodyStream.
+// Peek implements rpc.BodyStream.
 func (m *inMemoryRequestBody) Peek(n int) ([]byte, error) {
 	if n < 0 || n > len(*m) {
 		return nil, protocol.ErrFrameEnd
@@ -159,10 +160,10 @@ func (m *inMemoryRequestBody) Peek(n int) ([]byte, error) {
 	return (*m)[:n:n], nil
 }
 
-// DiscardPeekedBytes implements RequestBodyStream.
+// DiscardPeekedBytes implements rpc.BodyStream.
 func (m *inMemoryRequestBody) DiscardPeekedBytes(n int) { *m = (*m)[n:] }
 
-// RemainingFrameBytes implements RequestBodyStream.
+// RemainingFrameBytes implements rpc.BodyStream.
 func (m *inMemoryRequestBody) RemainingFrameBytes() int { return len(*m) }
 
 // wireWriter appends the fields of a response.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -19,7 +20,7 @@ import (
 // to partitions of this broker. The request comes from the transaction coordinator, or from an
 // administrator who aborts a hanging transaction. Version 2 adds the transaction version
 // (KIP-1228).
-func serveWriteTxnMarkers(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+func serveWriteTxnMarkers(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	if !env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 		for _, m := range req.Markers {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -20,7 +20,7 @@ import (
 // and its Body are valid until Serve returns. The data of an EncodedResponse must stay valid until
 // the server calls its Release function.
 type Handler interface {
-	Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
+	Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error)
 }
 
 // Config configures a server. Listeners and Handler are required. The zero value of any

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -27,7 +27,7 @@ type conn struct {
 	raw      net.Conn     // The accepted socket; the only field that other goroutines may use.
 	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
-	info     api.Conn
+	info     rpc.Conn
 	life     context.Context // Canceled when the connection closes.
 	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.
 	cancel   context.CancelCauseFunc
@@ -36,7 +36,7 @@ type conn struct {
 	out      responseBuffer
 	iov      net.Buffers             // The buffers of the next writev, reused.
 	iovArray net.Buffers             // The array behind iov.
-	call     api.RawRequest          // Reused: one request at a time.
+	call     rpc.Request             // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
 	reserved int                     // Bytes reserved in Server.frames for the read buffer.
 	made     memoryReservation       // Memory reserved for decoding the current request.
@@ -127,7 +127,7 @@ func (c *conn) serveNextRequest() error {
 }
 
 // handleRequest calls the handler and then discards any request bytes that the handler did not read.
-func (c *conn) handleRequest(size int) (api.EncodedResponse, error) {
+func (c *conn) handleRequest(size int) (rpc.Response, error) {
 	c.watch.enable(c.call.Stream != nil)
 	answer, err := c.reserveMemoryAndCallHandler(size)
 	watchErr := c.watch.disable()
@@ -144,25 +144,25 @@ func (c *conn) handleRequest(size int) (api.EncodedResponse, error) {
 	if c.ctx.Err() != nil {
 		err = context.Cause(c.ctx) // Report why the context was canceled, not the resulting error.
 	}
-	return api.EncodedResponse{}, err
+	return rpc.Response{}, err
 }
 
 // reserveMemoryAndCallHandler reserves memory for decoding the request and then calls the handler.
 // A Produce request needs no reservation, because it is decoded in place.
-func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error) {
+func (c *conn) reserveMemoryAndCallHandler(size int) (rpc.Response, error) {
 	defer func() {
 		c.made.release()
 		c.small.release()
 	}()
 	if err := c.awaitEarlierResponses(); err != nil {
-		return api.EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	// Reserve decoding memory only for authenticated clients, so that unauthenticated clients cannot
 	// use it up. Requests sent before authentication need little memory, because they contain no
 	// arrays.
 	if c.info.Authenticated && c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
 		if err := c.reserveDecodingMemory(size); err != nil {
-			return api.EncodedResponse{}, err
+			return rpc.Response{}, err
 		}
 	}
 	if c.made.bytes > 0 || c.reserved > 0 {
@@ -187,7 +187,7 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 
 // writeOrBufferResponse writes the response. If the next request has already arrived, the response may be
 // buffered for a combined write.
-func (c *conn) writeOrBufferResponse(a api.EncodedResponse, nextArrived bool) error {
+func (c *conn) writeOrBufferResponse(a rpc.Response, nextArrived bool) error {
 	var err error
 	if !a.None {
 		more := nextArrived && a.Throttle == 0 && !a.Close

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // TestPipelinedRequestsAreAnsweredInOrder checks that pipelined requests are handled one at a time
@@ -23,7 +24,7 @@ import (
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if running.Add(1) != 1 {
 				t.Error("two requests of one connection at once")
 			}
@@ -53,7 +54,7 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 func TestSmallAnswersLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Correlation == 1 {
 				<-release
 			}
@@ -76,7 +77,7 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 // handler of the next request begins to wait.
 func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Correlation == 2 {
 				select {
 				case <-time.After(time.Minute):
@@ -99,12 +100,12 @@ func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 func TestHangUpEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cause error
-		r := startServer(t, func(ctx context.Context, _ *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, _ *rpc.Request) (rpc.Response, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			<-ctx.Done()
 			cause = context.Cause(ctx)
-			return api.EncodedResponse{}, ctx.Err()
+			return rpc.Response{}, ctx.Err()
 		}, nil)
 		c := r.dial()
 		began := time.Now()
@@ -125,7 +126,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 // their first byte, and the test checks that this byte still reaches the request parser.
 func TestReadAheadLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
@@ -156,9 +157,9 @@ func (c *client) wantOpenAfter(d time.Duration) {
 // the following request. This is case P01 in docs/evidence/cases.md.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Key == kmsg.Produce.Int16() {
-				return api.EncodedResponse{None: true}, nil
+				return rpc.Response{None: true}, nil
 			}
 			return echo(ctx, call)
 		}, nil)
@@ -189,9 +190,9 @@ func TestBrokenPeers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 					if call.Key == kmsg.StopReplica.Int16() {
-						return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Min: -1, Max: -1}
+						return rpc.Response{}, &api.UnsupportedAPIError{Key: call.Key, Min: -1, Max: -1}
 					}
 					return echo(ctx, call)
 				}, nil)
@@ -257,12 +258,12 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	t.Run("but not while a handler works", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+			c := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 				select {
 				case <-time.After(25 * time.Minute):
 					return echo(ctx, call)
 				case <-ctx.Done():
-					return api.EncodedResponse{}, context.Cause(ctx)
+					return rpc.Response{}, context.Cause(ctx)
 				}
 			}, nil).dial()
 			c.send(requestFrame(kmsg.JoinGroup, 1, "patience"))
@@ -273,7 +274,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 
 func TestResponseThatDoesNotMove(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
-	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+	handler := func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 		return newResponse(call, []byte(large)), nil
 	}
 	t.Run("closes", func(t *testing.T) {
@@ -314,7 +315,7 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			a, err := echo(ctx, call)
 			if call.Correlation == 1 {
 				a.Throttle = 5 * time.Second
@@ -346,7 +347,7 @@ func TestThrottle(t *testing.T) {
 
 func TestCloseAfterTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		c := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			a, err := echo(ctx, call)
 			a.Close = true
 			return a, err
@@ -361,7 +362,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		metrics := NewMetrics(registry)
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			switch call.Correlation {
 			case 1:
 				panic("BUG: test: 7 is not 8")
@@ -423,7 +424,7 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 func TestAnswerIsReleasedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var made, released atomic.Int32
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			made.Add(1)
 			a := newResponse(call, make([]byte, 100_000))
 			a.Release = func() { released.Add(1) }

@@ -14,27 +14,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
 // handlerFunc adapts a function to the Handler interface.
-type handlerFunc func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
+type handlerFunc func(ctx context.Context, call *rpc.Request) (rpc.Response, error)
 
-func (f handlerFunc) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (f handlerFunc) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	return f(ctx, call)
 }
 
 // echo is a handler that responds with the correlation id and the body of the request.
-func echo(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func echo(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 	body, err := readRequestBody(call)
 	return newResponse(call, body), err
 }
 
 // readRequestBody returns the whole body of a request. If the request is streamed, it reads the rest of the
 // stream.
-func readRequestBody(call *api.RawRequest) ([]byte, error) {
+func readRequestBody(call *rpc.Request) ([]byte, error) {
 	if call.Stream == nil {
 		return call.Body, nil
 	}
@@ -45,10 +46,10 @@ func readRequestBody(call *api.RawRequest) ([]byte, error) {
 	return body, err
 }
 
-func newResponse(call *api.RawRequest, body []byte) api.EncodedResponse {
+func newResponse(call *rpc.Request, body []byte) rpc.Response {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(call.Correlation))
-	return api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: append(frame, body...)}}}
+	return rpc.Response{Parts: []rpc.Part{{Bytes: append(frame, body...)}}}
 }
 
 // testServer is a server under test, with its in-memory network and its log.
@@ -159,7 +160,7 @@ func (c *client) sendAsync(frames ...[]byte) {
 // wantResponse reads one response and checks its correlation id and body.
 func (c *client) wantResponse(correlation int32, body string) {
 	c.t.Helper()
-	frame, err := protocol.ReadFrame(c, 100<<20)
+	frame, err := wiretest.ReadFrame(c)
 	if err != nil {
 		c.t.Fatalf("answer %d: %v", correlation, err)
 	}

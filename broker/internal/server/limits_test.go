@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
@@ -133,7 +134,7 @@ func TestRequestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				size := 0
-				r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 					body, err := readRequestBody(call)
 					size = len(body)
 					return newResponse(call, nil), err
@@ -161,7 +162,7 @@ func TestRequestLimits(t *testing.T) {
 // applies after a login.
 func TestLimitsFollowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			call.Conn.Authenticated = true
 			return newResponse(call, nil), nil
 		}, func(c *Config) { c.Listeners[0].Protocol = "SASL_PLAINTEXT" })
@@ -341,7 +342,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			most = max(most, decoding)
 		}
 		var b *memoryBudget
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			add(int64(len(call.Body)) * protocol.DecodeFactor)
 			time.Sleep(time.Second) // Simulate slow decoding.
 			add(-int64(len(call.Body)) * protocol.DecodeFactor)
@@ -374,7 +375,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 func TestRetainGivesBackEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b *memoryBudget
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Correlation == 1 {
 				call.Retain(5000)
 				select {
@@ -445,7 +446,7 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
-		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			began := time.Now()
 			err := call.Reserve(5 << 20)
 			if err == nil {
@@ -481,7 +482,7 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var took time.Duration
-				r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 					if tc.retained >= 0 {
 						call.Retain(tc.retained)
 					}
@@ -515,7 +516,7 @@ func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)
-		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Correlation == 1 { // Wait for records, as a consumer's fetch does.
 				select {
 				case <-time.After(10 * time.Second):

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"runtime"
 	"time"
-
-	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
 // loginTimeout is how long a client of a SASL listener may stay connected without being
@@ -60,7 +58,7 @@ func (c *conn) serveRawSASLMessage() error {
 		return err
 	}
 	c.yieldCPUIfUnauthenticated()
-	return c.writeOrBufferResponse(api.ServeRawSASLMessage(c.life, &c.info, message), false)
+	return c.writeOrBufferResponse(c.info.ServeRawSASLMessage(c.life, message), false)
 }
 
 // checkConnectionRate returns an error if the client's IP address has exceeded its quota for new

@@ -8,13 +8,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 func TestOnlyLoginsWaitForTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var handled atomic.Int64
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			handled.Add(1)
 			call.Conn.Authenticated = true
 			return echo(ctx, call)

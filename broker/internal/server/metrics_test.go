@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // metricValue returns the value of a counter or gauge, or the sample count of a histogram, summed over
@@ -69,9 +69,9 @@ func TestMetricsLint(t *testing.T) {
 
 // TestRequestDuration checks that the request duration histogram measures what its help text says.
 func TestRequestDuration(t *testing.T) {
-	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+	handler := func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 		if _, err := readRequestBody(call); err != nil {
-			return api.EncodedResponse{}, err
+			return rpc.Response{}, err
 		}
 		time.Sleep(time.Second)
 		return newResponse(call, make([]byte, 300_000)), nil // Too large for the network's buffer.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // maxPending is how many responses of one connection may wait for replication. An
@@ -22,7 +22,7 @@ var errDefect = errors.New("a pending response panicked")
 // respondAsync starts a goroutine that completes a response and writes it after all earlier
 // pending responses. The connection's main goroutine writes nothing while responses are
 // pending, so writes need no lock.
-func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, handlerBegan time.Duration) error {
+func (c *conn) respondAsync(complete func(context.Context) rpc.Response, handlerBegan time.Duration) error {
 	if err := c.flush(); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // delayingHandler is a handler that counts its calls. If the body of a request is a duration, the
@@ -18,11 +18,11 @@ import (
 // duration causes a panic.
 type delayingHandler struct{ calls atomic.Int32 }
 
-func (h *delayingHandler) serve(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (h *delayingHandler) serve(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 	h.calls.Add(1)
 	answer := newResponse(call, []byte("alive"))
 	if d, _ := time.ParseDuration(string(call.Body)); d != 0 {
-		return api.EncodedResponse{Later: func(ctx context.Context) api.EncodedResponse {
+		return rpc.Response{Later: func(ctx context.Context) rpc.Response {
 			if d < 0 {
 				panic("a defect")
 			}

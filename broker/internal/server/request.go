@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -22,7 +22,7 @@ const headerBytes = 34 << 10
 // readRequest reads the next request into c.call and returns its size. For a large Produce request
 // it reads only the header, and the handler reads the rest.
 func (c *conn) readRequest() (size int, err error) {
-	c.call = api.RawRequest{}
+	c.call = rpc.Request{}
 	key, err := c.in.NextFrame(c.server.cfg.Limits, c.info.Authenticated)
 	if err != nil {
 		if _, ok := errors.AsType[*protocol.FrameSizeError](err); ok {
@@ -45,7 +45,7 @@ func (c *conn) readRequest() (size int, err error) {
 	if err != nil {
 		return 0, &clientCausedError{"header", err}
 	}
-	c.call = api.RawRequest{
+	c.call = rpc.Request{
 		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.internClientID(h.ClientID),
 		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
@@ -59,7 +59,7 @@ func (c *conn) readRequest() (size int, err error) {
 	return size, nil
 }
 
-// requestStream lets a handler read a request that is still being received (api.RawRequest.Stream). When
+// requestStream lets a handler read a request that is still being received (rpc.Request.Stream). When
 // the whole request has been read, it notifies the disconnectWatcher, which may then read from the
 // connection.
 type requestStream struct{ c *conn }
@@ -181,7 +181,7 @@ func (c *conn) chooseMemoryReservation(n int64) *memoryReservation {
 }
 
 // reserveDecodingMemory reserves the memory that decoding a request of this size may need. The
-// handler releases the unused part by calling api.RawRequest.Retain.
+// handler releases the unused part by calling rpc.Request.Retain.
 func (c *conn) reserveDecodingMemory(size int) error {
 	h := c.chooseMemoryReservation(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
@@ -237,7 +237,7 @@ func (c *conn) tryAcquireSpare(n int64) bool {
 	return true
 }
 
-// reserveResponseMemory implements api.RawRequest.Reserve. It reserves memory for a large response.
+// reserveResponseMemory implements rpc.Request.Reserve. It reserves memory for a large response.
 func (c *conn) reserveResponseMemory(bytes int64) error {
 	h := c.chooseMemoryReservation(bytes)
 	if h.bytes+bytes > h.of.total {

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -162,7 +162,7 @@ func (s *Server) findListener(name string) (Listener, error) {
 
 // Shutdown stops accepting connections and closes idle connections. Requests in progress may
 // finish until ctx ends; then their connections are closed. Handlers that are waiting for
-// records are notified through api.Conn.Draining and respond immediately.
+// records are notified through rpc.Conn.Draining and respond immediately.
 //
 // Shutdown returns when all of the server's goroutines have exited. It returns the context's
 // error if it had to close connections forcibly.
@@ -284,7 +284,7 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	}
 	c := &conn{server: s, listener: l, raw: nc}
 	c.setNetConn(nc)
-	c.info = api.Conn{
+	c.info = rpc.Conn{
 		ID: s.ids.Add(1), Listener: l.Name, Protocol: l.Protocol, Controller: l.Controller,
 		Peer: nc.RemoteAddr(), Local: nc.LocalAddr(),
 		Authenticated: !l.usesSASL(), Draining: s.draining,

@@ -11,18 +11,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // echoAfter returns a handler that echoes the request after d. The handler fails if the connection ends
 // first.
 func echoAfter(d time.Duration) handlerFunc {
-	return func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+	return func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 		select {
 		case <-time.After(d):
 			return echo(ctx, call)
 		case <-ctx.Done():
-			return api.EncodedResponse{}, ctx.Err()
+			return rpc.Response{}, ctx.Err()
 		}
 	}
 }
@@ -76,12 +76,12 @@ func TestShutdownCutsInTheEnd(t *testing.T) {
 
 func TestDrainingWakesWhoWaitsForRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			select {
 			case <-call.Conn.Draining:
 				return echo(ctx, call)
 			case <-ctx.Done():
-				return api.EncodedResponse{}, ctx.Err()
+				return rpc.Response{}, ctx.Err()
 			}
 		}, nil)
 		c := r.dial()
@@ -118,7 +118,7 @@ func TestBindBeforeStart(t *testing.T) {
 func TestUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var principal string
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			principal = call.Conn.Principal
 			return echo(ctx, call)
 		}, func(c *Config) {

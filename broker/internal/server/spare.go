@@ -12,7 +12,7 @@ type spareMemory struct {
 		sync.Mutex
 
 		used int64
-		held map[string]int64 // By api.Conn.ClientKey; only clients that hold some.
+		held map[string]int64 // By rpc.Conn.ClientKey; only clients that hold some.
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // TestLargeProduceIsHandledWhileItArrives checks that the handler gets the first bytes of a large
@@ -19,14 +19,14 @@ import (
 func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := 0
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Stream == nil {
 				return echo(ctx, call)
 			}
 			for call.Stream.RemainingFrameBytes() > 0 {
 				n := min(10_000, call.Stream.RemainingFrameBytes())
 				if _, err := call.Stream.Peek(n); err != nil {
-					return api.EncodedResponse{}, err
+					return rpc.Response{}, err
 				}
 				call.Stream.DiscardPeekedBytes(n)
 				seen += n
@@ -35,7 +35,7 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 			case <-time.After(time.Second):
 				return newResponse(call, []byte("done")), nil
 			case <-ctx.Done():
-				return api.EncodedResponse{}, ctx.Err()
+				return rpc.Response{}, ctx.Err()
 			}
 		}, nil)
 		c := r.dial()
@@ -73,14 +73,14 @@ func TestHangUpInTheMiddle(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var saw error
-				r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+				r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 					ctx, cancel := context.WithTimeout(ctx, time.Hour) // This calls ctx.Done before the whole request has arrived.
 					defer cancel()
 					if _, saw = readRequestBody(call); saw == nil {
 						<-ctx.Done()
 						saw = context.Cause(ctx)
 					}
-					return api.EncodedResponse{}, saw
+					return rpc.Response{}, saw
 				}, nil)
 				c := r.dial()
 				frame := requestFrame(kmsg.Produce, 1, strings.Repeat("x", 1<<20))
@@ -103,7 +103,7 @@ func TestHangUpInTheMiddle(t *testing.T) {
 // has answered a large request without reading its body.
 func TestUnreadRequestIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 			if call.Stream != nil {
 				return newResponse(call, []byte("refused")), nil
 			}

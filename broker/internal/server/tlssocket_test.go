@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
 )
 
@@ -35,7 +35,7 @@ func (c *countingConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// tlsTestServer is a test server with one TLS client. The server echoes each request as an api.FileRange,
+// tlsTestServer is a test server with one TLS client. The server echoes each request as an rpc.FileRange,
 // the form in which it sends records from a log.
 type tlsTestServer struct {
 	*testServer
@@ -55,9 +55,9 @@ func startTLSServer(t *testing.T) tlsTestServer {
 	}
 	// The delay lets the client fill the network's buffer before each read of the server.
 	serverSocket := &countingConn{readDelay: time.Millisecond}
-	r := startServer(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+	r := startServer(t, func(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 		answer, err := echo(ctx, call)
-		answer.Parts[0] = api.ResponsePart{Span: stringFileRange{reader: strings.NewReader(string(answer.Parts[0].Bytes))}}
+		answer.Parts[0] = rpc.Part{Span: stringFileRange{reader: strings.NewReader(string(answer.Parts[0].Bytes))}}
 		return answer, err
 	}, func(c *Config) {
 		c.Listeners[0].Upgrade = func(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
@@ -73,10 +73,10 @@ func startTLSServer(t *testing.T) tlsTestServer {
 	return tlsTestServer{r, c, serverSocket, clientSocket}
 }
 
-// stringFileRange is an api.FileRange that reads from a string. It implements only the methods that a TLS
+// stringFileRange is an rpc.FileRange that reads from a string. It implements only the methods that a TLS
 // connection needs.
 type stringFileRange struct {
-	api.FileRange
+	rpc.FileRange
 	reader *strings.Reader
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // freeAnswerBytes is the largest response size that does not count toward the memory limit for
@@ -55,7 +55,7 @@ func newResponseMemoryLimiter(total int64, gauge prometheus.Gauge) *responseMemo
 
 // track adds the size of c's next response to the memory of unread responses. It returns false for a
 // small response, which is not counted.
-func (u *responseMemoryLimiter) track(c *conn, parts []api.ResponsePart) bool {
+func (u *responseMemoryLimiter) track(c *conn, parts []rpc.Part) bool {
 	n := int64(0)
 	for _, p := range parts {
 		n += int64(len(p.Bytes)) // Log data (p.Span) is not counted: it is in the page cache.

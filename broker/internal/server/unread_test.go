@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 )
 
 // TestUnreadAnswers checks that unread responses use a bounded amount of memory and do not delay
@@ -21,7 +21,7 @@ import (
 func TestUnreadAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			return newResponse(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // The limit for unread responses is 1 MiB, so two fit.
 		slow := r.dial()
@@ -81,7 +81,7 @@ func TestUnreadAnswers(t *testing.T) {
 func TestAnswersThatComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := startServer(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			return newResponse(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 })
 		var clients []*client
@@ -104,7 +104,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 	_, b := createPatternFile(t, 1<<20)
 	s, err := New(Config{
 		Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-		Handler: handlerFunc(func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+		Handler: handlerFunc(func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 			return newResponse(call, b), nil
 		}),
 	})
@@ -124,7 +124,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 		if _, err := nc.Write(requestFrame(kmsg.Metadata, 1, "")); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := protocol.ReadFrame(nc, 100<<20); err != nil || !bytes.Equal(got[4:], b) {
+		if got, err := wiretest.ReadFrame(nc); err != nil || !bytes.Equal(got[4:], b) {
 			t.Fatalf("got %d other bytes, %v", len(got), err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -40,7 +40,7 @@ type responseBuffer struct {
 // sendResponse writes any buffered responses and then this response. The parameter "more" says that
 // the next request has already arrived. In that case a small response is buffered, to be written
 // together with the next response.
-func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
+func (c *conn) sendResponse(parts []rpc.Part, more bool) error {
 	total, spans := 0, false
 	for _, p := range parts {
 		total += p.Len()
@@ -64,7 +64,7 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 }
 
 // bufferResponse copies a small response into the connection's output buffer.
-func (c *conn) bufferResponse(parts []api.ResponsePart) {
+func (c *conn) bufferResponse(parts []rpc.Part) {
 	if c.out.held == nil {
 		c.out.held = c.server.cfg.Buffers.Get(heldBytes)
 	}
@@ -95,7 +95,7 @@ func (c *conn) takeBufferedResponses() ([]byte, *protocol.PooledBuffer) {
 
 // sendViaWritevAndSendfile writes the parts of a response with few system calls. It uses one writev
 // for byte slices and small ranges of log data, and one sendfile for each large range.
-func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
+func (c *conn) sendViaWritevAndSendfile(parts []rpc.Part) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	c.iov = c.iovArray[:0]
@@ -176,7 +176,7 @@ func (c *conn) resetBuffers(iov net.Buffers) {
 
 // sendPartsViaBuffer writes the parts of a response to a connection that supports neither writev nor
 // sendfile, such as TLS. It combines small parts into large writes.
-func (c *conn) sendPartsViaBuffer(parts []api.ResponsePart) error {
+func (c *conn) sendPartsViaBuffer(parts []rpc.Part) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
@@ -201,7 +201,7 @@ func (c *conn) sendPartsViaBuffer(parts []api.ResponsePart) error {
 
 // sendFileRangeViaBuffer sends a range of log data by copying it through a buffer. It is the fallback
 // for a range that is not memory-mapped and is not sent with sendfile.
-func (c *conn) sendFileRangeViaBuffer(s api.FileRange) error {
+func (c *conn) sendFileRangeViaBuffer(s rpc.FileRange) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
 	w := &bufferedWriter{c: c, buf: staging.B}
@@ -231,7 +231,7 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 	}
 }
 
-func (w *bufferedWriter) writeFileRange(s api.FileRange) error {
+func (w *bufferedWriter) writeFileRange(s rpc.FileRange) error {
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {

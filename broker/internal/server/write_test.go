@@ -13,11 +13,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
-	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 )
 
-// testFileRange is an api.FileRange over a part of a real file. A test chooses whether it offers mapped
+// testFileRange is an rpc.FileRange over a part of a real file. A test chooses whether it offers mapped
 // memory, a file descriptor, both or neither.
 type testFileRange struct {
 	file   *os.File
@@ -68,17 +68,17 @@ func createPatternFile(t *testing.T, n int) (*os.File, []byte) {
 
 // mixedResponseParts returns response parts that mix plain bytes with ranges of the file f. It also returns the
 // bytes that the client must receive.
-func mixedResponseParts(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.ResponsePart, want []byte) {
+func mixedResponseParts(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []rpc.Part, want []byte) {
 	span := func(off, n int) {
 		s := testFileRange{file: f, off: off, n: n, fd: fd, reads: reads}
 		if mapped {
 			s.mapped = b
 		}
-		parts = append(parts, api.ResponsePart{Span: s})
+		parts = append(parts, rpc.Part{Span: s})
 		want = append(want, b[off:off+n]...)
 	}
 	text := func(s string) {
-		parts = append(parts, api.ResponsePart{Bytes: []byte(s)})
+		parts = append(parts, rpc.Part{Bytes: []byte(s)})
 		want = append(want, s...)
 	}
 	text("one")
@@ -91,10 +91,10 @@ func mixedResponseParts(f *os.File, b []byte, mapped, fd bool, reads *int) (part
 	return parts, want
 }
 
-func respondWithParts(parts []api.ResponsePart, size int) handlerFunc {
-	return func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func respondWithParts(parts []rpc.Part, size int) handlerFunc {
+	return func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
 		a := newResponse(call, make([]byte, size))
-		a.Parts = append([]api.ResponsePart{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
+		a.Parts = append([]rpc.Part{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
 		return a, nil
 	}
 }
@@ -134,7 +134,7 @@ func TestSplicedAnswersOverTCP(t *testing.T) {
 				if _, err := nc.Write(requestFrame(kmsg.Fetch, 1, "")); err != nil {
 					t.Fatal(err)
 				}
-				got, err := protocol.ReadFrame(nc, 100<<20)
+				got, err := wiretest.ReadFrame(nc)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -176,7 +176,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 			span := testFileRange{file: f, off: 0, n: 2 << 20, fd: fd, reads: &reads}
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-				Handler:   respondWithParts([]api.ResponsePart{{Span: span}}, 2<<20),
+				Handler:   respondWithParts([]rpc.Part{{Span: span}}, 2<<20),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -189,7 +189,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 			}
 			defer nc.Close()
 			nc.Write(requestFrame(kmsg.Fetch, 1, ""))
-			if _, err := protocol.ReadFrame(nc, 100<<20); !errors.Is(err, io.ErrUnexpectedEOF) {
+			if _, err := wiretest.ReadFrame(nc); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("error %v", err)
 			}
 		})

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -81,9 +81,9 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 // sendToBrokerHandler passes a request to the broker's handler.
 func (c *Cluster) sendToBrokerHandler(ctx context.Context, handler server.Handler, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
-	call := &api.RawRequest{
+	call := &rpc.Request{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
-		Conn: &api.Conn{
+		Conn: &rpc.Conn{
 			Listener: c.cfg.Listeners[0].Name, Protocol: "PLAINTEXT", Authenticated: true, Principal: c.cfg.Principal,
 			Peer: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, Local: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
 		},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -24,7 +24,7 @@ type requestInterceptor struct {
 
 // Serve implements server.Handler. It fails the test on a panic, because the server recovers
 // from panics and the test might otherwise pass.
-func (h *requestInterceptor) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (h *requestInterceptor) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	defer func() {
 		if r := recover(); r != nil {
 			h.hooks.defect("panic under a %s request: %v\n%s", kmsg.NameForKey(call.Key), r, debug.Stack())
@@ -38,7 +38,7 @@ func (h *requestInterceptor) Serve(ctx context.Context, call *api.RawRequest) (a
 	call.AllowLater = false // No deferred response: hooks must see it.
 	call, err := readRequestBody(call)
 	if err != nil {
-		return api.EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	body, err := decodeRequest(call)
 	if err != nil { // The broker answers malformed requests itself.
@@ -71,7 +71,7 @@ func contextUntilShutdown(ctx context.Context, draining <-chan struct{}) (contex
 // goroutine that serves the client's connection uses it.
 type interceptedCall struct {
 	next server.Handler
-	call *api.RawRequest
+	call *rpc.Request
 	list []*Hook
 	req  Request
 	// passed is the result of Request.Serve, if the Handler has called it.
@@ -80,7 +80,7 @@ type interceptedCall struct {
 
 // responseOrError is a response or an error.
 type responseOrError struct {
-	answer api.EncodedResponse
+	answer rpc.Response
 	err    error
 }
 
@@ -90,7 +90,7 @@ func (x *interceptedCall) newHookRequest(rest int) *Request {
 }
 
 // runNextHookOrBroker passes the request to the first remaining hook that matches it, or to the broker.
-func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (api.EncodedResponse, error) {
+func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (rpc.Response, error) {
 	for i, h := range x.list[from:] {
 		if h.matches(ctx, &x.req) {
 			return h.act(ctx, x, from+i+1)
@@ -101,7 +101,7 @@ func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (ap
 
 // runHook passes the request to a Handler that a test installed to intercept requests. It
 // returns the encoded response.
-func (x *interceptedCall) runHook(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
+func (x *interceptedCall) runHook(ctx context.Context, h Handler, rest int) (rpc.Response, error) {
 	hctx, cancel := contextUntilShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()
 	r := *x.newHookRequest(rest)
@@ -114,7 +114,7 @@ func (x *interceptedCall) runHook(ctx context.Context, h Handler, rest int) (api
 	x.req.Body = r.Body
 	switch {
 	case err != nil:
-		return api.EncodedResponse{}, fmt.Errorf("a test's hook closed the connection: %w", err)
+		return rpc.Response{}, fmt.Errorf("a test's hook closed the connection: %w", err)
 	case resp != nil:
 		a := x.buildEncodedResponse(resp)
 		if passed != nil { // Keep what later hooks and the broker decided about the connection.
@@ -162,7 +162,7 @@ func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Reque
 	resp, frame, err := decodeResponse(x.call, a)
 	a.Release = nil
 	if !a.None {
-		a.Parts = []api.ResponsePart{{Bytes: frame}}
+		a.Parts = []rpc.Part{{Bytes: frame}}
 	}
 	x.passed = &responseOrError{a, err}
 	return resp, err
@@ -170,16 +170,16 @@ func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Reque
 
 // buildEncodedResponse encodes a response. A Produce with acks=0 gets no response; if it failed, the
 // connection is closed, as in Kafka.
-func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) api.EncodedResponse {
+func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) rpc.Response {
 	if p, ok := x.req.Body.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return api.EncodedResponse{None: true, Close: responseHasError(resp)}
+		return rpc.Response{None: true, Close: responseHasError(resp)}
 	}
 	return encodeResponse(x.call, resp)
 }
 
 // readRequestBody reads the whole body of a streamed request into memory, because hooks need the
 // complete request.
-func readRequestBody(call *api.RawRequest) (*api.RawRequest, error) {
+func readRequestBody(call *rpc.Request) (*rpc.Request, error) {
 	if call.Stream == nil {
 		return call, nil
 	}
@@ -200,7 +200,7 @@ func readRequestBody(call *api.RawRequest) (*api.RawRequest, error) {
 const pieceBytes = 64 << 10
 
 // decodeRequest decodes the body of a call.
-func decodeRequest(call *api.RawRequest) (req kmsg.Request, err error) {
+func decodeRequest(call *rpc.Request) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%s request: %v", kmsg.NameForKey(call.Key), r)
@@ -215,7 +215,7 @@ func decodeRequest(call *api.RawRequest) (req kmsg.Request, err error) {
 
 // decodeResponse decodes an encoded response and then releases it. It returns the decoded response
 // and the encoded bytes. The response is nil if the request gets no response.
-func decodeResponse(call *api.RawRequest, a api.EncodedResponse) (kmsg.Response, []byte, error) {
+func decodeResponse(call *rpc.Request, a rpc.Response) (kmsg.Response, []byte, error) {
 	if a.Release != nil {
 		defer a.Release()
 	}
@@ -253,7 +253,7 @@ func isUnsupportedVersionResponse(body []byte) bool {
 }
 
 // encodeResponse encodes a response to a call.
-func encodeResponse(call *api.RawRequest, resp kmsg.Response) api.EncodedResponse {
+func encodeResponse(call *rpc.Request, resp kmsg.Response) rpc.Response {
 	version := call.Version
 	if v, ok := resp.(*kmsg.ApiVersionsResponse); ok && v.ErrorCode == 35 {
 		version = 0
@@ -262,7 +262,7 @@ func encodeResponse(call *api.RawRequest, resp kmsg.Response) api.EncodedRespons
 	frame := protocol.AppendResponseHeader(make([]byte, 4), call.Key, version, call.Correlation)
 	frame = resp.AppendTo(frame)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	a := api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: frame}}}
+	a := rpc.Response{Parts: []rpc.Part{{Bytes: frame}}}
 	if t, ok := resp.(kmsg.ThrottleResponse); ok {
 		if ms, after := t.Throttle(); after {
 			a.Throttle = time.Duration(ms) * time.Millisecond

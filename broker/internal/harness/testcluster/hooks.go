@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // Request is a request of a client, before the broker processes it.
@@ -117,7 +117,7 @@ func (r Rule) Fail(code int16) *Hook {
 			return r.resolveTopicFilter(ctx).respondWithTopicError(ctx, req, code)
 		})
 	}
-	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (api.EncodedResponse, error) {
+	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (rpc.Response, error) {
 		return x.buildEncodedResponse(buildErrorResponse(x.req.Body, code)), nil
 	})
 }
@@ -125,16 +125,16 @@ func (r Rule) Fail(code int16) *Hook {
 // Delay waits before the broker processes the request. If the client disconnects or the broker
 // stops first, the request is dropped.
 func (r Rule) Delay(d time.Duration) *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
 			return x.runNextHookOrBroker(ctx, rest)
 		case <-x.call.Conn.Draining:
-			return api.EncodedResponse{None: true, Close: true}, nil
+			return rpc.Response{None: true, Close: true}, nil
 		case <-ctx.Done():
-			return api.EncodedResponse{}, context.Cause(ctx)
+			return rpc.Response{}, context.Cause(ctx)
 		}
 	})
 }
@@ -149,7 +149,7 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 		}
 		return resp, err
 	}
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		a, err := x.runHook(ctx, setThrottleTime, rest)
 		a.Throttle = d
 		return a, err
@@ -161,26 +161,26 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 // If a connection closes before its first response, the franz-go client assumes that the broker
 // requires SASL. It then does not retry some requests.
 func (r Rule) Drop() *Hook {
-	return r.registerHook(func(context.Context, *interceptedCall, int) (api.EncodedResponse, error) {
-		return api.EncodedResponse{None: true, Close: true}, nil
+	return r.registerHook(func(context.Context, *interceptedCall, int) (rpc.Response, error) {
+		return rpc.Response{None: true, Close: true}, nil
 	})
 }
 
 // LoseAnswer lets the broker process the request, then closes the connection instead of sending the
 // response. The client therefore does not know the result.
 func (r Rule) LoseAnswer() *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		a, err := x.runNextHookOrBroker(ctx, rest)
 		if err == nil && a.Release != nil {
 			a.Release()
 		}
-		return api.EncodedResponse{None: true, Close: true}, err
+		return rpc.Response{None: true, Close: true}, err
 	})
 }
 
 // CloseAfter closes the connection after the response is written.
 func (r Rule) CloseAfter() *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		a, err := x.runNextHookOrBroker(ctx, rest)
 		a.Close = true
 		return a, err
@@ -190,7 +190,7 @@ func (r Rule) CloseAfter() *Hook {
 // Observe calls fn with each request before the broker processes it. fn runs on the goroutine
 // of the connection, so data that it shares with the test needs synchronization.
 func (r Rule) Observe(fn func(*Request)) *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		fn(x.newHookRequest(rest))
 		return x.runNextHookOrBroker(ctx, rest)
 	})
@@ -198,7 +198,7 @@ func (r Rule) Observe(fn func(*Request)) *Hook {
 
 // Handle adds a hook that passes matching requests to h.
 func (r Rule) Handle(h Handler) *Hook {
-	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error) {
 		return x.runHook(ctx, h, rest)
 	})
 }
@@ -214,7 +214,7 @@ func (r Rule) registerHook(act hookAction) *Hook {
 
 // hookAction is the function that a hook runs for a matching request. The parameter rest is the
 // index of the next hook.
-type hookAction func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error)
+type hookAction func(ctx context.Context, x *interceptedCall, rest int) (rpc.Response, error)
 
 // Hook intercepts the client requests that match a Rule. It is safe for concurrent use.
 type Hook struct {

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -175,7 +175,7 @@ type listenerRouter struct {
 }
 
 // Serve implements server.Handler.
-func (h listenerRouter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (h listenerRouter) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	if call.Conn.Listener == h.brokerListener {
 		return h.brokers.Serve(ctx, call)
 	}

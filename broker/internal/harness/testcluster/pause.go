@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -47,7 +47,7 @@ type pausableHandler struct {
 }
 
 // Serve implements server.Handler.
-func (h pausableHandler) Serve(ctx context.Context, call *api.RawRequest) (response api.EncodedResponse, err error) {
+func (h pausableHandler) Serve(ctx context.Context, call *rpc.Request) (response rpc.Response, err error) {
 	if h.pause.isPaused() {
 		// Read the whole request before waiting. Only then can the server notice that the client closes
 		// the connection.

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -42,7 +43,7 @@ type dynamicVersionLimiter struct {
 }
 
 // Serve implements server.Handler.
-func (s dynamicVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (s dynamicVersionLimiter) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	s.c.mu.Lock()
 	limits := s.c.mu.maxVersions
 	s.c.mu.Unlock()
@@ -53,12 +54,12 @@ func (s dynamicVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) 
 }
 
 // Serve implements server.Handler.
-func (l apiVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
+func (l apiVersionLimiter) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
 	top, ok := l.highest(call.Key)
 	asksVersions := call.Key == int16(kmsg.ApiVersions)
 	switch {
 	case !ok:
-		return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
+		return rpc.Response{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
 	case call.Version > top && asksVersions:
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
@@ -67,7 +68,7 @@ func (l apiVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api
 		resp.ApiKeys = append(resp.ApiKeys, k)
 		return encodeResponse(call, resp), nil
 	case call.Version > top:
-		return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Max: top}
+		return rpc.Response{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Max: top}
 	}
 	a, err := l.next.Serve(ctx, call)
 	if err != nil || !asksVersions {
@@ -75,7 +76,7 @@ func (l apiVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api
 	}
 	resp, _, err := decodeResponse(call, a)
 	if err != nil {
-		return api.EncodedResponse{}, err
+		return rpc.Response{}, err
 	}
 	l.removeUnsupportedVersions(resp.(*kmsg.ApiVersionsResponse))
 	return encodeResponse(call, resp), nil

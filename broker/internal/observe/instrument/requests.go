@@ -2,13 +2,13 @@ package instrument
 
 import (
 	"maps"
-	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol"
 )
 
 // RequestPhase is a part of the time that a request spends in the broker. The phases are named after
@@ -165,49 +165,7 @@ func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) {
 	if r == nil {
 		return
 	}
-	v := reflect.ValueOf(resp).Elem()
-	fields, ok := errorFieldsByType.Load(v.Type())
-	if !ok {
-		fields = findErrorCodeFields(v.Type())
-		errorFieldsByType.Store(v.Type(), fields)
-	}
-	r.countErrorCodesInFields(resp.Key(), v, fields.([]errorCodeField))
-}
-
-// errorCodeField describes where a response struct holds error codes. The field at index is either an
-// error code, or a slice of structs whose error codes are listed in inElements.
-type errorCodeField struct {
-	index      int
-	inElements []errorCodeField
-}
-
-// errorFieldsByType caches which fields of each response type contain error codes, so that counting
-// errors can skip all other fields.
-var errorFieldsByType sync.Map
-
-func findErrorCodeFields(t reflect.Type) (found []errorCodeField) {
-	for i := range t.NumField() {
-		switch f := t.Field(i); {
-		case f.Type.Kind() == reflect.Int16 && strings.HasSuffix(f.Name, "ErrorCode"):
-			found = append(found, errorCodeField{index: i})
-		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
-			if inner := findErrorCodeFields(f.Type.Elem()); inner != nil {
-				found = append(found, errorCodeField{i, inner})
-			}
-		}
-	}
-	return found
-}
-
-func (r *RequestMetrics) countErrorCodesInFields(key int16, v reflect.Value, fields []errorCodeField) {
-	for _, f := range fields {
-		field := v.Field(f.index)
-		if f.inElements == nil {
-			r.CountError(key, int16(field.Int()))
-			continue
-		}
-		for i := range field.Len() {
-			r.countErrorCodesInFields(key, field.Index(i), f.inElements)
-		}
+	for code := range protocol.ErrorCodes(resp) {
+		r.CountError(resp.Key(), code)
 	}
 }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/tests/hostile"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -175,7 +176,7 @@ func askAPIVersions(c net.Conn) ([]byte, error) {
 	if _, err := c.Write(q); err != nil {
 		return nil, err
 	}
-	return protocol.ReadFrame(c, 1<<20)
+	return wiretest.ReadFrame(c)
 }
 
 // sendHugeRequest sends a request with a huge array on a new connection. It discards the response and returns

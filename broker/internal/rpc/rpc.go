@@ -1,4 +1,6 @@
-package api
+// Package rpc defines what passes between a connection (package server) and a handler (package api):
+// the connection's state, a request that is not decoded yet, and an encoded response.
+package rpc
 
 import (
 	"context"
@@ -7,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 
@@ -63,18 +66,18 @@ func (c *Conn) IP() netip.Addr {
 	return tcp.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// capDeadlineAtSASLExpiry returns the deadline of a wait for records, or the expiry time of the SASL
+// CapAtSASLExpiry returns the deadline of a wait for records, or the expiry time of the SASL
 // session if that is earlier. The client must not get records that are written after its session has
 // expired.
-func (c *Conn) capDeadlineAtSASLExpiry(deadline time.Time) time.Time {
+func (c *Conn) CapAtSASLExpiry(deadline time.Time) time.Time {
 	if expires := c.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
 		return expires
 	}
 	return deadline
 }
 
-// RawRequest is one request. Its body is not decoded yet.
-type RawRequest struct {
+// Request is one request. Its body is not decoded yet.
+type Request struct {
 	Key, Version int16
 	Correlation  int32
 	// ClientID is the client.id setting of the client, or nil if the client sent null.
@@ -84,7 +87,7 @@ type RawRequest struct {
 	Body []byte
 	// Stream, if not nil, replaces Body for a large Produce request. The handler appends
 	// its batches while they arrive, so that the request is never in memory as a whole.
-	Stream RequestBodyStream
+	Stream BodyStream
 	Conn   *Conn
 
 	// Received is the arrival time of the last byte of Body or, for a streamed request, of the
@@ -102,17 +105,33 @@ type RawRequest struct {
 	// for memory. A handler that is waiting for records then responds immediately. Wanted may
 	// be nil.
 	Wanted <-chan struct{}
-	// AllowLater is true if the handler may return a delayed response in EncodedResponse.Later.
+	// AllowLater is true if the handler may return a delayed response in Response.Later.
 	AllowLater bool
+	// Forwarded is true if the request came in an Envelope.
+	Forwarded bool
+	// Meter counts the request against its client's quotas. The handler sets it if a quota applies.
+	Meter *quota.Meter
 
-	table     map[int16]route    // The routes of the listener, for ApiVersions.
-	meter     *requestQuotaMeter // Nil if no quota applies.
-	forwarded bool               // The request came in an Envelope.
-	charged   int64              // Bytes counted but not yet passed to Reserve.
+	charged int64 // Bytes counted by Charge but not yet passed to Reserve.
 }
 
-// RequestBodyStream is the body of a request that is still being received.
-type RequestBodyStream interface {
+// ChargeStep is the smallest amount of memory, in bytes, that Charge reserves at once.
+// Smaller amounts are added up until they reach ChargeStep.
+const ChargeStep = 256 << 10
+
+// Charge counts n bytes that the handler has allocated, and reserves them in steps. If it fails, the
+// handler must return the error.
+func (c *Request) Charge(n int64) error {
+	c.charged += n
+	if c.charged < ChargeStep || c.Reserve == nil {
+		return nil
+	}
+	n, c.charged = c.charged, 0
+	return c.Reserve(n)
+}
+
+// BodyStream is the body of a request that is still being received.
+type BodyStream interface {
 	// Peek blocks until the next n bytes have arrived and returns them. They are valid until
 	// the next Peek. protocol.ErrFrameEnd means that the request has fewer than n bytes left;
 	// any other error comes from the connection.
@@ -124,18 +143,18 @@ type RequestBodyStream interface {
 }
 
 // ClientIDOrEmpty returns the client id. Like Kafka, it returns an empty string if the id is null.
-func (c *RawRequest) ClientIDOrEmpty() string {
+func (c *Request) ClientIDOrEmpty() string {
 	if c.ClientID == nil {
 		return ""
 	}
 	return *c.ClientID
 }
 
-// EncodedResponse holds the bytes of a response and tells the server how to send them.
-type EncodedResponse struct {
+// Response holds the bytes of a response and tells the server how to send them.
+type Response struct {
 	// Parts are written to the connection in order. The first part begins with the size prefix,
 	// followed by the response header.
-	Parts []ResponsePart
+	Parts []Part
 	// Release, if not nil, is called once, after the parts are written or dropped.
 	Release func()
 	// Throttle is how long the server stops reading from the connection after the response
@@ -152,17 +171,17 @@ type EncodedResponse struct {
 	// Later is set if the request has been executed but its response is not ready yet. The other
 	// fields are then unused. Later blocks until the response is ready and returns it. Later may run
 	// on another goroutine while the connection serves further Produce requests.
-	Later func(context.Context) EncodedResponse
+	Later func(context.Context) Response
 }
 
-// ResponsePart is a piece of a response: either bytes in memory or a byte range of a log file.
-type ResponsePart struct {
+// Part is a piece of a response: either bytes in memory or a byte range of a log file.
+type Part struct {
 	Bytes []byte
 	Span  FileRange // If it is not nil, Bytes is empty.
 }
 
 // Len returns the length of the part in bytes.
-func (p ResponsePart) Len() int {
+func (p Part) Len() int {
 	if p.Span != nil {
 		return p.Span.Len()
 	}
@@ -170,7 +189,7 @@ func (p ResponsePart) Len() int {
 }
 
 // FileRange is a range of bytes in a segment file that is sent to the client unchanged. It
-// stays readable until EncodedResponse.Release.
+// stays readable until Response.Release.
 type FileRange interface {
 	Len() int
 	// AppendMmapBuffers appends the memory-mapped bytes of this file range to dst. The buffers may

@@ -1,0 +1,51 @@
+// Package wiretest reads and checks responses for tests that play a client.
+package wiretest
+
+import (
+	"encoding/binary"
+	"io"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol"
+)
+
+// ReadFrame reads one message and returns it without its size prefix.
+func ReadFrame(r io.Reader) ([]byte, error) {
+	var size uint32
+	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
+		return nil, err
+	}
+	frame, err := io.ReadAll(io.LimitReader(r, int64(size)))
+	if err == nil && len(frame) < int(size) {
+		err = io.ErrUnexpectedEOF
+	}
+	return frame, err
+}
+
+// mayBeUnknown lists the cases in which Kafka itself answers UNKNOWN_SERVER_ERROR.
+var mayBeUnknown = map[kmsg.Key]string{
+	kmsg.JoinGroup:    "the group's record is larger than the topic allows",
+	kmsg.SyncGroup:    "the group's record is larger than the topic allows",
+	kmsg.OffsetCommit: "the commit's record is larger than the topic allows",
+
+	kmsg.ShareAcknowledge: "the share coordinator has no state for the partition",
+
+	kmsg.CreatePartitions:        "more partitions than one change may make",
+	kmsg.IncrementalAlterConfigs: "an operation of no known kind",
+}
+
+// UnknownServerErrors counts the fields of a response that hold UNKNOWN_SERVER_ERROR. Each shows an
+// error that the broker does not map to a code. APIs for which Kafka uses this code count as 0.
+func UnknownServerErrors(resp kmsg.Response) (n int) {
+	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
+		return 0
+	}
+	for code := range protocol.ErrorCodes(resp) {
+		if code == kerr.UnknownServerError.Code {
+			n++
+		}
+	}
+	return n
+}
