@@ -9,7 +9,7 @@ fail() {
 # await COMMAND... repeats a command until it succeeds.
 await() {
 	local deadline=$((SECONDS + 60))
-	until "$@"; do
+	until "$@" >/dev/null 2>&1; do
 		((SECONDS < deadline)) || fail "no success within a minute: $*"
 		sleep 0.1
 	done
@@ -30,7 +30,7 @@ stop_node() {
 
 # round_trip MOLDAU ADDRESS writes a record and reads it. MOLDAU is the command of the client.
 round_trip() {
-	await "$1" topics list -b "$2" >/dev/null
+	await "$1" topics list -b "$2"
 	"$1" topics create release -b "$2" >/dev/null
 	echo vltava | "$1" produce release -q -b "$2"
 	expect_record "$@"
@@ -38,7 +38,7 @@ round_trip() {
 
 expect_record() {
 	local got
-	await "$1" topics list -b "$2" >/dev/null
+	await "$1" topics list -b "$2"
 	got=$("$1" consume release -b "$2")
 	[ "$got" = vltava ] || fail "read \"$got\", want \"vltava\""
 }
