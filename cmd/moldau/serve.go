@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -139,13 +140,25 @@ func serve(ctx context.Context, f serveFlags) error {
 	}
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
-	select {
-	case err := <-done:
+	if ready, err := awaitReady(b, done, cfg.Logger); !ready {
 		return err
-	case <-b.Ready():
 	}
 	f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()))
 	return <-done
+}
+
+// awaitReady waits until the broker is ready or has ended. A slow start says what it waits for.
+func awaitReady(b *broker.Broker, done <-chan error, log *slog.Logger) (bool, error) {
+	for pause := 15 * time.Second; ; pause = min(2*pause, 5*time.Minute) {
+		select {
+		case err := <-done:
+			return false, err
+		case <-b.Ready():
+			return true, nil
+		case <-time.After(pause):
+			log.Info("the node is still starting", slog.String("waits_for", b.Waiting()))
+		}
+	}
 }
 
 // announceReadiness tells other programs that the broker is ready. It writes the broker's port to the

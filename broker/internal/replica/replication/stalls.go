@@ -48,6 +48,9 @@ func (l *stallLog) observe(now time.Time, key fetchsession.PartitionKey, topic s
 			l.ended++
 		}
 		l.forget(key)
+	case errors.Is(err, kerr.FencedLeaderEpoch):
+		// The follower does not ask again in this epoch, so its next error begins a new stall.
+		l.forget(key)
 	case !known:
 		l.stalls[key] = stall{since: now}
 	case !s.logged && now.Sub(s.since) >= stallPatience:

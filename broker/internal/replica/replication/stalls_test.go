@@ -32,6 +32,8 @@ func TestStallIsLoggedOnce(t *testing.T) {
 			t.Errorf("after %v of the code %d the log has %q, want %q", period, code, got, want)
 		}
 	}
+	answer(kerr.FencedLeaderEpoch.Code, time.Second)
+	now = now.Add(time.Hour)
 	answer(kerr.UnknownLeaderEpoch.Code, stallPatience)
 	answer(0, time.Second)
 	answer(kerr.KafkaStorageError.Code, time.Minute, `partitions=3 err="orders-2: KAFKA_STORAGE_ERROR`)

@@ -13,10 +13,13 @@ import (
 // jvmVariables lists the variables whose options reach Kafka's JVM, in the order of its command line.
 var jvmVariables = []string{
 	"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS",
-	"KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS",
+	"KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "EXTRA_ARGS",
 }
 
-const jaasProperty = "java.security.auth.login.config"
+const (
+	jaasProperty = "java.security.auth.login.config"
+	optionsFile  = "-XX:VMOptionsFile"
+)
 
 // propertySettings maps the Java system properties that work to the broker settings that they set.
 var propertySettings = map[string]string{
@@ -36,7 +39,9 @@ func parseJVMOptions(env map[string]string) (options []jvmOption) {
 		for _, word := range jvmWord.FindAllString(env[variable], -1) {
 			word = strings.NewReplacer(`"`, "", "'", "").Replace(word)
 			name, value, _ := strings.Cut(word, "=")
-			if property, ok := strings.CutPrefix(name, "-D"); ok {
+			if strings.HasPrefix(name, "@") || name == optionsFile {
+				options = append(options, jvmOption{variable: variable, name: name})
+			} else if property, ok := strings.CutPrefix(name, "-D"); ok {
 				options = append(options, jvmOption{variable, property, value})
 			} else if strings.HasPrefix(name, "-") || name == jaasProperty { // Other words are arguments of options.
 				name, _, _ = strings.Cut(name, ":")
@@ -81,7 +86,9 @@ var jvmOptionClasses = []struct {
 	severity config.Severity
 	needsTLS bool // Without TLS, ignoring the option is harmless.
 }{
+	{prefixes: []string{"@", optionsFile}, instead: "the file is not read; put its options into the variable itself", severity: config.Unsafe},
 	{prefixes: []string{
+		"-name", "-loggc", // Kafka's start script has them in EXTRA_ARGS.
 		"-X", "-server", "-verbose", "-ea", "-da", "--add-", "--enable-", "file.encoding", "java.awt.", "java.io.tmpdir", "java.net.prefer",
 		"java.security.egd", "user.", "sun.", "networkaddress.", "jdk.nio.", "log4j2.formatMsgNoLookups", "zookeeper.",
 		"com.sun.management.jmxremote.", "java.rmi.", // They only configure JMX, which has its own warning.

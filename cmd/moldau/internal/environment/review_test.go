@@ -34,6 +34,8 @@ func TestReviewVariables(t *testing.T) {
 		"flags of bitnami's image":   {variables: "KAFKA_EXTRA_FLAGS=--override a=hunter2", fromEnvironment: true, refused: "KAFKA_EXTRA_FLAGS"},
 		"JMX":                        {variables: "KAFKA_JMX_PORT=9101|KAFKA_JMX_HOSTNAME=h", fromEnvironment: true, warned: "no JMX"},
 		"options that tune the JVM":  {variables: `KAFKA_HEAP_OPTS=-Xmx1g -XX:+UseG1GC|KAFKA_OPTS=--add-opens a/b=C -Dfile.encoding="UTF 8"`},
+		"a file of options":          {variables: "KAFKA_OPTS=@/etc/options", refused: "@/etc/options"},
+		"an agent in EXTRA_ARGS":     {variables: "EXTRA_ARGS=-javaagent:/jmx.jar", warned: "-javaagent has no effect"},
 		"an agent":                   {variables: "KAFKA_OPTS=-javaagent:/jmx.jar=7071:/c.yml", warned: "-javaagent has no effect"},
 		"an unknown property":        {variables: "KAFKA_OPTS=-Dmy.password=hunter2", warned: "my.password has no effect"},
 		"a limit of TLS without TLS": {variables: "KAFKA_OPTS=-Djdk.tls.server.protocols=TLSv1.3", warned: "jdk.tls.server.protocols"},
