@@ -24,7 +24,7 @@ func imageName() string {
 }
 
 // readyIn is the time limit for a container to become ready. It is generous, because the machine may
-// be busy. TestReadyIn50Milliseconds checks the real start time.
+// be busy. BenchmarkReady measures the real start time.
 const readyIn = time.Minute
 
 // ready matches the log line that most test harnesses wait for.

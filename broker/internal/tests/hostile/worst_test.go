@@ -32,9 +32,10 @@ import (
 
 // To send all requests, which takes long, run:
 //
-//	go test -run Worst ./broker/internal/tests/hostile -hostile.pickHugeRequests=100000 -v -timeout 1h
+//	go test -run Worst ./broker/internal/tests/hostile -hostile.worst=100000 -v -timeout 1h
 var (
 	worstCount = flag.Int("hostile.worst", 12, "requests in TestWorstArrays; there are some hundreds")
+	worstSeed  = flag.Uint64("hostile.seed", 5, "the seed that chooses them")
 	worstMatch = flag.String("hostile.only", "", "only the requests whose description contains this")
 )
 
@@ -103,9 +104,9 @@ func TestWorstArrays(t *testing.T) {
 }
 
 // pickHugeRequests returns a sample of requests with huge arrays, for the APIs that the broker serves. The flags
-// hostile.pickHugeRequests and hostile.only control the sample.
+// hostile.worst, hostile.seed and hostile.only control the sample.
 func pickHugeRequests(addr string, t *testing.T) []hostile.HugeArrayRequest {
-	rng := rand.New(rand.NewPCG(5, 6))
+	rng := rand.New(rand.NewPCG(*worstSeed, 6))
 	f := hostile.NewRequestGenerator(rng, []string{"t"}, []string{"g"})
 	var all []hostile.HugeArrayRequest
 	for _, k := range servedAPIs(t, addr) {
