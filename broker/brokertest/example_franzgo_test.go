@@ -128,8 +128,9 @@ func TestExampleHandle(t *testing.T) {
 	defer client.Close()
 	records := client.PollFetches(t.Context()).Records()
 	if err := client.CommitRecords(t.Context(), records...); err == nil {
-		t.Error("the commit went well, against what it was told")
+		t.Error("the client did not see the changed response")
 	}
+	mb.WaitForGroupOffset("kitchen", "orders", 0, 1) // The broker has stored the offset all the same.
 }
 
 // The machine loses power, with what was not fsynced, and comes back.

@@ -90,7 +90,7 @@ func TestKfakeSleep(t *testing.T) {
 }
 
 // TestKfakePollTimeout checks that a poll of an empty topic ends exactly at the deadline of its
-// context, on the fake clock of synctest.
+// context, on the fake clock of synctest, and that the next poll gets a new record at once.
 func TestKfakePollTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 1))
@@ -101,6 +101,13 @@ func TestKfakePollTimeout(t *testing.T) {
 		fs := cl.PollFetches(ctx)
 		if took := time.Since(began); fs.NumRecords() != 0 || !errors.Is(fs.Err0(), context.DeadlineExceeded) || took != 500*time.Millisecond {
 			t.Errorf("%d records, %v after %v", fs.NumRecords(), fs.Err0(), took)
+		}
+		// A poll also times out if the broker refuses every Fetch.
+		produce(t, cl, "orders", "tea")
+		ctx, cancel = context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if fs := cl.PollFetches(ctx); fs.NumRecords() != 1 {
+			t.Errorf("%d records after one was produced: %v", fs.NumRecords(), fs.Err0())
 		}
 	})
 }
