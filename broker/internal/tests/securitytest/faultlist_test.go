@@ -108,7 +108,7 @@ var faults = []fault{
 	},
 	{
 		"password guessing", "a failed login is not delayed",
-		apiDir + "/sasl.go", "c.SASL.FailureDelay", "map[bool]time.Duration{false: CODE}[FAULT]",
+		"broker/internal/rpc/login.go", "c.SASL.FailureDelay", "map[bool]time.Duration{false: CODE}[FAULT]",
 		thisDir, "TestWrongPasswordAndUnknownUserFailAlike",
 	},
 	{
