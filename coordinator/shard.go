@@ -5,12 +5,6 @@ import (
 	"time"
 )
 
-// Record is one record of a shard's log. A nil Value is a tombstone: it deletes the key,
-// and compaction may remove the record later.
-type Record struct {
-	Key, Value []byte
-}
-
 // RequestID identifies a request whose sender waits for a reply. The Runtime assigns the id, and
 // the coordinator's state machine copies it into the Reply. 0 means that no reply is expected.
 type RequestID uint64

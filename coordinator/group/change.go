@@ -9,7 +9,6 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // consumerGroupTransientState is the part of a consumer group's state that is not persisted in the log.
@@ -174,7 +173,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if d.oldMetadata {
 		d.oldMetadata = false
-		ch.addRecords(flex.NewTombstone(keyOldMetadata, ch.g.id))
+		ch.addRecords(coordinator.Tombstone(keyOldMetadata, ch.g.id))
 	}
 }
 
@@ -286,9 +285,9 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 	d.putMember(&m)
 	d.target[id] = target
 	ch.addRecords(
-		flex.NewTombstone(keyCurrent, ch.g.id, old.id),
-		flex.NewTombstone(keyTarget, ch.g.id, old.id),
-		flex.NewTombstone(keyMember, ch.g.id, old.id),
+		coordinator.Tombstone(keyCurrent, ch.g.id, old.id),
+		coordinator.Tombstone(keyTarget, ch.g.id, old.id),
+		coordinator.Tombstone(keyMember, ch.g.id, old.id),
 		memberMetadataRecord(ch.g.id, &m),
 		targetAssignmentRecord(ch.g.id, id, target),
 		currentAssignmentRecord(ch.g.id, &m),
@@ -327,9 +326,9 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableGroupState()
 	for _, m := range members {
 		ch.addRecords(
-			flex.NewTombstone(keyCurrent, ch.g.id, m.id),
-			flex.NewTombstone(keyTarget, ch.g.id, m.id),
-			flex.NewTombstone(keyMember, ch.g.id, m.id),
+			coordinator.Tombstone(keyCurrent, ch.g.id, m.id),
+			coordinator.Tombstone(keyTarget, ch.g.id, m.id),
+			coordinator.Tombstone(keyMember, ch.g.id, m.id),
 		)
 		d.removeMember(m.id)
 		delete(d.target, m.id)
@@ -354,14 +353,14 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {
-			out = append(out, flex.NewTombstone(typ, group, id))
+			out = append(out, coordinator.Tombstone(typ, group, id))
 		}
 		if typ == keyTarget {
-			out = append(out, flex.NewTombstone(keyTargetEpoch, group))
+			out = append(out, coordinator.Tombstone(keyTargetEpoch, group))
 		}
 	}
 	for _, regex := range sortedKeys(c.regexes) {
-		out = append(out, flex.NewTombstone(keyRegex, group, regex))
+		out = append(out, coordinator.Tombstone(keyRegex, group, regex))
 	}
-	return append(out, flex.NewTombstone(keyOldMetadata, group), flex.NewTombstone(keyEpoch, group))
+	return append(out, coordinator.Tombstone(keyOldMetadata, group), coordinator.Tombstone(keyEpoch, group))
 }

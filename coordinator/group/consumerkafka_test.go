@@ -10,9 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // encodeConsumerRecord encodes a record of the type typ from the current state of the consumer group. The parameter
@@ -37,7 +38,7 @@ func (g *group) encodeConsumerRecord(typ int16, about string) coordinator.Record
 // memberOrRegexInKey returns the string that follows the group id in a record key: a member id or a regular
 // expression. It returns "" if the key ends after the group id.
 func memberOrRegexInKey(k []byte) string {
-	key := flex.NewReader(k[2:])
+	key := kbin.Reader{Src: k[2:]}
 	_ = key.String()
 	if len(key.Src) == 0 {
 		return ""

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -8,7 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // Record types of consumer groups. A key holds the type, the group id and, for most
@@ -24,150 +25,105 @@ const (
 	keyRegex       = 16 // The topics that match a regular expression.
 	tagHash        = 0  // Tag of the topics hash in a keyEpoch record.
 	tagClassic     = 0  // Tag of the classic member metadata in a keyMember record.
-	tagAssignedAt  = 0  // Tag of the time in a keyTargetEpoch record.
 	tagEpochs      = 0  // Tag of the assignment epochs of a topic in a keyCurrent record.
 )
 
 func groupEpochRecord(group string, epoch int32, hash int64) coordinator.Record {
-	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), epoch), flex.NewTaggedInt64(tagHash, hash))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyEpoch, group), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyEpoch, group), func(c *wire.Codec) { groupEpochFields(c, &epoch, &hash) })
+}
+
+func groupEpochFields(c *wire.Codec, epoch *int32, hash *int64) {
+	c.Int32(epoch)
+	c.Tags(c.TaggedInt64(tagHash, hash))
 }
 
 func memberMetadataRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.instance)
-	v = kbin.AppendCompactNullableString(v, m.rack)
-	v = kbin.AppendCompactString(v, m.clientID)
-	v = kbin.AppendCompactString(v, m.clientHost)
-	v = flex.AppendStrings(v, m.topics)
-	v = kbin.AppendCompactString(v, m.regex)
-	v = kbin.AppendInt32(v, m.rebalanceMs)
-	v = kbin.AppendCompactNullableString(v, m.assignor)
-	if m.classic == nil {
-		return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, group, m.id), Value: flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagClassic, Value: []byte{0}})}
+	return coordinator.NewRecord(coordinator.Key(keyMember, group, m.id), m.metadataFields)
+}
+
+func (m *consumerMember) metadataFields(c *wire.Codec) {
+	c.NullableString(&m.instance)
+	c.NullableString(&m.rack)
+	c.String(&m.clientID)
+	c.String(&m.clientHost)
+	c.StringSet(&m.topics)
+	regex := &m.regex
+	if c.NullableString(&regex); c.Reading() {
+		m.regex, m.classic = *cmp.Or(regex, new("")), nil
 	}
-	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // The leading 1 marks the struct as not null.
-	c = kbin.AppendCompactArrayLen(c, len(m.classic.protocols))
-	for _, p := range m.classic.protocols {
-		c = kbin.AppendCompactString(c, p.Name)
-		c = flex.AppendTaggedFields(kbin.AppendCompactBytes(c, p.Metadata))
-	}
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, group, m.id), Value: flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagClassic, Value: flex.AppendTaggedFields(c)})}
+	c.Int32(&m.rebalanceMs)
+	c.NullableString(&m.assignor)
+	c.Tags(wire.Tag(tagClassic, true, func() { // Kafka writes this tag even if it is null.
+		wire.NullableStruct(c, &m.classic, 0, func(classic *classicMemberMetadata) {
+			c.Int32(&classic.sessionMs)
+			wire.Array(c, &classic.protocols, 3, func(p *kmsg.JoinGroupRequestProtocol) {
+				c.String(&p.Name)
+				c.Bytes(&p.Metadata)
+				c.Tags()
+			})
+			c.Tags()
+		})
+	}))
 }
 
 func targetAssignmentEpochRecord(group string, c *consumerGroup) coordinator.Record {
-	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), c.assignmentEpoch), flex.NewTaggedInt64(tagAssignedAt, c.assignedAtMs))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetEpoch, group), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyTargetEpoch, group), assign.EpochFields(&c.assignmentEpoch, &c.assignedAtMs))
 }
 
 func targetAssignmentRecord(group, member string, p assign.PartitionSet) coordinator.Record {
-	return coordinator.Record{
-		Key: flex.EncodeRecordKey(keyTarget, group, member), Value: flex.AppendTaggedFields(flex.AppendPartitions(flex.NewRecordValue(), p)),
-	}
+	return coordinator.NewRecord(coordinator.Key(keyTarget, group, member), p.TargetFields)
 }
 
 func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewRecordValue(), m.epoch)
-	v = kbin.AppendInt32(v, m.previousEpoch)
-	v = kbin.AppendInt8(v, int8(m.state))
-	v = appendPartitionsAndEpochs(v, m.assigned, m.assignmentEpochs)
-	v = flex.AppendTaggedFields(appendPartitionsAndEpochs(v, m.revoking, m.assignmentEpochs))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrent, group, m.id), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyCurrent, group, m.id), m.assignmentFields)
+}
+
+func (m *consumerMember) assignmentFields(c *wire.Codec) {
+	c.Int32(&m.epoch)
+	c.Int32(&m.previousEpoch)
+	if c.Int8((*int8)(&m.state)); c.Reading() {
+		m.assignmentEpochs = nil // The old map belongs to the member that m replaces.
+		if m.state < settled || m.state > unreleased {
+			m.state = unknown // A newer release wrote a state that this one does not know.
+		}
+	}
+	// A topic may have a tag with the member epoch in which each of its partitions was assigned.
+	tags := func(topic assign.TopicID, partitions []int32) {
+		c.Tags(wire.Tag(tagEpochs, m.assignmentEpochs != nil, func() {
+			epochs := make([]int32, len(partitions))
+			for i, n := range partitions {
+				epochs[i] = m.assignmentEpochs[topicPartition{topic, n}]
+			}
+			if c.NullableInt32s(&epochs); !c.Reading() || len(epochs) != len(partitions) {
+				return
+			}
+			for i, n := range partitions {
+				if m.assignmentEpochs == nil {
+					m.assignmentEpochs = make(map[topicPartition]int32)
+				}
+				m.assignmentEpochs[topicPartition{topic, n}] = epochs[i]
+			}
+		}))
+	}
+	m.assigned.Fields(c, tags)
+	m.revoking.Fields(c, tags)
+	c.Tags()
 }
 
 func resolvedRegexRecord(group, regex string, r resolvedRegex) coordinator.Record {
-	v := flex.AppendStrings(flex.NewRecordValue(), r.topics)
-	v = kbin.AppendInt64(v, r.version)
-	v = flex.AppendTaggedFields(kbin.AppendInt64(v, r.atMs))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyRegex, group, regex), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyRegex, group, regex), r.fields)
 }
 
-// appendPartitionsAndEpochs encodes the partitions p and appends them to b. If epochs is not nil, it
-// also encodes the member epoch in which each partition was assigned.
-func appendPartitionsAndEpochs(b []byte, p assign.PartitionSet, epochs map[topicPartition]int32) []byte {
-	if epochs == nil {
-		return flex.AppendPartitions(b, p)
-	}
-	b = kbin.AppendCompactArrayLen(b, len(p))
-	for _, topic := range p.Topics() {
-		b = flex.AppendInt32s(append(b, topic[:]...), p[topic])
-		field := kbin.AppendCompactArrayLen(nil, len(p[topic]))
-		for _, n := range p[topic] {
-			field = kbin.AppendInt32(field, epochs[topicPartition{topic, n}])
-		}
-		b = flex.AppendTaggedFields(b, flex.TaggedField{Tag: tagEpochs, Value: field})
-	}
-	return b
-}
-
-// readPartitionsAndEpochs decodes a set of partitions. If the record also holds the member epoch in
-// which each partition was assigned, it stores those values in the map epochs.
-func readPartitionsAndEpochs(r *flex.Reader, epochs map[topicPartition]int32) assign.PartitionSet {
-	p := make(assign.PartitionSet)
-	r.ReadArray(func() {
-		topic := r.Uuid()
-		var numbers []int32 // In the order of the record, which may not be sorted.
-		r.ReadArray(func() { numbers = append(numbers, r.Int32()) })
-		for _, n := range numbers {
-			p.Add(topic, n)
-		}
-		r.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
-			if tag == tagEpochs && int(field.CompactArrayLen()) == len(numbers) {
-				for _, n := range numbers {
-					epochs[topicPartition{topic, n}] = field.Int32()
-				}
-			}
-		})
-	})
-	return p
-}
-
-func readClassicMemberMetadata(r *flex.Reader) *classicMemberMetadata {
-	if r.Int8() <= 0 {
-		return nil
-	}
-	c := &classicMemberMetadata{sessionMs: r.Int32()}
-	r.ReadArray(func() {
-		p := kmsg.JoinGroupRequestProtocol{Name: r.CompactString(), Metadata: r.CompactBytes()}
-		r.ReadTaggedFields(nil)
-		c.protocols = append(c.protocols, p)
-	})
-	r.ReadTaggedFields(nil)
-	return c
-}
-
-// readMemberMetadata decodes a member metadata record into m.
-func readMemberMetadata(r *flex.Reader, m *consumerMember) {
-	m.instance, m.rack = r.CompactNullableString(), r.CompactNullableString()
-	m.clientID, m.clientHost = r.CompactString(), r.CompactString()
-	m.topics, m.regex = r.ReadSortedStrings(), ""
-	if regex := r.CompactNullableString(); regex != nil {
-		m.regex = *regex
-	}
-	m.rebalanceMs, m.assignor, m.classic = r.Int32(), r.CompactNullableString(), nil
-	r.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
-		if tag == tagClassic {
-			m.classic = readClassicMemberMetadata(field)
-		}
-	})
-}
-
-// readCurrentAssignment decodes a current-assignment record into m.
-func readCurrentAssignment(r *flex.Reader, m *consumerMember) {
-	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberReconciliationState(r.Int8())
-	if m.state < settled || m.state > unreleased {
-		m.state = unknown // A newer release wrote a state that this one does not know.
-	}
-	m.assignmentEpochs = make(map[topicPartition]int32)
-	m.assigned, m.revoking = readPartitionsAndEpochs(r, m.assignmentEpochs), readPartitionsAndEpochs(r, m.assignmentEpochs)
-	if len(m.assignmentEpochs) == 0 {
-		m.assignmentEpochs = nil
-	}
-	r.ReadTaggedFields(nil)
+func (r *resolvedRegex) fields(c *wire.Codec) {
+	c.StringSet(&r.topics)
+	c.Int64(&r.version)
+	c.Int64(&r.atMs)
+	c.Tags()
 }
 
 // replayConsumerGroupRecord applies a record of a consumer group.
 func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int16, r coordinator.Record) error {
-	key := flex.NewReader(r.Key[2:])
+	key := kbin.Reader{Src: r.Key[2:]}
 	id, about := key.String(), ""
 	if typ == keyMember || typ == keyTarget || typ == keyCurrent || typ == keyRegex {
 		about = key.String()
@@ -189,38 +145,40 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 	if g.consumers == nil {
 		g.consumers = newConsumerGroup()
 	}
-	if err := flex.ReadRecordValue(r.Value, func(v *flex.Reader) { g.consumers.replayRecord(typ, about, v) }); err != nil {
+	if err := r.ReadValue(func(v *wire.Codec) { g.consumers.replayRecord(typ, about, v) }); err != nil {
 		return fmt.Errorf("record of type %d of consumer group %q at offset %d: %w", typ, id, at.Offset, err)
 	}
 	return nil
 }
 
-func (c *consumerGroup) replayRecord(typ int16, about string, v *flex.Reader) {
+func (c *consumerGroup) replayRecord(typ int16, about string, v *wire.Codec) {
 	switch typ {
 	case keyEpoch:
-		c.epoch, c.hash = v.Int32(), v.ReadTaggedInt64(tagHash)
+		groupEpochFields(v, &c.epoch, &c.hash)
 	case keyOldMetadata:
 		c.oldMetadata = true
-		v.Src = nil // The content is not needed.
+		v.SkipRest() // The content is not needed.
 	case keyMember, keyCurrent:
 		m := newConsumerMember(about)
 		if old := c.members[about]; old != nil {
 			*m = *old
 		}
 		if typ == keyMember {
-			readMemberMetadata(v, m)
+			m.metadataFields(v)
 		} else {
-			readCurrentAssignment(v, m)
+			m.assignmentFields(v)
 		}
 		c.putMember(m)
 	case keyTargetEpoch:
-		c.assignmentEpoch, c.assignedAtMs = v.Int32(), v.ReadTaggedInt64(tagAssignedAt)
+		assign.EpochFields(&c.assignmentEpoch, &c.assignedAtMs)(v)
 	case keyTarget:
-		c.target[about] = v.ReadPartitions()
-		v.ReadTaggedFields(nil)
+		var target assign.PartitionSet
+		target.TargetFields(v)
+		c.target[about] = target
 	case keyRegex:
-		c.regexes[about] = resolvedRegex{topics: v.ReadSortedStrings(), version: v.Int64(), atMs: v.Int64()}
-		v.ReadTaggedFields(nil)
+		var r resolvedRegex
+		r.fields(v)
+		c.regexes[about] = r
 	}
 }
 

@@ -8,11 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // fakeCluster implements ClusterMetadata for tests. Most tests use the topic's name, padded with zeros, as
@@ -188,7 +189,7 @@ func showPartitions(p assign.PartitionSet) string {
 var stateNames = map[memberReconciliationState]string{settled: "settled", unrevoked: "unrevoked", unreleased: "unreleased", unknown: "unknown"}
 
 func showConsumerRecord(typ int16, r coordinator.Record) string {
-	key := flex.NewReader(r.Key[2:])
+	key := kbin.Reader{Src: r.Key[2:]}
 	name := fmt.Sprintf("%s/%s", map[int16]string{
 		keyEpoch: "epoch", keyOldMetadata: "metadata", keyMember: "member", keyTargetEpoch: "target",
 		keyTarget: "target", keyCurrent: "current", keyRegex: "regex",
@@ -202,9 +203,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 		return name + " gone"
 	}
 	c := newConsumerGroup()
-	v := flex.NewReader(r.Value[2:])
-	c.replayRecord(typ, about, v)
-	must(v.Complete())
+	must(r.ReadValue(func(v *wire.Codec) { c.replayRecord(typ, about, v) }))
 	return name + " " + map[int16]func() string{
 		keyEpoch:       func() string { return fmt.Sprintf("%d hash=%x", c.epoch, uint64(c.hash)) },
 		keyOldMetadata: func() string { return "old" },

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
@@ -127,7 +126,7 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 		return
 	}
 	delete(ch.mutableGroupState().regexes, regex)
-	ch.addRecords(flex.NewTombstone(keyRegex, ch.g.id, regex))
+	ch.addRecords(coordinator.Tombstone(keyRegex, ch.g.id, regex))
 }
 
 // maybeRequestRegexResolution asks the broker to match the group's subscription regexes against the topics. It

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // The record types of __share_group_state; see docs/internals/format/share-records.md.
@@ -18,7 +18,7 @@ const (
 const tagDeliveryCompleteCount = 0
 
 func encodeRecordKey(recordType int16, k PartitionKey) []byte {
-	return kbin.AppendInt32(kbin.AppendUuid(flex.EncodeRecordKey(recordType, k.Group), k.TopicID), k.Partition)
+	return kbin.AppendInt32(kbin.AppendUuid(coordinator.Key(recordType, k.Group), k.TopicID), k.Partition)
 }
 
 func encodeTombstone(k PartitionKey) coordinator.Record {
@@ -26,78 +26,70 @@ func encodeTombstone(k PartitionKey) coordinator.Record {
 }
 
 func encodeSnapshotRecord(k PartitionKey, stored storedPartitionState) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewRecordValue(), stored.snapshotEpoch)
-	v = kbin.AppendInt32(v, stored.StateEpoch)
-	v = kbin.AppendInt32(v, stored.LeaderEpoch)
-	v = kbin.AppendInt64(v, stored.StartOffset)
-	v = kbin.AppendInt64(v, stored.createdMs)
-	v = kbin.AppendInt64(v, stored.writtenMs)
-	return coordinator.Record{Key: encodeRecordKey(keySnapshot, k), Value: appendBatchesAndCompleteCount(v, stored.PartitionState)}
+	return coordinator.NewRecord(encodeRecordKey(keySnapshot, k), stored.snapshotFields)
 }
 
 func encodeUpdateRecord(k PartitionKey, snapshotEpoch int32, change PartitionState) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewRecordValue(), snapshotEpoch)
-	v = kbin.AppendInt32(v, change.LeaderEpoch)
-	v = kbin.AppendInt64(v, change.StartOffset)
-	return coordinator.Record{Key: encodeRecordKey(keyUpdate, k), Value: appendBatchesAndCompleteCount(v, change)}
+	return coordinator.NewRecord(encodeRecordKey(keyUpdate, k), func(c *wire.Codec) { change.updateFields(c, &snapshotEpoch) })
 }
 
-// appendBatchesAndCompleteCount appends the state batches and DeliveryCompleteCount. These are the last
-// fields of both snapshot and update records.
-func appendBatchesAndCompleteCount(v []byte, state PartitionState) []byte {
-	v = kbin.AppendCompactArrayLen(v, len(state.Batches))
-	for _, b := range state.Batches {
-		v = kbin.AppendInt64(kbin.AppendInt64(v, b.First), b.Last)
-		v = flex.AppendTaggedFields(kbin.AppendInt16(kbin.AppendInt8(v, b.DeliveryState), b.DeliveryCount))
-	}
-	if state.DeliveryCompleteCount == Unknown {
-		return flex.AppendTaggedFields(v)
-	}
-	return flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
+func (stored *storedPartitionState) snapshotFields(c *wire.Codec) {
+	c.Int32(&stored.snapshotEpoch)
+	c.Int32(&stored.StateEpoch)
+	c.Int32(&stored.LeaderEpoch)
+	c.Int64(&stored.StartOffset)
+	c.Int64(&stored.createdMs)
+	c.Int64(&stored.writtenMs)
+	stored.lastFields(c)
 }
 
-// readBatchesAndCompleteCount reads the last fields of a snapshot or update record: the batches and
-// DeliveryCompleteCount. It merges the batches into state.Batches.
-func (state *PartitionState) readBatchesAndCompleteCount(v *flex.Reader) {
-	var batches []StateBatch
-	v.ReadArray(func() {
-		batches = append(batches, StateBatch{First: v.Int64(), Last: v.Int64(), DeliveryState: v.Int8(), DeliveryCount: v.Int16()})
-		v.ReadTaggedFields(nil)
+func (state *PartitionState) updateFields(c *wire.Codec, snapshotEpoch *int32) {
+	c.Int32(snapshotEpoch)
+	c.Int32(&state.LeaderEpoch)
+	c.Int64(&state.StartOffset)
+	state.lastFields(c)
+}
+
+// lastFields ends both snapshot and update records.
+func (state *PartitionState) lastFields(c *wire.Codec) {
+	wire.Array(c, &state.Batches, 8+8+1+2+1, func(b *StateBatch) {
+		c.Int64(&b.First)
+		c.Int64(&b.Last)
+		c.Int8(&b.DeliveryState)
+		c.Int16(&b.DeliveryCount)
+		c.Tags()
 	})
-	state.Batches = mergeBatches(state.Batches, sortAndMergeBatches(batches, state.StartOffset), state.StartOffset)
-	state.DeliveryCompleteCount = Unknown
-	v.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
-		if tag == tagDeliveryCompleteCount {
-			state.DeliveryCompleteCount = field.Int32()
-		}
-	})
+	if c.Reading() {
+		state.DeliveryCompleteCount = Unknown
+	}
+	c.Tags(wire.Tag(tagDeliveryCompleteCount, state.DeliveryCompleteCount != Unknown, func() { c.Int32(&state.DeliveryCompleteCount) }))
 }
 
-func (stored *storedPartitionState) readSnapshotRecord(v *flex.Reader) {
-	stored.snapshotEpoch, stored.updates = v.Int32(), 0
-	stored.PartitionState = PartitionState{StateEpoch: v.Int32(), LeaderEpoch: v.Int32(), StartOffset: v.Int64()}
-	stored.createdMs, stored.writtenMs = v.Int64(), v.Int64()
-	stored.readBatchesAndCompleteCount(v)
+func (stored *storedPartitionState) applySnapshot(c *wire.Codec) {
+	stored.snapshotFields(c)
+	stored.updates = 0
+	stored.Batches = mergeBatches(nil, sortAndMergeBatches(stored.Batches, stored.StartOffset), stored.StartOffset)
 }
 
-// applyUpdateRecord decodes an update record and applies it to the state. If the record's leader epoch or
-// start offset is -1, that field keeps its value.
-func (stored *storedPartitionState) applyUpdateRecord(v *flex.Reader) {
-	stored.snapshotEpoch = v.Int32()
+// applyUpdate keeps the leader epoch and the start offset if the record has -1 for them.
+func (stored *storedPartitionState) applyUpdate(c *wire.Codec) {
+	var change PartitionState
+	change.updateFields(c, &stored.snapshotEpoch)
 	stored.updates++
-	if epoch := v.Int32(); epoch != Unknown {
-		stored.LeaderEpoch = epoch
+	if change.LeaderEpoch != Unknown {
+		stored.LeaderEpoch = change.LeaderEpoch
 	}
-	if start := v.Int64(); start != Unknown {
-		stored.StartOffset = start
+	if change.StartOffset != Unknown {
+		stored.StartOffset = change.StartOffset
 	}
-	stored.readBatchesAndCompleteCount(v)
+	stored.Batches = mergeBatches(stored.Batches, sortAndMergeBatches(change.Batches, stored.StartOffset), stored.StartOffset)
+	stored.DeliveryCompleteCount = change.DeliveryCompleteCount
 }
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer release may
 // have written them before a downgrade.
 func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
-	key := flex.NewReader(r.Key)
+	key := kbin.Reader{Src: r.Key}
 	recordType := key.Int16()
 	if recordType != keySnapshot && recordType != keyUpdate {
 		return nil
@@ -115,11 +107,11 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 		stored = &storedPartitionState{PartitionState: PartitionState{StartOffset: Unknown}, snapshotOffset: at.Offset}
 		s.states[k] = stored
 	}
-	read := stored.applyUpdateRecord
+	read := stored.applyUpdate
 	if recordType == keySnapshot {
-		read, stored.snapshotOffset = stored.readSnapshotRecord, at.Offset
+		read, stored.snapshotOffset = stored.applySnapshot, at.Offset
 	}
-	if err := flex.ReadRecordValue(r.Value, read); err != nil {
+	if err := r.ReadValue(read); err != nil {
 		return fmt.Errorf("record of share partition %s: %w", k, err)
 	}
 	stored.highestLeaderEpoch = max(stored.highestLeaderEpoch, stored.LeaderEpoch)

@@ -1,5 +1,7 @@
 package metadata
 
+import "github.com/moldau-broker/moldau/protocol/wire"
+
 // ConfigRecord sets or deletes one configuration of a resource.
 type ConfigRecord struct {
 	ResourceType int8 // As in the DescribeConfigs request: 2 topic, 4 broker, 16 client metrics, 32 group.
@@ -11,12 +13,12 @@ type ConfigRecord struct {
 // RecordType implements Record.
 func (*ConfigRecord) RecordType() RecordType { return KeyConfig }
 
-func (r *ConfigRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt8(&r.ResourceType)
-	c.readOrWriteString(&r.ResourceName)
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteNullableString(&r.Value)
-	c.readOrWriteTaggedFields()
+func (r *ConfigRecord) fields(c *wire.Codec) {
+	c.Int8(&r.ResourceType)
+	c.String(&r.ResourceName)
+	c.String(&r.Name)
+	c.NullableString(&r.Value)
+	c.Tags()
 }
 
 // FeatureLevelRecord sets the finalized level of a feature. Logs and snapshots start with such a
@@ -30,10 +32,10 @@ type FeatureLevelRecord struct {
 // RecordType implements Record.
 func (*FeatureLevelRecord) RecordType() RecordType { return KeyFeatureLevel }
 
-func (r *FeatureLevelRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteInt16(&r.FeatureLevel)
-	c.readOrWriteTaggedFields()
+func (r *FeatureLevelRecord) fields(c *wire.Codec) {
+	c.String(&r.Name)
+	c.Int16(&r.FeatureLevel)
+	c.Tags()
 }
 
 // ProducerIDsRecord assigns a block of producer ids to a broker. NextProducerID is the first id after
@@ -47,11 +49,11 @@ type ProducerIDsRecord struct {
 // RecordType implements Record.
 func (*ProducerIDsRecord) RecordType() RecordType { return KeyProducerIDs }
 
-func (r *ProducerIDsRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.BrokerID)
-	c.readOrWriteInt64(&r.BrokerEpoch)
-	c.readOrWriteInt64(&r.NextProducerID)
-	c.readOrWriteTaggedFields()
+func (r *ProducerIDsRecord) fields(c *wire.Codec) {
+	c.Int32(&r.BrokerID)
+	c.Int64(&r.BrokerEpoch)
+	c.Int64(&r.NextProducerID)
+	c.Tags()
 }
 
 // The types of QuotaEntity.
@@ -93,16 +95,16 @@ type ClientQuotaRecord struct {
 // RecordType implements Record.
 func (*ClientQuotaRecord) RecordType() RecordType { return KeyClientQuota }
 
-func (r *ClientQuotaRecord) readOrWriteFields(c *fieldCodec) {
-	readOrWriteArray(c, &r.Entity, 3, func(e *QuotaEntity) {
-		c.readOrWriteString(&e.Type)
-		c.readOrWriteNullableString(&e.Name)
-		c.readOrWriteTaggedFields()
+func (r *ClientQuotaRecord) fields(c *wire.Codec) {
+	wire.Array(c, &r.Entity, 3, func(e *QuotaEntity) {
+		c.String(&e.Type)
+		c.NullableString(&e.Name)
+		c.Tags()
 	})
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteFloat64(&r.Value)
-	c.readOrWriteBool(&r.Remove)
-	c.readOrWriteTaggedFields()
+	c.String(&r.Name)
+	c.Float64(&r.Value)
+	c.Bool(&r.Remove)
+	c.Tags()
 }
 
 // NoOpRecord changes no metadata. It is written so that the offset and timestamp of the metadata
@@ -112,7 +114,7 @@ type NoOpRecord struct{}
 // RecordType implements Record.
 func (*NoOpRecord) RecordType() RecordType { return KeyNoOp }
 
-func (*NoOpRecord) readOrWriteFields(c *fieldCodec) { c.readOrWriteTaggedFields() }
+func (*NoOpRecord) fields(c *wire.Codec) { c.Tags() }
 
 // ZkMigrationStateRecord has no meaning any more. It exists in logs from before Kafka 4.0.
 type ZkMigrationStateRecord struct {
@@ -122,9 +124,9 @@ type ZkMigrationStateRecord struct {
 // RecordType implements Record.
 func (*ZkMigrationStateRecord) RecordType() RecordType { return KeyZkMigrationState }
 
-func (r *ZkMigrationStateRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt8(&r.State)
-	c.readOrWriteTaggedFields()
+func (r *ZkMigrationStateRecord) fields(c *wire.Codec) {
+	c.Int8(&r.State)
+	c.Tags()
 }
 
 // BeginTransactionRecord starts a metadata transaction (KIP-868). The records after it take
@@ -136,8 +138,8 @@ type BeginTransactionRecord struct {
 // RecordType implements Record.
 func (*BeginTransactionRecord) RecordType() RecordType { return KeyBeginTransaction }
 
-func (r *BeginTransactionRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteTaggedFields(taggedField{0, 0, r.Name != nil, func() { c.readOrWriteNullableString(&r.Name) }})
+func (r *BeginTransactionRecord) fields(c *wire.Codec) {
+	c.Tags(wire.Tag(0, r.Name != nil, func() { c.NullableString(&r.Name) }))
 }
 
 // EndTransactionRecord commits a metadata transaction.
@@ -146,7 +148,7 @@ type EndTransactionRecord struct{}
 // RecordType implements Record.
 func (*EndTransactionRecord) RecordType() RecordType { return KeyEndTransaction }
 
-func (*EndTransactionRecord) readOrWriteFields(c *fieldCodec) { c.readOrWriteTaggedFields() }
+func (*EndTransactionRecord) fields(c *wire.Codec) { c.Tags() }
 
 // AbortTransactionRecord aborts a metadata transaction.
 type AbortTransactionRecord struct {
@@ -156,6 +158,6 @@ type AbortTransactionRecord struct {
 // RecordType implements Record.
 func (*AbortTransactionRecord) RecordType() RecordType { return KeyAbortTransaction }
 
-func (r *AbortTransactionRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteTaggedFields(taggedField{0, 0, r.Reason != nil, func() { c.readOrWriteNullableString(&r.Reason) }})
+func (r *AbortTransactionRecord) fields(c *wire.Codec) {
+	c.Tags(wire.Tag(0, r.Reason != nil, func() { c.NullableString(&r.Reason) }))
 }

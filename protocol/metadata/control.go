@@ -3,6 +3,8 @@ package metadata
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // Types of the control records that the KRaft quorum writes. The type is stored in the
@@ -23,14 +25,14 @@ type ControlRecord interface {
 	// ControlType returns the type in the record's key.
 	ControlType() int16
 
-	readOrWriteControlFields(c *fieldCodec)
+	fields(c *wire.Codec)
 }
 
 // EncodeControlRecord encodes the value of a control record.
 func EncodeControlRecord(r ControlRecord) []byte {
-	var c fieldCodec
-	r.readOrWriteControlFields(&c)
-	return c.out
+	c := wire.NewWriter(nil)
+	r.fields(c)
+	return c.Output()
 }
 
 // EncodeControlKey encodes the key of a control record: version 0 and the type.
@@ -57,13 +59,10 @@ func DecodeControlRecord(controlType int16, value []byte) (ControlRecord, error)
 	default:
 		return nil, &UnknownRecordTypeError{Key: uint32(uint16(controlType))}
 	}
-	c := fieldCodec{reading: true, in: value}
-	r.readOrWriteControlFields(&c)
-	if c.err == nil && len(c.in) > 0 {
-		c.setError("%d bytes after its end", len(c.in))
-	}
-	if c.err != nil {
-		return nil, &MalformedRecordError{Key: fmt.Sprintf("control type %d", controlType), Reason: c.err.Error()}
+	c := wire.NewReader(value)
+	r.fields(c)
+	if err := c.Finish(); err != nil {
+		return nil, &MalformedRecordError{Key: fmt.Sprintf("control type %d", controlType), Reason: err.Error()}
 	}
 	return r, nil
 }
@@ -86,24 +85,24 @@ type LeaderChangeMessage struct {
 // ControlType implements ControlRecord.
 func (*LeaderChangeMessage) ControlType() int16 { return ControlLeaderChange }
 
-func (r *LeaderChangeMessage) readOrWriteControlFields(c *fieldCodec) {
-	c.readOrWriteInt16(&r.Version)
+func (r *LeaderChangeMessage) fields(c *wire.Codec) {
+	c.Int16(&r.Version)
 	if r.Version < 0 || r.Version > 1 {
-		if !c.reading {
+		if !c.Reading() {
 			panic(fmt.Sprintf("BUG: LeaderChange has no version %d", r.Version))
 		}
-		c.setError("version %d, this release reads 0 and 1", r.Version)
+		c.Failf("version %d, this release reads 0 and 1", r.Version)
 	}
-	c.version = r.Version
+	c.Version = r.Version
 	voter := func(v *LeaderChangeVoter) {
-		c.readOrWriteInt32(&v.ID)
-		c.readOrWriteVersionedField(1, v.DirectoryID != [16]byte{}, func() { c.readOrWriteUUID(&v.DirectoryID) })
-		c.readOrWriteTaggedFields()
+		c.Int32(&v.ID)
+		c.Since(1, v.DirectoryID != [16]byte{}, func() { c.UUID(&v.DirectoryID) })
+		c.Tags()
 	}
-	c.readOrWriteInt32(&r.LeaderID)
-	readOrWriteArray(c, &r.Voters, 5, voter)
-	readOrWriteArray(c, &r.GrantingVoters, 5, voter)
-	c.readOrWriteTaggedFields()
+	c.Int32(&r.LeaderID)
+	wire.Array(c, &r.Voters, 5, voter)
+	wire.Array(c, &r.GrantingVoters, 5, voter)
+	c.Tags()
 }
 
 // SnapshotHeaderRecord is the first record of a snapshot.
@@ -117,10 +116,10 @@ type SnapshotHeaderRecord struct {
 // ControlType implements ControlRecord.
 func (*SnapshotHeaderRecord) ControlType() int16 { return ControlSnapshotHeader }
 
-func (r *SnapshotHeaderRecord) readOrWriteControlFields(c *fieldCodec) {
-	c.readOrWriteInt16(&r.Version)
-	c.readOrWriteInt64(&r.LastContainedLogTimestamp)
-	c.readOrWriteTaggedFields()
+func (r *SnapshotHeaderRecord) fields(c *wire.Codec) {
+	c.Int16(&r.Version)
+	c.Int64(&r.LastContainedLogTimestamp)
+	c.Tags()
 }
 
 // SnapshotFooterRecord is the last record of a snapshot. A snapshot without it is incomplete.
@@ -131,9 +130,9 @@ type SnapshotFooterRecord struct {
 // ControlType implements ControlRecord.
 func (*SnapshotFooterRecord) ControlType() int16 { return ControlSnapshotFooter }
 
-func (r *SnapshotFooterRecord) readOrWriteControlFields(c *fieldCodec) {
-	c.readOrWriteInt16(&r.Version)
-	c.readOrWriteTaggedFields()
+func (r *SnapshotFooterRecord) fields(c *wire.Codec) {
+	c.Int16(&r.Version)
+	c.Tags()
 }
 
 // KRaftVersionRecord sets the finalized kraft.version. At level 1 and above, the voter set is stored
@@ -146,10 +145,10 @@ type KRaftVersionRecord struct {
 // ControlType implements ControlRecord.
 func (*KRaftVersionRecord) ControlType() int16 { return ControlKRaftVersion }
 
-func (r *KRaftVersionRecord) readOrWriteControlFields(c *fieldCodec) {
-	c.readOrWriteInt16(&r.Version)
-	c.readOrWriteInt16(&r.KRaftVersion)
-	c.readOrWriteTaggedFields()
+func (r *KRaftVersionRecord) fields(c *wire.Codec) {
+	c.Int16(&r.Version)
+	c.Int16(&r.KRaftVersion)
+	c.Tags()
 }
 
 // VoterEndpoint is the address of one listener of a voter.
@@ -180,21 +179,21 @@ type VotersRecord struct {
 // ControlType implements ControlRecord.
 func (*VotersRecord) ControlType() int16 { return ControlVoters }
 
-func (r *VotersRecord) readOrWriteControlFields(c *fieldCodec) {
-	c.readOrWriteInt16(&r.Version)
-	readOrWriteArray(c, &r.Voters, 4+16+1+5+1, func(v *VoterNode) {
-		c.readOrWriteInt32(&v.ID)
-		c.readOrWriteUUID(&v.DirectoryID)
-		readOrWriteArray(c, &v.Endpoints, 1+1+2+1, func(e *VoterEndpoint) {
-			c.readOrWriteString(&e.Name)
-			c.readOrWriteString(&e.Host)
-			c.readOrWriteUint16(&e.Port)
-			c.readOrWriteTaggedFields()
+func (r *VotersRecord) fields(c *wire.Codec) {
+	c.Int16(&r.Version)
+	wire.Array(c, &r.Voters, 4+16+1+5+1, func(v *VoterNode) {
+		c.Int32(&v.ID)
+		c.UUID(&v.DirectoryID)
+		wire.Array(c, &v.Endpoints, 1+1+2+1, func(e *VoterEndpoint) {
+			c.String(&e.Name)
+			c.String(&e.Host)
+			c.Uint16(&e.Port)
+			c.Tags()
 		})
-		c.readOrWriteInt16(&v.MinKRaftVersion)
-		c.readOrWriteInt16(&v.MaxKRaftVersion)
-		c.readOrWriteTaggedFields() // Ends the kraft.version range, a nested struct in the schema.
-		c.readOrWriteTaggedFields()
+		c.Int16(&v.MinKRaftVersion)
+		c.Int16(&v.MaxKRaftVersion)
+		c.Tags() // Ends the kraft.version range, a nested struct in the schema.
+		c.Tags()
 	})
-	c.readOrWriteTaggedFields()
+	c.Tags()
 }

@@ -4,7 +4,7 @@
 // frame version (always 1), the record type and the record version. The record's fields follow in
 // Kafka's flexible encoding.
 //
-// Each record type is a Go struct. Its method readOrWriteFields lists the fields once, for both
+// Each record type is a Go struct. Its method fields lists the fields once, for both
 // reading and writing. Begin with EncodeRecord and DecodeRecord in record.go, then read topic.go for
 // the most common records. VersionLevel (level.go) names the levels of metadata.version and tells
 // which record versions each level allows.

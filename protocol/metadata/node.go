@@ -1,5 +1,7 @@
 package metadata
 
+import "github.com/moldau-broker/moldau/protocol/wire"
+
 // Endpoint is the address of one listener of a node.
 type Endpoint struct {
 	Name             string // The listener's name.
@@ -8,12 +10,12 @@ type Endpoint struct {
 	SecurityProtocol int16 // 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
 }
 
-func (e *Endpoint) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&e.Name)
-	c.readOrWriteString(&e.Host)
-	c.readOrWriteUint16(&e.Port)
-	c.readOrWriteInt16(&e.SecurityProtocol)
-	c.readOrWriteTaggedFields()
+func (e *Endpoint) fields(c *wire.Codec) {
+	c.String(&e.Name)
+	c.String(&e.Host)
+	c.Uint16(&e.Port)
+	c.Int16(&e.SecurityProtocol)
+	c.Tags()
 }
 
 // SupportedFeatureRange is the range of feature levels that a node supports.
@@ -23,11 +25,11 @@ type SupportedFeatureRange struct {
 	MaxSupportedVersion int16
 }
 
-func (f *SupportedFeatureRange) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&f.Name)
-	c.readOrWriteInt16(&f.MinSupportedVersion)
-	c.readOrWriteInt16(&f.MaxSupportedVersion)
-	c.readOrWriteTaggedFields()
+func (f *SupportedFeatureRange) fields(c *wire.Codec) {
+	c.String(&f.Name)
+	c.Int16(&f.MinSupportedVersion)
+	c.Int16(&f.MaxSupportedVersion)
+	c.Tags()
 }
 
 // Minimum encoded sizes of the nested structs in bytes. The decoder uses them to reject array
@@ -57,19 +59,19 @@ type RegisterBrokerRecord struct {
 // RecordType implements Record.
 func (*RegisterBrokerRecord) RecordType() RecordType { return KeyRegisterBroker }
 
-func (r *RegisterBrokerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.BrokerID)
-	c.readOrWriteVersionedField(2, r.IsMigratingZkBroker, func() { c.readOrWriteBool(&r.IsMigratingZkBroker) })
-	c.readOrWriteUUID(&r.IncarnationID)
-	c.readOrWriteInt64(&r.BrokerEpoch)
-	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.readOrWriteFields(c) })
-	readOrWriteArray(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.readOrWriteFields(c) })
-	c.readOrWriteNullableString(&r.Rack)
-	c.readOrWriteBool(&r.Fenced)
-	c.readOrWriteVersionedField(1, r.InControlledShutdown, func() { c.readOrWriteBool(&r.InControlledShutdown) })
-	c.readOrWriteTaggedFields(
-		taggedField{0, 3, len(r.LogDirs) > 0, func() { c.readOrWriteUUIDs(&r.LogDirs) }},
-		taggedField{1, 4, r.CordonedLogDirs != nil, func() { c.readOrWriteNullableUUIDs(&r.CordonedLogDirs) }},
+func (r *RegisterBrokerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.BrokerID)
+	c.Since(2, r.IsMigratingZkBroker, func() { c.Bool(&r.IsMigratingZkBroker) })
+	c.UUID(&r.IncarnationID)
+	c.Int64(&r.BrokerEpoch)
+	wire.Array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
+	wire.Array(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.fields(c) })
+	c.NullableString(&r.Rack)
+	c.Bool(&r.Fenced)
+	c.Since(1, r.InControlledShutdown, func() { c.Bool(&r.InControlledShutdown) })
+	c.Tags(
+		wire.Tag(0, len(r.LogDirs) > 0, func() { c.UUIDs(&r.LogDirs) }).Since(3),
+		wire.Tag(1, r.CordonedLogDirs != nil, func() { c.NullableUUIDs(&r.CordonedLogDirs) }).Since(4),
 	)
 }
 
@@ -82,10 +84,10 @@ type UnregisterBrokerRecord struct {
 // RecordType implements Record.
 func (*UnregisterBrokerRecord) RecordType() RecordType { return KeyUnregisterBroker }
 
-func (r *UnregisterBrokerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.BrokerID)
-	c.readOrWriteInt64(&r.BrokerEpoch)
-	c.readOrWriteTaggedFields()
+func (r *UnregisterBrokerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.BrokerID)
+	c.Int64(&r.BrokerEpoch)
+	c.Tags()
 }
 
 // FenceBrokerRecord fences a broker. Since 3.3 Kafka writes BrokerRegistrationChangeRecord instead,
@@ -98,10 +100,10 @@ type FenceBrokerRecord struct {
 // RecordType implements Record.
 func (*FenceBrokerRecord) RecordType() RecordType { return KeyFenceBroker }
 
-func (r *FenceBrokerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.ID)
-	c.readOrWriteInt64(&r.Epoch)
-	c.readOrWriteTaggedFields()
+func (r *FenceBrokerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.ID)
+	c.Int64(&r.Epoch)
+	c.Tags()
 }
 
 // UnfenceBrokerRecord unfences a broker. Since 3.3, Kafka writes BrokerRegistrationChangeRecord
@@ -114,10 +116,10 @@ type UnfenceBrokerRecord struct {
 // RecordType implements Record.
 func (*UnfenceBrokerRecord) RecordType() RecordType { return KeyUnfenceBroker }
 
-func (r *UnfenceBrokerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.ID)
-	c.readOrWriteInt64(&r.Epoch)
-	c.readOrWriteTaggedFields()
+func (r *UnfenceBrokerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.ID)
+	c.Int64(&r.Epoch)
+	c.Tags()
 }
 
 // Values of BrokerRegistrationChangeRecord.Fenced and InControlledShutdown.
@@ -142,14 +144,14 @@ type BrokerRegistrationChangeRecord struct {
 // RecordType implements Record.
 func (*BrokerRegistrationChangeRecord) RecordType() RecordType { return KeyBrokerRegistrationChange }
 
-func (r *BrokerRegistrationChangeRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.BrokerID)
-	c.readOrWriteInt64(&r.BrokerEpoch)
-	c.readOrWriteTaggedFields(
-		taggedField{0, 0, r.Fenced != FenceAsBefore, func() { c.readOrWriteInt8(&r.Fenced) }},
-		taggedField{1, 1, r.InControlledShutdown != 0, func() { c.readOrWriteInt8(&r.InControlledShutdown) }},
-		taggedField{2, 2, len(r.LogDirs) > 0, func() { c.readOrWriteUUIDs(&r.LogDirs) }},
-		taggedField{3, 3, r.CordonedLogDirs != nil, func() { c.readOrWriteNullableUUIDs(&r.CordonedLogDirs) }},
+func (r *BrokerRegistrationChangeRecord) fields(c *wire.Codec) {
+	c.Int32(&r.BrokerID)
+	c.Int64(&r.BrokerEpoch)
+	c.Tags(
+		wire.Tag(0, r.Fenced != FenceAsBefore, func() { c.Int8(&r.Fenced) }),
+		wire.Tag(1, r.InControlledShutdown != 0, func() { c.Int8(&r.InControlledShutdown) }).Since(1),
+		wire.Tag(2, len(r.LogDirs) > 0, func() { c.UUIDs(&r.LogDirs) }).Since(2),
+		wire.Tag(3, r.CordonedLogDirs != nil, func() { c.NullableUUIDs(&r.CordonedLogDirs) }).Since(3),
 	)
 }
 
@@ -165,13 +167,13 @@ type RegisterControllerRecord struct {
 // RecordType implements Record.
 func (*RegisterControllerRecord) RecordType() RecordType { return KeyRegisterController }
 
-func (r *RegisterControllerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.ControllerID)
-	c.readOrWriteUUID(&r.IncarnationID)
-	c.readOrWriteBool(&r.ZkMigrationReady)
-	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.readOrWriteFields(c) })
-	readOrWriteArray(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.readOrWriteFields(c) })
-	c.readOrWriteTaggedFields()
+func (r *RegisterControllerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.ControllerID)
+	c.UUID(&r.IncarnationID)
+	c.Bool(&r.ZkMigrationReady)
+	wire.Array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
+	wire.Array(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.fields(c) })
+	c.Tags()
 }
 
 // UnregisterControllerRecord removes a controller's registration (KIP-1312, from
@@ -183,7 +185,7 @@ type UnregisterControllerRecord struct {
 // RecordType implements Record.
 func (*UnregisterControllerRecord) RecordType() RecordType { return KeyUnregisterController }
 
-func (r *UnregisterControllerRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.ControllerID)
-	c.readOrWriteTaggedFields()
+func (r *UnregisterControllerRecord) fields(c *wire.Codec) {
+	c.Int32(&r.ControllerID)
+	c.Tags()
 }

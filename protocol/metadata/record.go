@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // frameVersion is the version of the prefix (record type and version) that precedes each
@@ -103,7 +105,7 @@ type Record interface {
 	// RecordType returns the record's type.
 	RecordType() RecordType
 
-	readOrWriteFields(c *fieldCodec)
+	fields(c *wire.Codec)
 }
 
 // UnknownRecordTypeError reports a record of an unknown type. Code that replays the log must stop at
@@ -144,12 +146,12 @@ func EncodeRecord(r Record, version int16) []byte {
 	if version < 0 || version > key.MaxVersion() {
 		panic(fmt.Sprintf("BUG: %s has no version %d", key, version))
 	}
-	c := fieldCodec{version: version, out: make([]byte, 0, 64)}
-	c.out = append(c.out, frameVersion)
-	c.out = binary.AppendUvarint(c.out, uint64(key))
-	c.out = binary.AppendUvarint(c.out, uint64(version))
-	r.readOrWriteFields(&c)
-	return c.out
+	prefix := append(make([]byte, 0, 64), frameVersion)
+	prefix = binary.AppendUvarint(prefix, uint64(key))
+	c := wire.NewWriter(binary.AppendUvarint(prefix, uint64(version)))
+	c.Version = version
+	r.fields(c)
+	return c.Output()
 }
 
 // DecodeRecord decodes one record. The errors are *UnknownRecordTypeError, *UnsupportedVersionError and
@@ -161,35 +163,32 @@ func DecodeRecord(in []byte) (Record, error) {
 
 // DecodeRecordAndVersion is like DecodeRecord, but also returns the record's version.
 func DecodeRecordAndVersion(in []byte) (Record, int16, error) {
-	c := fieldCodec{reading: true, in: in}
-	var frame, key, version uint64
-	c.readOrWriteUvarint(&frame)
-	if c.err == nil && frame != frameVersion {
-		c.setError("frame version %d, only %d is known", frame, frameVersion)
+	c := wire.NewReader(in)
+	var frame, key, version uint32
+	c.Uvarint(&frame)
+	if frame != frameVersion {
+		c.Failf("frame version %d, only %d is known", frame, frameVersion)
 	}
-	c.readOrWriteUvarint(&key)
-	c.readOrWriteUvarint(&version)
-	if c.err != nil {
-		return nil, 0, &MalformedRecordError{Key: "frame", Reason: c.err.Error()}
+	c.Uvarint(&key)
+	c.Uvarint(&version)
+	if err := c.Err(); err != nil {
+		return nil, 0, &MalformedRecordError{Key: "frame", Reason: err.Error()}
 	}
 	if key > math.MaxInt16 {
-		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
+		return nil, 0, &UnknownRecordTypeError{Key: key}
 	}
 	kind, ok := recordTypes[RecordType(key)]
 	if !ok {
-		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
+		return nil, 0, &UnknownRecordTypeError{Key: key}
 	}
-	if version > uint64(kind.max) {
-		return nil, 0, &UnsupportedVersionError{Key: RecordType(key), Version: uint32(version), Max: kind.max}
+	if version > uint32(kind.max) {
+		return nil, 0, &UnsupportedVersionError{Key: RecordType(key), Version: version, Max: kind.max}
 	}
 	r := kind.make()
-	c.version = int16(version)
-	r.readOrWriteFields(&c)
-	if c.err == nil && len(c.in) > 0 {
-		c.setError("%d bytes after its end", len(c.in))
+	c.Version = int16(version)
+	r.fields(c)
+	if err := c.Finish(); err != nil {
+		return nil, 0, &MalformedRecordError{Key: RecordType(key).String(), Reason: err.Error()}
 	}
-	if c.err != nil {
-		return nil, 0, &MalformedRecordError{Key: RecordType(key).String(), Reason: c.err.Error()}
-	}
-	return r, c.version, nil
+	return r, c.Version, nil
 }

@@ -1,5 +1,7 @@
 package metadata
 
+import "github.com/moldau-broker/moldau/protocol/wire"
+
 // AccessControlEntryRecord adds an ACL. Its numeric fields use the same codes as CreateAcls
 // requests.
 type AccessControlEntryRecord struct {
@@ -16,16 +18,16 @@ type AccessControlEntryRecord struct {
 // RecordType implements Record.
 func (*AccessControlEntryRecord) RecordType() RecordType { return KeyAccessControlEntry }
 
-func (r *AccessControlEntryRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteUUID(&r.ID)
-	c.readOrWriteInt8(&r.ResourceType)
-	c.readOrWriteString(&r.ResourceName)
-	c.readOrWriteInt8(&r.PatternType)
-	c.readOrWriteString(&r.Principal)
-	c.readOrWriteString(&r.Host)
-	c.readOrWriteInt8(&r.Operation)
-	c.readOrWriteInt8(&r.PermissionType)
-	c.readOrWriteTaggedFields()
+func (r *AccessControlEntryRecord) fields(c *wire.Codec) {
+	c.UUID(&r.ID)
+	c.Int8(&r.ResourceType)
+	c.String(&r.ResourceName)
+	c.Int8(&r.PatternType)
+	c.String(&r.Principal)
+	c.String(&r.Host)
+	c.Int8(&r.Operation)
+	c.Int8(&r.PermissionType)
+	c.Tags()
 }
 
 // RemoveAccessControlEntryRecord removes the ACL with the given id.
@@ -36,9 +38,9 @@ type RemoveAccessControlEntryRecord struct {
 // RecordType implements Record.
 func (*RemoveAccessControlEntryRecord) RecordType() RecordType { return KeyRemoveAccessControlEntry }
 
-func (r *RemoveAccessControlEntryRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteUUID(&r.ID)
-	c.readOrWriteTaggedFields()
+func (r *RemoveAccessControlEntryRecord) fields(c *wire.Codec) {
+	c.UUID(&r.ID)
+	c.Tags()
 }
 
 // UserScramCredentialRecord sets a user's SCRAM credential.
@@ -54,14 +56,14 @@ type UserScramCredentialRecord struct {
 // RecordType implements Record.
 func (*UserScramCredentialRecord) RecordType() RecordType { return KeyUserScramCredential }
 
-func (r *UserScramCredentialRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteInt8(&r.Mechanism)
-	c.readOrWriteBytes(&r.Salt)
-	c.readOrWriteBytes(&r.StoredKey)
-	c.readOrWriteBytes(&r.ServerKey)
-	c.readOrWriteInt32(&r.Iterations)
-	c.readOrWriteTaggedFields()
+func (r *UserScramCredentialRecord) fields(c *wire.Codec) {
+	c.String(&r.Name)
+	c.Int8(&r.Mechanism)
+	c.Bytes(&r.Salt)
+	c.Bytes(&r.StoredKey)
+	c.Bytes(&r.ServerKey)
+	c.Int32(&r.Iterations)
+	c.Tags()
 }
 
 // RemoveUserScramCredentialRecord removes a user's SCRAM credential.
@@ -73,10 +75,10 @@ type RemoveUserScramCredentialRecord struct {
 // RecordType implements Record.
 func (*RemoveUserScramCredentialRecord) RecordType() RecordType { return KeyRemoveUserScramCredential }
 
-func (r *RemoveUserScramCredentialRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteInt8(&r.Mechanism)
-	c.readOrWriteTaggedFields()
+func (r *RemoveUserScramCredentialRecord) fields(c *wire.Codec) {
+	c.String(&r.Name)
+	c.Int8(&r.Mechanism)
+	c.Tags()
 }
 
 // DelegationTokenRecord creates or renews a delegation token. Times are in ms since 1970.
@@ -93,15 +95,15 @@ type DelegationTokenRecord struct {
 // RecordType implements Record.
 func (*DelegationTokenRecord) RecordType() RecordType { return KeyDelegationToken }
 
-func (r *DelegationTokenRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.Owner)
-	c.readOrWriteString(&r.Requester)
-	readOrWriteArray(c, &r.Renewers, 1, c.readOrWriteString)
-	c.readOrWriteInt64(&r.IssueTimestamp)
-	c.readOrWriteInt64(&r.MaxTimestamp)
-	c.readOrWriteInt64(&r.ExpirationTimestamp)
-	c.readOrWriteString(&r.TokenID)
-	c.readOrWriteTaggedFields()
+func (r *DelegationTokenRecord) fields(c *wire.Codec) {
+	c.String(&r.Owner)
+	c.String(&r.Requester)
+	wire.Array(c, &r.Renewers, 1, c.String)
+	c.Int64(&r.IssueTimestamp)
+	c.Int64(&r.MaxTimestamp)
+	c.Int64(&r.ExpirationTimestamp)
+	c.String(&r.TokenID)
+	c.Tags()
 }
 
 // RemoveDelegationTokenRecord removes a delegation token.
@@ -112,7 +114,7 @@ type RemoveDelegationTokenRecord struct {
 // RecordType implements Record.
 func (*RemoveDelegationTokenRecord) RecordType() RecordType { return KeyRemoveDelegationToken }
 
-func (r *RemoveDelegationTokenRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.TokenID)
-	c.readOrWriteTaggedFields()
+func (r *RemoveDelegationTokenRecord) fields(c *wire.Codec) {
+	c.String(&r.TokenID)
+	c.Tags()
 }

@@ -1,5 +1,7 @@
 package metadata
 
+import "github.com/moldau-broker/moldau/protocol/wire"
+
 // TopicRecord creates a topic. It is followed by one PartitionRecord per partition.
 type TopicRecord struct {
 	Name    string
@@ -9,10 +11,10 @@ type TopicRecord struct {
 // RecordType implements Record.
 func (*TopicRecord) RecordType() RecordType { return KeyTopic }
 
-func (r *TopicRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.Name)
-	c.readOrWriteUUID(&r.TopicID)
-	c.readOrWriteTaggedFields()
+func (r *TopicRecord) fields(c *wire.Codec) {
+	c.String(&r.Name)
+	c.UUID(&r.TopicID)
+	c.Tags()
 }
 
 // RemoveTopicRecord deletes a topic, its partitions and its configuration.
@@ -23,9 +25,9 @@ type RemoveTopicRecord struct {
 // RecordType implements Record.
 func (*RemoveTopicRecord) RecordType() RecordType { return KeyRemoveTopic }
 
-func (r *RemoveTopicRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteUUID(&r.TopicID)
-	c.readOrWriteTaggedFields()
+func (r *RemoveTopicRecord) fields(c *wire.Codec) {
+	c.UUID(&r.TopicID)
+	c.Tags()
 }
 
 // Values of Leader in PartitionRecord and PartitionChangeRecord.
@@ -63,21 +65,21 @@ type PartitionRecord struct {
 // RecordType implements Record.
 func (*PartitionRecord) RecordType() RecordType { return KeyPartition }
 
-func (r *PartitionRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.PartitionID)
-	c.readOrWriteUUID(&r.TopicID)
-	c.readOrWriteInt32s(&r.Replicas)
-	c.readOrWriteInt32s(&r.ISR)
-	c.readOrWriteInt32s(&r.RemovingReplicas)
-	c.readOrWriteInt32s(&r.AddingReplicas)
-	c.readOrWriteInt32(&r.Leader)
-	c.readOrWriteInt32(&r.LeaderEpoch)
-	c.readOrWriteInt32(&r.PartitionEpoch)
-	c.readOrWriteVersionedField(1, len(r.Directories) > 0, func() { c.readOrWriteUUIDs(&r.Directories) })
-	c.readOrWriteTaggedFields(
-		taggedField{0, 0, r.LeaderRecoveryState != Recovered, func() { c.readOrWriteInt8(&r.LeaderRecoveryState) }},
-		taggedField{1, 2, r.ELR != nil, func() { c.readOrWriteNullableInt32s(&r.ELR) }},
-		taggedField{2, 2, r.LastKnownELR != nil, func() { c.readOrWriteNullableInt32s(&r.LastKnownELR) }},
+func (r *PartitionRecord) fields(c *wire.Codec) {
+	c.Int32(&r.PartitionID)
+	c.UUID(&r.TopicID)
+	c.Int32s(&r.Replicas)
+	c.Int32s(&r.ISR)
+	c.Int32s(&r.RemovingReplicas)
+	c.Int32s(&r.AddingReplicas)
+	c.Int32(&r.Leader)
+	c.Int32(&r.LeaderEpoch)
+	c.Int32(&r.PartitionEpoch)
+	c.Since(1, len(r.Directories) > 0, func() { c.UUIDs(&r.Directories) })
+	c.Tags(
+		wire.Tag(0, r.LeaderRecoveryState != Recovered, func() { c.Int8(&r.LeaderRecoveryState) }),
+		wire.Tag(1, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
+		wire.Tag(2, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
 	)
 }
 
@@ -120,19 +122,19 @@ func (r *PartitionChangeRecord) IsEmpty() bool {
 // RecordType implements Record.
 func (*PartitionChangeRecord) RecordType() RecordType { return KeyPartitionChange }
 
-func (r *PartitionChangeRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteInt32(&r.PartitionID)
-	c.readOrWriteUUID(&r.TopicID)
-	c.readOrWriteTaggedFields(
-		taggedField{0, 0, r.ISR != nil, func() { c.readOrWriteNullableInt32s(&r.ISR) }},
-		taggedField{1, 0, r.Leader != LeaderAsBefore, func() { c.readOrWriteInt32(&r.Leader) }},
-		taggedField{2, 0, r.Replicas != nil, func() { c.readOrWriteNullableInt32s(&r.Replicas) }},
-		taggedField{3, 0, r.RemovingReplicas != nil, func() { c.readOrWriteNullableInt32s(&r.RemovingReplicas) }},
-		taggedField{4, 0, r.AddingReplicas != nil, func() { c.readOrWriteNullableInt32s(&r.AddingReplicas) }},
-		taggedField{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.readOrWriteInt8(&r.LeaderRecoveryState) }},
-		taggedField{6, 2, r.ELR != nil, func() { c.readOrWriteNullableInt32s(&r.ELR) }},
-		taggedField{7, 2, r.LastKnownELR != nil, func() { c.readOrWriteNullableInt32s(&r.LastKnownELR) }},
-		taggedField{8, 1, r.Directories != nil, func() { c.readOrWriteNullableUUIDs(&r.Directories) }},
+func (r *PartitionChangeRecord) fields(c *wire.Codec) {
+	c.Int32(&r.PartitionID)
+	c.UUID(&r.TopicID)
+	c.Tags(
+		wire.Tag(0, r.ISR != nil, func() { c.NullableInt32s(&r.ISR) }),
+		wire.Tag(1, r.Leader != LeaderAsBefore, func() { c.Int32(&r.Leader) }),
+		wire.Tag(2, r.Replicas != nil, func() { c.NullableInt32s(&r.Replicas) }),
+		wire.Tag(3, r.RemovingReplicas != nil, func() { c.NullableInt32s(&r.RemovingReplicas) }),
+		wire.Tag(4, r.AddingReplicas != nil, func() { c.NullableInt32s(&r.AddingReplicas) }),
+		wire.Tag(5, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.Int8(&r.LeaderRecoveryState) }),
+		wire.Tag(6, r.ELR != nil, func() { c.NullableInt32s(&r.ELR) }).Since(2),
+		wire.Tag(7, r.LastKnownELR != nil, func() { c.NullableInt32s(&r.LastKnownELR) }).Since(2),
+		wire.Tag(8, r.Directories != nil, func() { c.NullableUUIDs(&r.Directories) }).Since(1),
 	)
 }
 
@@ -146,7 +148,7 @@ type ClearELRRecord struct {
 // RecordType implements Record.
 func (*ClearELRRecord) RecordType() RecordType { return KeyClearELR }
 
-func (r *ClearELRRecord) readOrWriteFields(c *fieldCodec) {
-	c.readOrWriteString(&r.TopicName)
-	c.readOrWriteTaggedFields()
+func (r *ClearELRRecord) fields(c *wire.Codec) {
+	c.String(&r.TopicName)
+	c.Tags()
 }

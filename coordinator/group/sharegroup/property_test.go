@@ -1,6 +1,7 @@
 package sharegroup
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
@@ -134,7 +134,7 @@ func (w *simulation) checkCompactedLog() {
 		if newest[string(r.Key)] != i {
 			continue
 		}
-		if _, err := restored.Replay(coordinator.RecordMetadata{}, flex.NewReader(r.Key).Int16(), r); err != nil {
+		if _, err := restored.Replay(coordinator.RecordMetadata{}, int16(binary.BigEndian.Uint16(r.Key)), r); err != nil {
 			w.t.Fatal(err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // The record types of share groups in __consumer_offsets; see docs/internals/format/share-records.md.
@@ -21,90 +21,89 @@ const (
 	keyStatePartitions   = 15
 )
 
-const (
-	tagAssignmentTime = 0
-	memberStateStable = 0 // Members of a share group have no other state.
-)
+const memberStateStable = 0 // Members of a share group have no other state.
 
 func encodeMemberRecord(groupID, memberID string, m member) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.rack)
-	v = kbin.AppendCompactString(kbin.AppendCompactString(v, m.clientID), m.clientHost)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, groupID, memberID), Value: flex.AppendTaggedFields(flex.AppendStrings(v, m.topics))}
+	return coordinator.NewRecord(coordinator.Key(keyMember, groupID, memberID), m.metadataFields)
+}
+
+func (m *member) metadataFields(c *wire.Codec) {
+	c.NullableString(&m.rack)
+	c.String(&m.clientID)
+	c.String(&m.clientHost)
+	c.StringSet(&m.topics)
+	c.Tags()
 }
 
 func encodeGroupEpochRecord(groupID string, epoch int32, topicsHash int64) coordinator.Record {
-	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewRecordValue(), epoch), topicsHash)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyGroupEpoch, groupID), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyGroupEpoch, groupID), func(c *wire.Codec) { groupEpochFields(c, &epoch, &topicsHash) })
+}
+
+func groupEpochFields(c *wire.Codec, epoch *int32, topicsHash *int64) {
+	c.Int32(epoch)
+	c.Int64(topicsHash)
+	c.Tags()
 }
 
 func encodeAssignmentEpochRecord(groupID string, epoch int32, atMs int64) coordinator.Record {
-	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), epoch), flex.NewTaggedInt64(tagAssignmentTime, atMs))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyAssignmentEpoch, groupID), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyAssignmentEpoch, groupID), assign.EpochFields(&epoch, &atMs))
 }
 
 func encodeTargetAssignmentRecord(groupID, memberID string, target assign.PartitionSet) coordinator.Record {
-	v := flex.AppendPartitions(flex.NewRecordValue(), target)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetAssignment, groupID, memberID), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyTargetAssignment, groupID, memberID), target.TargetFields)
 }
 
 func encodeCurrentAssignmentRecord(groupID, memberID string, m member) coordinator.Record {
-	v := kbin.AppendInt32(kbin.AppendInt32(flex.NewRecordValue(), m.epoch), m.previousEpoch)
-	v = flex.AppendPartitions(kbin.AppendInt8(v, memberStateStable), m.assigned)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrentAssignment, groupID, memberID), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyCurrentAssignment, groupID, memberID), m.assignmentFields)
+}
+
+func (m *member) assignmentFields(c *wire.Codec) {
+	c.Int32(&m.epoch)
+	c.Int32(&m.previousEpoch)
+	c.Int8(new(int8(memberStateStable)))
+	m.assigned.Fields(c, nil)
+	c.Tags()
 }
 
 func encodeStatePartitionMetadataRecord(groupID string, p statePartitionMetadata) coordinator.Record {
-	v := flex.NewRecordValue()
-	appendTopics := func(wanted func(topicInitializationStatus) bool, appendRest func(topicInitializationStatus)) {
-		ids := p.sortedTopicIDs(wanted)
-		v = kbin.AppendCompactArrayLen(v, len(ids))
-		for _, id := range ids {
-			v = kbin.AppendCompactString(kbin.AppendUuid(v, id), p[id].name)
-			appendRest(p[id])
-			v = flex.AppendTaggedFields(v)
-		}
-	}
-	appendTopics(func(t topicInitializationStatus) bool { return len(t.initializing) > 0 }, func(t topicInitializationStatus) { v = flex.AppendInt32s(v, t.initializing) })
-	appendTopics(func(t topicInitializationStatus) bool { return len(t.initialized) > 0 }, func(t topicInitializationStatus) { v = flex.AppendInt32s(v, t.initialized) })
-	appendTopics(func(t topicInitializationStatus) bool { return t.deleting }, func(topicInitializationStatus) {})
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyStatePartitions, groupID), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyStatePartitions, groupID), p.fields)
 }
 
-func readStatePartitionMetadata(v *flex.Reader) statePartitionMetadata {
-	p := statePartitionMetadata{}
-	readTopics := func(readRest func(*topicInitializationStatus)) {
-		v.ReadArray(func() {
-			id := v.Uuid()
-			topic := p[id]
-			topic.name = v.CompactString()
-			readRest(&topic)
-			v.ReadTaggedFields(nil)
-			p[id] = topic
+// fields are three arrays of topics: initializing, initialized and deleting. A reader adds to p.
+func (p statePartitionMetadata) fields(c *wire.Codec) {
+	type status = topicInitializationStatus
+	topics := func(listed func(status) bool, rest func(*status)) {
+		ids := p.sortedTopicIDs(listed)
+		wire.Array(c, &ids, 16+1+1, func(id *assign.TopicID) {
+			c.UUID(id)
+			t := p[*id]
+			c.String(&t.name)
+			rest(&t)
+			if c.Tags(); c.Reading() {
+				t.initializing, t.initialized = sortedUnion(t.initializing, nil), sortedUnion(t.initialized, nil)
+				p[*id] = t
+			}
 		})
 	}
-	readNumbers := func() (list []int32) {
-		v.ReadArray(func() { list = append(list, v.Int32()) })
-		return sortedUnion(list, nil)
-	}
-	readTopics(func(t *topicInitializationStatus) { t.initializing = readNumbers() })
-	readTopics(func(t *topicInitializationStatus) { t.initialized = readNumbers() })
-	readTopics(func(t *topicInitializationStatus) { t.deleting = true })
-	return p
+	topics(func(t status) bool { return len(t.initializing) > 0 }, func(t *status) { c.Int32s(&t.initializing) })
+	topics(func(t status) bool { return len(t.initialized) > 0 }, func(t *status) { c.Int32s(&t.initialized) })
+	topics(func(t status) bool { return t.deleting }, func(t *status) { t.deleting = true })
+	c.Tags()
 }
 
 // memberTombstones returns the records that delete a member. Kafka accepts them only in this order.
 func memberTombstones(groupID, memberID string) []coordinator.Record {
 	return []coordinator.Record{
-		flex.NewTombstone(keyCurrentAssignment, groupID, memberID),
-		flex.NewTombstone(keyTargetAssignment, groupID, memberID),
-		flex.NewTombstone(keyMember, groupID, memberID),
+		coordinator.Tombstone(keyCurrentAssignment, groupID, memberID),
+		coordinator.Tombstone(keyTargetAssignment, groupID, memberID),
+		coordinator.Tombstone(keyMember, groupID, memberID),
 	}
 }
 
 // Tombstones implements group.PluginGroup. The last tombstone removes the group.
 func (g *shareGroup) Tombstones() []coordinator.Record {
 	return []coordinator.Record{
-		flex.NewTombstone(keyAssignmentEpoch, g.id), flex.NewTombstone(keyStatePartitions, g.id), flex.NewTombstone(keyGroupEpoch, g.id),
+		coordinator.Tombstone(keyAssignmentEpoch, g.id), coordinator.Tombstone(keyStatePartitions, g.id), coordinator.Tombstone(keyGroupEpoch, g.id),
 	}
 }
 
@@ -116,7 +115,7 @@ func (*Manager) OwnsRecordType(recordType int16) bool {
 // Replay implements group.ProtocolPlugin. Any record may create its group or member, because log
 // compaction may have removed the earlier records.
 func (gs *Manager) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
-	key := flex.NewReader(r.Key[2:])
+	key := kbin.Reader{Src: r.Key[2:]}
 	groupID, memberID := key.String(), ""
 	if slices.Contains([]int16{keyMember, keyTargetAssignment, keyCurrentAssignment}, recordType) {
 		memberID = key.String()
@@ -131,34 +130,34 @@ func (gs *Manager) Replay(_ coordinator.RecordMetadata, recordType int16, r coor
 	if gs.groups[groupID] == nil {
 		gs.groups[groupID] = newShareGroup(groupID)
 	}
-	return groupID, flex.ReadRecordValue(r.Value, func(v *flex.Reader) { gs.groups[groupID].replayRecordValue(recordType, memberID, v) })
+	return groupID, r.ReadValue(func(c *wire.Codec) { gs.groups[groupID].replayRecordValue(recordType, memberID, c) })
 }
 
-func (g *shareGroup) replayRecordValue(recordType int16, memberID string, v *flex.Reader) {
+func (g *shareGroup) replayRecordValue(recordType int16, memberID string, c *wire.Codec) {
 	g.settledMetadataVersion = 0
 	switch m := g.members[memberID]; recordType {
 	case keyMember:
-		m.rack, m.clientID, m.clientHost = v.CompactNullableString(), v.CompactString(), v.CompactString()
-		m.topics = v.ReadSortedStrings()
+		m.metadataFields(c)
 		g.members[memberID] = m
 	case keyGroupEpoch:
-		g.epoch, g.topicsHash = v.Int32(), v.Int64()
+		groupEpochFields(c, &g.epoch, &g.topicsHash)
 	case keyAssignmentEpoch:
-		g.assignmentEpoch, g.assignedAtMs = v.Int32(), v.ReadTaggedInt64(tagAssignmentTime)
-		return
+		assign.EpochFields(&g.assignmentEpoch, &g.assignedAtMs)(c)
 	case keyTargetAssignment:
-		g.target[memberID] = v.ReadPartitions()
+		var target assign.PartitionSet
+		target.TargetFields(c)
+		g.target[memberID] = target
 	case keyCurrentAssignment:
-		m.epoch, m.previousEpoch, _, m.assigned = v.Int32(), v.Int32(), v.Int8(), v.ReadPartitions()
+		m.assignmentFields(c)
 		g.members[memberID] = m
 	case keyStatePartitions:
-		g.partitions = readStatePartitionMetadata(v)
+		g.partitions = statePartitionMetadata{}
+		g.partitions.fields(c)
 		maps.DeleteFunc(g.calls, func(id assign.TopicID, _ shareCoordinatorCall) bool {
 			_, known := g.partitions[id]
 			return !known
 		})
 	}
-	v.ReadTaggedFields(nil)
 }
 
 // replayTombstone applies a tombstone. It must not rely on other tombstones being in the log: if a

@@ -10,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // Member epochs with a special meaning in a heartbeat.
@@ -186,7 +185,7 @@ func (g *streamsGroup) State() string {
 
 // Tombstones implements group.PluginGroup.
 func (g *streamsGroup) Tombstones() []coordinator.Record {
-	return []coordinator.Record{flex.NewTombstone(keyTargetEpoch, g.id), flex.NewTombstone(keyGroup, g.id), flex.NewTombstone(keyTopology, g.id)}
+	return []coordinator.Record{coordinator.Tombstone(keyTargetEpoch, g.id), coordinator.Tombstone(keyGroup, g.id), coordinator.Tombstone(keyTopology, g.id)}
 }
 
 // SubscribesToTopic implements group.OffsetCommittingGroup.

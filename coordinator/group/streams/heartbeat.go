@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // Status codes of a heartbeat response. The codes 1 to 3 concern topics and are defined in package
@@ -226,7 +227,10 @@ func (u *groupUpdate) updateMemberMetadata(before member, rq group.ClientRequest
 // joining.
 func (u *groupUpdate) validateOrStoreTopology(t *topology.Topology) *group.APIError {
 	isSame := func(a, b topology.Subtopology) bool {
-		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))
+		ca, cb := wire.NewWriter(nil), wire.NewWriter(nil)
+		subtopologyFields(ca, &a)
+		subtopologyFields(cb, &b)
+		return bytes.Equal(ca.Output(), cb.Output())
 	}
 	switch {
 	case t == nil || t.Epoch < u.topology.Epoch:

@@ -1,12 +1,12 @@
 package streams
 
 import (
-	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group/assign"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // The record types of streams groups in __consumer_offsets, with Kafka's names.
@@ -25,119 +25,165 @@ const (
 	tagAssignmentConfigs      = 1
 	tagStoredDescriptionEpoch = 2
 	tagFailedDescriptionEpoch = 3
-	tagTargetTime             = 0 // In keyTargetEpoch.
 	tagTaskEpochs             = 0 // In the tasks of keyCurrentAssignment.
 )
 
-// The values of the marker byte that precedes a nullable struct.
-const structIsNull, structFollows = -1, 1
-
 func (g *streamsGroup) encodeGroupMetadataRecord() coordinator.Record {
-	optionalEpoch := func(tag uint32, epoch int32) flex.TaggedField {
-		if epoch == unset {
-			return flex.TaggedField{}
+	return coordinator.NewRecord(coordinator.Key(keyGroup, g.id), g.metadataFields)
+}
+
+func (g *streamsGroup) metadataFields(c *wire.Codec) {
+	optionalEpoch := func(tag uint32, epoch *int32) wire.TaggedField {
+		if c.Reading() {
+			*epoch = unset
 		}
-		return flex.TaggedField{Tag: tag, Value: kbin.AppendInt32(nil, epoch)}
+		return wire.Tag(tag, *epoch != unset, func() { c.Int32(epoch) })
 	}
-	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewRecordValue(), g.epoch), g.topicsHash)
-	v = flex.AppendTaggedFields(v,
-		optionalEpoch(tagValidatedTopologyEpoch, g.validatedTopologyEpoch),
-		flex.TaggedField{Tag: tagAssignmentConfigs, Value: appendStringMap(nil, g.assignmentConfigs)},
-		optionalEpoch(tagStoredDescriptionEpoch, g.storedDescriptionEpoch),
-		optionalEpoch(tagFailedDescriptionEpoch, g.failedDescriptionEpoch))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyGroup, g.id), Value: v}
+	c.Int32(&g.epoch)
+	if c.Int64(&g.topicsHash); c.Reading() {
+		g.assignmentConfigs = nil
+	}
+	c.Tags(
+		optionalEpoch(tagValidatedTopologyEpoch, &g.validatedTopologyEpoch),
+		wire.Tag(tagAssignmentConfigs, true, func() { stringMapField(c, &g.assignmentConfigs) }),
+		optionalEpoch(tagStoredDescriptionEpoch, &g.storedDescriptionEpoch),
+		optionalEpoch(tagFailedDescriptionEpoch, &g.failedDescriptionEpoch),
+	)
 }
 
 func (g *streamsGroup) encodeAssignmentEpochRecord() coordinator.Record {
-	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), g.targetEpoch), flex.NewTaggedInt64(tagTargetTime, g.targetTimeMs))
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetEpoch, g.id), Value: v}
+	return coordinator.NewRecord(coordinator.Key(keyTargetEpoch, g.id), assign.EpochFields(&g.targetEpoch, &g.targetTimeMs))
 }
 
 func encodeMemberRecord(groupID string, m member) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.instanceID)
-	v = kbin.AppendCompactNullableString(v, m.rackID)
-	v = kbin.AppendCompactString(v, m.clientID)
-	v = kbin.AppendCompactString(v, m.clientHost)
-	v = kbin.AppendInt32(v, m.rebalanceTimeoutMs)
-	v = kbin.AppendInt32(v, m.topologyEpoch)
-	v = kbin.AppendCompactString(v, m.processID)
-	if m.endpoint == nil {
-		v = kbin.AppendInt8(v, structIsNull)
-	} else {
-		v = kbin.AppendCompactString(kbin.AppendInt8(v, structFollows), m.endpoint.Host)
-		v = flex.AppendTaggedFields(kbin.AppendUint16(v, m.endpoint.Port))
-	}
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, groupID, m.id), Value: flex.AppendTaggedFields(appendStringMap(v, m.tags))}
+	return coordinator.NewRecord(coordinator.Key(keyMember, groupID, m.id), m.memberMetadata.fields)
+}
+
+func (m *memberMetadata) fields(c *wire.Codec) {
+	c.NullableString(&m.instanceID)
+	c.NullableString(&m.rackID)
+	c.String(&m.clientID)
+	c.String(&m.clientHost)
+	c.Int32(&m.rebalanceTimeoutMs)
+	c.Int32(&m.topologyEpoch)
+	c.String(&m.processID)
+	wire.NullableStruct(c, &m.endpoint, -1, func(e *kmsg.Endpoint) {
+		c.String(&e.Host)
+		c.Uint16(&e.Port)
+		c.Tags()
+	})
+	stringMapField(c, &m.tags)
+	c.Tags()
 }
 
 func encodeTargetAssignmentRecord(groupID, memberID string, tasks taskSet) coordinator.Record {
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyTarget, groupID, memberID), Value: flex.AppendTaggedFields(appendTasks(flex.NewRecordValue(), tasks, keyTarget))}
+	return coordinator.NewRecord(coordinator.Key(keyTarget, groupID, memberID), func(c *wire.Codec) { targetFields(c, &tasks) })
+}
+
+func targetFields(c *wire.Codec, tasks *taskSet) {
+	taskFields(c, tasks, false, 0)
+	c.Tags()
 }
 
 func encodeCurrentAssignmentRecord(groupID string, m member) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewRecordValue(), m.epoch)
-	v = kbin.AppendInt32(v, m.previousEpoch)
-	v = kbin.AppendInt8(v, int8(m.state))
-	v = appendTasks(v, m.assigned, keyCurrentAssignment)
-	v = appendTasks(v, m.revoking, keyCurrentAssignment)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrentAssignment, groupID, m.id), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyCurrentAssignment, groupID, m.id), m.currentAssignment.fields)
 }
 
-// appendTasks encodes the tasks as three arrays: active, standby and warm-up.
-func appendTasks(b []byte, tasks taskSet, recordType int16) []byte {
-	for r := range roleCount {
-		b = appendArray(b, tasks.toTaskIDs(r), func(b []byte, ids kmsg.TaskIDs) []byte {
-			b = flex.AppendInt32s(kbin.AppendCompactString(b, ids.SubtopologyID), ids.Partitions)
-			if recordType == keyTarget || r != active {
-				return flex.AppendTaggedFields(b)
+func (a *currentAssignment) fields(c *wire.Codec) {
+	c.Int32(&a.epoch)
+	c.Int32(&a.previousEpoch)
+	c.Int8((*int8)(&a.state))
+	taskFields(c, &a.assigned, true, a.epoch)
+	taskFields(c, &a.revoking, true, a.epoch)
+	c.Tags()
+}
+
+// taskFields are three arrays: active, standby and warm-up tasks. If withEpochs is set, a writer adds the
+// epoch of each active task. A reader gives defaultEpoch to active tasks that have none.
+func taskFields(c *wire.Codec, tasks *taskSet, withEpochs bool, defaultEpoch int32) {
+	if c.Reading() {
+		*tasks = make(taskSet)
+	}
+	for role := range roleCount {
+		list := tasks.toTaskIDs(role)
+		wire.Array(c, &list, 3, func(ids *kmsg.TaskIDs) {
+			c.String(&ids.SubtopologyID)
+			c.Int32s(&ids.Partitions)
+			var epochs []int32
+			c.Tags(wire.Tag(tagTaskEpochs, withEpochs && role == active, func() {
+				for _, n := range ids.Partitions {
+					epochs = append(epochs, (*tasks)[newTaskWithRole(ids.SubtopologyID, n, role)])
+				}
+				c.NullableInt32s(&epochs)
+			}))
+			if !c.Reading() {
+				return
 			}
-			epochs := appendArray(nil, ids.Partitions, func(b []byte, n int32) []byte {
-				return kbin.AppendInt32(b, tasks[newTaskWithRole(ids.SubtopologyID, n, r)])
-			})
-			return flex.AppendTaggedFields(b, flex.TaggedField{Tag: tagTaskEpochs, Value: epochs})
+			for i, n := range ids.Partitions {
+				switch task := newTaskWithRole(ids.SubtopologyID, n, role); {
+				case role != active:
+					(*tasks)[task] = 0
+				case len(epochs) == len(ids.Partitions):
+					(*tasks)[task] = epochs[i]
+				default:
+					(*tasks)[task] = defaultEpoch
+				}
+			}
 		})
 	}
-	return b
 }
 
 func encodeTopologyRecord(groupID string, t *topology.Topology) coordinator.Record {
-	v := appendArray(kbin.AppendInt32(flex.NewRecordValue(), t.Epoch), t.Subtopologies, appendSubtopology)
-	return coordinator.Record{Key: flex.EncodeRecordKey(keyTopology, groupID), Value: flex.AppendTaggedFields(v)}
+	return coordinator.NewRecord(coordinator.Key(keyTopology, groupID), func(c *wire.Codec) { topologyFields(c, t) })
 }
 
-func appendSubtopology(b []byte, s topology.Subtopology) []byte {
-	b = kbin.AppendCompactString(b, s.SubtopologyID)
-	b = flex.AppendStrings(b, s.SourceTopics)
-	b = flex.AppendStrings(b, s.SourceTopicRegex)
-	b = appendArray(b, s.StateChangelogTopics, appendTopicInfo)
-	b = flex.AppendStrings(b, s.RepartitionSinkTopics)
-	b = appendArray(b, s.RepartitionSourceTopics, appendTopicInfo)
-	return flex.AppendTaggedFields(appendArray(b, s.CopartitionGroups, func(b []byte, g topology.CopartitionGroup) []byte {
-		b = appendArray(b, g.SourceTopics, kbin.AppendInt16)
-		b = appendArray(b, g.SourceTopicRegex, kbin.AppendInt16)
-		return flex.AppendTaggedFields(appendArray(b, g.RepartitionSourceTopics, kbin.AppendInt16))
-	}))
+func topologyFields(c *wire.Codec, t *topology.Topology) {
+	c.Int32(&t.Epoch)
+	wire.Array(c, &t.Subtopologies, 8, func(s *topology.Subtopology) { subtopologyFields(c, s) })
+	c.Tags()
 }
 
-func appendTopicInfo(b []byte, t kmsg.TopicInfo) []byte {
-	b = kbin.AppendCompactString(b, t.Topic)
-	b = kbin.AppendInt32(b, t.NumPartitions)
-	b = kbin.AppendInt16(b, t.ReplicationFactor)
-	return flex.AppendTaggedFields(appendArray(b, t.Configs, func(b []byte, c kmsg.TopicInfoConfig) []byte { return appendKeyValue(b, c.Key, c.Value) }))
-}
-
-func appendStringMap(b []byte, m map[string]string) []byte {
-	return appendArray(b, sortedKeys(m), func(b []byte, key string) []byte { return appendKeyValue(b, key, m[key]) })
-}
-
-func appendKeyValue(b []byte, key, value string) []byte {
-	return flex.AppendTaggedFields(kbin.AppendCompactString(kbin.AppendCompactString(b, key), value))
-}
-
-func appendArray[T any](b []byte, list []T, appendElement func([]byte, T) []byte) []byte {
-	b = kbin.AppendCompactArrayLen(b, len(list))
-	for _, element := range list {
-		b = appendElement(b, element)
+func subtopologyFields(c *wire.Codec, s *topology.Subtopology) {
+	topicInfo := func(t *kmsg.TopicInfo) {
+		c.String(&t.Topic)
+		c.Int32(&t.NumPartitions)
+		c.Int16(&t.ReplicationFactor)
+		wire.Array(c, &t.Configs, 3, keyValueFields(c))
+		c.Tags()
 	}
-	return b
+	c.String(&s.SubtopologyID)
+	c.Strings(&s.SourceTopics)
+	c.Strings(&s.SourceTopicRegex)
+	wire.Array(c, &s.StateChangelogTopics, 9, topicInfo)
+	c.Strings(&s.RepartitionSinkTopics)
+	wire.Array(c, &s.RepartitionSourceTopics, 9, topicInfo)
+	wire.Array(c, &s.CopartitionGroups, 4, func(g *topology.CopartitionGroup) {
+		wire.Array(c, &g.SourceTopics, 2, c.Int16)
+		wire.Array(c, &g.SourceTopicRegex, 2, c.Int16)
+		wire.Array(c, &g.RepartitionSourceTopics, 2, c.Int16)
+		c.Tags()
+	})
+	c.Tags()
+}
+
+func keyValueFields(c *wire.Codec) func(*kmsg.TopicInfoConfig) {
+	return func(pair *kmsg.TopicInfoConfig) {
+		c.String(&pair.Key)
+		c.String(&pair.Value)
+		c.Tags()
+	}
+}
+
+// stringMapField is an array of keys and values, sorted by key. Null reads as an empty map.
+func stringMapField(c *wire.Codec, m *map[string]string) {
+	pairs := []kmsg.TopicInfoConfig{}
+	for _, key := range sortedKeys(*m) {
+		pairs = append(pairs, kmsg.TopicInfoConfig{Key: key, Value: (*m)[key]})
+	}
+	if wire.NullableArray(c, &pairs, 3, keyValueFields(c)); c.Reading() {
+		*m = make(map[string]string)
+		for _, pair := range pairs {
+			(*m)[pair.Key] = pair.Value
+		}
+	}
 }

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // TestRecordsOfApacheKafka replays records that Apache Kafka wrote. Encoding the resulting state must
@@ -30,7 +30,7 @@ func TestRecordsOfApacheKafka(t *testing.T) {
 		if _, err := fmt.Sscanf(line, "%x %x", &want.Key, &want.Value); err != nil {
 			t.Fatal(err)
 		}
-		key := flex.NewReader(want.Key)
+		key := kbin.Reader{Src: want.Key}
 		recordType, id, memberID := key.Int16(), key.String(), key.String()
 		types[recordType] = true
 		if _, err := c.Replay(coordinator.RecordMetadata{}, recordType, want); err != nil {
@@ -69,7 +69,7 @@ func TestWarmupTaskFromLogBecomesActive(t *testing.T) {
 	s.exchangeHeartbeat(b)
 	g := s.streams.groups["g"]
 	target, _ := hex.DecodeString("0000" + none + none + firstTask + noTags)
-	if _, err := s.streams.Replay(coordinator.RecordMetadata{}, keyTarget, coordinator.Record{Key: flex.EncodeRecordKey(keyTarget, "g", "b"), Value: target}); err != nil {
+	if _, err := s.streams.Replay(coordinator.RecordMetadata{}, keyTarget, coordinator.Record{Key: coordinator.Key(keyTarget, "g", "b"), Value: target}); err != nil {
 		t.Fatal(err)
 	}
 	g.epoch, g.targetEpoch = g.epoch+1, g.targetEpoch+1

@@ -12,7 +12,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/sticky"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
-	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // groupUpdate holds a working copy of a group, and the log records for the changes made to the
@@ -89,7 +88,7 @@ func (u *groupUpdate) bumpGroupEpoch() {
 }
 
 func (u *groupUpdate) writeMemberTombstones(id string) {
-	u.addRecords(flex.NewTombstone(keyCurrentAssignment, u.id, id), flex.NewTombstone(keyTarget, u.id, id), flex.NewTombstone(keyMember, u.id, id))
+	u.addRecords(coordinator.Tombstone(keyCurrentAssignment, u.id, id), coordinator.Tombstone(keyTarget, u.id, id), coordinator.Tombstone(keyMember, u.id, id))
 	delete(u.members, id)
 	delete(u.targets, id)
 }
