@@ -4,6 +4,7 @@
 //   - batch: checks, changes, reads and builds record batches (magic 2). Begin there to see what a
 //     broker does with a client's records.
 //   - codec: compresses and decompresses the records of a batch as streams.
+//   - wire: the flexible encoding of the records in Kafka's internal logs.
 //   - metadata: the records of the cluster metadata log.
 //   - config: the settings of topics, brokers and groups.
 //   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.

@@ -3,6 +3,9 @@ package group
 import (
 	"encoding/binary"
 	"slices"
+	"unicode/utf16"
+
+	"github.com/zeebo/xxh3"
 )
 
 // combinedTopicMetadataHash returns a hash of everything about a group's topics that matters to its
@@ -19,7 +22,7 @@ func combinedTopicMetadataHash(names []string, c ClusterMetadata) int64 {
 	if len(all) == 0 {
 		return 0
 	}
-	return int64(xxh3(all))
+	return int64(xxh3.Hash(all))
 }
 
 // hashTopicMetadata returns the hash of one topic.
@@ -39,5 +42,14 @@ func hashTopicMetadata(t Topic) uint64 {
 			b = appendUTF16AndLength(b, rack)
 		}
 	}
-	return xxh3(b)
+	return xxh3.Hash(b)
+}
+
+// appendUTF16AndLength appends the UTF-16 code units of s to b, followed by their count.
+func appendUTF16AndLength(b []byte, s string) []byte {
+	units := utf16.Encode([]rune(s))
+	for _, u := range units {
+		b = binary.LittleEndian.AppendUint16(b, u)
+	}
+	return binary.LittleEndian.AppendUint32(b, uint32(len(units)))
 }

@@ -106,7 +106,7 @@ var restrictedImports = []importRestriction{
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
 	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},
-	{[]string{"github.com/tidwall/btree"}, []string{"coordinator"}, false},
+	{[]string{"github.com/tidwall/btree", "github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
 		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration"},
