@@ -1,5 +1,5 @@
-# golangci-lint, format v2. Sorted; each exception carries its reason. The list
-# of files longer than 600 lines, below, may only shrink.
+# golangci-lint, format v2. Sorted; each exception carries its reason. There is no limit
+# on the length of functions or files: such limits cut one switch into three functions.
 version: "2"
 
 run:
@@ -14,7 +14,6 @@ linters:
     - errorlint
     - fatcontext
     - forbidigo
-    - funlen
     - gocritic
     - godot
     - govet
@@ -62,10 +61,6 @@ linters:
         - pattern: ^rand\.(N|Int|IntN|Int32N|Int64N|Uint64N|Float64|Shuffle|Perm)$
           pkg: ^math/rand/v2$
           msg: "draw from a *rand.Rand that was passed in, so that a seed repeats the run"
-    funlen:
-      lines: 70
-      statements: -1
-      ignore-comments: true
     godot:
       scope: declarations
     govet:
@@ -84,8 +79,6 @@ linters:
         - name: error-strings
         - name: errorf
         - name: exported
-        - name: file-length-limit
-          arguments: [{ max: 600, skipComments: false, skipBlankLines: false }]
         - name: increment-decrement
         - name: package-comments
         - name: receiver-naming
@@ -103,12 +96,6 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # A table is long without being hard: of cases, and of Kafka's settings.
-      - path: _test\.go$
-        linters: [funlen]
-      - path: ^protocol/config/
-        linters: [funlen]
-        text: Settings
       # "A NotLeaderError says …" reads better than the form that godoc once wanted.
       - linters: [revive]
         text: should be of the form

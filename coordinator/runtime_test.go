@@ -20,7 +20,7 @@ func withTestRuntime(t *testing.T, f func(*testing.T, *testRuntime)) {
 	synctest.Test(t, func(t *testing.T) { f(t, newTestRuntime(t)) })
 }
 
-func TestAsk(t *testing.T) {
+func TestSubmitAndWait(t *testing.T) {
 	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		r.expectError(get{"a"}, coordinator.ErrNotCoordinator)
 		r.becomeLeader()
@@ -454,13 +454,13 @@ func TestBroadcast(t *testing.T) {
 	})
 }
 
-// TestNextOffset checks that ShardCallContext.NextOffset is the offset of the next record. Reads and
+// TestNextOffset checks that CallContext.NextOffset is the offset of the next record. Reads and
 // rejected appends must not advance it.
 func TestNextOffset(t *testing.T) {
 	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		var offsets []int64
 		r.prep = func(s *kvShard) {
-			s.onStep = func(m coordinator.ShardCallContext) { offsets = append(offsets, m.NextOffset) }
+			s.onStep = func(m coordinator.CallContext) { offsets = append(offsets, m.NextOffset) }
 		}
 		r.becomeLeader()
 		r.mustSubmit(put{"a", "1"})

@@ -100,8 +100,8 @@ func (a *shardActor) runWorkItem(w workItem) error {
 		metrics := a.rt.opts.Metrics
 		observeElapsedTime(metrics.QueueTime, w.job.queuedAt)
 		defer observeElapsedTime(metrics.ProcessingTime, startDurationMeasurement(metrics.ProcessingTime))
-		return a.callShardAndApplyEffects(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
-			return a.shard.Step(m, w.job.ticket, w.job.in)
+		return a.callShardAndApplyEffects(w.job.ticket, w.job.in, func(call CallContext) Effects {
+			return a.shard.Step(call, w.job.ticket, w.job.in)
 		})
 	}
 	return nil
@@ -122,7 +122,7 @@ func (a *shardActor) fireDueTimers() error {
 			a.failTimedOutReplies(now)
 			continue
 		}
-		err := a.callShardAndApplyEffects(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
+		err := a.callShardAndApplyEffects(0, key, func(call CallContext) Effects { return a.shard.OnTimer(call, key) })
 		if err != nil {
 			return err
 		}
@@ -134,11 +134,11 @@ func (a *shardActor) fireDueTimers() error {
 // callShardAndApplyEffects runs one transition of the coordinator's state machine. It calls decide and
 // executes the returned Effects: it appends the records, sets the timers, and queues the replies and
 // outgoing messages.
-func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(ShardCallContext) Effects) error {
-	m := a.newCallContext()
-	eff := decide(m)
+func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(CallContext) Effects) error {
+	call := a.newCallContext()
+	eff := decide(call)
 	if len(eff.Records) > 0 {
-		refused, err := a.appendAndReplay(m, eff)
+		refused, err := a.appendAndReplay(call, eff)
 		if err != nil {
 			return err
 		}
@@ -149,27 +149,27 @@ func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(S
 			}
 		}
 	}
-	a.applyEffects(m.Now, eff)
+	a.applyEffects(call.Now, eff)
 	return nil
 }
 
 // appendAndReplay appends eff.Records to the log and applies them to the shard. If the log rejects
 // the records and writes nothing, the error is returned as refused, and the shard can keep running.
 // Any other error is returned as err.
-func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, err error) {
+func (a *shardActor) appendAndReplay(call CallContext, eff Effects) (refused, err error) {
 	recs := eff.Records
-	base, err := a.appendRecords(m.Now, eff)
+	base, err := a.appendRecords(call.Now, eff)
 	if r, ok := errors.AsType[*AppendRejectedError](err); ok {
 		a.rt.opts.Metrics.Refused.Inc()
 		return r, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("append %d records at offset %d: %w", len(recs), m.NextOffset, err)
+		return nil, fmt.Errorf("append %d records at offset %d: %w", len(recs), call.NextOffset, err)
 	}
-	if base != m.NextOffset {
-		panic(fmt.Sprintf("BUG: records were decided for offset %d and appended at %d: somebody else writes to the shard's log", m.NextOffset, base))
+	if base != call.NextOffset {
+		panic(fmt.Sprintf("BUG: records were decided for offset %d and appended at %d: somebody else writes to the shard's log", call.NextOffset, base))
 	}
-	at := RecordMetadata{TimestampMs: m.Now.UnixMilli(), ProducerID: -1, ProducerEpoch: -1}
+	at := RecordMetadata{TimestampMs: call.Now.UnixMilli(), ProducerID: -1, ProducerEpoch: -1}
 	if w := eff.Within; w != nil {
 		at.ProducerID, at.ProducerEpoch = w.ProducerID, w.Epoch
 	}
@@ -275,8 +275,8 @@ func (a *shardActor) sendReply(r Reply) {
 
 // newCallContext returns the current time, the random source and the log end offset, for the next call
 // into the shard.
-func (a *shardActor) newCallContext() ShardCallContext {
-	return ShardCallContext{Now: a.rt.opts.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
+func (a *shardActor) newCallContext() CallContext {
+	return CallContext{Now: a.rt.opts.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
 }
 
 // scheduleNextTimer sets a.alarm to fire at the earliest deadline in a.timers, so that one

@@ -9,9 +9,9 @@ import (
 // the coordinator's state machine copies it into the Reply. 0 means that no reply is expected.
 type RequestID uint64
 
-// ShardCallContext holds the external values that a shard may use during one call: the time, a random
+// CallContext holds the external values that a shard may use during one call: the time, a random
 // source and the log end offset.
-type ShardCallContext struct {
+type CallContext struct {
 	// Now is the current time. Timers rely on its monotonic clock reading, which never goes backwards.
 	// Its wall-clock reading, which is written to logs, may go backwards.
 	Now time.Time
@@ -75,7 +75,7 @@ type RecordMetadata struct {
 type Shard interface {
 	// Step handles one input, such as a client request. The RequestID identifies the caller that waits
 	// for the Reply. The Reply may be in the Effects returned by this call or by a later call.
-	Step(m ShardCallContext, t RequestID, in any) Effects
+	Step(call CallContext, id RequestID, in any) Effects
 
 	// OnAppendRejected is called if the log rejected the records returned by Step, OnTimer or
 	// OnLoaded. Nothing was written, so the runtime does not call Replay. The runtime discards the
@@ -83,14 +83,14 @@ type Shard interface {
 	// new Effects must not contain records.
 	//
 	// The arguments depend on the method that returned the rejected records:
-	//   - Step: "t" and "in" are the same as in that call.
-	//   - OnTimer: "t" is 0, and "in" is the timer's key.
-	//   - OnLoaded: "t" is 0, and "in" is nil.
-	OnAppendRejected(m ShardCallContext, t RequestID, in any, err error) Effects
+	//   - Step: "id" and "in" are the same as in that call.
+	//   - OnTimer: "id" is 0, and "in" is the timer's key.
+	//   - OnLoaded: "id" is 0, and "in" is nil.
+	OnAppendRejected(call CallContext, id RequestID, in any, err error) Effects
 
 	// OnTimer is called when a timer that the shard set through Effects.Timers is due. The runtime
 	// removes the timer before the call.
-	OnTimer(m ShardCallContext, key any) Effects
+	OnTimer(call CallContext, key any) Effects
 
 	// Replay applies one record to the shard's persistent (hard) state. It is called while the
 	// log is loaded, and after each append. An error means that the log is unreadable, and
@@ -103,7 +103,7 @@ type Shard interface {
 
 	// OnLoaded lets the shard set its timers. It is called once, after the log was replayed and
 	// before the first call of Step.
-	OnLoaded(m ShardCallContext) Effects
+	OnLoaded(call CallContext) Effects
 }
 
 // CommitListener is an optional interface. A Shard implements it to be notified when the records

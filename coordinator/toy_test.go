@@ -17,14 +17,14 @@ import (
 
 // kvShard is a minimal shard that stores keys and values in a map. It uses every feature of the runtime.
 type kvShard struct {
-	values  map[string]string                    // Rebuilt from the log.
-	pending map[int64]map[string]string          // The writes of open transactions; rebuilt from the log.
-	sleeper map[any]coordinator.RequestID        // The waiting sleep inputs; only in memory.
-	told    []int64                              // The offsets that OnCommitted received.
-	owed    []any                                // The messages that OnLoaded sends.
-	onStep  func(m coordinator.ShardCallContext) // Called at the start of each step, if set.
-	loaded  []coordinator.TimerUpdate            // The timers that OnLoaded sets.
-	fired   func(key any, now time.Time)         // Called when a timer fires, if set.
+	values  map[string]string               // Rebuilt from the log.
+	pending map[int64]map[string]string     // The writes of open transactions; rebuilt from the log.
+	sleeper map[any]coordinator.RequestID   // The waiting sleep inputs; only in memory.
+	told    []int64                         // The offsets that OnCommitted received.
+	owed    []any                           // The messages that OnLoaded sends.
+	onStep  func(m coordinator.CallContext) // Called at the start of each step, if set.
+	loaded  []coordinator.TimerUpdate       // The timers that OnLoaded sets.
+	fired   func(key any, now time.Time)    // Called when a timer fires, if set.
 }
 
 func newKVShard() *kvShard {
@@ -58,32 +58,32 @@ func replyEffects(t coordinator.RequestID, body any) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Body: body}}}
 }
 
-func (s *kvShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+func (s *kvShard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	if s.onStep != nil {
-		s.onStep(m)
+		s.onStep(call)
 	}
 	switch in := in.(type) {
 	case put:
-		eff := replyEffects(t, in.value)
+		eff := replyEffects(id, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		return eff
 	case notify:
-		eff := replyEffects(t, in.value)
+		eff := replyEffects(id, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		eff.Sends = []any{in.value}
 		return eff
 	case within:
-		eff := replyEffects(t, in.value)
+		eff := replyEffects(id, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
 		eff.Within = &coordinator.TxnIdentity{ProducerID: in.producerID}
 		return eff
 	case get:
-		return replyEffects(t, s.values[in.key])
+		return replyEffects(id, s.values[in.key])
 	case sleep:
-		s.sleeper[in.key] = t
-		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in.key, At: m.Now.Add(in.d)}}}
+		s.sleeper[in.key] = id
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in.key, At: call.Now.Add(in.d)}}}
 	case cancel:
-		eff := replyEffects(t, "cancelled")
+		eff := replyEffects(id, "cancelled")
 		eff.Timers = []coordinator.TimerUpdate{{Key: in.key}}
 		return eff
 	case reply:
@@ -91,18 +91,18 @@ func (s *kvShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, 
 	case block:
 		close(in.entered)
 		<-in.until
-		return replyEffects(t, nil)
+		return replyEffects(id, nil)
 	}
 	panic(fmt.Sprintf("toy got %T", in))
 }
 
-func (s *kvShard) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
-	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
+func (s *kvShard) OnAppendRejected(_ coordinator.CallContext, id coordinator.RequestID, _ any, err error) coordinator.Effects {
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
-func (s *kvShard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+func (s *kvShard) OnTimer(call coordinator.CallContext, key any) coordinator.Effects {
 	if s.fired != nil {
-		s.fired(key, m.Now)
+		s.fired(key, call.Now)
 	}
 	t := s.sleeper[key]
 	delete(s.sleeper, key)
@@ -131,7 +131,7 @@ func (s *kvShard) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	delete(s.pending, producerID)
 }
 
-func (s *kvShard) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
+func (s *kvShard) OnLoaded(coordinator.CallContext) coordinator.Effects {
 	return coordinator.Effects{Timers: s.loaded, Sends: s.owed}
 }
 

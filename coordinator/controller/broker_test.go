@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -121,7 +122,7 @@ func TestUnfencing(t *testing.T) {
 	}
 	stale := c.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.BrokerEpoch-- })
 	unknown := c.heartbeat(7)
-	if stale.ErrorCode != 77 || unknown.ErrorCode != 77 {
+	if stale.ErrorCode != kerr.StaleBrokerEpoch.Code || unknown.ErrorCode != kerr.StaleBrokerEpoch.Code {
 		t.Errorf("stale epoch: %d, unknown broker: %d, want 77", stale.ErrorCode, unknown.ErrorCode)
 	}
 }
@@ -294,7 +295,7 @@ func TestDirectoryFails(t *testing.T) {
 	d.Topics = append(d.Topics, rt)
 	assign.Directories = append(assign.Directories, d)
 	out := mustSend[*kmsg.AssignReplicasToDirsResponse](c, assign).Directories[0].Topics[0].Partitions
-	if out[0].ErrorCode != 0 || out[1].ErrorCode != 3 {
+	if out[0].ErrorCode != 0 || out[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("%+v", out)
 	}
 	if p := c.partition("t", 0); p.Directories[0] != d.ID || p.Leader != 2 {
@@ -324,7 +325,7 @@ func TestProducerIDs(t *testing.T) {
 	}
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID, req.BrokerEpoch = 1, c.epochs[1]+1
-	if resp := mustSend[*kmsg.AllocateProducerIDsResponse](c, req); resp.ErrorCode != 77 {
+	if resp := mustSend[*kmsg.AllocateProducerIDsResponse](c, req); resp.ErrorCode != kerr.StaleBrokerEpoch.Code {
 		t.Errorf("a stale epoch: %+v", resp)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -126,7 +127,7 @@ func TestAlterIsAllOrNothing(t *testing.T) {
 	req := alterConfigsRequest(KindTopic, "a", configEdit{"retention.ms", 0, "5"}, configEdit{"segment.bytes", 0, "x"})
 	req.Resources = append(req.Resources, alterConfigsRequest(KindTopic, "b", configEdit{"retention.ms", 0, "6"}).Resources...)
 	resp := mustSend[*kmsg.IncrementalAlterConfigsResponse](c, req)
-	if resp.Resources[0].ErrorCode != 40 || resp.Resources[1].ErrorCode != 0 {
+	if resp.Resources[0].ErrorCode != kerr.InvalidConfig.Code || resp.Resources[1].ErrorCode != 0 {
 		t.Errorf("%+v", resp.Resources)
 	}
 	if a, b := c.image().ResourceConfig(KindTopic, "a"), c.image().ResourceConfig(KindTopic, "b"); a != nil || b["retention.ms"] != "6" {

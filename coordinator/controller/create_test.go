@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -136,7 +137,7 @@ func TestCreateTopicsHidesSettings(t *testing.T) {
 	resp := mustSendClientRequest[*kmsg.CreateTopicsResponse](c, ClientRequest{
 		Body: createTopicsRequest(newTopic("t", 2, 1)), Describable: func(string) bool { return false },
 	})
-	if rt := resp.Topics[0]; rt.ErrorCode != 0 || rt.ConfigErrorCode != 29 || rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || len(rt.Configs) != 0 {
+	if rt := resp.Topics[0]; rt.ErrorCode != 0 || rt.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code || rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || len(rt.Configs) != 0 {
 		t.Errorf("%+v", rt)
 	}
 }

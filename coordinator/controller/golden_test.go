@@ -99,7 +99,7 @@ func TestKafkaLogIsTakenOver(t *testing.T) {
 			t.Fatalf("offset %d: %v", offsets[i], err)
 		}
 	}
-	if eff := s.OnLoaded(coordinator.ShardCallContext{NextOffset: s.end}); len(eff.Records) != 0 {
+	if eff := s.OnLoaded(coordinator.CallContext{NextOffset: s.end}); len(eff.Records) != 0 {
 		t.Errorf("it begins with %d records", len(eff.Records))
 	}
 }

@@ -148,7 +148,7 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eff := s.OnLoaded(coordinator.ShardCallContext{NextOffset: s.end})
+	eff := s.OnLoaded(coordinator.CallContext{NextOffset: s.end})
 	for i, rec := range eff.Records {
 		if err := s.Replay(coordinator.RecordMetadata{Offset: s.end}, rec); err != nil {
 			t.Fatalf("record %d: %v", i, err)

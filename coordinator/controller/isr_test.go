@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -92,7 +93,7 @@ func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 		t.Errorf("error %d, want 100", got)
 	}
 	req.BrokerEpoch++
-	if got := mustSend[*kmsg.AlterPartitionResponse](c, req); got.ErrorCode != 77 {
+	if got := mustSend[*kmsg.AlterPartitionResponse](c, req); got.ErrorCode != kerr.StaleBrokerEpoch.Code {
 		t.Errorf("stale broker: error %d, want 77", got.ErrorCode)
 	}
 }
@@ -195,7 +196,7 @@ func TestElectLeaders(t *testing.T) {
 	if resp := elect(0); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 0 {
 		t.Errorf("all partitions: %+v", resp.Topics)
 	}
-	if resp := elect(5); resp.ErrorCode != 42 || len(resp.Topics) != 0 {
+	if resp := elect(5); resp.ErrorCode != kerr.InvalidRequest.Code || len(resp.Topics) != 0 {
 		t.Errorf("all partitions, by no known type: %+v", resp)
 	}
 }

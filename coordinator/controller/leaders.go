@@ -171,18 +171,18 @@ const maxElections = 1000
 
 // electPreferredLeaders moves leadership back to preferred replicas.
 func (s *Shard) electPreferredLeaders() []metadata.Record {
-	return s.electLeadersForMatchingPartitions(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
+	return s.electLeaders(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
 }
 
 // electUncleanLeaders runs unclean leader elections for leaderless partitions whose topic
 // allows them. Records may be lost.
 func (s *Shard) electUncleanLeaders() []metadata.Record {
-	return s.electLeadersForMatchingPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
+	return s.electLeaders(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersForMatchingPartitions elects leaders for the partitions that match the filter pick. If allow is not
+// electLeaders elects leaders for the partitions that match the filter pick. If allow is not
 // nil, the partition's topic must also match allow.
-func (s *Shard) electLeadersForMatchingPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
+func (s *Shard) electLeaders(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {
 		for _, p := range t.Partitions {

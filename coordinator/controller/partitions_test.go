@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -97,7 +98,7 @@ func TestCreatePartitionsDuplicates(t *testing.T) {
 		req.Topics = append(req.Topics, rt)
 	}
 	resp := mustSend[*kmsg.CreatePartitionsResponse](c, req)
-	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != 42 || stringOrNull(resp.Topics[0].ErrorMessage) != "Duplicate topic name." {
+	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code || stringOrNull(resp.Topics[0].ErrorMessage) != "Duplicate topic name." {
 		t.Errorf("%+v", resp.Topics)
 	}
 }

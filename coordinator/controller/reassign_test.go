@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -68,7 +69,7 @@ func TestReassign(t *testing.T) {
 	if len(got) != 1 || got[0].Topic != "t" || !cmp.Equal(got[0].Partitions[0].AddingReplicas, []int32{3}) || !cmp.Equal(got[0].Partitions[0].RemovingReplicas, []int32{1}) {
 		t.Errorf("listed: %+v", got)
 	}
-	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
+	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != kerr.NewLeaderElected.Code {
 		t.Errorf("the leader that goes: error %d, want 108", got.ErrorCode)
 	}
 	p = c.partition("t", 0)
@@ -133,7 +134,7 @@ func TestReassignShrinks(t *testing.T) {
 	if p := c.partition("t", 0); !p.isReassigning() || len(p.Replicas) != 3 {
 		t.Fatalf("3 is not in sync, and it is done: %+v", p)
 	}
-	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
+	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != kerr.NewLeaderElected.Code {
 		t.Errorf("error %d, want 108", got.ErrorCode)
 	}
 	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{2, 3}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() {

@@ -48,97 +48,98 @@ func newMetadataReplayer(supported map[string]FeatureLevelRange) *metadataReplay
 
 // replay applies one record. It fails if this release does not support the record, or if
 // the record contradicts the state.
-func (j *metadataReplayer) replay(offset int64, value []byte) error {
+func (mr *metadataReplayer) replay(offset int64, value []byte) error {
 	r, err := metadata.DecodeRecord(value)
 	if err != nil {
 		return err
 	}
-	j.end = offset + 1
-	if err := j.applyRecord(r); err != nil {
+	mr.end = offset + 1
+	if err := mr.applyRecord(r); err != nil {
 		return fmt.Errorf("%s: %w", r.RecordType(), err)
 	}
 	return nil
 }
 
-func (j *metadataReplayer) applyRecord(r metadata.Record) error {
+func (mr *metadataReplayer) applyRecord(r metadata.Record) error {
 	switch r := r.(type) {
 	case *metadata.TopicRecord:
-		return j.applyTopicRecord(r)
+		return mr.applyTopicRecord(r)
 	case *metadata.PartitionRecord:
-		return j.applyPartitionRecord(r)
+		return mr.applyPartitionRecord(r)
 	case *metadata.PartitionChangeRecord:
-		return j.applyPartitionChangeRecord(r)
+		return mr.applyPartitionChangeRecord(r)
 	case *metadata.RemoveTopicRecord:
-		return j.applyRemoveTopicRecord(r)
+		return mr.applyRemoveTopicRecord(r)
 	case *metadata.ClearELRRecord:
-		return j.applyClearELRRecord(r)
+		return mr.applyClearELRRecord(r)
 	case *metadata.ConfigRecord:
-		j.applyConfigRecord(r)
+		mr.applyConfigRecord(r)
 	case *metadata.FeatureLevelRecord:
-		return j.applyFeatureLevelRecord(r)
+		return mr.applyFeatureLevelRecord(r)
 	case *metadata.ProducerIDsRecord:
-		if r.NextProducerID <= j.producerID {
-			return fmt.Errorf("next producer id falls from %d to %d", j.producerID, r.NextProducerID)
+		if r.NextProducerID <= mr.producerID {
+			return fmt.Errorf("next producer id falls from %d to %d", mr.producerID, r.NextProducerID)
 		}
-		j.producerID = r.NextProducerID
+		mr.producerID = r.NextProducerID
 	case *metadata.BeginTransactionRecord, *metadata.EndTransactionRecord, *metadata.AbortTransactionRecord:
-		return j.applyBeginEndOrAbortTxnRecord(r)
+		return mr.applyTransactionRecord(r)
 	case *metadata.NoOpRecord, *metadata.ZkMigrationStateRecord:
-	default:
-		return j.applyBrokerControllerOrSecurityRecord(r)
-	}
-	return nil
-}
-
-func (j *metadataReplayer) applyBrokerControllerOrSecurityRecord(r metadata.Record) error {
-	switch r := r.(type) {
-	case *metadata.RegisterBrokerRecord, *metadata.UnregisterBrokerRecord, *metadata.BrokerRegistrationChangeRecord,
-		*metadata.FenceBrokerRecord, *metadata.UnfenceBrokerRecord:
-		return j.applyBrokerRecord(r)
+	case *metadata.RegisterBrokerRecord:
+		mr.setBroker(&Broker{
+			ID: r.BrokerID, Epoch: r.BrokerEpoch, Incarnation: r.IncarnationID,
+			Endpoints: endpointsFromRecord(r.EndPoints), Rack: r.Rack,
+			Fenced: r.Fenced, ShuttingDown: r.InControlledShutdown,
+			Features: featureRangesFromRecord(r.Features), Dirs: r.LogDirs, Cordoned: r.CordonedLogDirs,
+			registered: mr.end - 1,
+		})
+	case *metadata.UnregisterBrokerRecord:
+		if _, err := mr.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
+			return err
+		}
+		mr.brokers.Delete(r.BrokerID)
+		mr.changes.markBrokerChanged(r.BrokerID)
+	case *metadata.FenceBrokerRecord:
+		return mr.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
+	case *metadata.UnfenceBrokerRecord:
+		return mr.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
+	case *metadata.BrokerRegistrationChangeRecord:
+		return mr.applyRegistrationChangeRecord(r)
 	case *metadata.RegisterControllerRecord:
-		j.controllers.Set(r.ControllerID, &Controller{
+		mr.controllers.Set(r.ControllerID, &Controller{
 			ID: r.ControllerID, Incarnation: r.IncarnationID,
 			Endpoints: endpointsFromRecord(r.EndPoints), Features: featureRangesFromRecord(r.Features),
 		})
 	case *metadata.UnregisterControllerRecord:
-		if _, ok := j.controllers.Delete(r.ControllerID); !ok {
+		if _, ok := mr.controllers.Delete(r.ControllerID); !ok {
 			return fmt.Errorf("controller %d is not registered", r.ControllerID)
 		}
-	default:
-		return j.applySecurityRecord(r)
-	}
-	return nil
-}
-
-func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
-	switch r := r.(type) {
 	case *metadata.AccessControlEntryRecord:
-		j.removeACL(r.ID)
-		j.acls.Set(string(r.ID[:]), r)
-		j.aclIndex.Add(r)
-		j.changes.markSecurityChanged()
+		mr.removeACL(r.ID)
+		mr.acls.Set(string(r.ID[:]), r)
+		mr.aclIndex.Add(r)
+		mr.changes.markSecurityChanged()
 	case *metadata.RemoveAccessControlEntryRecord:
-		j.removeACL(r.ID)
-		j.changes.markSecurityChanged()
+		mr.removeACL(r.ID)
+		mr.changes.markSecurityChanged()
 	case *metadata.UserScramCredentialRecord:
-		j.credentials.Set(scramCredentialKey(r.Mechanism, r.Name), r)
-		j.changes.markSecurityChanged()
+		mr.credentials.Set(scramCredentialKey(r.Mechanism, r.Name), r)
+		mr.changes.markSecurityChanged()
 	case *metadata.RemoveUserScramCredentialRecord:
-		j.credentials.Delete(scramCredentialKey(r.Mechanism, r.Name))
-		j.changes.markSecurityChanged()
+		mr.credentials.Delete(scramCredentialKey(r.Mechanism, r.Name))
+		mr.changes.markSecurityChanged()
 	case *metadata.DelegationTokenRecord:
-		j.tokens.Set(r.TokenID, r)
-		j.changes.markSecurityChanged()
+		mr.tokens.Set(r.TokenID, r)
+		mr.changes.markSecurityChanged()
 	case *metadata.RemoveDelegationTokenRecord:
-		j.tokens.Delete(r.TokenID)
-		j.changes.markSecurityChanged()
+		mr.tokens.Delete(r.TokenID)
+		mr.changes.markSecurityChanged()
 	case *metadata.ClientQuotaRecord:
 		if r.Remove {
-			j.quotas.Delete(quotaKey(r))
+			mr.quotas.Delete(quotaKey(r))
 		} else {
-			j.quotas.Set(quotaKey(r), r)
+			mr.quotas.Set(quotaKey(r), r)
 		}
-		j.changes.markQuotasChanged()
+		mr.changes.markQuotasChanged()
 	default:
 		panic(fmt.Sprintf("BUG: the controller cannot apply %s", r.RecordType()))
 	}
@@ -164,23 +165,23 @@ func quotaKey(r *metadata.ClientQuotaRecord) string {
 	return key.String() + "\x00" + r.Name
 }
 
-func (j *metadataReplayer) applyTopicRecord(r *metadata.TopicRecord) error {
-	if old, ok := j.topics.Get(r.Name); ok {
+func (mr *metadataReplayer) applyTopicRecord(r *metadata.TopicRecord) error {
+	if old, ok := mr.topics.Get(r.Name); ok {
 		return fmt.Errorf("topic %s exists, with id %x", r.Name, old.ID)
 	}
-	if old, ok := j.topicByID(r.TopicID); ok {
+	if old, ok := mr.topicByID(r.TopicID); ok {
 		return fmt.Errorf("topic id %x exists, of %s", r.TopicID, old.Name)
 	}
-	j.setTopic(&Topic{ID: r.TopicID, Name: r.Name, owner: j.generation})
+	mr.setTopic(&Topic{ID: r.TopicID, Name: r.Name, owner: mr.generation})
 	if key, ok := topicNameCollisionKey(r.Name); ok {
-		j.collisions.Set(key+r.Name, r.Name)
+		mr.collisions.Set(key+r.Name, r.Name)
 	}
-	j.changes.markTopicCreated(r.TopicID)
+	mr.changes.markTopicCreated(r.TopicID)
 	return nil
 }
 
-func (j *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) error {
-	t, ok := j.topicByID(r.TopicID)
+func (mr *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) error {
+	t, ok := mr.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
 	}
@@ -191,13 +192,13 @@ func (j *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) err
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, r.PartitionID, err)
 	}
-	j.setPartition(t, &Partition{
+	mr.setPartition(t, &Partition{
 		ID: r.PartitionID, Replicas: r.Replicas, ISR: r.ISR, Adding: r.AddingReplicas, Removing: r.RemovingReplicas,
 		Directories: dirs, ELR: nilIfEmpty(r.ELR), LastKnownELR: nilIfEmpty(r.LastKnownELR),
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
 		Recovering: r.LeaderRecoveryState == metadata.Recovering,
 	})
-	j.changes.markTopicChanged(r.TopicID)
+	mr.changes.markTopicChanged(r.TopicID)
 	return nil
 }
 
@@ -222,8 +223,8 @@ func nilIfEmpty[T any](v []T) []T {
 	return v
 }
 
-func (j *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChangeRecord) error {
-	t, ok := j.topicByID(r.TopicID)
+func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChangeRecord) error {
+	t, ok := mr.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
 	}
@@ -235,8 +236,8 @@ func (j *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChang
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
-	j.setPartition(t, next)
-	j.changes.markTopicChanged(r.TopicID)
+	mr.setPartition(t, next)
+	mr.changes.markTopicChanged(r.TopicID)
 	return nil
 }
 
@@ -269,29 +270,29 @@ func replaceIfNotNil[T any](v *[]T, with []T) {
 	}
 }
 
-func (j *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord) error {
-	t, ok := j.topicIDs.Delete(string(r.TopicID[:]))
+func (mr *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord) error {
+	t, ok := mr.topicIDs.Delete(string(r.TopicID[:]))
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
 	}
-	j.topics.Delete(t.Name)
+	mr.topics.Delete(t.Name)
 	if key, ok := topicNameCollisionKey(t.Name); ok {
-		j.collisions.Delete(key + t.Name)
+		mr.collisions.Delete(key + t.Name)
 	}
-	j.changes.markTopicDeleted(t)
+	mr.changes.markTopicDeleted(t)
 	resource := ConfigResource{KindTopic, t.Name}
-	if _, ok := j.configs.Delete(configKey(resource)); ok {
-		j.changes.markConfigChanged(resource)
+	if _, ok := mr.configs.Delete(configKey(resource)); ok {
+		mr.changes.markConfigChanged(resource)
 	}
 	return nil
 }
 
-func (j *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) error {
+func (mr *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) error {
 	var topics []*Topic
 	if r.TopicName == "" {
-		topics = j.topics.Values()
+		topics = mr.topics.Values()
 	} else {
-		t, ok := j.topics.Get(r.TopicName)
+		t, ok := mr.topics.Get(r.TopicName)
 		if !ok {
 			return fmt.Errorf("no topic %s", r.TopicName)
 		}
@@ -305,18 +306,18 @@ func (j *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) error
 			n := *p
 			n.ELR, n.LastKnownELR = nil, nil
 			n.PartitionEpoch++
-			t = j.mutableTopic(t)
+			t = mr.mutableTopic(t)
 			t.Partitions[i] = &n
-			j.changes.markTopicChanged(t.ID)
+			mr.changes.markTopicChanged(t.ID)
 		}
 	}
 	return nil
 }
 
-func (j *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
+func (mr *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
 	// Copy the map, because a published metadata image may still use it.
-	next := maps.Clone(j.resourceConfig(resource))
+	next := maps.Clone(mr.resourceConfig(resource))
 	switch {
 	case r.Value == nil:
 		delete(next, r.Name)
@@ -326,58 +327,58 @@ func (j *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 		next[r.Name] = *r.Value
 	}
 	if len(next) == 0 {
-		j.configs.Delete(configKey(resource))
+		mr.configs.Delete(configKey(resource))
 	} else {
-		j.configs.Set(configKey(resource), next)
+		mr.configs.Set(configKey(resource), next)
 	}
-	j.changes.markConfigChanged(resource)
+	mr.changes.markConfigChanged(resource)
 }
 
-func (j *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecord) error {
+func (mr *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecord) error {
 	if r.Name == metadata.FeatureKRaftVersion {
 		return nil // Kafka wrote this record by mistake (KAFKA-18979). kraft.version is stored in control records.
 	}
-	if rng := j.supported[r.Name]; !rng.contains(r.FeatureLevel) {
+	if rng := mr.supported[r.Name]; !rng.contains(r.FeatureLevel) {
 		return fmt.Errorf("%s is at level %d, this release supports %d to %d: start a release that supports it",
 			r.Name, r.FeatureLevel, rng.Min, rng.Max)
 	}
 	switch {
 	case r.Name == metadata.FeatureMetadataVersion:
-		j.level = metadata.VersionLevel(r.FeatureLevel)
+		mr.level = metadata.VersionLevel(r.FeatureLevel)
 	case r.FeatureLevel == 0:
-		j.features.Delete(r.Name)
+		mr.features.Delete(r.Name)
 	default:
-		j.features.Set(r.Name, r.FeatureLevel)
+		mr.features.Set(r.Name, r.FeatureLevel)
 	}
-	j.changes.markFeaturesChanged()
+	mr.changes.markFeaturesChanged()
 	return nil
 }
 
-func (j *metadataReplayer) applyBeginEndOrAbortTxnRecord(r metadata.Record) error {
+func (mr *metadataReplayer) applyTransactionRecord(r metadata.Record) error {
 	_, begin := r.(*metadata.BeginTransactionRecord)
-	if begin == (j.before != nil) {
-		return fmt.Errorf("a metadata transaction is open: %v", j.before != nil)
+	if begin == (mr.before != nil) {
+		return fmt.Errorf("a metadata transaction is open: %v", mr.before != nil)
 	}
 	switch r.(type) {
 	case *metadata.BeginTransactionRecord:
-		before := j.clusterState.readOnlyCopy()
-		j.before, j.beforeChanges = &before, j.changes
-		if j.changes != nil {
-			j.changes = newDeltaBuilder()
+		before := mr.clusterState.readOnlyCopy()
+		mr.before, mr.beforeChanges = &before, mr.changes
+		if mr.changes != nil {
+			mr.changes = newDeltaBuilder()
 		}
 	case *metadata.EndTransactionRecord:
-		if j.beforeChanges != nil {
-			j.beforeChanges.merge(j.changes)
-			j.changes = j.beforeChanges
+		if mr.beforeChanges != nil {
+			mr.beforeChanges.merge(mr.changes)
+			mr.changes = mr.beforeChanges
 		}
-		j.before, j.beforeChanges = nil, nil
+		mr.before, mr.beforeChanges = nil, nil
 	case *metadata.AbortTransactionRecord:
 		// Restore the state from before the transaction. Use a copy, because published metadata images
 		// may share that state.
-		generation, end := j.generation, j.end
-		j.clusterState, j.changes = j.before.readOnlyCopy(), j.beforeChanges
-		j.generation, j.end = generation+1, end
-		j.before, j.beforeChanges = nil, nil
+		generation, end := mr.generation, mr.end
+		mr.clusterState, mr.changes = mr.before.readOnlyCopy(), mr.beforeChanges
+		mr.generation, mr.end = generation+1, end
+		mr.before, mr.beforeChanges = nil, nil
 	}
 	return nil
 }

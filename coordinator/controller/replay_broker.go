@@ -7,48 +7,20 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func (j *metadataReplayer) applyBrokerRecord(r metadata.Record) error {
-	switch r := r.(type) {
-	case *metadata.RegisterBrokerRecord:
-		j.setBroker(&Broker{
-			ID: r.BrokerID, Epoch: r.BrokerEpoch, Incarnation: r.IncarnationID,
-			Endpoints: endpointsFromRecord(r.EndPoints), Rack: r.Rack,
-			Fenced: r.Fenced, ShuttingDown: r.InControlledShutdown,
-			Features: featureRangesFromRecord(r.Features), Dirs: r.LogDirs, Cordoned: r.CordonedLogDirs,
-			registered: j.end - 1,
-		})
-		return nil
-	case *metadata.UnregisterBrokerRecord:
-		if _, err := j.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
-			return err
-		}
-		j.brokers.Delete(r.BrokerID)
-		j.changes.markBrokerChanged(r.BrokerID)
-		return nil
-	case *metadata.FenceBrokerRecord:
-		return j.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
-	case *metadata.UnfenceBrokerRecord:
-		return j.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
-	case *metadata.BrokerRegistrationChangeRecord:
-		return j.applyRegistrationChangeRecord(r)
-	}
-	panic(fmt.Sprintf("BUG: %s is not about brokers", r.RecordType()))
-}
-
-func (j *metadataReplayer) setBroker(b *Broker) {
+func (mr *metadataReplayer) setBroker(b *Broker) {
 	if !b.Fenced || b.ShuttingDown {
 		b.lastActive = Registration{b.Epoch, b.Incarnation}
-	} else if before, ok := j.brokers.Get(b.ID); ok {
+	} else if before, ok := mr.brokers.Get(b.ID); ok {
 		b.lastActive = before.lastActive
 	}
-	j.brokers.Set(b.ID, b)
-	j.changes.markBrokerChanged(b.ID)
+	mr.brokers.Set(b.ID, b)
+	mr.changes.markBrokerChanged(b.ID)
 }
 
 // findBrokerByIDAndEpoch returns the broker with the given id. It fails if the broker is not registered or
 // has a different epoch.
-func (j *metadataReplayer) findBrokerByIDAndEpoch(id int32, epoch int64) (*Broker, error) {
-	b, ok := j.brokers.Get(id)
+func (mr *metadataReplayer) findBrokerByIDAndEpoch(id int32, epoch int64) (*Broker, error) {
+	b, ok := mr.brokers.Get(id)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", id)
 	}
@@ -58,8 +30,8 @@ func (j *metadataReplayer) findBrokerByIDAndEpoch(id int32, epoch int64) (*Broke
 	return b, nil
 }
 
-func (j *metadataReplayer) applyRegistrationChangeRecord(r *metadata.BrokerRegistrationChangeRecord) error {
-	b, err := j.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch)
+func (mr *metadataReplayer) applyRegistrationChangeRecord(r *metadata.BrokerRegistrationChangeRecord) error {
+	b, err := mr.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch)
 	if err != nil {
 		return err
 	}
@@ -86,7 +58,7 @@ func (j *metadataReplayer) applyRegistrationChangeRecord(r *metadata.BrokerRegis
 	if r.CordonedLogDirs != nil {
 		n.Cordoned = r.CordonedLogDirs
 	}
-	j.setBroker(&n)
+	mr.setBroker(&n)
 	return nil
 }
 

@@ -61,7 +61,7 @@ func New(cfg Config) *Shard {
 // handlerContext is the context for handling one request or one timer. It also collects the timers
 // that the handler sets.
 type handlerContext struct {
-	coordinator.ShardCallContext
+	coordinator.CallContext
 	describable    func(topic string) bool
 	allowMutations func(partitions int) bool
 	principal      string
@@ -74,7 +74,7 @@ func (st *handlerContext) setTimer(key any, at time.Time) {
 }
 
 // Step implements coordinator.Shard. It handles one input, which must be a Request.
-func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	s.queueImageUntilCommitted()
 	req, ok := in.(ClientRequest)
 	if !ok {
@@ -83,17 +83,17 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 	if s.level == 0 {
 		// The bootstrap records could not be appended to the log yet. A timer retries the
 		// append.
-		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
+		return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: coordinator.ErrLoading}}}
 	}
-	st := &handlerContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
+	st := &handlerContext{CallContext: call, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
-		recs, replies = s.startOrResumeRegistration(st, pendingRegistration{t, r, req.Local})
+		recs, replies = s.startOrResumeRegistration(st, pendingRegistration{id, r, req.Local})
 	} else {
 		var resp kmsg.Response
 		recs, resp = s.handleRequest(st, req.Body)
-		replies = []coordinator.Reply{{To: t, Body: resp}}
+		replies = []coordinator.Reply{{To: id, Body: resp}}
 	}
 	eff := s.effectsFromRecordsAndTimers(st, recs)
 	eff.Replies = replies
@@ -136,14 +136,6 @@ func (s *Shard) handleRequest(st *handlerContext, body kmsg.Request) ([]metadata
 		return asKmsgResponse(s.renewDelegationToken(st, req))
 	case *kmsg.ExpireDelegationTokenRequest:
 		return asKmsgResponse(s.expireDelegationToken(st, req))
-	}
-	return s.handleBrokerOrControllerRequest(st, body)
-}
-
-// handleBrokerOrControllerRequest handles the requests that brokers and controllers send to the active controller.
-// It also handles admin requests about these nodes, such as UnregisterBroker.
-func (s *Shard) handleBrokerOrControllerRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
-	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
 		return asKmsgResponse(s.handleBrokerHeartbeat(st, req))
 	case *kmsg.UnregisterBrokerRequest:
@@ -178,19 +170,19 @@ func (s *Shard) effectsFromRecordsAndTimers(st *handlerContext, recs []metadata.
 }
 
 // OnAppendRejected implements coordinator.Shard.
-func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
-	if t == 0 {
+func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.RequestID, in any, err error) coordinator.Effects {
+	if id == 0 {
 		if in == nil {
 			in = activationTimerKey{} // The rejected records are the activation records from OnLoaded.
 		}
 		// The log rejected the records that a timer produced. Retry by firing the timer again
 		// in one second.
-		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in, At: m.Now.Add(time.Second)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: in, At: call.Now.Add(time.Second)}}}
 	}
 	if req, ok := in.(ClientRequest).Body.(*kmsg.BrokerRegistrationRequest); ok {
 		delete(s.registrations, req.BrokerID)
 	}
-	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
 // Keys of the controller's timers. More timer keys are declared in broker.go and leaders.go.
@@ -201,9 +193,9 @@ type (
 )
 
 // OnTimer implements coordinator.Shard.
-func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effects {
 	s.queueImageUntilCommitted()
-	st := &handlerContext{ShardCallContext: m}
+	st := &handlerContext{CallContext: call}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	switch key := key.(type) {
@@ -218,10 +210,10 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 			recs, replies = s.startOrResumeRegistration(st, j)
 		}
 	case leaderBalanceTimerKey:
-		st.setTimer(key, m.Now.Add(s.cfg.BalanceInterval))
+		st.setTimer(key, call.Now.Add(s.cfg.BalanceInterval))
 		recs = s.electPreferredLeaders()
 	case uncleanElectionTimerKey:
-		st.setTimer(key, m.Now.Add(s.cfg.UncleanInterval))
+		st.setTimer(key, call.Now.Add(s.cfg.UncleanInterval))
 		recs = s.electUncleanLeaders()
 	case tokenExpiryTimerKey:
 		recs = s.removeExpiredTokens(st)
@@ -244,22 +236,22 @@ func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}
 // OnLoaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
 // Every unfenced broker gets a new session, because brokers could not send heartbeats while
 // there was no controller.
-func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	st := &handlerContext{ShardCallContext: m}
+func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
+	st := &handlerContext{CallContext: call}
 	for b := range btreeValues(s.brokers) {
 		if !b.Fenced {
-			s.sessionForBroker(b).contact = m.Now
-			st.setTimer(sessionTimerKey{b.ID}, m.Now.Add(s.cfg.SessionTimeout))
+			s.sessionForBroker(b).contact = call.Now
+			st.setTimer(sessionTimerKey{b.ID}, call.Now.Add(s.cfg.SessionTimeout))
 		}
 	}
 	if s.cfg.BalanceInterval > 0 {
-		st.setTimer(leaderBalanceTimerKey{}, m.Now.Add(s.cfg.BalanceInterval))
+		st.setTimer(leaderBalanceTimerKey{}, call.Now.Add(s.cfg.BalanceInterval))
 	}
 	if s.cfg.UncleanInterval > 0 {
-		st.setTimer(uncleanElectionTimerKey{}, m.Now.Add(s.cfg.UncleanInterval))
+		st.setTimer(uncleanElectionTimerKey{}, call.Now.Add(s.cfg.UncleanInterval))
 	}
 	if s.cfg.Tokens.Secret != "" {
-		st.setTimer(tokenExpiryTimerKey{}, m.Now.Add(s.cfg.Tokens.CheckInterval))
+		st.setTimer(tokenExpiryTimerKey{}, call.Now.Add(s.cfg.Tokens.CheckInterval))
 	}
 	return s.effectsFromRecordsAndTimers(st, s.controllerActivationRecords())
 }

@@ -88,7 +88,7 @@ func (m *ShardSimulator) SubmitInput(in any) coordinator.RequestID {
 		m.appendMarker(t, marker)
 		return t
 	}
-	m.callShardAndApplyEffects(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
+	m.callShardAndApplyEffects(t, in, func(at coordinator.CallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
 	return t
 }
 
@@ -113,7 +113,7 @@ func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 			m.now = at
 		}
 		m.emitEvent(SimulationEvent{Due: key})
-		m.callShardAndApplyEffects(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
+		m.callShardAndApplyEffects(0, key, func(at coordinator.CallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
 	}
 	m.now = until
 }
@@ -160,11 +160,11 @@ func (m *ShardSimulator) loadShard() {
 	m.callShardAndApplyEffects(0, nil, m.shard.OnLoaded)
 }
 
-func (m *ShardSimulator) newCallContext() coordinator.ShardCallContext {
-	return coordinator.ShardCallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
+func (m *ShardSimulator) newCallContext() coordinator.CallContext {
+	return coordinator.CallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
 }
 
-func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
+func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in any, decide func(coordinator.CallContext) coordinator.Effects) {
 	eff := decide(m.newCallContext())
 	if len(eff.Records) > 0 {
 		base, err := m.appendRecords(eff)

@@ -17,22 +17,22 @@ type counterShard struct {
 	told   []int64               // In-memory state: the offsets passed to OnCommitted.
 }
 
-func (c *counterShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+func (c *counterShard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	if in == "later" {
-		c.waiter = t
-		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: "later", At: m.Now.Add(time.Second)}}}
+		c.waiter = id
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{{Key: "later", At: call.Now.Add(time.Second)}}}
 	}
 	return coordinator.Effects{
 		Records: []coordinator.Record{{Key: []byte("n"), Value: fmt.Append(nil, c.n+1)}},
-		Replies: []coordinator.Reply{{To: t, Body: c.n + 1}},
+		Replies: []coordinator.Reply{{To: id, Body: c.n + 1}},
 	}
 }
 
-func (c *counterShard) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
-	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
+func (c *counterShard) OnAppendRejected(_ coordinator.CallContext, id coordinator.RequestID, _ any, err error) coordinator.Effects {
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
-func (c *counterShard) OnTimer(coordinator.ShardCallContext, any) coordinator.Effects {
+func (c *counterShard) OnTimer(coordinator.CallContext, any) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: c.waiter, Body: "late"}}}
 }
 
@@ -43,7 +43,7 @@ func (c *counterShard) Replay(_ coordinator.RecordMetadata, r coordinator.Record
 
 func (c *counterShard) ReplayTxnMarker(int64, int16, bool) {}
 
-func (c *counterShard) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
+func (c *counterShard) OnLoaded(coordinator.CallContext) coordinator.Effects {
 	return coordinator.Effects{}
 }
 

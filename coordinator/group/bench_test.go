@@ -59,9 +59,9 @@ func replayEffects(tb testing.TB, s *Shard, eff coordinator.Effects) {
 }
 
 // newClassicGroupShard returns a shard with the stable classic group "g", which has size members.
-func newClassicGroupShard(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext) {
+func newClassicGroupShard(tb testing.TB, size int) (*Shard, coordinator.CallContext) {
 	s := New(DefaultConfig())
-	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
+	m := coordinator.CallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
 	s.OnLoaded(m)
 	for n := range size {
 		req := kmsg.NewPtrJoinGroupRequest()
@@ -84,9 +84,9 @@ func newClassicGroupShard(tb testing.TB, size int) (*Shard, coordinator.ShardCal
 
 // newConsumerGroupShard returns a shard in which n members have joined the consumer group "g" (KIP-848).
 // They subscribe to one topic with n partitions.
-func newConsumerGroupShard(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext, fakeCluster) {
+func newConsumerGroupShard(tb testing.TB, n int) (*Shard, coordinator.CallContext, fakeCluster) {
 	s := New(DefaultConfig())
-	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
+	m := coordinator.CallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
 	im := fakeCluster{version: 1, topics: map[string]Topic{"t": {ID: topicID("t"), Name: "t", Partitions: int32(n)}}}
 	for i := range n {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -115,12 +115,6 @@ func (c PluginContext) TopicMetadataHash(names []string) int64 {
 	return combinedTopicMetadataHash(names, c.s.cluster)
 }
 
-// GroupConfigDuration reads a group setting that is given in milliseconds. It returns the given
-// default if the group has no such setting.
-func (c PluginContext) GroupConfigDuration(groupID, name string, unset time.Duration) time.Duration {
-	return c.s.groupConfigDuration(groupID, name, unset)
-}
-
 // QueueRecords queues records for the coordinator's log. After the current request or event is handled,
 // they are appended as one batch and applied to the state in memory.
 func (c PluginContext) QueueRecords(records ...coordinator.Record) { c.s.queueRecords(records...) }

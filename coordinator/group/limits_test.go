@@ -240,7 +240,7 @@ func TestCommitVersions(t *testing.T) {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{
 			Topic: "t", TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{rp},
 		}}
-		eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, ClientRequest{Body: req})
+		eff := s.Step(coordinator.CallContext{Now: coordtest.Start}, 1, ClientRequest{Body: req})
 		if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, eff.Records[0]); err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +265,7 @@ func TestCommitVersions(t *testing.T) {
 // the same name and another id.
 func TestDeletedTopicsByID(t *testing.T) {
 	s := New(DefaultConfig())
-	m := coordinator.ShardCallContext{Now: coordtest.Start}
+	m := coordinator.CallContext{Now: coordtest.Start}
 	old, again := [16]byte{1}, [16]byte{2}
 	for p, id := range [][16]byte{old, again, {}} {
 		r := offsetRecord(offsetKey{"g", "t", int32(p)}, committedOffset{expireMs: -1, topicID: id})

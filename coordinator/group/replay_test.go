@@ -147,7 +147,7 @@ func TestTransactions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, in)
+			eff := s.Step(coordinator.CallContext{Now: coordtest.Start}, 1, in)
 			if got := showReply(eff.Replies[0]); got != tc.stable {
 				t.Errorf("%s\nwant %s", got, tc.stable)
 			}

@@ -108,19 +108,19 @@ func New(cfg Config) *Shard {
 
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, a TopicsDeletedEvent, a
 // ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
-func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.resetPerCallState(m)
+func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
+	s.resetPerCallState(call)
 	switch in := in.(type) {
 	case ClientRequest:
-		s.handleRequest(t, in)
+		s.handleRequest(id, in)
 	case TopicsDeletedEvent:
-		s.onTopicsDeleted(t, in)
+		s.onTopicsDeleted(id, in)
 	case MetricsSnapshotRequest:
-		s.replyWithMetricsSnapshots(t)
+		s.replyWithMetricsSnapshots(id)
 	case ResolveRegexResult:
-		s.storeResolvedRegexes(t, in)
+		s.storeResolvedRegexes(id, in)
 	default:
-		s.dispatchToPlugin(t, in)
+		s.dispatchToPlugin(id, in)
 	}
 	return s.collectEffects()
 }
@@ -162,21 +162,21 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq ClientRequest) {
 // OnAppendRejected implements coordinator.Shard. It replies with an error to the request whose
 // records could not be written. In-memory changes are reverted only if the request handler
 // registered an undo function.
-func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
+func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.RequestID, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
-	s.resetPerCallState(m)
+	s.resetPerCallState(call)
 	if undo != nil {
 		undo(errorCodeForFailedAppend(err), err)
 	} else {
 		s.eff.Timers = kept.Timers
 		for _, r := range kept.Replies {
-			if r.To != t {
+			if r.To != id {
 				s.eff.Replies = append(s.eff.Replies, r)
 			}
 		}
 	}
-	if t != 0 && !s.hasReplyFor(t) {
-		s.replyWithAppendError(t, in, err)
+	if id != 0 && !s.hasReplyFor(id) {
+		s.replyWithAppendError(id, in, err)
 	}
 	// Log only at debug level, because every commit fails here while too few replicas are in
 	// sync. The coordinator runtime counts these errors.
@@ -226,8 +226,8 @@ func (k timerKey) String() string {
 }
 
 // OnTimer implements coordinator.Shard.
-func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.resetPerCallState(m)
+func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effects {
+	s.resetPerCallState(call)
 	if k, ok := key.(pluginTimerKey); ok {
 		s.handlePluginTimer(k)
 		return s.collectEffects()
@@ -254,8 +254,8 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 
 // OnLoaded implements coordinator.Shard. It restarts the session timeout of every member, because
 // members could not send heartbeats while there was no coordinator.
-func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	s.resetPerCallState(m)
+func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
+	s.resetPerCallState(call)
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -277,8 +277,8 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	return s.collectEffects()
 }
 
-func (s *Shard) resetPerCallState(m coordinator.ShardCallContext) {
-	s.now, s.rand = m.Now, m.Rand
+func (s *Shard) resetPerCallState(call coordinator.CallContext) {
+	s.now, s.rand = call.Now, call.Rand
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
 

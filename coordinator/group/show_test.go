@@ -46,6 +46,7 @@ func showReply(r coordinator.Reply) string {
 	if r.Err != nil {
 		return "error: " + r.Err.Error()
 	}
+	var s strings.Builder
 	switch b := encodeAndDecode(r.Body).(type) {
 	case nil:
 		return "done"
@@ -89,13 +90,6 @@ func showReply(r coordinator.Reply) string {
 			}
 		}
 		return s
-	}
-	return showAdminReply(encodeAndDecode(r.Body))
-}
-
-func showAdminReply(body any) string {
-	var s strings.Builder
-	switch b := body.(type) {
 	case *kmsg.OffsetFetchResponse:
 		s.WriteString("offsets")
 		for _, g := range b.Groups {
@@ -138,7 +132,7 @@ func showAdminReply(body any) string {
 			fmt.Fprintf(&s, " %s:%s", g.Group, errorName(g.ErrorCode))
 		}
 	default:
-		fmt.Fprintf(&s, "%#v", body)
+		fmt.Fprintf(&s, "%#v", b)
 	}
 	return s.String()
 }

@@ -27,9 +27,9 @@ const (
 const cleanupBatchBytes = 128 << 10
 
 // OnLoaded implements coordinator.Shard. It starts the cleanup timers, unless the log is empty.
-func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effects) {
-	if m.NextOffset > 0 {
-		eff.Timers = s.startCleanupTimers(m.Now)
+func (s *Shard) OnLoaded(call coordinator.CallContext) (eff coordinator.Effects) {
+	if call.NextOffset > 0 {
+		eff.Timers = s.startCleanupTimers(call.Now)
 	}
 	return eff
 }
@@ -47,15 +47,15 @@ func (s *Shard) nextLogPruneTimer(now time.Time) coordinator.TimerUpdate {
 }
 
 // OnTimer implements coordinator.Shard.
-func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effects {
 	if key == coldSnapshotTimer {
-		return s.snapshotOrDeleteIdleStates(m)
+		return s.snapshotOrDeleteIdleStates(call)
 	}
-	end := m.NextOffset - 1
+	end := call.NextOffset - 1
 	for _, stored := range s.states {
 		end = min(end, stored.snapshotOffset)
 	}
-	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerUpdate{s.nextLogPruneTimer(m.Now)}}
+	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerUpdate{s.nextLogPruneTimer(call.Now)}}
 }
 
 // snapshotOrDeleteIdleStates cleans up each share partition whose last snapshot is older than
@@ -65,30 +65,30 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 // The topic check also finds topics that were deleted while this partition of __share_group_state had
 // no leader. States with a recent snapshot are skipped, because this broker's metadata may not
 // contain their topic yet.
-func (s *Shard) snapshotOrDeleteIdleStates(m coordinator.ShardCallContext) coordinator.Effects {
-	eff := coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(m.Now)}}
+func (s *Shard) snapshotOrDeleteIdleStates(call coordinator.CallContext) coordinator.Effects {
+	eff := coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(call.Now)}}
 	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b PartitionKey) int {
 		return cmp.Compare(s.states[a].snapshotOffset, s.states[b].snapshotOffset)
 	})
 	writtenBytes := 0
 	for i, k := range oldestFirst {
 		stored := *s.states[k]
-		onlySnapshotsFollow := m.NextOffset-stored.snapshotOffset == int64(len(oldestFirst)-i)
+		onlySnapshotsFollow := call.NextOffset-stored.snapshotOffset == int64(len(oldestFirst)-i)
 		var record coordinator.Record
 		switch {
-		case m.Now.Sub(time.UnixMilli(stored.writtenMs)).Abs() < s.cfg.ColdSnapshotInterval: // The clock may have gone back.
+		case call.Now.Sub(time.UnixMilli(stored.writtenMs)).Abs() < s.cfg.ColdSnapshotInterval: // The clock may have gone back.
 			continue
 		case s.cfg.CountPartitions(k.TopicID) == 0:
 			record = encodeTombstone(k)
 		case onlySnapshotsFollow:
 			continue
 		default:
-			stored.snapshotEpoch, stored.writtenMs = stored.snapshotEpoch+1, m.Now.UnixMilli()
+			stored.snapshotEpoch, stored.writtenMs = stored.snapshotEpoch+1, call.Now.UnixMilli()
 			record = encodeSnapshotRecord(k, stored)
 		}
 		eff.Records = append(eff.Records, record)
 		if writtenBytes += len(record.Key) + len(record.Value); writtenBytes >= cleanupBatchBytes {
-			eff.Timers[0].At = m.Now
+			eff.Timers[0].At = call.Now
 			break
 		}
 	}

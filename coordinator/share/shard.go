@@ -92,16 +92,16 @@ func New(cfg Config) *Shard {
 }
 
 // Step implements coordinator.Shard.
-func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) (eff coordinator.Effects) {
+func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) (eff coordinator.Effects) {
 	req := in.(PartitionStateRequest)
 	result := s.validateRequest(req)
 	if result.ErrorCode == 0 {
-		result.PartitionState, eff.Records = s.executeRequest(req, m.Now.UnixMilli())
+		result.PartitionState, eff.Records = s.executeRequest(req, call.Now.UnixMilli())
 	}
-	if m.NextOffset == 0 && len(eff.Records) > 0 {
-		eff.Timers = s.startCleanupTimers(m.Now)
+	if call.NextOffset == 0 && len(eff.Records) > 0 {
+		eff.Timers = s.startCleanupTimers(call.Now)
 	}
-	eff.Replies = []coordinator.Reply{{To: t, Body: result}}
+	eff.Replies = []coordinator.Reply{{To: id, Body: result}}
 	return eff
 }
 
@@ -199,11 +199,11 @@ func (s *Shard) encodeUpdateOrSnapshotRecord(k PartitionKey, change PartitionSta
 }
 
 // OnAppendRejected implements coordinator.Shard.
-func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
-	if t == 0 {
-		return coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(m.Now)}}
+func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.RequestID, _ any, err error) coordinator.Effects {
+	if id == 0 {
+		return coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(call.Now)}}
 	}
-	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
 // ReplayTxnMarker implements coordinator.Shard. It does nothing, because __share_group_state contains

@@ -132,19 +132,19 @@ func New(cfg Config) *Shard {
 
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, AddPartitionsRequest,
 // ListTransactionsRequest, ShardStatsRequest, MarkersWrittenEvent or ProducerIDBlock.
-func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.resetStepState(m)
+func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
+	s.resetStepState(call)
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.onMarkersWritten(in)
-		s.reply(t, nil)
+		s.reply(id, nil)
 	case ShardStatsRequest:
-		s.reply(t, s.computeStats())
+		s.reply(id, s.computeStats())
 	case ProducerIDBlock:
 		s.onProducerIDBlockAllocated(in)
-		s.reply(t, nil)
+		s.reply(id, nil)
 	default:
-		s.handleRequest(pendingRequest{t, in})
+		s.handleRequest(pendingRequest{id, in})
 	}
 	return s.eff
 }
@@ -176,10 +176,10 @@ func (s *Shard) handleRequest(q pendingRequest) {
 
 // OnAppendRejected implements coordinator.Shard. It handles a failed append: the staged changes are
 // discarded, and all requests that were being handled get an error.
-func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
+func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.RequestID, in any, err error) coordinator.Effects {
 	asked := s.asked
 	s.flags = s.before
-	s.resetStepState(m)
+	s.resetStepState(call)
 	for _, q := range asked {
 		if !slices.ContainsFunc(s.waiting, func(w pendingRequest) bool { return w.ticket == q.ticket }) {
 			s.replyWithError(q, errorCodeForFailedAppend(err))
@@ -188,13 +188,13 @@ func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.R
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.scheduleCompletionRetry(in.TransactionalID)
-		s.reply(t, nil)
+		s.reply(id, nil)
 	case ProducerIDBlock:
 		s.flags.requestedIDs = false
 		if len(s.waiting) > 0 {
 			s.requestProducerIDs()
 		}
-		s.reply(t, nil)
+		s.reply(id, nil)
 	case timerKey:
 		switch in.kind {
 		case completeTimer:
@@ -238,8 +238,8 @@ func (k timerKey) String() string {
 }
 
 // OnTimer implements coordinator.Shard.
-func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.resetStepState(m)
+func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effects {
+	s.resetStepState(call)
 	switch k := key.(timerKey); k.kind {
 	case scanTimer:
 		s.flags.scanning = false
@@ -256,8 +256,8 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 
 // OnLoaded implements coordinator.Shard. It resends all outstanding markers, because it does not
 // know which of them the previous coordinator delivered.
-func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	s.resetStepState(m)
+func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
+	s.resetStepState(call)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
 			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest())
@@ -270,8 +270,8 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	return s.eff
 }
 
-func (s *Shard) resetStepState(m coordinator.ShardCallContext) {
-	s.now = m.Now
+func (s *Shard) resetStepState(call coordinator.CallContext) {
+	s.now = call.Now
 	s.eff, s.asked, s.before = coordinator.Effects{}, nil, s.flags
 	clear(s.staged)
 }

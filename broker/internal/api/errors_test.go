@@ -126,9 +126,9 @@ func TestCodesByVersion(t *testing.T) {
 	}
 }
 
-// TestAdmissionOf checks the versions of Produce and TxnOffsetCommit at which the transaction
+// TestTxnVerificationModeForVersion checks the versions of Produce and TxnOffsetCommit at which the transaction
 // verification mode changes.
-func TestAdmissionOf(t *testing.T) {
+func TestTxnVerificationModeForVersion(t *testing.T) {
 	for version, want := range map[int16]txnVerificationMode{
 		3: verifyPlain, 10: verifyPlain, 11: verifyAbortable, 12: addPartitions, 13: addPartitions,
 	} {

@@ -38,7 +38,7 @@ func serveFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Re
 		return f.encodeResponse(errorCodeOf(err), fetchsession.NoSession), nil
 	}
 	f.poll = poll
-	if err := f.readUntilMinBytesOrTimeout(ctx); err != nil {
+	if err := f.awaitRecords(ctx); err != nil {
 		f.releaseRecords()
 		f.fetches.cancelFetch(poll)
 		return rpc.Response{}, err
@@ -144,9 +144,9 @@ func (f *fetchOperation) toSessionRequest() fetchsession.FetchRequest {
 	return s
 }
 
-// readUntilMinBytesOrTimeout reads the partitions until there are enough records or the request's maximum wait time has
+// awaitRecords reads the partitions until there are enough records or the request's maximum wait time has
 // passed.
-func (f *fetchOperation) readUntilMinBytesOrTimeout(ctx context.Context) error {
+func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 	if f.readPartitions(false, !f.isSessionless()) {
 		return nil
 	}

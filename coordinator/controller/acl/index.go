@@ -79,8 +79,8 @@ func (x *Index) bindingsForPatternAndPrincipal(b *Binding) []parsedBinding {
 // setBindings replaces the ACLs that have the same resource pattern and principal as b.
 func (x *Index) setBindings(b *Binding, rules []parsedBinding) {
 	resources := x.treeForBinding(b)
-	principals := (*resources).get(b.ResourceName).copyAndSetOrDeleteKey(b.Principal, rules, len(rules) > 0)
-	*resources = (*resources).copyAndSetOrDeleteKey(b.ResourceName, principals, principals != nil)
+	principals := (*resources).get(b.ResourceName).copyWith(b.Principal, rules, len(rules) > 0)
+	*resources = (*resources).copyWith(b.ResourceName, principals, principals != nil)
 }
 
 // AccessRequest is what a client wants to do with a resource.

@@ -42,9 +42,9 @@ func (t *radixTree[V]) get(key string) (value V) {
 	return value
 }
 
-// copyAndSetOrDeleteKey returns a copy of the tree in which the key has the given value. If present is false, the key
+// copyWith returns a copy of the tree in which the key has the given value. If present is false, the key
 // is removed from the copy instead.
-func (t *radixTree[V]) copyAndSetOrDeleteKey(key string, value V, present bool) *radixTree[V] {
+func (t *radixTree[V]) copyWith(key string, value V, present bool) *radixTree[V] {
 	var n radixTree[V]
 	if t != nil {
 		n = *t
@@ -83,7 +83,7 @@ func (t *radixTree[V]) replaceChild(key string, value V, present bool) {
 	if rest := child.label[common:]; rest != "" {
 		child = &radixTree[V]{label: key[:common], initials: []byte{rest[0]}, children: []*radixTree[V]{child.copyWithLabel(rest)}}
 	}
-	if t.children[i] = child.copyAndSetOrDeleteKey(key[common:], value, present); t.children[i] == nil {
+	if t.children[i] = child.copyWith(key[common:], value, present); t.children[i] == nil {
 		t.initials, t.children = slices.Delete(t.initials, i, i+1), slices.Delete(t.children, i, i+1)
 	}
 }

@@ -158,11 +158,11 @@ type shardMessage struct {
 	end  int64
 }
 
-func (s *deterministicShard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
+func (s *deterministicShard) OnLoaded(m coordinator.CallContext) coordinator.Effects {
 	return s.interceptEffects(m, 0, s.Shard.OnLoaded(m))
 }
 
-func (s *deterministicShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+func (s *deterministicShard) Step(m coordinator.CallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	switch due, ok := in.(expiredTimer); {
 	case !ok:
 		return s.interceptEffects(m, 0, s.Shard.Step(m, t, in))
@@ -172,7 +172,7 @@ func (s *deterministicShard) Step(m coordinator.ShardCallContext, t coordinator.
 	return s.interceptEffects(m, t, coordinator.Effects{}) // The timer is from an earlier election.
 }
 
-func (s *deterministicShard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
+func (s *deterministicShard) OnAppendRejected(m coordinator.CallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	s.p.w.countCoverage(shardRefused)
 	if due, ok := in.(expiredTimer); ok {
 		return s.interceptEffects(m, t, s.Shard.OnAppendRejected(m, 0, due.key, err))
@@ -194,7 +194,7 @@ func (s *deterministicShard) OnCommitted(committed int64) {
 // interceptEffects removes the timer updates from eff, so that the simulation can run the timers itself. It
 // also wraps outgoing messages in shardMessage, and adds a reply to due, the request ID of a expiredTimer
 // input (0 for other inputs).
-func (s *deterministicShard) interceptEffects(m coordinator.ShardCallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
+func (s *deterministicShard) interceptEffects(m coordinator.CallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
 	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
 	for i, body := range eff.Sends {
 		eff.Sends[i] = shardMessage{body, m.NextOffset + int64(len(eff.Records))}
