@@ -98,12 +98,10 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 	return a
 }
 
-// waitForPreviousActorAndLoad loads the coordinator's state from the log. It first waits until the
-// shardActor of the previous leader epoch has stopped, because that one may still be appending to
-// the log.
+// waitForPreviousActorAndLoad loads the coordinator's state from the log.
 func (a *shardActor) waitForPreviousActorAndLoad(old *shardActor) {
 	if old != nil {
-		<-old.done
+		<-old.done // The actor of the previous leader epoch may still be appending to the log.
 	}
 	a.log.OnCommit(a.onCommit)
 	a.loadShard()

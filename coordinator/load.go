@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"time"
@@ -106,8 +107,8 @@ func ReplayBatch(s LogReplayer, b batch.Batch) (records int, err error) {
 		at.Offset, at.TimestampMs = it.Offset(), it.Timestamp()
 		r := it.Record()
 		// Copy the key and the value, because the iterator reuses its buffers and Replay may keep the
-		// record.
-		if err := s.Replay(at, Record{Key: cloneBytes(r.Key), Value: cloneBytes(r.Value)}); err != nil {
+		// record. Clone keeps nil apart from empty, which matters because nil is a tombstone.
+		if err := s.Replay(at, Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}); err != nil {
 			return records, fmt.Errorf("offset %d: %w", at.Offset, err)
 		}
 		records++
@@ -133,12 +134,4 @@ func replayControlBatch(s LogReplayer, b batch.Batch) error {
 		}
 	}
 	return it.Err()
-}
-
-// cloneBytes copies b. nil stays nil, because it marks a tombstone.
-func cloneBytes(b []byte) []byte {
-	if b == nil {
-		return nil
-	}
-	return append([]byte{}, b...)
 }

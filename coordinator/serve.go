@@ -164,6 +164,7 @@ func (a *shardActor) appendAndReplay(call CallContext, eff Effects) (refused, er
 		return r, nil
 	}
 	if err != nil {
+		// The records may be in the log or not. Only a reload tells which state is right.
 		return nil, fmt.Errorf("append %d records at offset %d: %w", len(recs), call.NextOffset, err)
 	}
 	if base != call.NextOffset {
@@ -173,6 +174,8 @@ func (a *shardActor) appendAndReplay(call CallContext, eff Effects) (refused, er
 	if w := eff.Within; w != nil {
 		at.ProducerID, at.ProducerEpoch = w.ProducerID, w.Epoch
 	}
+	// The state changes before the commit, so that the next input builds on these records. That is safe
+	// because applyEffects holds all replies back, and a new leader loads a new shard.
 	for i, r := range recs {
 		at.Offset = base + int64(i)
 		if err := a.shard.Replay(at, r); err != nil {
@@ -186,6 +189,7 @@ func (a *shardActor) appendAndReplay(call CallContext, eff Effects) (refused, er
 // applyEffects sets the timers in eff and queues its replies and messages. These are sent as soon
 // as all records written so far are committed, which may be immediately.
 func (a *shardActor) applyEffects(now time.Time, eff Effects) {
+	// A reply waits even if its input wrote nothing, because it may show uncommitted state.
 	end := a.log.LogEndOffset()
 	for _, r := range eff.Replies {
 		if r.To != 0 {
@@ -227,6 +231,7 @@ func (a *shardActor) failTimedOutReplies(now time.Time) {
 			a.timers.set(commitTimeoutTimerKey{}, p.since.Add(limit))
 			return
 		}
+		// The records stay in the log and in the state, because they may still commit.
 		a.sendReply(Reply{To: p.reply.To, Err: ErrNotCommitted})
 		p.reply.To = 0
 	}

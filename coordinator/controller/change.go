@@ -63,6 +63,7 @@ func (s *Shard) newLeaderCandidateFilter(p *Partition, active func(int32) bool) 
 // toRecord returns the change as a record, or nil if nothing changes.
 func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 	r := metadata.NewPartitionChangeRecord(c.topic, c.p.ID)
+	// The order matters: the ELR depends on the final ISR, and the election on both.
 	c.completeReassignment()
 	c.updateEligibleLeaders()
 	c.electLeader(r)
@@ -92,6 +93,8 @@ func (c *partitionChange) completeReassignment() {
 		return
 	}
 	isr, replicas := sliceDifference(c.isr, c.removing), sliceDifference(c.replicas, c.removing)
+	// The removed replicas delete their logs, so all others must have the records. Kafka asks this only
+	// if the replication factor shrinks, and otherwise waits for the added ones (PartitionReassignmentReplicas).
 	if len(replicas) == 0 || !containsAll(isr, replicas) {
 		return
 	}
@@ -112,6 +115,7 @@ func (c *partitionChange) updateEligibleLeaders() {
 	if !c.elr {
 		return
 	}
+	// With enough in-sync replicas the high watermark moves again, so the others fall behind (KIP-966).
 	if len(c.isr) >= c.minISR {
 		c.eligible = nil
 		return
@@ -161,6 +165,8 @@ func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	if i := slices.IndexFunc(c.replicas, c.isCleanLeaderCandidate); i >= 0 {
 		return c.replicas[i], false
 	}
+	// No replica is known to be complete. The last leader is the best guess, but it may have lost
+	// unflushed records, so the election is unclean (Kafka's PartitionChangeBuilder.canElectLastKnownLeader).
 	if c.elr && len(c.eligible) == 0 && len(c.isr) == 0 && len(c.p.LastKnownELR) == 1 && c.canHostLeader(c.p.LastKnownELR[0]) {
 		return c.p.LastKnownELR[0], true
 	}
@@ -174,7 +180,6 @@ func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 
 // isCleanLeaderCandidate reports whether the replica on the given broker can become leader without data loss. The
 // replica must be in the ISR, or be an eligible leader replica (ELR) while the ISR is empty.
-// c.canHostLeader must also accept the broker.
 func (c *partitionChange) isCleanLeaderCandidate(broker int32) bool {
 	has := slices.Contains(c.isr, broker) || len(c.isr) == 0 && slices.Contains(c.eligible, broker)
 	return has && c.canHostLeader(broker)

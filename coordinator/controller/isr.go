@@ -108,6 +108,7 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 	case broker != p.Leader:
 		return kerr.InvalidRequest
 	case rp.PartitionEpoch < p.PartitionEpoch:
+		// The proposal is based on an older ISR, and could bring back a replica that was removed since (KIP-497).
 		return kerr.InvalidUpdateVersion
 	case !containsAll(p.Replicas, isr), hasDuplicates(isr), !slices.Contains(isr, p.Leader):
 		return kerr.InvalidRequest
@@ -118,7 +119,8 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 	}
 	for _, m := range rp.NewEpochISR {
 		b, ok := s.brokers.Get(m.BrokerID)
-		// BrokerEpoch is -1 if the partition leader does not know the replica's broker epoch.
+		// With another broker epoch, the broker has restarted since it caught up, and may have an empty
+		// disk now (KIP-903). The epoch is -1 if the leader does not know it.
 		if !ok || !b.IsActive() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}

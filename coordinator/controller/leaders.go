@@ -153,12 +153,12 @@ func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
 }
 
 // removeRestartedBrokerFromISRs returns the records that remove a broker from all ISRs when it
-// registers after a restart. clean is true if the broker had shut down cleanly. Otherwise it may have
-// lost unflushed records, so it is also removed from the eligible leader replicas (ELR). done is
-// false if the records do not all fit into one batch.
+// registers after a restart. clean is true if the broker had shut down cleanly. done is false if the
+// records do not all fit into one batch.
 func (s *Shard) removeRestartedBrokerFromISRs(id int32, clean bool) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
 	if s.isELREnabled() && !clean {
+		// The broker may have lost unflushed records, so it must not be an eligible leader replica (KIP-966).
 		u.unclean = id
 		return s.updateLeadersAndISRs(u, brokerInISROrELRFilter(id))
 	}

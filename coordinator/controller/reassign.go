@@ -103,6 +103,7 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 			adding = append(adding, id)
 		}
 	}
+	// The old replicas stay until completeReassignment, because they may have the only copies (KIP-455).
 	c.replicas, c.removing, c.adding = slices.Concat(target, removing), removing, adding
 	return nil
 }

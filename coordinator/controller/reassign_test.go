@@ -70,7 +70,7 @@ func TestReassign(t *testing.T) {
 		t.Errorf("listed: %+v", got)
 	}
 	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != kerr.NewLeaderElected.Code {
-		t.Errorf("the leader that goes: error %d, want 108", got.ErrorCode)
+		t.Errorf("the leader that goes: got %v, want NEW_LEADER_ELECTED", kerr.ErrorForCode(got.ErrorCode))
 	}
 	p = c.partition("t", 0)
 	if !cmp.Equal(p.Replicas, []int32{3, 2}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() || p.Leader != 3 || p.LeaderEpoch != 1 || len(p.Directories) != 2 {
@@ -92,7 +92,7 @@ func TestReassignCanceled(t *testing.T) {
 	}
 	p := c.partition("t", 0)
 	if !cmp.Equal(p.Replicas, []int32{2, 1}) || !cmp.Equal(p.ISR, []int32{1, 2}) || p.isReassigning() || p.Leader != 1 || p.LeaderEpoch != 1 {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want replicas [2 1], ISR [1 2], leader 1 in epoch 1 and no reassignment", p)
 	}
 }
 
@@ -103,11 +103,11 @@ func TestReassignBack(t *testing.T) {
 	c.createTopics(newAssignedTopic("t", map[int32][]int32{0: {1, 2}}, 0))
 	c.reassign("t", 0, []int32{1, 2, 3})
 	if p := c.partition("t", 0); !cmp.Equal(p.Adding, []int32{3}) {
-		t.Fatalf("%+v", p)
+		t.Fatalf("got %+v, want broker 3 being added", p)
 	}
 	c.reassign("t", 0, []int32{1, 2})
 	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{1, 2}) || p.isReassigning() {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want replicas [1 2] and no reassignment", p)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestReassignCanceledLate(t *testing.T) {
 	c.proposeISR(1, []int32{1, 2, 3}) // Broker 4 has not caught up, so the reassignment continues.
 	c.reassign("t", 0, nil)
 	if p := c.partition("t", 0); !cmp.Equal(p.ISR, []int32{1, 2}) || !cmp.Equal(p.Replicas, []int32{1, 2}) || p.Leader != 1 || p.isReassigning() {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want replicas and ISR [1 2], leader 1 and no reassignment", p)
 	}
 }
 
@@ -135,9 +135,9 @@ func TestReassignShrinks(t *testing.T) {
 		t.Fatalf("3 is not in sync, and it is done: %+v", p)
 	}
 	if got := c.proposeISR(1, []int32{1, 2, 3}); got.ErrorCode != kerr.NewLeaderElected.Code {
-		t.Errorf("error %d, want 108", got.ErrorCode)
+		t.Errorf("got %v, want NEW_LEADER_ELECTED", kerr.ErrorForCode(got.ErrorCode))
 	}
 	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{2, 3}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want replicas and ISR [2 3] and no reassignment", p)
 	}
 }

@@ -89,6 +89,7 @@ func (s *Shard) fetchGroupOffsets(id string, topics []kmsg.OffsetFetchRequestGro
 func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	op := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	op.Partition, op.Offset, op.LeaderEpoch, op.Metadata = partition, -1, -1, new("")
+	// The old offset would make the consumer process records twice if the transaction commits (KIP-447).
 	if stable && g.hasPendingTxnOffset(rt.Topic, partition) {
 		op.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return op

@@ -60,13 +60,14 @@ func (s *Shard) replayOffsetCommit(at coordinator.RecordMetadata, k offsetKey, v
 	return nil
 }
 
-// ReplayTxnMarker implements coordinator.Shard. When a transaction commits, its offsets take
-// effect, unless a later commit without a transaction has replaced them.
+// ReplayTxnMarker implements coordinator.Shard. When a transaction commits, its offsets take effect.
 func (s *Shard) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	s.replayed++
 	for k, c := range s.pending[producerID] {
 		g := s.groups[k.group]
 		g.removePendingTxnOffset(k, producerID)
+		// The later record wins, not the later marker, because compaction keeps the later record
+		// (Kafka's OffsetMetadataManager.replayEndTransactionMarker).
 		if old, ok := g.offsets[k.topic][k.partition]; commit && (!ok || old.at < c.at) {
 			g.putOffset(k, c)
 		}

@@ -71,6 +71,7 @@ func (g *classicGroup) validateTxnOffsetCommit(id string, instance *string, gene
 	if code := g.validateMember(id, instance); code != 0 {
 		return code
 	}
+	// The producer epoch does not fence a member whose partitions went to another producer (KIP-447).
 	if generation != g.generation {
 		return kerr.IllegalGeneration.Code
 	}

@@ -36,9 +36,7 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 }
 
 // validateAddPartitions returns 0 if the producer may add partitions now, and an error code
-// otherwise. It must check for the states PrepareCommit and PrepareAbort before it compares producer
-// ids. The reason is that a client whose producer id ran out of epochs may already use its new id in
-// these states.
+// otherwise.
 func (e *transactionalIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	switch {
 	case in.TransactionalID == "":
@@ -46,6 +44,7 @@ func (e *transactionalIDState) validateAddPartitions(in AddPartitionsRequest) in
 	case e == nil:
 		return kerr.InvalidProducerIDMapping.Code
 	case e.isPreparingCommitOrAbort():
+		// This case comes before the next: a client whose producer id ran out of epochs already uses its new id.
 		return kerr.ConcurrentTransactions.Code
 	case e.producerID != in.ProducerID:
 		return kerr.InvalidProducerIDMapping.Code

@@ -26,6 +26,7 @@ func (t *transaction) newWriteMarkersRequest() WriteMarkersRequest {
 // current transaction of its transactional id.
 func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 	e := s.ids[in.TransactionalID]
+	// A late event must not complete a newer transaction, whose markers would then never be written.
 	if e == nil || !e.isPreparingCommitOrAbort() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
 		return
 	}
@@ -44,15 +45,14 @@ func (s *Shard) completeTxn(e *transactionalIDState) *transactionalIDState {
 }
 
 // stateAfterCompletion returns the transaction's state after all markers are written. If the producer
-// epoch has reached its maximum, the new state has a new producer id. The id cannot change earlier,
-// because the markers need the old id.
+// epoch has reached its maximum, the new state has a new producer id.
 func (e *transactionalIDState) stateAfterCompletion(nowMs int64) *transactionalIDState {
 	done := *e
 	done.status = completeAbort
 	if e.isCommittingOrCommitted() {
 		done.status = completeCommit
 	}
-	if e.nextProducerID != noID {
+	if e.nextProducerID != noID { // The id cannot change earlier, because the markers need the old id.
 		done.prevProducerID, done.producerID = e.producerID, e.nextProducerID
 		done.nextProducerID, done.epoch = noID, 0
 	}

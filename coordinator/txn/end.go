@@ -121,12 +121,15 @@ func (s *Shard) prepareCommitOrAbort(e *transactionalIDState, commit bool, versi
 				return nil, false
 			}
 		}
+		// The markers carry the new epoch, so partitions reject late batches of this transaction (KIP-890).
 		next.epoch, next.last = e.nextEpoch(), e.epoch
 	}
 	s.appendStateRecord(&next)
 	if len(next.topics) == 0 {
 		return s.completeTxn(&next), true
 	}
+	// The runtime sends this only after the Prepare record is committed. With earlier markers, the next
+	// coordinator could abort a transaction that some partitions have committed (KIP-98).
 	s.eff.Sends = append(s.eff.Sends, next.newWriteMarkersRequest())
 	return next.stateAfterCompletion(s.nowMs()), true
 }

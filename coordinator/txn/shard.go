@@ -259,6 +259,7 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	s.resetStepState(call)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
+		// The outcome is decided, but the log does not say which markers are written. Send them all again.
 		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
 			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest())
 		}

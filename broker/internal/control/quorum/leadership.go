@@ -58,6 +58,7 @@ func (l *LeaderHandle) Resign(ctx context.Context) error {
 func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
 	derr := n.runOnEventLoop(context.Background(), func() {
+		// Compare the handle and not the role: this node may have lost the leadership and won it again.
 		if n.leadership != l.LeaderHandle {
 			err = errNotLeader
 			return

@@ -321,12 +321,15 @@ func (n *Node) stepStateMachine(ev kraft.Event, in fetchResponsePayload) {
 // applyEffects performs the actions that the KRaft state machine requested. It processes the fields
 // of kraft.Effects from first to last.
 func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
+	// The epoch and the vote reach the disk before any message leaves. Otherwise a restarted node could
+	// vote twice in one epoch (Raft paper, figure 2).
 	if eff.Persist {
 		if err := writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
 		}
 	}
 	if eff.Truncate != nil {
+		// In the other order, a crash in between would look like a loss of synced records.
 		if err := n.lowerSyncedEnd(*eff.Truncate); err != nil {
 			return err
 		}
@@ -419,6 +422,8 @@ func (n *Node) buildStatus() Status {
 		Committed: n.state.HighWatermark(), End: n.state.LogEndOffset(), Voters: n.state.Voters().Voters,
 		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp,
 	}
+	// The controller may start only when this epoch has a commit. Before that, the high watermark may
+	// be lower than what earlier leaders have committed.
 	if l := n.leadership; l != nil && st.Committed > l.begin {
 		st.Leadership = l
 	}

@@ -60,6 +60,7 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 		if !st.appendFetchedBatches(r.Batches) {
 			return false
 		}
+		// A new leader reports -1 until its first commit, and this node may not have all committed records yet.
 		st.hw = max(st.hw, min(r.HighWatermark, st.log.End))
 		if st.election.CatchingUp && st.follower.catchUpTo == 0 {
 			st.follower.catchUpTo = max(r.HighWatermark, 0)
@@ -112,6 +113,7 @@ func (st *eventHandler) truncateLog(to int64) {
 		return
 	}
 	st.log.truncate(to)
+	// A sync that is running must not count for the new records that will take these offsets.
 	st.syncing = min(st.syncing, to)
 	st.eff.Truncate = &to
 }
@@ -193,10 +195,10 @@ func (s *StateMachine) buildFetchRequest() Request {
 	}
 }
 
-// canFetch reports whether this node may send a fetch now. The leader treats the fetch offset as an
-// acknowledgement of all earlier records. A voter, or a controller that may become one, must
-// therefore sync its log before it fetches.
+// canFetch reports whether this node may send a fetch now.
 func (s *StateMachine) canFetch() bool {
+	// The leader takes the fetch offset as an acknowledgement of all earlier records (KIP-595). A voter,
+	// or a controller that may become one, must therefore sync its log before it fetches.
 	return !s.stopping && (!s.requiresLogSync() || s.log.Flushed == s.log.End) &&
 		!slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request != 0 })
 }

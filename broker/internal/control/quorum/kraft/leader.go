@@ -19,9 +19,7 @@ const observerTimeout = 5 * time.Minute
 
 // leaderState holds the state that a node needs only in the Leader role.
 type leaderState struct {
-	// epochStart is the log end offset at the time of the election. The leader commits nothing until
-	// a majority of the voters has a record from the current epoch. Before that, records from older
-	// epochs can still be overwritten, even if a majority has them.
+	// epochStart is the log end offset at the time of the election.
 	epochStart int64
 	// committed is the high watermark established in this epoch, or -1 until the epoch's first
 	// commit.
@@ -56,6 +54,7 @@ func (st *eventHandler) becomeLeader() {
 	granted := st.votes.granted
 	st.enterRole(Leader)
 	st.setEpochAndLeader(st.election.Epoch, st.cfg.Replica.ID, st.localEndpoint())
+	// Progress starts empty, because the followers may have truncated their logs since an earlier epoch.
 	st.leader = leaderState{epochStart: st.log.End, committed: -1, elected: st.now}
 	st.resetLeaderTimers()
 
@@ -66,6 +65,7 @@ func (st *eventHandler) becomeLeader() {
 	for _, id := range granted {
 		change.GrantingVoters = append(change.GrantingVoters, metadata.LeaderChangeVoter{ID: id})
 	}
+	// Without a record of the new epoch, updateHighWatermark could not commit the older ones.
 	records := append([]metadata.ControlRecord{change}, st.buildInitialVoterSetRecords()...)
 	b := BatchSummary{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
 	for _, r := range records {
@@ -121,6 +121,7 @@ func (s *StateMachine) checkEpochAndLeadership(epoch int32) *kerr.Error {
 // the follower, and otherwise delays the response.
 func (st *eventHandler) onFetchRequest(t RequestID, r *FetchRequest) {
 	resp, read := st.buildFetchResponse(r)
+	// The fetch offset acknowledges records only if the follower's log matches this one up to there.
 	if resp.Err == nil && resp.Diverging == nil && resp.Snapshot == nil {
 		st.updateReplicaProgress(r)
 		resp.HighWatermark = st.leader.committed
@@ -262,6 +263,8 @@ func (st *eventHandler) updateHighWatermark() {
 		}
 	}
 	slices.SortFunc(ends, func(a, b int64) int { return cmp.Compare(b, a) })
+	// Records of older epochs commit only together with one of this epoch. Until then they can be
+	// overwritten, even if a majority has them (Raft paper, section 5.4.2).
 	if end := ends[st.majoritySize()-1]; end > st.leader.epochStart && end > st.leader.committed {
 		st.leader.committed = end
 		st.hw = max(st.hw, end)

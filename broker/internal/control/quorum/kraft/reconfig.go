@@ -71,9 +71,7 @@ func (s *StateMachine) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode)
 	return record, err
 }
 
-// checkVoterChangeAllowed returns an error if the voter set must not change now. The leader must have
-// committed a record in its epoch, and the previous voter change must be committed too. These rules
-// guarantee that any two majorities overlap, even if nodes use different voter sets.
+// checkVoterChangeAllowed returns an error if the voter set must not change now.
 func (s *StateMachine) checkVoterChangeAllowed() error {
 	switch set := s.Voters(); {
 	case s.role != Leader:
@@ -81,6 +79,8 @@ func (s *StateMachine) checkVoterChangeAllowed() error {
 	case set.KRaftVersion < 1:
 		return fmt.Errorf("the voters of controller.quorum.voters cannot change (kraft.version is 0): %w", kerr.UnsupportedVersion)
 	case s.leader.committed < 0 || set.Offset >= s.leader.committed:
+		// The leader must have committed a record of its epoch, and the previous change too. Only then do
+		// any two majorities overlap, even if nodes use different voter sets (KIP-853).
 		return fmt.Errorf("the last election or change of voters is not committed yet: %w", kerr.RequestTimedOut)
 	}
 	return nil

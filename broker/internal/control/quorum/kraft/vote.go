@@ -59,6 +59,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 	if r.Epoch > st.election.Epoch {
 		st.becomeUnattached(r.Epoch, -1)
 	}
+	// A node with a new disk has the old id, but not the old voter's records (KIP-853).
 	if !st.isLocalReplica(r.Voter) {
 		return refuse(kerr.InvalidVoterKey)
 	}
@@ -77,7 +78,11 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 
 // canGrantVote says whether a candidate gets this node's vote in the current epoch.
 func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
+	// The epoch counts before the length: a longer log of an older epoch can lack committed records
+	// (Raft paper, section 5.4.1).
 	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
+	// This node may have acknowledged records that it has lost since. Its log would then let a
+	// candidate win that lacks them too.
 	if s.election.CatchingUp && (r.End > 0 || s.cfg.OthersHaveLog) {
 		return false
 	}
@@ -90,6 +95,7 @@ func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 	if s.role != Unattached && s.role != Prospective || r.Candidate.ID == s.cfg.Replica.ID {
 		return false
 	}
+	// One vote per epoch, or two leaders could win it (Raft paper, section 5.2).
 	if v := s.election.Voted; v.ID >= 0 {
 		return v.ID == r.Candidate.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.Candidate.DirectoryID)
 	}
