@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/cluster"
@@ -221,6 +222,10 @@ func playUncleanElection(p *player) {
 	p.configure(controller, controller, controller, broker, broker, broker)
 	p.Start(p.t)
 	p.underLoad(func() {
+		// Freeze both first. The controller notices a killed broker at once, and the other two would
+		// acknowledge records without it. The election may lose those.
+		p.must(p.Nodes[4].Cmd.Process.Signal(syscall.SIGSTOP))
+		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
 		p.Nodes[4].Kill(p.t)
 		p.Nodes[5].Kill(p.t)
 		p.awaitPartitions("the last leader", func(p cluster.PartitionState) bool { return slices.Equal(p.ISR, []int32{4}) })
