@@ -71,19 +71,24 @@ func checkGoldenSession(t *testing.T, golden, addr string, lines []string) {
 	}
 	text = regexp.MustCompile(`cluster [A-Za-z0-9_-]{22}`).ReplaceAllString(text, "cluster CLUSTER-ID")
 	text = regexp.MustCompile(`[ \t]+`).ReplaceAllString(text, " ")
-	path := filepath.Join("testdata", golden)
+	checkGoldenFile(t, filepath.Join("testdata", golden), text)
+}
+
+func checkGoldenFile(t *testing.T, path, text string) {
+	t.Helper()
 	if *update {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), text); diff != "" {
+	if diff := cmp.Diff(string(must(os.ReadFile(path))), text); diff != "" {
 		t.Errorf("%s (-update rewrites it):\n%s", path, diff)
 	}
+}
+
+func TestPageOfSettingsIsCurrent(t *testing.T) {
+	page, _, _ := executeCommand(t, "", "config", "--format", "markdown")
+	checkGoldenFile(t, "../../docs/reference/all-settings.md", page)
 }
 
 func TestSessions(t *testing.T) {
@@ -109,7 +114,7 @@ func TestSessions(t *testing.T) {
 	checkGoldenSession(t, "records.golden", mb.Addr(), []string{
 		"topics create --topic lines --partitions 1 --replication-factor 1",
 		`printf one\ntwo\nthree\n | produce lines`,
-		`printf k:v\n | produce lines -k : -H h=1 -z zstd --acks 1`,
+		`printf k:v\n | produce lines -k : -H h=1 -H h=2 -z zstd --acks 1`,
 		`printf no separator | produce lines -k :`,
 		`printf x | produce lines -z brotli`,
 		"consume --topic lines --from-beginning",
@@ -145,10 +150,7 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	if _, errs, code := executeCommand(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
 		t.Fatal(errs)
 	}
-	cl, err := client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cl := must(client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr())))
 	defer cl.Close()
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis = "readers", "member-1", 60_000
@@ -175,10 +177,7 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 func TestDescribeShareAndStreamsGroups(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("lines", 1))
 	mb.Produce("lines", make([]brokertest.Record, 3)...)
-	cl, err := client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cl := must(client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr())))
 	defer cl.Close()
 	var offsets kadm.Offsets
 	offsets.AddOffset("lines", 0, 1, -1)

@@ -177,7 +177,7 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 	if err != nil {
 		return nil, err
 	}
-	unassigned := OffsetsByPartition(committed)
+	unassigned := offsetsByPartition(committed)
 	var rows []PartitionLag
 	add := func(partitions []TopicPartition, m *GroupMember) {
 		slices.SortFunc(partitions, TopicPartition.Compare)

@@ -25,8 +25,25 @@ func (p TopicPartition) Compare(q TopicPartition) int {
 // String returns the name as Kafka prints it: TOPIC-NUMBER.
 func (p TopicPartition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
 
-// OffsetsByPartition returns the committed offsets that exist.
-func OffsetsByPartition(committed kadm.OffsetResponses) map[TopicPartition]int64 {
+// CommittedOffsets returns the offsets that a group has committed.
+func (cl *Client) CommittedOffsets(ctx context.Context, group string) (map[TopicPartition]int64, error) {
+	committed, err := cl.FetchOffsets(ctx, group)
+	return offsetsByPartition(committed), err
+}
+
+// AlterCommittedOffsets commits offsets for a group that has no members.
+func (cl *Client) AlterCommittedOffsets(ctx context.Context, group string, offsets map[TopicPartition]int64) error {
+	if len(offsets) == 0 {
+		return nil
+	}
+	var all kadm.Offsets
+	for p, at := range offsets {
+		all.AddOffset(p.Topic, p.Partition, at, -1)
+	}
+	return cl.CommitAllOffsets(ctx, group, all)
+}
+
+func offsetsByPartition(committed kadm.OffsetResponses) map[TopicPartition]int64 {
 	offsets := map[TopicPartition]int64{}
 	committed.Each(func(o kadm.OffsetResponse) {
 		if o.At >= 0 {

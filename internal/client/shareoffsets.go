@@ -37,6 +37,16 @@ func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets 
 	return offsets, err
 }
 
+// ShareStartOffsets returns a share group's start offsets. It has -1 for a partition that no member has read.
+func (cl *Client) ShareStartOffsets(ctx context.Context, group string) (map[TopicPartition]int64, error) {
+	offsets, err := cl.FetchShareOffsets(ctx, group)
+	starts := map[TopicPartition]int64{}
+	for _, o := range offsets {
+		starts[o.Partition] = o.Start
+	}
+	return starts, err
+}
+
 // AlterShareOffsets sets the start offsets of a share group in the given partitions. The group must
 // have no members. If there are several errors, the first one is returned.
 func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[TopicPartition]int64) error {

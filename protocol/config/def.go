@@ -109,6 +109,14 @@ type Synonym struct {
 	Factor int64
 }
 
+// Variable returns the environment variable of a setting that only Moldau has, and "" for Kafka's settings.
+func (d *SettingDefinition) Variable() string {
+	if !strings.HasPrefix(d.Name, "moldau.") {
+		return ""
+	}
+	return strings.ToUpper(strings.ReplaceAll(d.Name, ".", "_"))
+}
+
 // IsSensitive reports whether the value must not be shown.
 func (d *SettingDefinition) IsSensitive() bool { return d.Type == Password || d.Type == Unknown }
 

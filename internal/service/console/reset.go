@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
@@ -120,17 +119,16 @@ func resetOffsets(v *userRequest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	offsets := kadm.Offsets{}
+	offsets := int64ByPartition{}
 	for line := range strings.SplitSeq(strings.TrimSpace(v.formValue("offsets")), "\n") {
-		o := kadm.Offset{LeaderEpoch: -1}
-		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &o.Topic, &o.Partition, &o.At); err != nil || o.At < 0 {
+		var c client.PartitionOffsetReset
+		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &c.Partition.Topic, &c.Partition.Partition, &c.To); err != nil || c.To < 0 {
 			return "", newHTTPError(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
 		}
-		offsets.Add(o)
+		offsets[c.Partition] = c.To
 	}
 	if gr.isShare() {
-		results, err := v.kafka.AlterShareGroupOffsets(v.ctx, gr.id, offsets)
-		return groupURL(gr.id), cmp.Or(err, results.Error())
+		return groupURL(gr.id), v.kafka.AlterShareOffsets(v.ctx, gr.id, offsets)
 	}
-	return groupURL(gr.id), v.kafka.CommitAllOffsets(v.ctx, gr.id, offsets)
+	return groupURL(gr.id), v.kafka.AlterCommittedOffsets(v.ctx, gr.id, offsets)
 }

@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 func configsCommand(a *app) *cobra.Command {
@@ -29,6 +28,13 @@ type configResource struct {
 func (r *configResource) registerFlags(c *cobra.Command) {
 	c.Flags().StringVar(&r.topic, "topic", "", "a `topic`")
 	c.Flags().StringVar(&r.broker, "broker", "", "the `id` of a broker, or \"all\" for the defaults of all brokers")
+}
+
+func (r configResource) kind() string {
+	if r.topic != "" {
+		return "topic"
+	}
+	return "broker"
 }
 
 // brokerIDs converts the --broker flag to the list of broker ids for kadm, franz-go's admin client.
@@ -70,7 +76,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 				t := newTable("SETTING", "VALUE", "SOURCE")
 				for _, rc := range got {
 					if rc.Err != nil {
-						return wrapTopicOrGroupError("topic", rc.Name, rc.Err)
+						return wrapTopicOrGroupError(r.kind(), rc.Name, rc.Err)
 					}
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
@@ -112,16 +118,7 @@ func configsAlterCommand(a *app) *cobra.Command {
 				} else {
 					got, err = adm.AlterBrokerConfigs(ctx, changes, ids...)
 				}
-				if err != nil {
-					return err
-				}
-				var errs []error
-				for _, resp := range got {
-					if resp.Err != nil {
-						errs = append(errs, fmt.Errorf("settings were not changed: %w", client.WithMessage(resp.Err, resp.ErrMessage)))
-					}
-				}
-				return errors.Join(errs...)
+				return errors.Join(err, alterConfigsError(r.kind(), got))
 			})
 		},
 	}
@@ -131,48 +128,10 @@ func configsAlterCommand(a *app) *cobra.Command {
 	return c
 }
 
-// listKnownConfigsCommand lists the settings that this release knows. It does not contact a broker.
-func listKnownConfigsCommand(a *app) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "config [NAME...]",
-		Short: "List the settings of this release and their effect",
-		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
-			"is ignored with a warning, or stops the start. See docs/reference/settings.md.",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			t := newTable("SETTING", "OF", "CLASS", "DEFAULT", "DOCUMENTATION")
-			found := map[string]bool{}
-			all := config.AllSettings()
-			for _, kind := range []string{"broker", "topic", "group", "client-metrics"} {
-				for _, d := range all[kind] {
-					if len(names) > 0 && !slices.Contains(names, d.Name) {
-						continue
-					}
-					found[d.Name] = true
-					var value any = d.Default
-					if d.NoDefault {
-						value = nil
-					}
-					t.addRow(d.Name, kind, d.Class.String(), value, documentSetting(d))
-				}
-			}
-			for _, name := range names {
-				if !found[name] {
-					return &NotFoundError{"there is no setting " + name}
-				}
-			}
-			return a.printTable(cmd, t)
-		},
+// alterConfigsError joins the errors of all topics or brokers. Only the defaults of all brokers have no name.
+func alterConfigsError(kind string, resps kadm.AlterConfigsResponses) (err error) {
+	for _, r := range resps {
+		err = errors.Join(err, wrapTopicOrGroupError(kind, cmp.Or(r.Name, "defaults"), client.WithMessage(r.Err, r.ErrMessage)))
 	}
-	return a.addFormatFlag(c)
-}
-
-// documentSetting describes a setting and the limits of Moldau's support for it.
-func documentSetting(d *config.SettingDefinition) string {
-	switch {
-	case d.Instead != "":
-		return d.Doc + " In Moldau, " + d.Instead + "."
-	case d.FileOnly:
-		return d.Doc + " A change needs a restart."
-	}
-	return d.Doc
+	return err
 }

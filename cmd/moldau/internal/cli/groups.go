@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/internal/client"
 )
@@ -136,30 +134,37 @@ func groupsResetOffsetsCommand(a *app) *cobra.Command {
 }
 
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *client.Client, name, to string, topics []string, dryRun bool) error {
-	committed, err := adm.FetchOffsets(ctx, name)
+	fetch, alter := adm.CommittedOffsets, adm.AlterCommittedOffsets
+	if g, _ := adm.DescribeGroupOfAnyType(ctx, name); g.IsShare { // A reset may also create the group.
+		fetch, alter = adm.ShareStartOffsets, adm.AlterShareOffsets
+	}
+	current, err := fetch(ctx, name)
 	if err != nil {
 		return wrapTopicOrGroupError("group", name, err)
 	}
 	if len(topics) == 0 {
-		topics = slices.Sorted(maps.Keys(committed))
+		for p := range current {
+			topics = append(topics, p.Topic)
+		}
+		topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	}
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	plan, err := adm.PlanTopicsReset(ctx, topics, client.OffsetsByPartition(committed), to)
+	plan, err := adm.PlanTopicsReset(ctx, topics, current, to)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
 	} else if err != nil {
 		return wrapTopicOrGroupError("topic", strings.Join(topics, " or "), err)
 	}
-	next := kadm.Offsets{}
+	next := map[client.TopicPartition]int64{}
 	t := newTable("TOPIC", "PARTITION", "FROM", "TO")
 	for _, c := range plan {
-		next.AddOffset(c.Partition.Topic, c.Partition.Partition, c.To, -1)
+		next[c.Partition] = c.To
 		t.addRow(c.Partition.Topic, c.Partition.Partition, c.From, c.To)
 	}
 	if !dryRun {
-		if err := adm.CommitAllOffsets(ctx, name, next); err != nil {
+		if err := alter(ctx, name, next); err != nil {
 			return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
 		}
 	}

@@ -76,9 +76,13 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	if err != nil {
 		return err
 	}
-	headers, err := parseKeyValuePairs("--header", f.headers)
-	if err != nil {
-		return err
+	var headers []kgo.RecordHeader // No map: Kafka's headers have an order, and a key may repeat.
+	for _, pair := range f.headers {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok || key == "" {
+			return usageErrorf("--header %s: write it as key=value", pair)
+		}
+		headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 	}
 	in, closeIn, err := openInput(cmd, f.file)
 	if err != nil {
@@ -91,10 +95,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	defer cl.Close()
 
-	s := &lineProducer{cl: cl.Raw, f: f, began: time.Now()}
-	for k, v := range headers {
-		s.headers = append(s.headers, kgo.RecordHeader{Key: k, Value: []byte(v)})
-	}
+	s := &lineProducer{cl: cl.Raw, f: f, headers: headers, began: time.Now()}
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	s.fail = cancel

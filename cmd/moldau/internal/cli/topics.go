@@ -134,9 +134,12 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-// wrapTopicOrGroupError adds the name of a topic or group to err. It returns a NotFoundError if err
-// means that the topic or group does not exist. kind is "topic" or "group".
+// wrapTopicOrGroupError adds a kind, such as "topic", and a name to err, unless err is nil. It returns a
+// NotFoundError if err means that the topic or group does not exist.
 func wrapTopicOrGroupError(kind, name string, err error) error {
+	if err == nil {
+		return nil
+	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotFoundError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
@@ -157,30 +160,11 @@ func topicsAlterCommand(a *app) *cobra.Command {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, adm *client.Client) error {
-				var errs []error
-				if partitions > 0 {
-					resps, err := adm.UpdatePartitions(ctx, partitions, names...)
-					if err != nil {
-						return err
-					}
-					for _, r := range resps.Sorted() {
-						if r.Err != nil {
-							errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
-						}
-					}
+				// Check all before the first change, because added partitions cannot be removed.
+				if err := alterTopics(ctx, adm.ValidateUpdatePartitions, adm.ValidateAlterTopicConfigs, names, partitions, changes); err != nil {
+					return err
 				}
-				if len(changes) > 0 {
-					resps, err := adm.AlterTopicConfigs(ctx, changes, names...)
-					if err != nil {
-						return err
-					}
-					for _, r := range resps {
-						if r.Err != nil {
-							errs = append(errs, wrapTopicOrGroupError("topic", r.Name, client.WithMessage(r.Err, r.ErrMessage)))
-						}
-					}
-				}
-				return errors.Join(errs...)
+				return alterTopics(ctx, adm.UpdatePartitions, adm.AlterTopicConfigs, names, partitions, changes)
 			})
 		},
 	}
@@ -188,6 +172,28 @@ func topicsAlterCommand(a *app) *cobra.Command {
 	c.Flags().StringArrayVar(&set, "set", nil, "a setting as `key=value` (may be repeated)")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
 	return c
+}
+
+// alterTopics passes the new number of partitions to grow, and the changed settings to configure.
+func alterTopics(ctx context.Context,
+	grow func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error),
+	configure func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error),
+	names []string, partitions int, changes []kadm.AlterConfig,
+) error {
+	if partitions > 0 {
+		resps, err := grow(ctx, partitions, names...)
+		for _, r := range resps.Sorted() {
+			err = errors.Join(err, wrapTopicOrGroupError("topic", r.Topic, client.WithMessage(r.Err, r.ErrMessage)))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	resps, err := configure(ctx, changes, names...)
+	return errors.Join(err, alterConfigsError("topic", resps))
 }
 
 // parseConfigChanges returns the changes that --set and --unset ask for, sorted by name.

@@ -3,7 +3,6 @@ package environment
 import (
 	"fmt"
 	"maps"
-	"strings"
 
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -13,8 +12,8 @@ import (
 func ownSettings() map[string]*config.SettingDefinition {
 	own := map[string]*config.SettingDefinition{}
 	for _, d := range config.AllSettings()["broker"] {
-		if strings.HasPrefix(d.Name, "moldau.") {
-			own[strings.ToUpper(strings.ReplaceAll(d.Name, ".", "_"))] = d
+		if variable := d.Variable(); variable != "" {
+			own[variable] = d
 		}
 	}
 	return own

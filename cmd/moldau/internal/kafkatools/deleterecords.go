@@ -25,9 +25,9 @@ var deleteRecordsOptions = []optionSpec{
 type offsetJSONFileContent struct {
 	Version    *int `json:"version"`
 	Partitions *[]struct {
-		Topic     string `json:"topic"`
-		Partition int32  `json:"partition"`
-		Offset    int64  `json:"offset"`
+		Topic     *string `json:"topic"`
+		Partition *int32  `json:"partition"`
+		Offset    *int64  `json:"offset"`
 	} `json:"partitions"`
 }
 
@@ -106,10 +106,14 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	offsets := kadm.Offsets{}
 	var twice []string
 	for _, p := range *plan.Partitions {
-		if _, ok := offsets.Lookup(p.Topic, p.Partition); ok {
-			twice = append(twice, client.TopicPartition{Topic: p.Topic, Partition: p.Partition}.String())
+		// With a default of 0, a misspelled "partition" would delete the records of partition 0.
+		if p.Topic == nil || p.Partition == nil || p.Offset == nil {
+			return nil, invalid(`Each entry of "partitions" needs "topic", "partition" and "offset"`)
 		}
-		offsets.AddOffset(p.Topic, p.Partition, p.Offset, -1)
+		if _, ok := offsets.Lookup(*p.Topic, *p.Partition); ok {
+			twice = append(twice, fmt.Sprintf("%s-%d", *p.Topic, *p.Partition))
+		}
+		offsets.AddOffset(*p.Topic, *p.Partition, *p.Offset, -1)
 	}
 	if len(twice) > 0 {
 		slices.Sort(twice)

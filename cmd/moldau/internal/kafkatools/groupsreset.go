@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
@@ -82,11 +80,11 @@ func (t *consumerGroupTool) resetOffsets(ctx context.Context) error {
 		case state != "Empty" && state != "Dead":
 			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
-			if m.to, err = t.computeResetOffsets(ctx, name, t.fetchCommittedOffsets); err != nil {
+			if m.to, err = t.computeResetOffsets(ctx, name, t.cl.CommittedOffsets); err != nil {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
-				if err := t.commitOffsets(ctx, m); err != nil {
+				if err := t.cl.AlterCommittedOffsets(ctx, name, m.to); err != nil {
 					return err
 				}
 			}
@@ -110,17 +108,6 @@ func (t *consumerGroupTool) fetchGroupState(ctx context.Context, name string) (s
 		return "", err
 	}
 	return groups[0].State, nil
-}
-
-func (t *consumerGroupTool) commitOffsets(ctx context.Context, m offsetResetPlan) error {
-	offsets := kadm.Offsets{}
-	for p, at := range m.to {
-		offsets.AddOffset(p.Topic, p.Partition, at, -1)
-	}
-	if len(offsets) == 0 {
-		return nil
-	}
-	return t.cl.CommitAllOffsets(ctx, m.group, offsets)
 }
 
 // sortedPartitions returns the keys of m, sorted by topic and partition number. This differs from
@@ -167,11 +154,6 @@ func (t *consumerGroupTool) exportOffsetsAsCSV(moves []offsetResetPlan) error {
 	w.Flush()
 	fmt.Fprintln(t.e.Out)
 	return w.Error()
-}
-
-func (t *consumerGroupTool) fetchCommittedOffsets(ctx context.Context, group string) (map[client.TopicPartition]int64, error) {
-	committed, err := t.cl.FetchOffsets(ctx, group)
-	return client.OffsetsByPartition(committed), err
 }
 
 // computeResetOffsets returns the offsets that a group should be reset to, and prints Kafka's warnings

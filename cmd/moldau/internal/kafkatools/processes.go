@@ -65,6 +65,9 @@ func brokerConfigPathFromArgs(args []string) (file string, ok bool) {
 				return args[i+1], true
 			}
 		}
+		if len(args) > 2 && !strings.HasPrefix(args[2], "-") {
+			return args[2], true
+		}
 		return "", true
 	}
 	return "", false

@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,6 +25,7 @@ func TestRunningServers(t *testing.T) {
 		"100006": "/opt/kafka/bin/kafka-server-stop.sh",
 		"100007": "moldau topics list",
 		"100008": "kafka-server-start.sh -daemon " + config,
+		"100009": "moldau serve " + config,
 		"self":   "moldau serve",
 	} {
 		if err := os.MkdirAll(filepath.Join(proc, pid), 0o755); err != nil {
@@ -41,13 +43,7 @@ func TestRunningServers(t *testing.T) {
 	for _, s := range found {
 		got[s.pid] = s.settings["node.id"]
 	}
-	want := map[int]string{100001: "7", 100002: "7", 100003: "7", 100004: ""}
-	if len(got) != len(want) {
+	if want := map[int]string{100001: "7", 100002: "7", 100003: "7", 100004: "", 100009: "7"}; !maps.Equal(got, want) {
 		t.Errorf("found %v, want %v", got, want)
-	}
-	for pid, id := range want {
-		if node, ok := got[pid]; !ok || node != id {
-			t.Errorf("process %d: found %v with node %q, want node %q", pid, ok, node, id)
-		}
 	}
 }

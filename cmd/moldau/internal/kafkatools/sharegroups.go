@@ -281,7 +281,7 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	case len(g.Members) > 0:
 		return exitWithMessage(t.e, "Share group '%s' is not empty.", group)
 	}
-	offsets, err := t.computeResetOffsets(ctx, group, t.fetchStartOffsets)
+	offsets, err := t.computeResetOffsets(ctx, group, t.cl.ShareStartOffsets)
 	if err == nil && t.o.has("execute") {
 		err = t.cl.AlterShareOffsets(ctx, group, offsets)
 	}
@@ -293,14 +293,4 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	}
 	t.printNewOffsets([]offsetResetPlan{{group, offsets}})
 	return nil
-}
-
-// fetchStartOffsets returns a share group's start offsets. It has -1 for a partition that no member has read.
-func (t *shareGroupTool) fetchStartOffsets(ctx context.Context, group string) (map[client.TopicPartition]int64, error) {
-	offsets, err := t.cl.FetchShareOffsets(ctx, group)
-	starts := map[client.TopicPartition]int64{}
-	for _, o := range offsets {
-		starts[o.Partition] = o.Start
-	}
-	return starts, err
 }

@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+var settingKinds = []string{"broker", "topic", "group", "client-metrics"}
+
+// listSettingsCommand lists the settings that this release knows. It does not contact a broker.
+func listSettingsCommand(a *app) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "config [NAME...]",
+		Short: "List the settings of this release and their effect",
+		Long: "List the settings of this release, each with its class: it works, only tunes Kafka's JVM,\n" +
+			"is ignored with a warning, or stops the start. See docs/reference/settings.md.",
+		RunE: func(cmd *cobra.Command, names []string) error {
+			t := newTable("SETTING", "OF", "CLASS", "DEFAULT", "DOCUMENTATION")
+			all := config.AllSettings()
+			for _, kind := range settingKinds {
+				for _, d := range all[kind] {
+					var value any = d.Default
+					if d.NoDefault {
+						value = nil
+					}
+					if len(names) == 0 || slices.Contains(names, d.Name) {
+						t.addRow(d.Name, kind, d.Class.String(), value, documentSetting(d))
+					}
+				}
+			}
+			for _, name := range names {
+				if !slices.ContainsFunc(t.rows, func(row []any) bool { return row[0] == name }) {
+					return &NotFoundError{"there is no setting " + name}
+				}
+			}
+			if a.format == "markdown" {
+				return writeSettingsPage(cmd.OutOrStdout(), t)
+			}
+			return a.printTable(cmd, t)
+		},
+	}
+	c.Flags().StringVar(&a.format, "format", "table", "`table`, json or markdown")
+	return c
+}
+
+// documentSetting describes a setting and the limits of Moldau's support for it.
+func documentSetting(d *config.SettingDefinition) string {
+	switch {
+	case d.Instead != "":
+		return d.Doc + " In Moldau, " + d.Instead + "."
+	case d.FileOnly:
+		return d.Doc + " A change needs a restart."
+	case d.Variable() != "":
+		return d.Doc + " Its variable is " + d.Variable() + "."
+	}
+	return d.Doc
+}
+
+// writeSettingsPage writes the table of listSettingsCommand as docs/reference/all-settings.md.
+func writeSettingsPage(w io.Writer, t *table) error {
+	var page strings.Builder
+	page.WriteString("# All settings\n\n`moldau config --format markdown` writes this page. [settings.md](settings.md) explains the classes " +
+		"and the variables.\nThe defaults are those of a node with a settings file. Without one, groups start at once, and a single\n" +
+		"node keeps one replica of its internal topics.\n")
+	escape := strings.NewReplacer("|", `\|`, "*", `\*`, "<", "&lt;", "$", `\$`).Replace
+	for i, row := range t.rows {
+		if i == 0 || row[1] != t.rows[i-1][1] {
+			fmt.Fprintf(&page, "\n## Of a %s\n\n| setting | class | default | meaning |\n|---|---|---|---|\n",
+				strings.Replace(formatCell(row[1]), "client-metrics", "subscription to client metrics", 1))
+		}
+		// The spaces let a long list wrap.
+		fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", row[0], row[2], escape(strings.ReplaceAll(formatCell(row[3]), ",", ", ")), escape(formatCell(row[4])))
+	}
+	_, err := io.WriteString(w, page.String())
+	return err
+}
