@@ -142,39 +142,8 @@ func TestSessions(t *testing.T) {
 	})
 }
 
-// TestDescribeGroupOfConsumerProtocol checks that "groups describe" shows a group that uses the
-// consumer protocol (KIP-848). Brokers do not describe such a group through the classic
-// DescribeGroups API.
-func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
-	mb := brokertest.Start(t)
-	if _, errs, code := executeCommand(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
-		t.Fatal(errs)
-	}
-	cl := must(client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr())))
-	defer cl.Close()
-	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	join.Group, join.MemberID, join.RebalanceTimeoutMillis = "readers", "member-1", 60_000
-	join.SubscribedTopicNames, join.Topics = []string{"lines"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	if err := cl.RetryUntilCoordinatorReady(t.Context(), func() error {
-		resp, err := client.SendRequest[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), cl, join)
-		if err != nil {
-			return err
-		}
-		return client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
-	}); err != nil {
-		t.Fatal(err)
-	}
-	out, errs, code := executeCommand(t, "", "groups", "describe", "readers", "--members", "-b", mb.Addr())
-	if code != 0 || !strings.Contains(out, "member-1") {
-		t.Errorf("exit %d: %s%s", code, out, errs)
-	}
-	out, errs, code = executeCommand(t, "", "groups", "describe", "readers", "-b", mb.Addr())
-	if want := regexp.MustCompile(`readers +\w+ +lines +0 +- +2 +- +member-1`); code != 0 || !want.MatchString(out) {
-		t.Errorf("exit %d: %s%s", code, out, errs)
-	}
-}
-
-func TestDescribeShareAndStreamsGroups(t *testing.T) {
+// TestDescribeNewerGroups covers the groups that the classic DescribeGroups does not describe.
+func TestDescribeNewerGroups(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("lines", 1))
 	mb.Produce("lines", make([]brokertest.Record, 3)...)
 	cl := must(client.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr())))
@@ -187,19 +156,22 @@ func TestDescribeShareAndStreamsGroups(t *testing.T) {
 	join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 		Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"lines"}}},
 	}
+	consumer := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	consumer.Group, consumer.MemberID, consumer.RebalanceTimeoutMillis = "readers", "member-2", 60_000
+	consumer.SubscribedTopicNames, consumer.Topics = []string{"lines"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if err := cl.RetryUntilCoordinatorReady(t.Context(), func() error {
 		if altered, err := cl.AlterShareGroupOffsets(t.Context(), "queue", offsets); err != nil || altered.Error() != nil {
 			return errors.Join(err, altered.Error())
 		}
-		resp, err := join.RequestWith(t.Context(), cl.Raw.SeedBrokers()[0])
-		if err != nil {
-			return err
-		}
-		return client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		streams, plain := must(join.RequestWith(t.Context(), cl.Raw.SeedBrokers()[0])), must(consumer.RequestWith(t.Context(), cl.Raw))
+		return errors.Join(client.ErrorFromCode(streams.ErrorCode, streams.ErrorMessage), client.ErrorFromCode(plain.ErrorCode, plain.ErrorMessage))
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for args, want := range map[string]string{"queue": `queue +Empty +lines +0 +1 +- +2 `, "app --members": `app +member-1 `} {
+	for args, want := range map[string]string{
+		"queue": `queue +Empty +lines +0 +1 +- +2 `, "app --members": `app +member-1 `,
+		"readers": `readers +\w+ +lines +0 +- +3 +- +member-2`, "readers --members": `readers +member-2 `,
+	} {
 		out, errs, code := executeCommand(t, "", strings.Fields("groups describe "+args+" -b "+mb.Addr())...)
 		if code != 0 || !regexp.MustCompile(want).MatchString(out) {
 			t.Errorf("%s: exit %d: %s%s", args, code, out, errs)

@@ -16,10 +16,7 @@ func TestEnvironmentCommand(t *testing.T) {
 			os.Unsetenv(name)
 		}
 	}
-	file := filepath.Join(t.TempDir(), "server.properties")
-	if err := os.WriteFile(file, []byte("num.partitions=2\nlog.dirs=/d\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	file := writeTempFile(t, "num.partitions=2\nlog.dirs=/d\n")
 	t.Setenv("KAFKA_NUM_PARTITIONS", "7")
 	t.Setenv("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://h:9092")
 	want := "advertised.listeners=PLAINTEXT://h:9092\nlisteners=PLAINTEXT://0.0.0.0:9092\nlog.dirs=/d\nnum.partitions=7\n"
@@ -58,10 +55,7 @@ func TestEnvironmentCommand(t *testing.T) {
 // TestSourcesOfSettings checks a start without --from-environment, which kafka-server-start is too.
 func TestSourcesOfSettings(t *testing.T) {
 	const delay, factor = "group.initial.rebalance.delay.ms", "offsets.topic.replication.factor"
-	file := filepath.Join(t.TempDir(), "server.properties")
-	if err := os.WriteFile(file, []byte("moldau.console=read-write\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	file := writeTempFile(t, "moldau.console=read-write\n")
 	t.Setenv("MOLDAU_CONSOLE", "off")
 	for name, tc := range map[string]struct{ file, set, setting, want string }{
 		"without a file, groups start at once":  {"", "num.partitions=2", delay, "0"},

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 
@@ -59,11 +58,7 @@ func formatCell(c any) string {
 		}
 		return v
 	case []int32:
-		parts := make([]string, len(v))
-		for i, n := range v {
-			parts[i] = strconv.Itoa(int(n))
-		}
-		return "[" + strings.Join(parts, ",") + "]"
+		return strings.ReplaceAll(fmt.Sprint(v), " ", ",")
 	}
 	return fmt.Sprint(c)
 }

@@ -60,11 +60,8 @@ var aclResources = map[kmsg.ACLResourceType]struct {
 
 // parseACLArgs parses the command line and checks which options may be combined.
 func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
-	o, err := parseOptions(aclOptions, args)
+	o, err := e.parseArgsOrShowUsage(aclOptions, args, "This tool helps to manage acls on kafka.")
 	if err != nil {
-		return nil, e.exitWithUsage(aclOptions, "%s", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to manage acls on kafka."); err != nil {
 		return nil, err
 	}
 	switch {

@@ -22,11 +22,8 @@ var allGroupsOptions = []optionSpec{
 
 // runKafkaGroups implements kafka-groups.
 func runKafkaGroups(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(allGroupsOptions, args)
+	o, err := e.parseArgsOrShowUsage(allGroupsOptions, args, "This tool helps to list groups of all types.")
 	if err != nil {
-		return e.exitWithUsage(allGroupsOptions, "%v", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to list groups of all types."); err != nil {
 		return err
 	}
 	switch {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -32,12 +33,9 @@ const apiVersionsClient = "admin-1"
 // runKafkaBrokerAPIVersions implements kafka-broker-api-versions. Unlike the other tools, it does not wait
 // for a broker to become available, because health checks need an immediate result.
 func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(apiVersionOptions, args)
+	o, err := e.parseArgs(apiVersionOptions, args, "This tool helps to retrieve broker version information.")
 	if err != nil {
 		return e.exitWithExceptionMessage(err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
-		return err
 	}
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
@@ -130,14 +128,9 @@ func formatAPIVersions(resp *kmsg.ApiVersionsResponse) string {
 			lines[k.ApiKey] = fmt.Sprintf("%s(%d): %s [usable: %d]", apiName(k.ApiKey), k.ApiKey, versions, min(req.MaxVersion(), k.MaxVersion))
 		}
 	}
-	var keys []int16
-	for key := range lines {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	texts := make([]string, len(keys))
-	for i, key := range keys {
-		texts[i] = lines[key]
+	var texts []string
+	for _, key := range slices.Sorted(maps.Keys(lines)) {
+		texts = append(texts, lines[key])
 	}
 	return "(\n\t" + strings.Join(texts, ",\n\t") + "\n)"
 }

@@ -32,11 +32,8 @@ const subscriptionEntity = "client-metrics"
 
 // runKafkaClientMetrics implements kafka-client-metrics.
 func runKafkaClientMetrics(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(clientMetricsOptions, args)
+	o, err := e.parseArgsOrShowUsage(clientMetricsOptions, args, "This tool helps to manipulate and describe client metrics configurations.")
 	if err != nil {
-		return e.exitWithUsage(clientMetricsOptions, "%v", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to manipulate and describe client metrics configurations."); err != nil {
 		return err
 	}
 	if err := e.checkClientMetricsOptions(o); err != nil {

@@ -66,11 +66,8 @@ func formatConfigSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigS
 
 // fetchEntityConfigs returns the settings of one entity, and the source of each.
 func (t *configTool) fetchEntityConfigs(ctx context.Context, kind, name string) (*kmsg.DescribeConfigsResponseResource, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName = entityKinds[kind].resource, name
-	req.Resources = append(req.Resources, r)
+	req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}
+	req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: entityKinds[kind].resource, ResourceName: name})
 	resp, err := client.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return nil, err

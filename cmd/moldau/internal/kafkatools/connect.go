@@ -71,7 +71,7 @@ func (p properties) connectionSetupTimeout() time.Duration {
 func (p properties) securityOptions() ([]kgo.Opt, error) {
 	opts, err := client.SecurityOptions(p, p.connectionSetupTimeout())
 	if err != nil {
-		return nil, &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
+		return nil, newConfigException(err.Error())
 	}
 	return opts, nil
 }

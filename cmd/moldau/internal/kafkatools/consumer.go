@@ -2,6 +2,7 @@ package kafkatools
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,11 +74,8 @@ func (c *consoleConsumerTool) reportFailure(err error) error {
 }
 
 func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
-	o, err := parseOptions(consumerOptions, args)
+	o, err := e.parseArgsOrShowUsage(consumerOptions, args, "This tool helps to read data from Kafka topics and outputs it to standard output.")
 	if err != nil {
-		return nil, e.exitWithUsage(consumerOptions, "%s", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from Kafka topics and outputs it to standard output."); err != nil {
 		return nil, err
 	}
 	if o.has("topic") == o.has("include") {
@@ -217,16 +215,9 @@ func (c *consoleConsumerTool) parseStartOffset() error {
 func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 	s := c.settings
 	invalid := func(name, words string) error {
-		return &javaException{
-			"org.apache.kafka.common.config.ConfigException",
-			fmt.Sprintf("Invalid value %s for configuration %s: %s", s[name], name, words),
-		}
+		return newConfigException(fmt.Sprintf("Invalid value %s for configuration %s: %s", s[name], name, words))
 	}
-	id := s["client.id"]
-	if id == "" {
-		id = "console-consumer"
-	}
-	opts := []kgo.Opt{kgo.ClientID(id), kgo.AllowAutoTopicCreation(), kgo.FetchMaxWait(500 * time.Millisecond)}
+	opts := []kgo.Opt{kgo.ClientID(cmp.Or(s["client.id"], "console-consumer")), kgo.AllowAutoTopicCreation(), kgo.FetchMaxWait(500 * time.Millisecond)}
 	switch s["isolation.level"] {
 	case "read_committed":
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -249,20 +240,12 @@ func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 			"The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.")
 	}
 	if p := s["group.protocol"]; p != "" && !strings.EqualFold(p, "classic") {
-		return nil, &javaException{
-			"org.apache.kafka.common.config.ConfigException",
-			"group.protocol=" + p + " is not supported by moldau's tools: use classic, the default",
-		}
+		return nil, newConfigException("group.protocol=" + p + " is not supported by moldau's tools: use classic, the default")
 	}
 	opts = append(opts, kgo.ConsumeResetOffset(reset))
 	switch {
 	case c.o.has("partition"):
-		at := kgo.NewOffset().At(c.offset)
-		if c.offset == client.Earliest {
-			at = kgo.NewOffset().AtStart()
-		} else if c.offset == client.Latest {
-			at = kgo.NewOffset().AtEnd()
-		}
+		at := kgo.NewOffset().At(c.offset) // Also client.Earliest and client.Latest, which mean the same to franz-go.
 		return append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
 			c.o.stringValue("topic"): {int32(c.o.intValue("partition", 0)): at},
 		})), nil
@@ -331,7 +314,7 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 				break
 			}
 			c.count++
-			err := c.format.writeRecord(c.out, r)
+			err := c.format(c.out, r)
 			if err != nil {
 				if c.o.countGivenOptions("skip-message-on-error", "reject-message-on-error") == 0 {
 					return errors.Join(err, c.out.Flush())

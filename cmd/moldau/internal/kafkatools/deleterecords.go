@@ -37,11 +37,8 @@ func runKafkaDeleteRecords(ctx context.Context, e *Env, args []string) error {
 }
 
 func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(deleteRecordsOptions, args)
+	o, err := e.parseArgs(deleteRecordsOptions, args, "This tool helps to delete records of the given partitions down to the specified offset.")
 	if err != nil {
-		return err
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to delete records of the given partitions down to the specified offset."); err != nil {
 		return err
 	}
 	if err := e.checkRequiredOptions(o, "bootstrap-server", "offset-json-file"); err != nil {

@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -13,19 +14,14 @@ import (
 )
 
 // messageFormatter prints a record, as one of Kafka's formatter classes does.
-type messageFormatter interface {
-	writeRecord(w io.Writer, r *kgo.Record) error
-}
+type messageFormatter func(w io.Writer, r *kgo.Record) error
 
 // formattersPackage is the Java package of Kafka's formatters.
 const formattersPackage = "org.apache.kafka.tools.consumer."
 
 // newMessageFormatter returns the formatter selected by the command-line options.
 func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
-	class := o.stringValue("formatter")
-	if class == "" {
-		class = formattersPackage + "DefaultMessageFormatter"
-	}
+	class := cmp.Or(o.stringValue("formatter"), formattersPackage+"DefaultMessageFormatter")
 	short, ours := strings.CutPrefix(class, formattersPackage)
 	switch short {
 	case "DefaultMessageFormatter", "LoggingMessageFormatter", "NoOpMessageFormatter":
@@ -53,30 +49,11 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 			file[name] = v
 		}
 	}
-	switch short {
-	case "NoOpMessageFormatter":
-		return noOpFormatter{}, nil
-	case "LoggingMessageFormatter":
-		return loggingMessageFormatter{e, newDefaultMessageFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
+	if short == "NoOpMessageFormatter" {
+		return func(io.Writer, *kgo.Record) error { return nil }, nil
 	}
-	return newDefaultMessageFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
-}
-
-// noOpFormatter implements Kafka's NoOpMessageFormatter, which prints nothing.
-type noOpFormatter struct{}
-
-func (noOpFormatter) writeRecord(io.Writer, *kgo.Record) error { return nil }
-
-// loggingMessageFormatter implements Kafka's LoggingMessageFormatter.
-type loggingMessageFormatter struct {
-	e    *Env
-	then messageFormatter
-}
-
-func (f loggingMessageFormatter) writeRecord(w io.Writer, r *kgo.Record) error {
-	// Kafka's formatter also logs the record, but at a log level that the tools hide. So no log line
-	// is written here.
-	return f.then.writeRecord(w, r)
+	// LoggingMessageFormatter prints the same, because it logs at a level that the tools hide.
+	return newDefaultMessageFormatter(e, file.withOverrides(o.allValues("formatter-property"))).writeRecord, nil
 }
 
 // defaultMessageFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that

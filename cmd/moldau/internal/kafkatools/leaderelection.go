@@ -75,12 +75,9 @@ func parseArgsAndElectLeaders(ctx context.Context, e *Env, args []string) error 
 
 // parseElectionArgs parses the command line and checks which options may be combined.
 func parseElectionArgs(e *Env, args []string) (*parsedOptions, error) {
-	o, err := parseOptions(electionOptions, args)
+	o, err := e.parseArgs(electionOptions, args, "This tool attempts to elect a new leader for a set of topic partitions. "+
+		"The type of elections supported are preferred replicas and unclean replicas.")
 	if err != nil {
-		return nil, err
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool attempts to elect a new leader for a set of topic partitions. "+
-		"The type of elections supported are preferred replicas and unclean replicas."); err != nil {
 		return nil, err
 	}
 	switch missing := slices.DeleteFunc([]string{"bootstrap-server", "election-type"}, o.has); {

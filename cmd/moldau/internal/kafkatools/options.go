@@ -276,6 +276,24 @@ func printOptionsHelp(w io.Writer, known []optionSpec) {
 
 func (k optionArgType) String() string { return [...]string{"String", "Integer", "Long"}[k] }
 
+// parseArgs parses a command line, and answers --help with the text about and the options.
+func (e *Env) parseArgs(known []optionSpec, words []string, about string) (*parsedOptions, error) {
+	o, err := parseOptions(known, words)
+	if err != nil {
+		return nil, err
+	}
+	return o, e.handleHelpOrVersion(o, words, about)
+}
+
+// parseArgsOrShowUsage is parseArgs for the tools that list their options after an error.
+func (e *Env) parseArgsOrShowUsage(known []optionSpec, words []string, about string) (*parsedOptions, error) {
+	o, err := e.parseArgs(known, words, about)
+	if !isReported(err) {
+		return nil, e.exitWithUsage(known, "%v", err)
+	}
+	return o, err
+}
+
 // handleHelpOrVersion handles --help, --version and an empty command line.
 func (e *Env) handleHelpOrVersion(o *parsedOptions, words []string, message string) error {
 	known := o.known[len(defaultOptions):]

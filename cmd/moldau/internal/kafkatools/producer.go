@@ -3,6 +3,7 @@ package kafkatools
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,24 +87,15 @@ func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 
 // exitWithException prints err as a Java exception and returns an error that makes the tool exit.
 func (e *Env) exitWithException(err error) error {
-	if _, ok := errors.AsType[*exitError](err); ok {
-		return err
+	if f := toJavaException(err); !isReported(err) && !strings.HasPrefix(f.class, "joptsimple.") {
+		return exitWithMessage(e, "%s", f.String())
 	}
-	f := toJavaException(err)
-	if strings.HasPrefix(f.class, "joptsimple.") {
-		fmt.Fprintln(e.Err, f.message)
-	} else {
-		fmt.Fprintln(e.Err, f.String())
-	}
-	return &exitError{1}
+	return e.exitWithExceptionMessage(err)
 }
 
 func parseProducerArgs(e *Env, args []string) (*parsedOptions, error) {
-	o, err := parseOptions(producerOptions, args)
+	o, err := e.parseArgsOrShowUsage(producerOptions, args, "This tool helps to read data from standard input and publish it to Kafka.")
 	if err != nil {
-		return nil, e.exitWithUsage(producerOptions, "%s", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from standard input and publish it to Kafka."); err != nil {
 		return nil, err
 	}
 	if err := e.checkRequiredOptions(o, "topic"); err != nil {
@@ -177,10 +169,7 @@ func loadProducerConfigAndParser(o *parsedOptions) (properties, *textRecordParse
 	settings = settings.withOverrides(o.allValues("command-property"))
 	settings["compression.type"] = "none"
 	if o.has("compression-codec") {
-		settings["compression.type"] = o.stringValue("compression-codec")
-		if settings["compression.type"] == "" {
-			settings["compression.type"] = "gzip"
-		}
+		settings["compression.type"] = cmp.Or(o.stringValue("compression-codec"), "gzip")
 	}
 	for _, m := range [][3]string{ // Each entry is {setting name, option name, default value}.
 		{"linger.ms", "timeout", "1000"},
@@ -210,19 +199,13 @@ func loadProducerConfigAndParser(o *parsedOptions) (properties, *textRecordParse
 // producerClientOptions converts the producer settings to franz-go client options.
 func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	invalid := func(name, words string) error {
-		return &javaException{
-			"org.apache.kafka.common.config.ConfigException",
-			fmt.Sprintf("Invalid value %s for configuration %s: String must be one of: %s", s[name], name, words),
-		}
+		return newConfigException(fmt.Sprintf("Invalid value %s for configuration %s: String must be one of: %s", s[name], name, words))
 	}
 	codec, ok := client.ParseCompressionCodec(s["compression.type"])
 	if !ok {
 		return nil, invalid("compression.type", "none, gzip, snappy, lz4, zstd")
 	}
-	id := s["client.id"]
-	if id == "" {
-		id = "console-producer"
-	}
+	id := cmp.Or(s["client.id"], "console-producer")
 	opts := []kgo.Opt{
 		kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation(), kgo.ClientID(id), kgo.MaxBufferedRecords(100_000),
 		// The input may be typed interactively, so send each line immediately.

@@ -42,11 +42,8 @@ func parseShareConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 		optionSpec{name: "release", help: "Release the printed records, so that they are delivered again."},
 		optionSpec{name: "reject-message-on-error", help: "Reject a record that cannot be printed, and continue."},
 	)
-	o, err := parseOptions(known, args)
+	o, err := e.parseArgsOrShowUsage(known, args, "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.")
 	if err != nil {
-		return nil, e.exitWithUsage(known, "%s", err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from Kafka topics using share groups and outputs it to standard output."); err != nil {
 		return nil, err
 	}
 	switch {

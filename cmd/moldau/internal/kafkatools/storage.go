@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -82,26 +83,17 @@ func randomBase64UUID() string {
 // configuredDataDirs returns the data directories in the settings, sorted. If a required setting is
 // missing, it returns the same error as Kafka.
 func configuredDataDirs(settings properties) ([]string, error) {
-	invalid := func(message string) error {
-		return &javaException{"org.apache.kafka.common.config.ConfigException", message}
-	}
 	for _, name := range []string{"process.roles", "node.id"} {
 		if settings[name] == "" && (name != "node.id" || settings["broker.id"] == "") {
-			return nil, invalid(fmt.Sprintf("Missing required configuration %q which has no default value.", name))
+			return nil, newConfigException(fmt.Sprintf("Missing required configuration %q which has no default value.", name))
 		}
 	}
 	if settings["controller.quorum.voters"] == "" && settings["controller.quorum.bootstrap.servers"] == "" {
-		return nil, invalid("If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers " +
+		return nil, newConfigException("If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers " +
 			"or controller.quorum.voters must contain a parseable set of controllers.")
 	}
-	list := settings["log.dirs"]
-	if list == "" {
-		list = settings["log.dir"]
-	}
-	if d, ok := config.LookupBrokerSetting("log.dir"); ok && list == "" {
-		list = d.Default
-	}
-	dirs := config.SplitList(list)
+	usual, _ := config.LookupBrokerSetting("log.dir")
+	dirs := config.SplitList(cmp.Or(settings["log.dirs"], settings["log.dir"], usual.Default))
 	slices.Sort(dirs)
 	return dirs, nil
 }

@@ -53,12 +53,9 @@ type delegationTokenTool struct {
 
 // runKafkaDelegationTokens implements kafka-delegation-tokens.
 func runKafkaDelegationTokens(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(tokenOptions, args)
+	o, err := e.parseArgs(tokenOptions, args, "This tool helps to create, renew, expire, or describe delegation tokens.")
 	if err != nil {
 		return e.exitWithExceptionMessage(err)
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, renew, expire, or describe delegation tokens."); err != nil {
-		return err
 	}
 	var actions []string
 	for name := range tokenActions {
@@ -76,10 +73,7 @@ func runKafkaDelegationTokens(ctx context.Context, e *Env, args []string) error 
 	if err := e.checkExclusiveOptions(o, action, tokenActions[action].excluded...); err != nil {
 		return err
 	}
-	if err := (&delegationTokenTool{e: e, o: o}).run(ctx, action); err != nil {
-		return e.exitWithExceptionMessage(err)
-	}
-	return nil
+	return e.exitWithExceptionMessage((&delegationTokenTool{e: e, o: o}).run(ctx, action))
 }
 
 func (t *delegationTokenTool) run(ctx context.Context, action string) error {

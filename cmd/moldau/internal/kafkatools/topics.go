@@ -79,11 +79,8 @@ func parseTopicArgs(e *Env, args []string) (*parsedOptions, error) {
 	if len(args) == 0 {
 		return nil, e.exitWithUsage(topicOptions, "Create, delete, describe, or change a topic.")
 	}
-	o, err := parseOptions(topicOptions, args)
+	o, err := e.parseArgs(topicOptions, args, "This tool helps to create, delete, describe, or change a topic.")
 	if err != nil {
-		return nil, err
-	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, delete, describe, or change a topic."); err != nil {
 		return nil, err
 	}
 	if o.countGivenOptions(topicActions...) != 1 {
@@ -169,16 +166,11 @@ func (t *topicTool) run(ctx context.Context) error {
 	action := map[string]func(context.Context) error{
 		"create": t.create, "alter": t.alter, "list": t.list, "describe": t.describe, "delete": t.delete,
 	}
-	for _, a := range topicActions {
-		if t.o.has(a) {
-			err := action[a](ctx)
-			if t.cl != nil {
-				t.cl.Close()
-			}
-			return err
-		}
+	err := action[topicActions[slices.IndexFunc(topicActions, t.o.has)]](ctx)
+	if t.cl != nil {
+		t.cl.Close()
 	}
-	return nil
+	return err
 }
 
 // connect connects to the cluster. The parameter call names the first operation that the tool will
@@ -206,7 +198,7 @@ func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, erro
 		return nil, err
 	}
 	if t.o.has("create") {
-		if hasDotOrUnderscore(topic.Topic) {
+		if strings.ContainsAny(topic.Topic, "._") {
 			fmt.Fprintln(t.e.Out, "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. "+
 				"To avoid issues it is best to use either, but not both.")
 		}
@@ -220,8 +212,6 @@ func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, erro
 	topic.ReplicationFactor = int16(factor)
 	return &topic, nil
 }
-
-func hasDotOrUnderscore(topic string) bool { return strings.ContainsAny(topic, "._") }
 
 // parseReplicaAssignment parses the value of --replica-assignment, such as "1:2,2:3". Commas separate
 // the partitions, and colons separate the broker IDs of one partition.
@@ -286,9 +276,7 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 	}
 	var out []kmsg.CreateTopicsRequestTopicConfig
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = name, kmsg.StringPtr(set[name])
-		out = append(out, c)
+		out = append(out, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(set[name])})
 	}
 	return out, nil
 }
@@ -298,7 +286,7 @@ func toInvalidConfigException(err error) error {
 	if _, ok := errors.AsType[*config.UnknownTopicSettingError](err); ok {
 		return &javaException{errorsPackage + "InvalidConfigurationException", err.Error()}
 	}
-	return &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
+	return newConfigException(err.Error())
 }
 
 func (t *topicTool) create(ctx context.Context) error {
@@ -388,9 +376,7 @@ func (t *topicTool) delete(ctx context.Context) error {
 	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
 	req.TopicNames = names
 	for _, name := range names {
-		rt := kmsg.NewDeleteTopicsRequestTopic()
-		rt.Topic = kmsg.StringPtr(name)
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
 	resp, err := client.SendRequest[*kmsg.DeleteTopicsResponse](ctx, t.cl, req)
 	if err != nil {
@@ -420,13 +406,10 @@ func (t *topicTool) alter(ctx context.Context) error {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
 	for _, name := range names {
-		rt := kmsg.NewCreatePartitionsRequestTopic()
-		rt.Topic, rt.Count = name, topic.NumPartitions
+		rt := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: topic.NumPartitions}
 		for i, a := range topic.ReplicaAssignment {
 			if i >= len(there[name].Partitions) {
-				ra := kmsg.NewCreatePartitionsRequestTopicAssignment()
-				ra.Replicas = a.Replicas
-				rt.Assignment = append(rt.Assignment, ra)
+				rt.Assignment = append(rt.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: a.Replicas})
 			}
 		}
 		req.Topics = append(req.Topics, rt)

@@ -3,11 +3,13 @@ package kafkatools
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -47,6 +49,11 @@ func (t *topicTool) describe(ctx context.Context) error {
 	if err := t.loadOngoingReassignments(ctx, described); err != nil {
 		return err
 	}
+	brokers, err := t.cl.ListBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	alive := brokers.NodeIDs()
 	reports := slices.ContainsFunc(topicReports, t.o.has)
 	for _, d := range described {
 		minInsync := 1
@@ -59,7 +66,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 			t.printTopic(d)
 		}
 		for _, p := range d.partitions {
-			p.minInsync = minInsync
+			p.minInsync, p.leaderIsAlive = minInsync, slices.Contains(alive, p.leader)
 			if !t.o.has("topics-with-overrides") && (!reports || t.matchesDescribeFilter(p)) {
 				t.printPartition(d.name, p)
 			}
@@ -136,11 +143,7 @@ func (t *topicTool) printPartition(topic string, p partitionDescription) {
 }
 
 func joinIDsWithCommas(ids []int32) string {
-	out := make([]string, len(ids))
-	for i, id := range ids {
-		out[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(out, ",")
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ",")
 }
 
 func stringOrDefault(s *string, without string) string {
@@ -194,16 +197,10 @@ func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte)
 // describeByName describes topics with paginated DescribeTopicPartitions requests, because
 // only that API returns the eligible leader replicas.
 func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topicDescription, error) {
-	alive, err := t.liveBrokers(ctx)
-	if err != nil {
-		return nil, err
-	}
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit = int32(t.o.intValue("partition-size-limit-per-response", 2000))
 	for _, name := range names {
-		rt := kmsg.NewDescribeTopicPartitionsRequestTopic()
-		rt.Topic = name
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
 	byName := map[string]*topicDescription{}
 	var found []*topicDescription
@@ -225,39 +222,21 @@ func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topi
 			for _, p := range rt.Partitions {
 				d.partitions = append(d.partitions, partitionDescription{
 					number: p.Partition, leader: p.LeaderID, replicas: p.Replicas, isr: p.ISR,
-					elr: p.EligibleLeaderReplicas, lastELR: p.LastKnownELR, leaderIsAlive: alive[p.LeaderID],
+					elr: p.EligibleLeaderReplicas, lastELR: p.LastKnownELR,
 				})
 			}
 		}
 		if resp.NextCursor == nil {
 			return sortTopics(found), nil
 		}
-		cursor := kmsg.NewDescribeTopicPartitionsRequestCursor()
-		cursor.Topic, cursor.Partition = resp.NextCursor.Topic, resp.NextCursor.Partition
-		req.Cursor = &cursor
-		req.Topics = slices.DeleteFunc(req.Topics, func(rt kmsg.DescribeTopicPartitionsRequestTopic) bool { return rt.Topic < cursor.Topic })
+		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
+		req.Topics = slices.DeleteFunc(req.Topics, func(rt kmsg.DescribeTopicPartitionsRequestTopic) bool { return rt.Topic < req.Cursor.Topic })
 	}
-}
-
-func (t *topicTool) liveBrokers(ctx context.Context) (map[int32]bool, error) {
-	brokers, err := t.cl.ListBrokers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	alive := map[int32]bool{}
-	for _, b := range brokers {
-		alive[b.NodeID] = true
-	}
-	return alive, nil
 }
 
 // describeWithMetadataRequest describes topics with a Metadata request. It is used for topics selected
 // by ID and for older brokers.
 func (t *topicTool) describeWithMetadataRequest(ctx context.Context, names []string) ([]*topicDescription, error) {
-	alive, err := t.liveBrokers(ctx)
-	if err != nil {
-		return nil, err
-	}
 	all, err := t.cl.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return nil, err
@@ -270,7 +249,7 @@ func (t *topicTool) describeWithMetadataRequest(ctx context.Context, names []str
 		d := &topicDescription{name: rt.Topic, id: rt.ID}
 		for _, p := range rt.Partitions.Sorted() {
 			d.partitions = append(d.partitions, partitionDescription{
-				number: p.Partition, leader: p.Leader, replicas: p.Replicas, isr: p.ISR, withoutELR: true, leaderIsAlive: alive[p.Leader],
+				number: p.Partition, leader: p.Leader, replicas: p.Replicas, isr: p.ISR, withoutELR: true,
 			})
 		}
 		found = append(found, d)
@@ -295,9 +274,7 @@ func (t *topicTool) fetchTopicConfigs(ctx context.Context, described []*topicDes
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, d := range described {
-		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, d.name
-		req.Resources = append(req.Resources, r)
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: d.name})
 	}
 	resp, err := client.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
@@ -319,42 +296,22 @@ func (t *topicTool) fetchTopicConfigs(ctx context.Context, described []*topicDes
 // loadOngoingReassignments adds the ongoing partition reassignments to the topic descriptions. It does
 // nothing if the broker does not support ListPartitionReassignments.
 func (t *topicTool) loadOngoingReassignments(ctx context.Context, described []*topicDescription) error {
-	req := kmsg.NewPtrListPartitionReassignmentsRequest()
+	var partitions kadm.TopicsSet
 	for _, d := range described {
-		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
-		rt.Topic = d.name
 		for _, p := range d.partitions {
-			rt.Partitions = append(rt.Partitions, p.number)
+			partitions.Add(d.name, p.number)
 		}
-		req.Topics = append(req.Topics, rt)
 	}
-	if len(described) == 0 {
+	moving, err := t.cl.ListPartitionReassignments(ctx, partitions)
+	if client.IsUnsupportedAPIError(err) || errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return nil
 	}
-	resp, err := client.SendRequest[*kmsg.ListPartitionReassignmentsResponse](ctx, t.cl, req)
-	if client.IsUnsupportedAPIError(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if err := client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-			return nil
-		}
-		return err
-	}
-	for _, rt := range resp.Topics {
-		for _, d := range described {
-			for i := range d.partitions {
-				p := &d.partitions[i]
-				for _, moving := range rt.Partitions {
-					if d.name == rt.Topic && p.number == moving.Partition {
-						p.reassigned, p.adding, p.removing = true, moving.AddingReplicas, moving.RemovingReplicas
-					}
-				}
-			}
+	for _, d := range described {
+		for i := range d.partitions {
+			p := &d.partitions[i]
+			m, ok := moving[d.name][p.number]
+			p.reassigned, p.adding, p.removing = ok, m.AddingReplicas, m.RemovingReplicas
 		}
 	}
-	return nil
+	return err
 }
