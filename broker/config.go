@@ -1,14 +1,19 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"net"
-	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/node"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -38,6 +43,8 @@ type Config struct {
 	// Topics lists topics that the broker creates at startup, before it serves clients. Existing
 	// topics are skipped. If a topic cannot be created, the broker logs an error and continues.
 	Topics []Topic
+	// Services run beside the broker, as its clients. The moldau command adds its web console here.
+	Services []Service
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -45,10 +52,6 @@ type Config struct {
 	ListenFunc func(network, address string) (net.Listener, error)
 	// DialFunc connects to other nodes. Default net.Dialer.
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
-	// Wrap is optional middleware around the handler of client requests. It can observe requests or
-	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
-	// internal type.
-	Wrap func(server.Handler) server.Handler
 	// Harness lets tests control the broker, for example its clock. Leave it zero in production.
 	Harness Harness
 	// Logger receives the broker's log. Default: none.
@@ -62,9 +65,6 @@ type Config struct {
 	// Gatherer provides the metrics that the admin listener serves at /metrics. It defaults to the
 	// field Metrics, if that value implements prometheus.Gatherer.
 	Gatherer prometheus.Gatherer
-	// Console returns the HTTP handler that the admin listener serves at /console. If it is nil, the
-	// node has no web console. The moldau command sets this field to its built-in web console.
-	Console func(ConsoleNode) http.Handler
 }
 
 // Topic is a topic to create at startup.
@@ -73,4 +73,63 @@ type Topic struct {
 	Partitions int32             // 0 selects num.partitions.
 	Replicas   int16             // 0 selects default.replication.factor.
 	Configs    map[string]string // Keyed by Kafka's topic config names.
+}
+
+// dirOptions parses the settings and fills in the defaults that the data directory needs.
+func (c Config) dirOptions() (datadir.Options, error) {
+	s, err := settings.Parse(c.Settings, c.Dir, c.Listen)
+	o := datadir.Options{
+		Settings: s, FS: c.FS, Logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
+		ClusterID: c.ClusterID, KeepClusterID: c.KeepClusterID, Features: c.InitialFeatureLevels,
+	}
+	if o.FS == nil {
+		o.FS = vfs.OS
+	}
+	return o, err
+}
+
+// nodeOptions parses the settings and fills in all defaults.
+func (c Config) nodeOptions() (o node.Options, err error) {
+	o = node.Options{
+		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
+	}
+	if o.Options, err = c.dirOptions(); err != nil {
+		return o, err
+	}
+	if o.Listen == nil {
+		o.Listen = net.Listen
+	}
+	if o.Dial == nil {
+		o.Dial = new(net.Dialer).DialContext
+	}
+	if o.Metrics == nil {
+		o.Metrics = prometheus.NewRegistry()
+	}
+	if o.Gatherer == nil {
+		o.Gatherer, _ = o.Metrics.(prometheus.Gatherer)
+	}
+	for _, t := range c.Topics {
+		o.Topics = append(o.Topics, t.toCreateTopicsEntry())
+	}
+	o.Services, err = nodeServices(c.Services)
+	return o, err
+}
+
+// toCreateTopicsEntry converts t to an entry of a CreateTopics request.
+func (t Topic) toCreateTopicsEntry() kmsg.CreateTopicsRequestTopic {
+	rt := kmsg.NewCreateTopicsRequestTopic()
+	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, -1, -1
+	if t.Partitions > 0 {
+		rt.NumPartitions = t.Partitions
+	}
+	if t.Replicas > 0 {
+		rt.ReplicationFactor = t.Replicas
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
+		c := kmsg.NewCreateTopicsRequestTopicConfig()
+		value := t.Configs[name]
+		c.Name, c.Value = name, &value
+		rt.Configs = append(rt.Configs, c)
+	}
+	return rt
 }

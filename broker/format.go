@@ -1,17 +1,23 @@
 package broker
 
 import (
-	"errors"
-	"log/slog"
-	"path/filepath"
-	"slices"
+	"io"
 
-	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
+
+// FirstVoters specifies the initial voters of a new cluster that does not use
+// controller.quorum.voters (KIP-853). With the zero value, a node learns the voters from its
+// settings or from the other controllers.
+type FirstVoters struct {
+	// Standalone makes this node the only voter, like kafka-storage --standalone.
+	Standalone bool
+	// List is a comma-separated list of voters in the form ID@HOST:PORT:DIRECTORY-ID, as in
+	// kafka-storage --initial-controllers.
+	List string
+}
 
 // FeatureLevel is a Kafka feature and its initial level in a new cluster.
 type FeatureLevel struct {
@@ -19,47 +25,25 @@ type FeatureLevel struct {
 	Level int16
 }
 
-// errFormatted means that the data directory is formatted already.
-var errFormatted = errors.New("the data directory is formatted already")
-
 // Format formats the configured data directory and returns the initial feature levels. Broker.Run
 // formats an empty directory automatically. Call Format only to choose the cluster id, the initial
 // voters or the initial SCRAM users (KIP-900). Package protocol/scram creates the users'
 // credentials.
 func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentialRecord) ([]FeatureLevel, error) {
-	if cfg.FS == nil {
-		cfg.FS = vfs.OS
-	}
-	s, err := resolveSettings(cfg)
+	o, err := cfg.dirOptions()
 	if err != nil {
 		return nil, err
 	}
-	f, err := first.toStorageFormatConfig(s)
+	f, err := datadir.ParseFirstVoters(o.Settings, first.Standalone, first.List)
 	if err != nil {
 		return nil, err
 	}
-	f.users = users
+	f.Users = users
 	records, err := controller.BootstrapRecordsForFeatures(cfg.InitialFeatureLevels)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
-		return nil, err
-	}
-	store, err := logstore.Open(logstore.Options{
-		Dir: s.dir, FS: cfg.FS, Logger: slog.New(slog.DiscardHandler),
-		Accept: func(_ logstore.MetaProperties, formatted bool) error {
-			if formatted {
-				return errFormatted
-			}
-			return nil
-		},
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, err = formatDataDirectory(cfg, s, f, store)
-	if err := errors.Join(err, store.CloseWithoutFlush()); err != nil {
+	if err := datadir.New(o).Format(f); err != nil {
 		return nil, err
 	}
 	var levels []FeatureLevel
@@ -71,20 +55,13 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 	return levels, nil
 }
 
-// readBootstrapRecords returns the metadata records that this node writes if it becomes the first
-// active controller of a new cluster. These records were stored when the data directory was
-// formatted. If they set no metadata.version, the default feature levels are added.
-func readBootstrapRecords(cfg Config, s *settings) []metadata.Record {
-	records, err := quorum.ReadBootstrapRecords(cfg.FS, filepath.Join(s.dir, metadataDir))
+// RepairMetadata repairs the damaged metadata log of a stopped node that is the only voter of its
+// cluster. It keeps the readable records, and restores lost topics from the directories of their
+// partitions. It writes a description for a person to out, and changes files only if apply is true.
+func RepairMetadata(cfg Config, apply bool, out io.Writer) error {
+	o, err := cfg.dirOptions()
 	if err != nil {
-		cfg.Logger.Warn("the bootstrap snapshot was not read, so a new cluster will have the default features and lack the users of --add-scram",
-			slog.Any("err", err))
+		return err
 	}
-	if slices.ContainsFunc(records, func(r metadata.Record) bool {
-		f, ok := r.(*metadata.FeatureLevelRecord)
-		return ok && f.Name == metadata.FeatureMetadataVersion && f.FeatureLevel > 0
-	}) {
-		return records
-	}
-	return append(controller.BootstrapRecords(metadata.NewestLevel), records...)
+	return datadir.New(o).Repair(apply, out)
 }

@@ -2,9 +2,10 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
 // These are the client ids of the web console and of `moldau health`. A test cannot predict when
@@ -29,56 +30,14 @@ type Harness struct {
 	// MountAdmin, if not nil, is called with the HTTP handler of the admin listener, so that the
 	// caller can serve it. The broker then does not open the admin listener itself.
 	MountAdmin func(http.Handler)
-}
-
-// coordinatorClock returns the clock for groups and transactions, which includes the time that a test
-// has skipped. It returns nil if they should use the real clock.
-func (h Harness) coordinatorClock() func() time.Time {
-	if h.SkippedSince == nil {
-		return nil
-	}
-	return func() time.Time { return time.Now().Add(h.SkippedSince(time.Time{})) }
+	// Wrap, if not nil, is middleware around the handler of client requests. It can observe requests or
+	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
+	// internal type.
+	Wrap func(server.Handler) server.Handler
 }
 
 // ApplySkippedTime runs the work that is due after a test has moved the clock forward (see
 // Harness.SkippedSince). It expires group members, record locks of share groups, committed offsets
 // and transactions. It also runs retention and compaction. Do not cancel the context of Run until
 // ApplySkippedTime has returned.
-func (b *Broker) ApplySkippedTime(ctx context.Context) error {
-	b.mu.Lock()
-	r := b.mu.serving
-	b.mu.Unlock()
-	if r == nil {
-		return errors.New("the broker does not serve clients")
-	}
-	r.sharePartitions.ReleaseExpiredLocks()
-	err := errors.Join(r.groups.runtime.FireDueTimers(ctx), r.txns.runtime.FireDueTimers(ctx), r.store.ApplyRetention(time.Now()))
-	if r.settings.values.Bool("log.cleaner.enable") {
-		r.store.CompactNow(ctx, r.cleanerConfig())
-	}
-	return err
-}
-
-// ClientListener describes a listener for clients.
-type ClientListener struct {
-	Name     string
-	Protocol string // PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
-	Host     string // The host to bind; empty for all interfaces.
-	Port     int    // The port to bind; 0 takes a free one.
-	// AdvertisedHost is the host that the broker advertises to clients. If it is empty, the broker
-	// advertises to each client the address that the client connected to.
-	AdvertisedHost string
-	AdvertisedPort int // 0 for the bound port.
-}
-
-// ClientListeners returns the client listeners that the configuration asks for.
-func (b *Broker) ClientListeners() []ClientListener {
-	var out []ClientListener
-	for _, l := range b.settings.listeners {
-		out = append(out, ClientListener{l.Name, string(l.Protocol), l.Host, l.Port, l.AdvertisedHost, l.AdvertisedPort})
-	}
-	return out
-}
-
-// IsSingleNode reports whether the broker is configured as a cluster of one node.
-func (b *Broker) IsSingleNode() bool { return b.settings.isSingleNode() }
+func (b *Broker) ApplySkippedTime(ctx context.Context) error { return b.node.ApplySkippedTime(ctx) }

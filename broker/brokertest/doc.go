@@ -21,6 +21,8 @@
 // records. Advance moves the cluster's clock forward. Reset, Snapshot and Fork prepare a cluster for
 // the next test. Package testapi offers the same features over HTTP.
 //
+// This package is stable, as are broker and testapi. No other package of this module is.
+//
 // Begin with Start and the functions that return an Option. docs/guide/brokertest.md has examples, also for
 // users of franz-go's kfake.
 package brokertest

@@ -2,6 +2,8 @@
 // --test-api`, and docs/reference/test-api.md is its manual. Go tests use package brokertest instead. Both
 // packages are built on package testcluster.
 //
+// This package is stable, as are broker and brokertest. No other package of this module is.
+//
 // operations.go has the table of operations. Each operation has a Go struct for its input and one for
 // its output. The validation of requests (http.go), the OpenAPI document (openapi.go) and the command
 // `moldau test` are all derived from this table, so they cannot disagree.
@@ -141,7 +143,7 @@ func (cfg Config) mainClusterConfig() (testcluster.Config, error) {
 	cluster := testcluster.Config{
 		Nodes: cmp.Or(cfg.Nodes, 1), Settings: settings, Listeners: validated.ClientListeners(), StartupTopics: cfg.Broker.Topics,
 		ClusterID: cfg.Broker.ClusterID, Seed: cfg.Seed, Principal: apiPrincipal,
-		Logger: cfg.Broker.Logger, ShareAdmin: true, Console: cfg.Broker.Console,
+		Logger: cfg.Broker.Logger, ShareAdmin: true, Services: cfg.Broker.Services,
 	}
 	if cfg.KeepData {
 		cluster.Dir = cmp.Or(cfg.Broker.Dir, settings["log.dirs"], settings["log.dir"])

@@ -61,12 +61,27 @@ var forbiddenImports = []struct {
 	{
 		[]string{"broker/internal/replica"},
 		[]string{"broker/internal/control/quorum"},
-		"partitions and the metadata quorum are neighbours that meet in broker",
+		"partitions and the metadata quorum are neighbours that meet in node",
 	},
 	{
 		[]string{"broker/internal/control/quorum"},
 		[]string{"broker/internal/replica"},
-		"partitions and the metadata quorum are neighbours that meet in broker",
+		"partitions and the metadata quorum are neighbours that meet in node",
+	},
+	{
+		[]string{"broker/internal/settings"},
+		[]string{"broker/internal/datadir", "broker/internal/api"},
+		"settings are parsed before a file is opened or a request is served",
+	},
+	{
+		[]string{"broker/internal/settings", "broker/internal/datadir", "broker/internal/control", "broker/internal/api"},
+		[]string{"broker/internal/shards", "broker/internal/node"},
+		"calls go downwards: node, shards, control, datadir, settings",
+	},
+	{
+		[]string{"internal/service"},
+		[]string{"broker/internal", "broker/brokertest", "broker/testapi"},
+		"a service is a Kafka client, and knows only broker.ClientAccess",
 	},
 	{
 		[]string{"logstore/compact", "logstore/producer", "logstore/vfs", "logstore/internal"},
@@ -479,6 +494,8 @@ func TestLayeringFindsViolation(t *testing.T) {
 		"api calls downwards":               {"broker/internal/api/x.go", module + "/broker/internal/replica", ""},
 		"quorum imports its neighbour":      {"broker/internal/control/quorum/x.go", module + "/broker/internal/replica", "neighbours"},
 		"replica imports its own part":      {"broker/internal/replica/x.go", module + "/broker/internal/replica/state", ""},
+		"control imports shards":            {"broker/internal/control/x.go", module + "/broker/internal/shards", "downwards"},
+		"a service reaches inside":          {"internal/service/console/x.go", module + "/broker/internal/node", "is a Kafka client"},
 		"a part imports the whole":          {"logstore/internal/segment/x.go", module + "/logstore", "do not know the whole"},
 		"a part imports another part":       {"logstore/internal/segment/x.go", module + "/logstore/vfs", ""},
 		"the whole imports a part":          {"logstore/x.go", module + "/logstore/internal/segment", ""},

@@ -65,17 +65,19 @@ func (x *memTxnCoordinator) CallAllShards(ctx context.Context, newInput func() a
 
 func (x *memTxnCoordinator) FindCoordinator(context.Context, string) (int32, error) { return 1, x.err }
 
+// listedIDs hands out its producer ids in order. A negative one is a failure.
+type listedIDs []int64
+
+func (l *listedIDs) NextID(context.Context) (id int64, err error) {
+	if id, *l = (*l)[0], (*l)[1:]; id < 0 {
+		err = errors.New("no controller")
+	}
+	return id, err
+}
+
 func TestInitProducerID(t *testing.T) {
-	blocks := 0
-	ids := NewProducerIDManager(func(context.Context) (int64, int32, error) {
-		blocks++
-		if blocks == 3 {
-			return 0, 0, errors.New("no controller")
-		}
-		return int64(blocks) * 1000, 2, nil
-	})
 	env := newEnv()
-	env.ProducerIDs = ids
+	env.ProducerIDs = &listedIDs{1000, 1001, 2000, 2001, -1, 4000, 4001}
 	for i, want := range []struct {
 		id   int64
 		code int16

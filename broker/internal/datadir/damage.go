@@ -20,7 +20,7 @@ func (e *DamagedError) Error() string {
 // findLogDamage says why the metadata log has lost records. It returns "" if there is no sign of that.
 func (d *directory) findLogDamage() string {
 	switch l := d.log; {
-	case l.End == 0 && l.Highest > 0 && !d.Reader.Has(MetadataDir):
+	case l.End == 0 && l.Highest > 0 && !d.reader.Has(MetadataDir):
 		return "its directory is missing"
 	case l.Damage != "":
 		return l.Damage
@@ -38,7 +38,7 @@ func (d *directory) findLogDamage() string {
 // batches only to confirm a suspicion.
 func (d *directory) findDamage(thorough bool) string {
 	l := d.log
-	formattedByKafka := d.Reader.Has("bootstrap.checkpoint")
+	formattedByKafka := d.reader.Has("bootstrap.checkpoint")
 	switch reason := d.findLogDamage(); {
 	case reason != "":
 		return reason
@@ -46,7 +46,7 @@ func (d *directory) findDamage(thorough bool) string {
 		return "it has no records, but quorum-state shows that the node has run"
 	case l.End == 0 && !l.HasSnapshot && !formattedByKafka:
 		return "it has neither records nor a snapshot"
-	case l.End > 0 && l.Voters == nil && !d.StaticVoters:
+	case l.End > 0 && l.Voters == nil && len(d.Settings.Quorum.Voters) == 0:
 		return "it names no voters (if the node has run with controller.quorum.voters, set that again)"
 	}
 	im := d.metadata.image()
@@ -62,7 +62,7 @@ func (d *directory) findDamage(thorough bool) string {
 func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundDir, thorough bool) string {
 	// If the log ends where this node left it, a directory of an unknown topic was copied here from elsewhere.
 	if d.log.SyncedEnd < 0 {
-		id := d.Reader.TopicID(dir)
+		id := d.reader.TopicID(dir)
 		if _, known := im.TopicByID(id); !known && id != [16]byte{} && !d.metadata.deleted[id] && !d.belongsToTopic(im, dir) {
 			return "it does not have the topic of " + dir.Name + " (if that is a copy, move it out of the data directory)"
 		}
@@ -72,12 +72,12 @@ func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundD
 		return ""
 	}
 	// No checksum covers the epochs, so a start needs both the epoch file and the batches as evidence.
-	epoch := d.Reader.CheckpointedEpoch(dir)
+	epoch := d.reader.CheckpointedEpoch(dir)
 	switch {
 	case thorough:
-		epoch = max(epoch, d.Reader.Summarize(dir).LastEpoch)
+		epoch = max(epoch, d.reader.Summarize(dir).LastEpoch)
 	case epoch > p.LeaderEpoch:
-		epoch = d.Reader.Summarize(dir).LastEpoch
+		epoch = d.reader.Summarize(dir).LastEpoch
 	}
 	if epoch <= p.LeaderEpoch || !d.belongsToTopic(im, dir) {
 		return ""
@@ -91,7 +91,7 @@ func (d *directory) belongsToTopic(im *controller.Image, dir logstore.FoundDir) 
 	if !ok {
 		return false
 	}
-	id := d.Reader.TopicID(dir)
+	id := d.reader.TopicID(dir)
 	return id == t.ID || logstore.IsCorruptedTopicID(id, t.ID)
 }
 

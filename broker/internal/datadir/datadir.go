@@ -1,5 +1,5 @@
-// Package datadir decides whether a node may start on its data directory, and repairs the metadata
-// log of a node that may not.
+// Package datadir owns a node's data directory. It decides whether the node may start on it, formats it
+// (format.go), opens it (open.go), and repairs its metadata log. Begin with Dir.
 //
 // Check only reads. It refuses a directory that uses a feature of Apache Kafka which this release
 // lacks (unsupported.go). It also refuses a damaged metadata log if no other voter has a copy
@@ -11,28 +11,16 @@ package datadir
 
 import (
 	"cmp"
-	"path/filepath"
+	"errors"
+	"log/slog"
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/logstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // MetadataDir is the directory of the metadata log within a data directory.
 const MetadataDir = "__cluster_metadata-0"
-
-// Node is a formatted data directory, with the settings of its node.
-type Node struct {
-	FS     vfs.FS
-	Dir    string
-	Reader *logstore.DirReader
-	Meta   logstore.MetaProperties
-
-	Controller   bool // process.roles has controller.
-	Alone        bool // The settings name no other controller.
-	StaticVoters bool // The settings have controller.quorum.voters.
-}
 
 // Findings is what Check has learned about a directory on which the node may start.
 type Findings struct {
@@ -46,11 +34,26 @@ type Findings struct {
 }
 
 // Check returns an error if the node must not start on its data directory. It changes no file.
-func Check(n Node) (Findings, error) {
-	d, err := inspect(n)
+func (d *Dir) Check() (err error) {
+	reader, err := logstore.OpenDirReader(d.FS, d.Path)
 	if err != nil {
-		return Findings{}, err
+		return err
 	}
+	defer func() { err = errors.Join(err, reader.Close()) }()
+	meta, err := reader.MetaProperties()
+	if err != nil || d.checkOwner(meta, slog.New(slog.DiscardHandler)) != nil {
+		return nil // Open formats the directory, or reports these errors.
+	}
+	d.Meta = meta
+	content, err := d.inspect(reader)
+	if err != nil {
+		return err
+	}
+	d.Findings, err = content.check()
+	return err
+}
+
+func (d *directory) check() (Findings, error) {
 	if err := d.checkSupported(); err != nil {
 		return Findings{}, err
 	}
@@ -58,49 +61,48 @@ func Check(n Node) (Findings, error) {
 		return Findings{HasRecords: d.log.Highest > 0, LostRecords: d.findLogDamage() != ""}, nil
 	}
 	if reason := d.findDamage(false); reason != "" {
-		return Findings{}, &DamagedError{n.Dir, reason}
+		return Findings{}, &DamagedError{d.Path, reason}
 	}
 	return Findings{HasRecords: d.log.Highest > 0, OnlyVoter: true}, nil
 }
 
 // directory is the content of a data directory.
 type directory struct {
-	Node
+	*Dir
 
+	reader     *logstore.DirReader
 	log        quorum.LogScan
 	metadata   *salvagedMetadata
 	partitions []logstore.FoundDir // Without those in futures.
 	futures    []logstore.FoundDir
 }
 
-func inspect(n Node) (*directory, error) {
-	d := &directory{Node: n, metadata: newSalvagedMetadata(n.Meta.ClusterID)}
+func (d *Dir) inspect(reader *logstore.DirReader) (*directory, error) {
+	c := &directory{Dir: d, reader: reader, metadata: newSalvagedMetadata(d.Meta.ClusterID)}
 	var err error
-	if d.log, err = quorum.ScanLog(n.FS, d.logDir(), n.Reader.WasCleanShutdown(), d.metadata.replayBatch); err != nil {
+	if c.log, err = quorum.ScanLog(d.FS, c.metadataPath(), reader.WasCleanShutdown(), c.metadata.replayBatch); err != nil {
 		return nil, err
 	}
-	d.metadata.endOpenTransaction(len(d.log.Lost) > 0)
-	dirs, err := n.Reader.ListPartitionDirs()
+	c.metadata.endOpenTransaction(len(c.log.Lost) > 0)
+	dirs, err := reader.ListPartitionDirs()
 	slices.SortFunc(dirs, func(a, b logstore.FoundDir) int {
 		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name))
 	})
 	for _, p := range dirs {
 		if p.Future {
-			d.futures = append(d.futures, p)
+			c.futures = append(c.futures, p)
 		} else {
-			d.partitions = append(d.partitions, p)
+			c.partitions = append(c.partitions, p)
 		}
 	}
-	return d, err
+	return c, err
 }
-
-func (d *directory) logDir() string { return filepath.Join(d.Dir, MetadataDir) }
 
 // isOnlyVoter reports whether no other node has a vote. The voters in the log take precedence over the
 // settings, as they do in the quorum.
 func (d *directory) isOnlyVoter() bool {
 	if v := d.log.Voters; v != nil {
-		return d.Controller && len(v.Voters) == 1 && v.Voters[0].ID == d.Meta.NodeID
+		return d.Settings.Roles.Controller && len(v.Voters) == 1 && v.Voters[0].ID == d.Meta.NodeID
 	}
-	return d.Controller && d.Alone && !slices.ContainsFunc(d.log.StaticVoters, func(id int32) bool { return id != d.Meta.NodeID })
+	return d.Settings.Roles.Controller && d.Settings.IsSingleNode() && !slices.ContainsFunc(d.log.StaticVoters, func(id int32) bool { return id != d.Meta.NodeID })
 }

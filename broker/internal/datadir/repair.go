@@ -7,9 +7,8 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -18,49 +17,57 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// RepairOptions configures Repair.
-type RepairOptions struct {
-	// Apply makes Repair write the repaired log. Otherwise it only describes the repair.
-	Apply bool
-	// InternalTopics has the settings and partition counts of topics such as __consumer_offsets.
-	InternalTopics []kmsg.CreateTopicsRequestTopic
-	// MinInsyncReplicas is the node's min.insync.replicas.
-	MinInsyncReplicas string
-}
-
 // Repair replaces the damaged metadata log of the only voter by its readable records, plus the topics
 // that only the directories of partitions still show. It describes the result to out, for a person.
-// It changes nothing if the log is intact.
-func Repair(n Node, o RepairOptions, out io.Writer) error {
-	d, err := inspect(n)
+// It changes nothing if the log is intact, or if apply is false.
+func (d *Dir) Repair(apply bool, out io.Writer) (err error) {
+	reader, err := logstore.OpenDirReader(d.FS, d.Path)
+	if _, running := errors.AsType[*logstore.DirLockedError](err); running {
+		return fmt.Errorf("a node runs on the data directory %s; stop it before the repair", d.Path)
+	}
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, reader.Close()) }()
+	if d.Meta, err = reader.MetaProperties(); err != nil {
+		return fmt.Errorf("%s is not a usable data directory: %w", d.Path, err)
+	}
+	if d.Meta.NodeID < 0 {
+		return &MetaPropertiesError{d.Path, "is damaged, it has no node.id"}
+	}
+	content, err := d.inspect(reader)
+	if err != nil {
+		return err
+	}
+	return content.repair(apply, out)
+}
+
+func (d *directory) repair(apply bool, out io.Writer) error {
 	if err := d.checkRepairable(); err != nil {
 		return err
 	}
 	reason := d.findDamage(true)
 	if reason == "" {
-		fmt.Fprintf(out, "The metadata log %s is intact. There is nothing to repair.\n", d.logDir())
+		fmt.Fprintf(out, "The metadata log %s is intact. There is nothing to repair.\n", d.metadataPath())
 		return nil
 	}
 	lost := d.log.Lost
 	if len(lost) == 0 && d.log.Damage == "" {
 		lost = []string{fmt.Sprintf("any records from offset %d on", d.log.End)}
 	}
-	fmt.Fprintf(out, "The metadata log %s is damaged: %s.\n\n", d.logDir(), reason)
+	fmt.Fprintf(out, "The metadata log %s is damaged: %s.\n\n", d.metadataPath(), reason)
 	d.describeSalvage(out, lost)
-	d.restoreClusterSettings(o.MinInsyncReplicas)
+	d.restoreClusterSettings(strconv.Itoa(d.Settings.Controller.MinInsyncReplicas))
 	if len(lost) > 0 {
-		d.restoreTopics(o.InternalTopics, out)
+		d.restoreTopics(d.Settings.InternalTopics(), out)
 	}
-	if !o.Apply {
+	if !apply {
 		fmt.Fprintln(out, "Nothing was changed. To repair the log, run this command again with --apply.")
 		return nil
 	}
-	kept, err := quorum.ReplaceLog(d.FS, d.logDir(), d.log, d.votersAfterRepair(), d.encodeRecords())
+	kept, err := quorum.ReplaceLog(d.FS, d.metadataPath(), d.log, d.votersAfterRepair(), d.encodeRecords())
 	if err != nil {
-		return fmt.Errorf("the repair of %s was not finished: %w; correct the cause and run this command again", d.logDir(), err)
+		return fmt.Errorf("the repair of %s was not finished: %w; correct the cause and run this command again", d.metadataPath(), err)
 	}
 	fmt.Fprintln(out, "The metadata log was repaired. The node can start.")
 	if kept != "" {
@@ -79,7 +86,7 @@ func (d *directory) checkRepairable() error {
 	if d.log.Damage != "" || d.log.End == 0 { // The settings that show tiered storage may be lost.
 		if slices.ContainsFunc(d.partitions, func(p logstore.FoundDir) bool { return p.Topic == "__remote_log_metadata" }) {
 			return fmt.Errorf("data directory %s has __remote_log_metadata, so its cluster uses tiered storage, which this release does not have; "+
-				"if no topic is tiered, move the directories of __remote_log_metadata away", d.Dir)
+				"if no topic is tiered, move the directories of __remote_log_metadata away", d.Path)
 		}
 	}
 	return nil
@@ -127,7 +134,7 @@ func count[T any](items iter.Seq[T]) (n int) {
 func (d *directory) restoreClusterSettings(minInsyncReplicas string) {
 	if d.metadata.builder.IsEmpty() {
 		// The users of the bootstrap snapshot stay out, because they may have been deleted since.
-		formatted, _ := quorum.ReadBootstrapRecords(d.FS, d.logDir()) // The defaults replace a damaged file.
+		formatted, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The defaults replace a damaged file.
 		for _, records := range [][]metadata.Record{formatted, controller.BootstrapRecords(metadata.NewestLevel)} {
 			if !d.metadata.builder.IsEmpty() {
 				break
@@ -146,7 +153,7 @@ func (d *directory) restoreClusterSettings(minInsyncReplicas string) {
 
 // votersAfterRepair returns the voter set of the repaired log, or nil if the settings have the voters.
 func (d *directory) votersAfterRepair() *metadata.VotersRecord {
-	if d.StaticVoters && len(d.log.StaticVoters) > 0 {
+	if len(d.Settings.Quorum.Voters) > 0 && len(d.log.StaticVoters) > 0 {
 		return d.log.Voters
 	}
 	self := metadata.VoterNode{ID: d.Meta.NodeID, DirectoryID: d.Meta.DirectoryID, MaxKRaftVersion: 1}

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -49,7 +48,7 @@ type topicFinder struct {
 
 // restoreTopics adds the topics and partitions that only the directories show, and raises the
 // leader epochs and the next producer id above those in the directories.
-func (d *directory) restoreTopics(internal []kmsg.CreateTopicsRequestTopic, out io.Writer) {
+func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writer) {
 	f := topicFinder{directory: d, im: d.metadata.image(), topics: map[string]*foundTopic{}, names: map[[16]byte]string{}}
 	leftOut := f.findTopics()
 	for t := range f.im.Topics() {
@@ -83,7 +82,7 @@ func (d *directory) restoreTopics(internal []kmsg.CreateTopicsRequestTopic, out 
 
 // findTopics fills f.topics. It returns a description of each directory that it leaves out.
 func (f *topicFinder) findTopics() (leftOut []string) {
-	served := f.Reader.CheckpointedPartitions()
+	served := f.reader.CheckpointedPartitions()
 	// The first directory of a topic decides its name and id, so the most trustworthy ones come first.
 	// Among equals the shorter name comes first, because a copy usually gets a longer one.
 	var known, checkpointed, others, withoutID []logstore.FoundDir
@@ -91,7 +90,7 @@ func (f *topicFinder) findTopics() (leftOut []string) {
 		switch _, ok := f.im.Partition(dir.Topic, dir.Partition); {
 		case ok && f.belongsToTopic(f.im, dir):
 			known = append(known, dir)
-		case f.Reader.TopicID(dir) == [16]byte{}:
+		case f.reader.TopicID(dir) == [16]byte{}:
 			withoutID = append(withoutID, dir)
 		case served[dir.Name]:
 			checkpointed = append(checkpointed, dir)
@@ -110,7 +109,7 @@ func (f *topicFinder) findTopics() (leftOut []string) {
 // addDirectory adds a directory to its topic, or says why it is no partition. served is true if
 // the node is known to have served a partition of that name.
 func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason string) {
-	id, t := f.Reader.TopicID(dir), f.topics[dir.Topic]
+	id, t := f.reader.TopicID(dir), f.topics[dir.Topic]
 	if t != nil && logstore.IsCorruptedTopicID(id, t.id) {
 		id = t.id
 	} else if known, _ := f.im.Topic(dir.Topic); t == nil && f.belongsToTopic(f.im, dir) {
@@ -120,7 +119,7 @@ func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason s
 	if known, ok := f.im.TopicByID(id); ok {
 		owner = known.Name
 	}
-	sum := f.Reader.Summarize(dir)
+	sum := f.reader.Summarize(dir)
 	switch {
 	case id == [16]byte{} || controller.CheckTopicName(dir.Topic) != "":
 		return "it has no topic id, or no valid name"
@@ -138,7 +137,7 @@ func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason s
 		t = &foundTopic{id: id, epochs: map[int32]int32{}, headers: map[string]string{}}
 		f.topics[dir.Topic], f.names[id] = t, dir.Topic
 	}
-	t.epochs[dir.Partition], t.headers[sum.FirstHeader] = max(sum.LastEpoch, f.Reader.CheckpointedEpoch(dir)), dir.Name
+	t.epochs[dir.Partition], t.headers[sum.FirstHeader] = max(sum.LastEpoch, f.reader.CheckpointedEpoch(dir)), dir.Name
 	for _, producer := range sum.ProducerIDs {
 		if producer < maxPlausibleProducerID {
 			f.producerID = max(f.producerID, producer)
@@ -148,7 +147,7 @@ func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason s
 }
 
 // restoreTopic applies the records for one topic. It describes the change, or returns "" if only the epochs change.
-func (f *topicFinder) restoreTopic(name string, internal []kmsg.CreateTopicsRequestTopic) (change string) {
+func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopic) (change string) {
 	found, partitions := f.topics[name], int32(1)
 	for n := range found.epochs {
 		partitions = max(partitions, n+1)
@@ -186,7 +185,7 @@ func (f *topicFinder) restoreTopic(name string, internal []kmsg.CreateTopicsRequ
 // restoreTopicConfigs applies the settings of a restored topic. For an internal topic, it uses the
 // known settings and returns the configured partition count. For any other topic, it disables
 // retention, so that no records are deleted by mistake, and returns 0.
-func (f *topicFinder) restoreTopicConfigs(name string, internal []kmsg.CreateTopicsRequestTopic) (partitions int32) {
+func (f *topicFinder) restoreTopicConfigs(name string, internal []settings.InternalTopic) (partitions int32) {
 	set := func(key, value string) {
 		f.metadata.apply(&metadata.ConfigRecord{ResourceType: int8(controller.KindTopic), ResourceName: name, Name: key, Value: &value})
 	}

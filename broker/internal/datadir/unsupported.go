@@ -64,12 +64,12 @@ func CheckNoTieredReplica(im *controller.Image, broker int32) error {
 // checkSupported returns an error if the directory needs a feature that this release lacks.
 func (d *directory) checkSupported() error {
 	if err := d.metadata.unsupported; err != nil {
-		return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", d.logDir(), err)
+		return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", d.metadataPath(), err)
 	}
 	if s := d.metadata.zkMigration; s == zkMigration || s == zkPreMigration {
-		return fmt.Errorf("metadata log %s belongs to a cluster that is migrating from ZooKeeper; finish the migration with Apache Kafka 3.9", d.logDir())
+		return fmt.Errorf("metadata log %s belongs to a cluster that is migrating from ZooKeeper; finish the migration with Apache Kafka 3.9", d.metadataPath())
 	}
-	if d.Controller && d.metadata.builder.IsEmpty() {
+	if d.Settings.Roles.Controller && d.metadata.builder.IsEmpty() {
 		if err := d.checkBootstrapRecords(); err != nil {
 			return err
 		}
@@ -91,14 +91,14 @@ func (d *directory) checkSupported() error {
 // checkBootstrapRecords returns an error if the directory was formatted with feature levels that
 // this release does not support.
 func (d *directory) checkBootstrapRecords() error {
-	records, _ := quorum.ReadBootstrapRecords(d.FS, d.logDir()) // The start reports a damaged file.
+	records, _ := quorum.ReadBootstrapRecords(d.FS, d.metadataPath()) // The start reports a damaged file.
 	trial := controller.NewImageBuilder(d.Meta.ClusterID, nil)
 	for _, r := range records {
 		if _, ok := r.(*metadata.FeatureLevelRecord); !ok {
 			continue
 		}
 		if err := trial.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
-			return fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Dir, err)
+			return fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Path, err)
 		}
 	}
 	return nil
@@ -109,9 +109,9 @@ func (d *directory) checkBootstrapRecords() error {
 func (d *directory) checkNoFutureReplicas(im *controller.Image) error {
 	for _, f := range d.futures {
 		p, ok := im.Partition(f.Topic, f.Partition)
-		if ok && slices.Contains(p.Replicas, d.Meta.NodeID) && d.belongsToTopic(im, f) && !d.Reader.Has(fmt.Sprintf("%s-%d", f.Topic, f.Partition)) {
+		if ok && slices.Contains(p.Replicas, d.Meta.NodeID) && d.belongsToTopic(im, f) && !d.reader.Has(fmt.Sprintf("%s-%d", f.Topic, f.Partition)) {
 			return fmt.Errorf("data directory %s has %s, an unfinished move between log.dirs, and this release cannot finish it; "+
-				"let Apache Kafka finish the move, or move the partition's current directory here", d.Dir, f.Name)
+				"let Apache Kafka finish the move, or move the partition's current directory here", d.Path, f.Name)
 		}
 	}
 	return nil
@@ -130,9 +130,9 @@ func (d *directory) checkNoOtherLogDirs(im *controller.Image) error {
 			if i < 0 || p.Directories[i] == d.Meta.DirectoryID {
 				continue
 			}
-			if !d.Reader.Has(fmt.Sprintf("%s-%d", t.Name, p.ID)) {
+			if !d.reader.Has(fmt.Sprintf("%s-%d", t.Name, p.ID)) {
 				return fmt.Errorf("this node ran with %d log.dirs, and %s lacks the partition %s-%d; this release keeps its data in one directory: "+
-					"move the directories of all partitions there, or run Apache Kafka on this node", len(b.Dirs), d.Dir, t.Name, p.ID)
+					"move the directories of all partitions there, or run Apache Kafka on this node", len(b.Dirs), d.Path, t.Name, p.ID)
 			}
 		}
 	}

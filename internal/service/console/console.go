@@ -56,7 +56,7 @@ const (
 
 // server is the console of one node. Any goroutine may call it.
 type server struct {
-	node                     broker.ConsoleNode
+	node                     broker.ClientAccess
 	mayChange, showsRecords  bool
 	password                 string
 	router                   func() http.Handler
@@ -65,8 +65,18 @@ type server struct {
 	sessions                 sessionStore
 }
 
-// New returns the handler for /console and all paths below it.
-func New(node broker.ConsoleNode) http.Handler {
+// Service returns the console as a service of a broker.
+func Service() broker.Service {
+	return broker.Service{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
+		if node.Settings(config.ConsoleMode) == "off" {
+			return nil, nil
+		}
+		return newServer(node), nil
+	}}
+}
+
+// newServer returns the handler for /console and all paths below it.
+func newServer(node broker.ClientAccess) http.Handler {
 	s := &server{
 		node: node, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"html"
 	"log/slog"
 	"net/http"
@@ -33,7 +34,7 @@ func newBrowser(t *testing.T, console http.Handler) *browser {
 
 // openConsole returns a browser for a console of the cluster. Each setting is NAME=VALUE.
 func openConsole(t *testing.T, c *brokertest.Cluster, settings ...string) *browser {
-	return newBrowser(t, New(broker.ConsoleNode{
+	return newBrowser(t, newServer(broker.ClientAccess{
 		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
 		Address: func() (string, error) { return c.Addrs()[0], nil }, Traffic: func() []broker.TrafficSample { return nil },
 		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine }, CredentialVersion: func(string) string { return "" },
@@ -54,7 +55,10 @@ func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 	b, err := broker.New(broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), Topics: []broker.Topic{{Name: "orders"}},
 		Settings: parseSettings(append(settings, "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0")),
-		Console:  func(node broker.ConsoleNode) http.Handler { console = New(node); return console },
+		Services: []broker.Service{{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
+			console, _ = Service().Start(node)
+			return console, nil
+		}}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ type cachedKafkaClient struct {
 // runWithClient calls work with a Kafka client that no other request uses at the same time. If the
 // session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
 // because a SCRAM login to each broker costs more than building a page.
-func (s *session) runWithClient(node broker.ConsoleNode, work func(*client.Client) error) error {
+func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Client) error) error {
 	cl, version := s.idle.Swap(nil), node.CredentialVersion(s.name)
 	if cl != nil && cl.credentialVersion != version {
 		cl.Close()
@@ -77,7 +77,7 @@ func (s *session) runWithClient(node broker.ConsoleNode, work func(*client.Clien
 	return err
 }
 
-func (s *session) newClient(node broker.ConsoleNode, opts ...kgo.Opt) (*client.Client, error) {
+func (s *session) newClient(node broker.ClientAccess, opts ...kgo.Opt) (*client.Client, error) {
 	address, err := node.Address()
 	if err != nil {
 		return nil, err

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,7 +63,7 @@ type Config struct {
 	// ShareAdmin means that no admin listener is opened. The caller serves the admin HTTP routes
 	// itself, with AdminHandler.
 	ShareAdmin bool
-	Console    func(broker.ConsoleNode) http.Handler
+	Services   []broker.Service
 
 	caCertificate []byte
 }

@@ -141,7 +141,7 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
-		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Console: c.cfg.Console,
+		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Services: c.cfg.Services,
 		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
@@ -214,7 +214,7 @@ func (c *Cluster) startNodes(nodes []*node) error {
 func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	p := &runningBroker{done: make(chan struct{})}
 	cfg := c.brokerConfig(n)
-	cfg.Wrap = func(next server.Handler) server.Handler {
+	cfg.Harness.Wrap = func(next server.Handler) server.Handler {
 		p.handler = next
 		return listenerRouter{
 			brokerListener: c.interBrokerListener(),

@@ -7,7 +7,7 @@
 //	/readyz        200 if the node is ready, otherwise 503 and the reason; also /healthz
 //	/v1/           health checks in the formats of Strimzi's agent and of Redpanda
 //	/ca.pem        the certificate that clients must trust, if moldau.tls=true
-//	/console/      the web console, which has its own login and may change the cluster
+//	/NAME/         a service, such as the web console; it has its own login and may change the cluster
 //	/debug/pprof/  profiles, only for loopback clients; see net/http/pprof
 //
 // The Kafka protocol is not served here, but by the packages server and api.
@@ -21,6 +21,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -38,8 +40,29 @@ type Options struct {
 	Hosts []string
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
-	// Console serves /console and all paths below it, and checks access itself. It may be nil.
-	Console http.Handler
+	// Services are served below their names. The path / leads to the first one.
+	Services []Service
+}
+
+// A Service serves /NAME and all paths below it, and checks access itself.
+type Service struct {
+	Name    string
+	Handler http.Handler
+}
+
+// CheckServiceNames returns an error if the names cannot be the paths of services.
+func CheckServiceNames(names []string) error {
+	taken := []string{"metrics", "livez", "readyz", "healthz", "v1", "debug", "test"} // The last is the test API's.
+	for _, name := range names {
+		if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+			return fmt.Errorf("a service cannot have the name %q; use lower-case letters, digits and dashes", name)
+		}
+		if slices.Contains(taken, name) {
+			return fmt.Errorf("the path /%s is taken; give the service another name", name)
+		}
+		taken = append(taken, name)
+	}
+	return nil
 }
 
 // Handler returns the handler for the HTTP paths that work only after the node has started, such as
@@ -58,10 +81,12 @@ func Handler(o Options) http.Handler {
 			writeTextResponse(w, http.StatusOK, string(o.CACertificate))
 		})
 	}
-	if o.Console != nil {
-		mux.Handle("/console", o.Console)
-		mux.Handle("/console/", o.Console)
-		mux.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
+	for _, s := range o.Services {
+		mux.Handle("/"+s.Name, s.Handler)
+		mux.Handle("/"+s.Name+"/", s.Handler)
+	}
+	if len(o.Services) > 0 {
+		mux.Handle("GET /{$}", http.RedirectHandler("/"+o.Services[0].Name+"/", http.StatusFound))
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
 	mux.HandleFunc("GET /debug/pprof/", requireLocalRequest(pprof.Index))

@@ -124,7 +124,7 @@ func TestRequestPercentage(t *testing.T) {
 		const percent = 20
 		bed := newTestbed(t)
 		cfg := bed.singleNodeConfig(aclSettings)
-		cfg.Wrap = func(h server.Handler) server.Handler {
+		cfg.Harness.Wrap = func(h server.Handler) server.Handler {
 			env := h.(*api.HandlerEnv)
 			env.Authorizer = slowAuthorizer{env.Authorizer}
 			return env

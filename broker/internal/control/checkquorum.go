@@ -1,0 +1,143 @@
+package control
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+)
+
+// quorumPatience is how long a node waits for its controllers before it logs a warning, and between warnings.
+const quorumPatience = 5 * time.Second
+
+// keepWarningNoQuorum calls warnNoQuorum regularly until stop is called.
+func (p *Plane) keepWarningNoQuorum() (stop func()) {
+	done := make(chan struct{})
+	p.loops.Go(func() {
+		for {
+			select {
+			case <-time.After(quorumPatience):
+				p.warnNoQuorum()
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() { close(done) }
+}
+
+// warnNoQuorum logs why startup is still waiting for the controller quorum.
+func (p *Plane) warnNoQuorum() {
+	st, others := p.Quorum.Status(), slog.Any("controllers", p.settings.OtherControllers())
+	switch {
+	case p.settings.IsSingleNode(): // A single node is just replaying a long log.
+	case st.CatchingUp && (st.Epoch > 0 || p.dir.Findings.LostRecords):
+		p.log.Warn("this controller started with a missing or shortened metadata log and cannot vote until it has copied the log: start the other controllers. "+
+			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
+			others, slog.String("metadata_log", p.metadataLog.Dir()))
+	default:
+		p.log.Warn("no leader of the metadata quorum was reached yet: a majority of the controllers must run and reach each other", others)
+	}
+}
+
+// checkVotersMatchQuorum checks this controller against the voters of the quorum. In a static quorum,
+// it returns an error if the leader has a different voter list. In a dynamic quorum, it logs an error
+// if the voter set lists this node with another directory id. It must be called after the first
+// metadata image is available.
+func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
+	st := p.Quorum.Status()
+	if !p.settings.Roles.Controller {
+		return nil
+	}
+	if st.KRaftVersion == 0 {
+		return p.checkStaticVoters(ctx)
+	}
+	if static := p.settings.Quorum.Voters; len(static) > len(st.Voters) {
+		p.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: "+
+			"set controller.quorum.bootstrap.servers instead, and add the others with kafka-metadata-quorum add-controller",
+			slog.Any("voters", p.voterIDs()))
+	}
+	for _, v := range st.Voters {
+		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID {
+			p.log.Error("this controller has a new disk and does not vote: run kafka-metadata-quorum remove-controller "+
+				"with the old directory id, then add-controller",
+				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])))
+		}
+	}
+	return nil
+}
+
+// checkStaticVoters returns an error if the leader is configured with different voters than
+// this node. Different voter lists can form two majorities, which would elect two leaders.
+func (p *Plane) checkStaticVoters(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+	for !p.Controller.IsActive() {
+		try, cancel := context.WithTimeout(ctx, p.settings.Metadata.RequestTimeout)
+		resp, err := p.Controller.remote.DoWithoutRetry(try, req)
+		cancel()
+		if err == nil {
+			if leader, theirs := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, p.voterIDs()) {
+				return nil
+			} else if theirs != nil {
+				return &settings.Error{
+					Name: "controller.quorum.voters", Value: p.settings.Static["controller.quorum.voters"],
+					Mend: fmt.Sprintf("the active controller %d has the voters %v; give all controllers the same list", leader, theirs),
+				}
+			}
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// leaderAndVotersFromResponse returns the leader and the sorted voter ids. The ids are nil if the
+// response has an error.
+func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		return -1, nil
+	}
+	p := resp.Topics[0].Partitions[0]
+	for _, v := range p.CurrentVoters {
+		ids = append(ids, v.ReplicaID)
+	}
+	slices.Sort(ids)
+	return p.LeaderID, ids
+}
+
+// secondClusterInterval is how often the only voter asks the other controllers for their cluster.
+const secondClusterInterval = 5 * time.Second
+
+// isOnlyVoterAmongOthers reports whether this node is the only voter, although its settings name other controllers.
+func (p *Plane) isOnlyVoterAmongOthers() bool {
+	return !p.settings.IsSingleNode() && slices.Equal(p.voterIDs(), []int32{p.dir.Meta.NodeID})
+}
+
+// watchForSecondCluster stops the node if a second cluster appears after the start. It returns
+// when the quorum has another voter, or when ctx is done.
+func (p *Plane) watchForSecondCluster(ctx context.Context) {
+	for p.isOnlyVoterAmongOthers() {
+		select {
+		case <-time.After(secondClusterInterval):
+		case <-ctx.Done():
+			return
+		}
+		// Look at the voters again, because a voter that was added in the meantime may lead by now.
+		if err := p.prober.CheckNoSecondCluster(ctx, p.dir.Meta.ClusterID); err != nil && p.isOnlyVoterAmongOthers() {
+			p.fail(err)
+			return
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// Controller sends requests to the active controller, in this process or in another. Any goroutine may
+// call it.
+type Controller struct {
+	settings   *settings.Settings
+	quorum     *quorum.Node
+	images     *Images
+	runtime    *coordinator.Runtime   // Runs the active controller while this node leads the quorum.
+	remote     *peer.ControllerClient // The active controller in another process.
+	forClients *peer.ControllerClient // Like remote, but for requests that clients cause. They must not delay heartbeats.
+}
+
+// IsActive reports whether the active controller is in this process.
+func (c *Controller) IsActive() bool { return c.quorum.Status().Leadership != nil }
+
+// remoteEndpoint returns the address of the active controller, if that controller runs in another
+// process.
+func (c *Controller) remoteEndpoint() (peer.Endpoint, bool) {
+	st := c.quorum.Status()
+	return peer.Endpoint{Listener: c.settings.Quorum.Listener, Host: st.Leader.Host, Port: int(st.Leader.Port)}, st.Leader.Host != "" && st.Leadership == nil
+}
+
+// Send sends a request from this broker to the active controller, local or remote.
+// While there is no active controller or it is changing, it retries until ctx is done.
+func (c *Controller) Send(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+	for {
+		resp, err := c.trySend(ctx, req)
+		if err == nil || ctx.Err() != nil || !errors.Is(err, errMoved) {
+			return resp, err
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+// errMoved says that a request did not reach the active controller and may be sent again.
+var errMoved = errors.New("the active controller was not reached")
+
+func (c *Controller) trySend(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if c.IsActive() {
+		resp, err := c.CallLocal(ctx, controller.ClientRequest{Body: req, Local: true})
+		if errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading) || errors.Is(err, coordinator.ErrUnavailable) {
+			err = fmt.Errorf("%w: %w", errMoved, err)
+		}
+		return resp, err
+	}
+	client := c.remote
+	if req.Key() == int16(kmsg.CreateTopics) {
+		client = c.forClients
+	}
+	resp, err := client.DoWithoutRetry(ctx, req)
+	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); err != nil && !ok && !errors.Is(err, peer.ErrClosed) {
+		err = fmt.Errorf("%w: %w", errMoved, err)
+	}
+	return resp, err
+}
+
+// forwardTimeout is how long the broker tries to forward a client's admin request to the active
+// controller. The request's own timeout field is handled by the controller.
+const forwardTimeout = 30 * time.Second
+
+// Forward sends a client's request to the active controller in another process.
+func (c *Controller) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+	for !c.IsActive() {
+		resp, err := c.forClients.DoWithoutRetry(ctx, req)
+		if err == nil {
+			return resp.(*kmsg.EnvelopeResponse), nil
+		}
+		if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok || errors.Is(err, peer.ErrClosed) {
+			return nil, err
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+	return nil, kerr.NotController // This node is now the active controller and handles the request.
+}
+
+// CallLocal sends a request to the controller in this process and returns its response.
+func (c *Controller) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
+	out, err := c.runtime.SubmitAndWait(ctx, 0, req)
+	if err != nil {
+		return nil, err
+	}
+	return out.(kmsg.Response), nil
+}
+
+// callLocalWithRetry sends a request to the controller in this process. If this node leads
+// the quorum but its controller is still loading, it retries for up to forwardTimeout. It retries
+// here because some clients would not retry such an error: Apache Kafka never reports a loading
+// controller to clients.
+func (c *Controller) callLocalWithRetry(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
+	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
+	for until := time.Now().Add(forwardTimeout); ; {
+		resp, err := c.CallLocal(ctx, req)
+		early := errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading)
+		if !early || !c.IsActive() || time.Now().After(until) {
+			return resp, err
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}
+
+// CallAndApply sends a request to the controller and waits until this broker has
+// applied the result. It stops waiting after the timeout appliedWait.
+func (c *Controller) CallAndApply(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
+	resp, err := c.callLocalWithRetry(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	wait, cancel := context.WithTimeout(ctx, appliedWait)
+	defer cancel()
+	c.images.AwaitApplied(wait, c.quorum.Status().Committed)
+	return resp, nil
+}

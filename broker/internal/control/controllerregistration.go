@@ -1,0 +1,131 @@
+package control
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// keepControllerRegistered registers this controller with the active controller (KIP-919), and
+// registers it again if the registration is lost. It returns when ctx is done. It must be
+// called after the first metadata image is available.
+//
+// The active controller raises a feature level only if all registered controllers support it.
+func (p *Plane) keepControllerRegistered(ctx context.Context) {
+	req := p.controllerRegistrationRequest()
+	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Minute} // As in Kafka.
+	accepted, replaced := false, [16]byte{}
+	for {
+		_, moved := p.images.Applied()
+		im := p.images.Newest()
+		var registered [16]byte
+		if c, ok := im.Controller(req.ControllerID); ok {
+			registered = c.Incarnation
+		}
+		var retry <-chan time.Time
+		switch {
+		case registered == req.IncarnationID:
+			accepted, replaced = false, registered
+		case replaced == req.IncarnationID && registered != [16]byte{}:
+			// Another controller with the same id has replaced this controller's registration. Wait a
+			// minute before registering again, or the two would overwrite each other's registration
+			// without pause.
+			p.log.Error("another controller runs with the node.id of this one: give each node an id of its own",
+				slog.Int("node_id", int(req.ControllerID)))
+			replaced = registered
+			moved, retry = nil, time.After(time.Minute)
+		case accepted && registered == replaced:
+			// The registration was accepted, but this node's metadata does not show it yet. Keep waiting.
+		case im.MetadataVersion() >= metadata.Level37IV0:
+			replaced = registered
+			if err := p.Controller.register(ctx, req); err != nil {
+				p.log.Debug("the active controller did not register this controller", slog.Any("err", err))
+				moved, retry = nil, time.After(backoff.Next())
+				break
+			}
+			accepted = true
+			backoff.Reset()
+		}
+		select {
+		case <-moved:
+		case <-retry:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *Controller) register(ctx context.Context, req *kmsg.ControllerRegistrationRequest) error {
+	resp, err := c.Send(ctx, req)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.(*kmsg.ControllerRegistrationResponse).ErrorCode)
+}
+
+// controllerRegistrationRequest returns the request that registers this controller's endpoints and
+// supported features with the active controller.
+func (p *Plane) controllerRegistrationRequest() *kmsg.ControllerRegistrationRequest {
+	req := kmsg.NewPtrControllerRegistrationRequest()
+	req.ControllerID, req.IncarnationID = p.dir.Meta.NodeID, datadir.NewID()
+	for _, ep := range p.settings.KRaft(p.dir.Meta.DirectoryID).Endpoints {
+		l := kmsg.NewControllerRegistrationRequestListener()
+		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, p.settings.ControllerProtocol(ep.Name).ID()
+		req.Listeners = append(req.Listeners, l)
+	}
+	for name, levels := range controller.SupportedFeatures() {
+		f := kmsg.NewControllerRegistrationRequestFeature()
+		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
+		req.Features = append(req.Features, f)
+	}
+	return req
+}
+
+// updateVoterEndpointsLoop keeps this controller's endpoints in the voter set up to date (KIP-853).
+// They become outdated if, for example, the controller moves to another host. The loop then sends the
+// current endpoints to the quorum leader. It sends nothing while this node is the leader, because a
+// leader updates its own entry when it is elected. It returns when ctx is done.
+func (p *Plane) updateVoterEndpointsLoop(ctx context.Context) {
+	own := p.settings.KRaft(p.dir.Meta.DirectoryID).Endpoints
+	req := kmsg.NewPtrUpdateRaftVoterRequest()
+	req.ClusterID, req.VoterID, req.VoterDirectoryID = &p.dir.Meta.ClusterID, p.dir.Meta.NodeID, p.dir.Meta.DirectoryID
+	req.KRaftVersionFeature.MaxSupportedVersion = controller.SupportedFeatures()[metadata.FeatureKRaftVersion].Max
+	for _, ep := range own {
+		req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: ep.Name, Host: ep.Host, Port: ep.Port})
+	}
+	isOutdated := func(v metadata.VoterNode) bool {
+		isMissing := func(ep metadata.VoterEndpoint) bool { return !slices.Contains(v.Endpoints, ep) }
+		return v.ID == req.VoterID && v.DirectoryID == req.VoterDirectoryID && slices.ContainsFunc(own, isMissing)
+	}
+	for backoff := (peer.Backoff{Min: time.Second, Max: time.Minute}); ; {
+		st, err := p.Quorum.WaitForStatus(ctx, func(st quorum.Status) bool {
+			return st.LeaderID >= 0 && st.LeaderID != req.VoterID && slices.ContainsFunc(st.Voters, isOutdated)
+		})
+		if err != nil {
+			return
+		}
+		req.CurrentLeaderEpoch = st.Epoch
+		resp, err := p.Controller.remote.DoWithoutRetry(ctx, req)
+		if err == nil {
+			err = kerr.ErrorForCode(resp.(*kmsg.UpdateRaftVoterResponse).ErrorCode)
+		}
+		if err != nil && ctx.Err() == nil {
+			p.log.Warn("the quorum's leader did not store the new address of this controller, it is sent again", slog.Any("err", err))
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,233 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// shutdownTimeout is how long a broker waits for an unresponsive controller during shutdown.
+// Kafka waits five minutes, but container engines kill the process after ten seconds.
+const shutdownTimeout = 5 * time.Second
+
+// Membership keeps this broker registered with the controller. It performs the I/O for the
+// state machine in package lifecycle. It is safe for concurrent use.
+type Membership struct {
+	controller *Controller
+	images     *Images
+	settings   *settings.Settings
+	log        *slog.Logger
+	events     chan lifecycle.Event
+	ended      chan struct{} // Closed when Run has returned.
+
+	mu struct {
+		sync.Mutex
+
+		machine *lifecycle.StateMachine
+		changed chan struct{} // Closed and replaced on each state change.
+		failure error
+	}
+}
+
+// NewMembership returns the Membership of a broker that has not registered yet. The listeners have the
+// advertised hosts and ports at which other nodes reach the broker.
+func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
+	s := p.settings.Membership
+	m := &Membership{
+		controller: p.Controller, images: p.images, settings: p.settings, log: p.log,
+		events: make(chan lifecycle.Event), ended: make(chan struct{}),
+	}
+	// Without the epoch of a clean shutdown, the controller assumes that records were lost (KIP-966).
+	previous, clean := p.dir.Store.WasCleanShutdown()
+	if !clean {
+		previous = -1
+	}
+	m.mu.changed = make(chan struct{})
+	m.mu.machine = lifecycle.New(lifecycle.Config{
+		Registration:        brokerRegistrationRequest(p.settings, p.dir.Meta, listeners),
+		PreviousEpoch:       previous,
+		HeartbeatInterval:   s.HeartbeatInterval,
+		RegistrationTimeout: s.RegistrationTimeout,
+		ShutdownTimeout:     shutdownTimeout,
+	})
+	return m
+}
+
+// brokerRegistrationRequest returns the request that registers this broker with the controller.
+func brokerRegistrationRequest(s *settings.Settings, meta logstore.MetaProperties, listeners []settings.Listener) *kmsg.BrokerRegistrationRequest {
+	req := kmsg.NewPtrBrokerRegistrationRequest()
+	req.Version = 4
+	req.BrokerID, req.ClusterID, req.IncarnationID = meta.NodeID, meta.ClusterID, datadir.NewID()
+	if !s.IsSingleNode() {
+		req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, meta.DirectoryID)
+	}
+	req.LogDirs = [][16]byte{meta.DirectoryID}
+	if s.Rack != "" {
+		req.Rack = &s.Rack
+	}
+	for _, ep := range listeners {
+		l := kmsg.NewBrokerRegistrationRequestListener()
+		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.AdvertisedHost, uint16(ep.AdvertisedPort), ep.Protocol.ID()
+		req.Listeners = append(req.Listeners, l)
+	}
+	for name, levels := range controller.SupportedFeatures() {
+		f := kmsg.NewBrokerRegistrationRequestFeature()
+		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
+		req.Features = append(req.Features, f)
+	}
+	return req
+}
+
+// Run drives the lifecycle state machine until the broker has left the cluster or ctx is done.
+// It returns an error if the broker can never join the cluster.
+func (m *Membership) Run(ctx context.Context) error {
+	defer close(m.ended)
+	ctx, stop := context.WithCancel(ctx)
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer stop()
+
+	answers := make(chan lifecycle.Event, 1)
+	tick := time.NewTimer(0)
+	defer tick.Stop()
+	applied, moved := m.images.Applied()
+	ev := lifecycle.Event(m.newMetadataAppliedEvent(applied - 1))
+	for {
+		eff := m.stepStateMachine(ev)
+		if eff.Warning != nil {
+			m.log.Warn("the controller did not accept a request of this broker", slog.Any("err", eff.Warning))
+		}
+		if eff.Failure != nil || m.state() == lifecycle.Left {
+			return eff.Failure
+		}
+		if eff.Request != nil {
+			requests.Go(func() { answers <- m.sendControllerRequest(ctx, eff.Request) })
+		}
+		tick.Stop()
+		if !eff.Wake.IsZero() {
+			tick.Reset(time.Until(eff.Wake))
+		}
+		select {
+		case ev = <-answers:
+		case ev = <-m.events:
+		case <-moved:
+			applied, moved = m.images.Applied()
+			ev = m.newMetadataAppliedEvent(applied - 1)
+		case <-tick.C:
+			ev = lifecycle.Tick{}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// newMetadataAppliedEvent returns the event that tells the lifecycle state machine that the broker
+// has applied the metadata log up to the given offset.
+func (m *Membership) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApplied {
+	ev := lifecycle.MetadataApplied{Offset: offset}
+	if im := m.images.Newest(); im != nil {
+		ev.CanCordon, ev.Cordoned = im.MetadataVersion() >= metadata.Level43IV0, m.settings.IsDirCordoned(im)
+		for b := range im.Brokers() {
+			ev.Awaited = ev.Awaited || b.ShuttingDown && !b.Fenced
+		}
+	}
+	return ev
+}
+
+// sendControllerRequest sends one request to the active controller. As in Kafka, the timeout is the heartbeat
+// interval.
+func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request) lifecycle.Event {
+	ctx, cancel := context.WithTimeout(ctx, m.settings.Membership.HeartbeatInterval)
+	defer cancel()
+	resp, err := m.controller.Send(ctx, req)
+	if err != nil {
+		hopeless := m.controller.IsActive() && !errors.Is(err, errMoved) && ctx.Err() == nil
+		return lifecycle.RequestFailed{Err: err, Hopeless: hopeless}
+	}
+	return lifecycle.ResponseReceived{Response: resp}
+}
+
+func (m *Membership) stepStateMachine(ev lifecycle.Event) lifecycle.Effects {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.mu.machine.State()
+	eff := m.mu.machine.Step(time.Now(), ev)
+	m.mu.failure = eff.Failure
+	if m.mu.machine.State() != before || eff.Failure != nil {
+		close(m.mu.changed)
+		m.mu.changed = make(chan struct{})
+	}
+	return eff
+}
+
+// SendEvent passes an event to the lifecycle state machine, unless the broker has already left
+// the cluster.
+func (m *Membership) SendEvent(ev lifecycle.Event) {
+	select {
+	case m.events <- ev:
+	case <-m.ended:
+	}
+}
+
+func (m *Membership) state() lifecycle.BrokerState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.machine.State()
+}
+
+// BrokerEpoch is the broker epoch of the current registration, or -1.
+func (m *Membership) BrokerEpoch() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.machine.BrokerEpoch()
+}
+
+// Silence returns for how long no controller has accepted a heartbeat, and whether that is longer than
+// a session lasts.
+func (m *Membership) Silence() (d time.Duration, tooLong bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.settings.Membership
+	d = time.Since(m.mu.machine.LastHeartbeatAckTime())
+	return d, d > max(s.SessionTimeout, 2*s.HeartbeatInterval)
+}
+
+// AwaitState waits until the broker has reached or passed the given lifecycle state.
+func (m *Membership) AwaitState(ctx context.Context, want lifecycle.BrokerState) error {
+	for {
+		m.mu.Lock()
+		state, failure, changed := m.mu.machine.State(), m.mu.failure, m.mu.changed
+		m.mu.Unlock()
+		if failure != nil || state >= want {
+			return failure
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Leave asks the controller to move partition leadership away from this broker, and waits until Run has
+// returned. The broker must keep serving requests in the meantime.
+func (m *Membership) Leave() {
+	others := false
+	for b := range m.images.Newest().Brokers() {
+		others = others || b.ID != m.settings.NodeID && !b.Fenced
+	}
+	m.SendEvent(lifecycle.StopRequested{Alone: !others || !m.settings.Membership.ControlledShutdown})
+	<-m.ended
+}

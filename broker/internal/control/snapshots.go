@@ -1,0 +1,99 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// WriteSnapshots writes snapshots of the metadata until ctx is done, so that the log before them can be
+// deleted.
+func (p *Plane) WriteSnapshots(ctx context.Context) {
+	tick := time.NewTicker(10 * time.Second)
+	defer tick.Stop()
+	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images}
+	for failing := false; ; {
+		select {
+		case now := <-tick.C:
+			err := w.writeIfDue(ctx, now)
+			switch {
+			case ctx.Err() != nil:
+			case err != nil && !failing:
+				p.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err))
+			case err == nil && failing:
+				p.log.Info("metadata snapshots are written again")
+			}
+			failing = err != nil
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// snapshotWriter decides when a snapshot is due, and writes it. Only one goroutine may use it.
+type snapshotWriter struct {
+	settings settings.Metadata
+	quorum   *quorum.Node
+	log      *logstore.Log
+	images   *Images
+	// last describes the last snapshot: its offset, the size of the metadata log at that point, and the time.
+	last struct {
+		offset, bytes int64
+		at            time.Time
+	}
+}
+
+// writeIfDue writes a snapshot of the newest image if one is due. After a failure the
+// next call tries again.
+func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
+	last, every := &w.last, w.settings
+	if last.at.IsZero() {
+		if err := w.loadLast(); err != nil {
+			return err
+		}
+	}
+	logBytes := w.log.Size()
+	im := w.images.Newest()
+	old := every.SnapshotAge > 0 && now.Sub(last.at) >= every.SnapshotAge && im.Offset > last.offset
+	if logBytes-last.bytes < every.SnapshotBytes && !old {
+		return nil
+	}
+	records := func(yield func([]byte) bool) {
+		for r := range controller.SnapshotRecords(im) {
+			if !yield(r.Value) {
+				return
+			}
+		}
+	}
+	if err := w.quorum.TakeSnapshot(ctx, im.Offset, now, records); err != nil {
+		return fmt.Errorf("metadata snapshot: %w", err)
+	}
+	// Read the log size again, because taking a snapshot may delete old log segments.
+	last.at, last.bytes, last.offset = now, w.log.Size(), im.Offset
+	return nil
+}
+
+// loadLast reads from disk when the last metadata snapshot
+// was written, and how many bytes were appended to the log since then. If these values were reset at
+// each start, frequent restarts would keep postponing the next snapshot.
+func (w *snapshotWriter) loadLast() error {
+	offset, at, err := w.quorum.LastSnapshot()
+	if err != nil {
+		return fmt.Errorf("last metadata snapshot: %w", err)
+	}
+	before := w.log.Size()
+	for b, err := range w.log.Batches(offset, w.log.EndPosition().Offset) {
+		if err != nil {
+			return err
+		}
+		before -= int64(len(b))
+	}
+	w.last.offset, w.last.bytes, w.last.at = offset, before, at
+	return nil
+}

@@ -1,0 +1,189 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// Options says where a node's data directory is, and whose it must be.
+type Options struct {
+	Settings *settings.Settings
+	FS       vfs.FS
+	Logger   *slog.Logger
+	// ClusterID, if not empty, is the id that the directory must have or gets. With KeepClusterID, another
+	// id causes only a warning.
+	ClusterID     string
+	KeepClusterID bool
+	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
+}
+
+// Dir is the data directory of a node. Only one goroutine at a time may call its methods.
+type Dir struct {
+	Options
+
+	Path     string
+	Findings Findings                // Set by Check.
+	Meta     logstore.MetaProperties // Set by Open, and by Check if the directory is formatted.
+	Store    *logstore.Store         // Set by Open.
+}
+
+// New returns a Dir. It touches no file.
+func New(o Options) *Dir { return &Dir{Options: o, Path: o.Settings.Dir} }
+
+// A ForeignDirectoryError means that a data directory belongs to another node or cluster.
+type ForeignDirectoryError struct {
+	Dir          string
+	What         string // "cluster id" or "node id"
+	There, Asked string
+}
+
+func (e *ForeignDirectoryError) Error() string {
+	return fmt.Sprintf("data directory %s has the %s %s, this broker is configured with %s: "+
+		"configure %[3]s, or give this broker a directory of its own", e.Dir, e.What, e.There, e.Asked)
+}
+
+// A NotEmptyError means that a data directory is not formatted but contains unrelated files.
+type NotEmptyError struct{ Dir, Found string }
+
+func (e *NotEmptyError) Error() string {
+	return fmt.Sprintf("data directory %s was not formatted, and is not empty: it holds %s; "+
+		"name an empty directory, or the one that holds the broker's data", e.Dir, e.Found)
+}
+
+// A MetaPropertiesError means that a data directory has a metadata log, but no usable file
+// meta.properties.
+type MetaPropertiesError struct{ Dir, Reason string }
+
+func (e *MetaPropertiesError) Error() string {
+	return fmt.Sprintf("%s %s: restore it from a backup, or write these four lines into it: version=1, node.id=ID of this node, "+
+		"cluster.id=ID of the cluster, directory.id=ID that is votedDirectoryId in %s",
+		filepath.Join(e.Dir, "meta.properties"), e.Reason, filepath.Join(e.Dir, MetadataDir, "quorum-state"))
+}
+
+// NeedsFormat reports whether Open would format the directory. It returns an error if the directory
+// has no meta.properties, but must not be formatted.
+func (d *Dir) NeedsFormat() (bool, error) {
+	if _, err := d.FS.Stat(filepath.Join(d.Path, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
+		return false, nil // Open reports any other error.
+	}
+	err := checkNoUnrelatedFiles(d.FS, d.Path)
+	return err == nil, err
+}
+
+// Open locks the directory. It formats an empty one with f. The caller has called Check before, because
+// opening a damaged log may shorten it.
+func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(time.Time) time.Duration) error {
+	if err := checkNoUnrelatedFiles(d.FS, d.Path); err != nil {
+		return err
+	}
+	opts := d.Settings.Log.Store
+	opts.FS, opts.Logger, opts.Metrics, opts.SkippedSince = d.FS, d.Logger, logstore.NewMetrics(metrics), skippedSince
+	// The store asks before it changes a file, so the directory of another node stays as it is.
+	opts.Accept = func(m logstore.MetaProperties, formatted bool) error {
+		if !formatted {
+			return nil
+		}
+		return d.checkOwner(m, d.Logger)
+	}
+	store, err := logstore.Open(opts)
+	if err != nil {
+		return err
+	}
+	meta, formatted := store.MetaProperties()
+	switch {
+	case !formatted:
+		meta, err = d.format(f, store)
+	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote no directory id, but controllers need it.
+		meta.DirectoryID = NewID()
+		err = store.WriteMetaProperties(meta)
+	}
+	if err != nil {
+		return errors.Join(err, store.CloseWithoutFlush())
+	}
+	if !d.Settings.IsSingleNode() {
+		store.ForgetBrokerEpochIfLogsChanged()
+	}
+	d.Store, d.Meta = store, meta
+	return nil
+}
+
+// Close closes a directory whose partitions were not loaded; otherwise replica.Manager closes the store.
+// The parameter brokerEpoch is that of the node's registration, or -1.
+func (d *Dir) Close(brokerEpoch int64) error {
+	// The logs are unchanged. If the previous shutdown was clean, record this one as clean too. The
+	// controller then knows that no records were lost (KIP-966).
+	epoch, _ := d.Store.WasCleanShutdown()
+	if epoch >= 0 {
+		epoch = max(epoch, brokerEpoch)
+	}
+	return d.Store.Close(epoch)
+}
+
+// checkOwner checks that a formatted directory belongs to this node.
+func (d *Dir) checkOwner(meta logstore.MetaProperties, log *slog.Logger) error {
+	if meta.NodeID < 0 {
+		return &MetaPropertiesError{d.Path, "is damaged, it has no node.id"}
+	}
+	if d.ClusterID != "" && d.ClusterID != meta.ClusterID {
+		if !d.KeepClusterID {
+			return &ForeignDirectoryError{d.Path, "cluster id", meta.ClusterID, d.ClusterID}
+		}
+		log.Warn("the data directory keeps its cluster id", slog.String("dir", d.Path),
+			slog.String("cluster_id", meta.ClusterID), slog.String("asked", d.ClusterID))
+	}
+	if meta.NodeID != d.Settings.NodeID {
+		return &ForeignDirectoryError{d.Path, "node id", strconv.Itoa(int(meta.NodeID)), strconv.Itoa(int(d.Settings.NodeID))}
+	}
+	return nil
+}
+
+// checkNoUnrelatedFiles returns an error if dir has no meta.properties file but contains a metadata
+// log or unrelated files. Such a directory must not be formatted.
+func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
+	files, err := fsys.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("data directory %s cannot be read: %w", dir, err)
+	}
+	other, log := "", false
+	for _, f := range files {
+		switch name := f.Name(); {
+		case name == "meta.properties":
+			return nil
+		case strings.HasPrefix(name, "."), name == "lost+found", strings.HasSuffix(name, ".tmp"):
+		case name == MetadataDir:
+			// Look for log segments. A metadata directory without segments is accepted, because an
+			// interrupted formatting leaves only a snapshot there.
+			inside, err := fsys.ReadDir(filepath.Join(dir, name))
+			if err != nil {
+				return err
+			}
+			for _, g := range inside {
+				log = log || strings.HasSuffix(g.Name(), ".log")
+			}
+		default:
+			other = name
+		}
+	}
+	switch {
+	case log:
+		return &MetaPropertiesError{dir, "is missing"}
+	case other != "":
+		return &NotEmptyError{dir, other}
+	}
+	return nil
+}

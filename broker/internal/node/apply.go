@@ -1,0 +1,68 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// applyImagesLoop applies each published metadata image, in order.
+func (b *brokerRole) applyImagesLoop(ctx context.Context) {
+	for {
+		b.applyImages()
+		select {
+		case <-b.node.images.Published():
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// applyImages applies the metadata images that were published since the last call. It must not
+// wait for a coordinator or a disk sync, because that would delay the next image.
+func (b *brokerRole) applyImages() {
+	n := b.node
+	for _, im := range n.images.TakePending() {
+		// The error stays, because later images list only their own changes and must not be applied either.
+		if b.tiered = cmp.Or(b.tiered, datadir.CheckNoTieredReplica(im, n.Settings.NodeID)); b.tiered != nil {
+			n.fail(b.tiered)
+			return
+		}
+		if changed, err := b.connLimits.Update(im); err != nil {
+			n.Logger.Error("the connection limits were not changed; correct the dynamic setting", slog.Any("err", err))
+		} else if changed {
+			b.server.Load().SetConnLimits(b.connLimits.ConnLimits)
+		}
+		n.storedSettings.Observe(im)
+		b.coordinators.BeforeImage(im)
+		if d := im.DeltaFromPreviousImage(); d.Full || len(d.Brokers) > 0 {
+			b.updateFetcherEndpoints(im)
+		}
+		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
+		// logged and the partition goes offline.
+		if old, ok := errors.AsType[*replica.StaleMetadataImageError](b.replicas.ApplyMetadataImage(im, n.live.TopicConfigs(im))); ok {
+			n.fail(old)
+			return
+		}
+		b.coordinators.AfterImage(im)
+		// Last, because heartbeats and the responses to admin requests take this offset as a promise.
+		n.images.SetApplied(im.Offset)
+	}
+}
+
+// updateFetcherEndpoints gives the replica fetchers the addresses of the other brokers in im.
+func (b *brokerRole) updateFetcherEndpoints(im *controller.Image) {
+	s, at := b.node.Settings, map[int32]peer.Endpoint{}
+	for other := range im.Brokers() {
+		if e, ok := peer.FindBroker(im, other.ID, s.InterBrokerListener); ok && other.ID != s.NodeID {
+			at[other.ID] = e
+		}
+	}
+	b.fetchers.SetBrokerAddresses(at)
+}

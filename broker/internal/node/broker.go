@@ -1,0 +1,252 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control"
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/replication"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/broker/internal/shards"
+	"github.com/moldau-broker/moldau/broker/internal/share"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// brokerRole holds the components that only a broker has, and their steps of the start and the stop.
+type brokerRole struct {
+	node *Node
+
+	replicas     *replica.Manager
+	loaded       bool        // The replicas have begun to open their logs.
+	caughtUp     atomic.Bool // A health check has seen all replicas in sync since the start.
+	fetchers     *replication.FetcherManager
+	proposals    *replication.ISRChangeSender
+	directories  *replication.DirectorySender
+	coordinators *shards.Coordinators
+	member       *control.Membership
+
+	sharePartitions *share.Manager
+	deadLetters     deadLetterWriter
+	telemetry       *telemetry.Receiver // Nil without an admin listener.
+	env             *api.HandlerEnv
+	server          atomic.Pointer[server.Server] // Of the client listeners.
+
+	// Only the goroutine that applies metadata images uses these.
+	connLimits *settings.ConnLimits
+	tiered     error // Set once this broker has a replica of a topic with tiered storage.
+}
+
+// epoch returns the epoch of this broker's registration, or -1.
+func (b *brokerRole) epoch() int64 {
+	if b.member == nil {
+		return -1
+	}
+	return b.member.BrokerEpoch()
+}
+
+// newBrokers returns new connections to the other brokers. Each purpose has its own, because a
+// connection carries one request at a time.
+func (b *brokerRole) newBrokers() *peer.Brokers {
+	return peer.NewBrokers(b.node.peers, b.node.Settings.InterBrokerListener, b.node.images.Newest)
+}
+
+// createReplicas creates the replica manager, what replicates its partitions, and the coordinators. They
+// have no partition yet.
+func (b *brokerRole) createReplicas(context.Context) error {
+	n, s, send := b.node, b.node.Settings, b.node.control.Controller.Send
+	n.set(admin.Starting, "the controller")
+	fetch := s.Replication.Fetcher
+	fetch.Peers, fetch.Logger, fetch.BrokerEpoch = n.peers, n.Logger, b.epoch
+	fetch.Peers.Dial = dialWithReadBuffer(n.Dial, s.Replication.ReceiveBufferBytes)
+	fetch.Level = func() metadata.VersionLevel { return n.images.Newest().MetadataVersion() }
+	b.fetchers = replication.NewFetcherManager(fetch)
+	b.directories = replication.NewDirectorySender(
+		func() *kmsg.AssignReplicasToDirsRequest { return b.replicas.DirectoryAssignments(b.epoch()) }, send, n.Logger)
+	b.proposals = replication.NewISRChangeSender(s.NodeID, b.epoch, n.Logger,
+		func(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+			resp, err := send(ctx, req)
+			if err != nil {
+				return nil, err
+			}
+			return resp.(*kmsg.AlterPartitionResponse), nil
+		})
+	b.replicas = replica.New(replica.Options{
+		Store: n.dir.Store, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
+		Fetch:           b.fetchers.OnPartitionChanged,
+		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
+		AssignDirectory: b.directories.Notify,
+		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
+		// Stop the broker if a disk failure prevents it from leading a partition. Kafka also stops
+		// when its only log directory fails.
+		CannotLead: func(err error) {
+			n.fail(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
+		},
+	})
+	b.coordinators = shards.New(shards.Options{
+		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas,
+		NewBrokers: b.newBrokers, BrokerEpoch: b.epoch, Ready: n.ready, Logger: n.Logger, Metrics: n.Metrics,
+		Now: n.Harness.coordinatorClock(), Seed: n.Harness.Seed,
+	})
+	return nil
+}
+
+// stopReplication stops the last writers of the partitions' logs. Node.closeDataDir closes the logs.
+func (b *brokerRole) stopReplication() {
+	b.fetchers.Close()
+	b.coordinators.Close()
+}
+
+// createHandlers creates what the handlers of client requests need.
+func (b *brokerRole) createHandlers(context.Context) error {
+	n, s, c := b.node, b.node.Settings, b.coordinators
+	b.deadLetters = deadLetterWriter{nodeID: s.NodeID, replicas: b.replicas, peers: b.newBrokers()}
+	b.sharePartitions = share.NewManager(share.Config{
+		Now: n.Harness.coordinatorClock(), MaxSessions: s.Shares.MaxSessions, Store: c.Shares.State,
+		Image: n.images.Newest, Layers: n.live.Layers, Logger: n.Logger, Metrics: n.Metrics,
+		CreateTopic: n.control.Controller.CreateTopic, Produce: b.deadLetters.produce,
+	})
+	if s.Admin.Address != "" && n.Gatherer != nil {
+		b.telemetry = telemetry.NewReceiver(telemetry.Config{
+			MaxBytes: s.Admin.TelemetryMaxBytes, Image: n.images.Newest, Logger: n.Logger, Registerer: n.Metrics,
+		})
+	}
+	e := n.newHandlerEnv()
+	e.Groups, e.ShareState = c.Groups, c.Shares.State
+	e.Transactions, e.TxnRouter, e.ProducerIDs = c.Transactions, c.Transactions, c.Transactions.ProducerIDs
+	e.Replicas, e.SharePartitions, e.Telemetry = b.replicas, b.sharePartitions, b.telemetry
+	e.Fetches = api.NewFetchSessions(s.Requests.FetchSessions, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	b.env = e
+	return nil
+}
+
+func (b *brokerRole) closeHandlers() {
+	b.sharePartitions.Close()
+	b.deadLetters.peers.Close()
+}
+
+// createServer creates the server of the client listeners. It accepts no connection yet.
+func (b *brokerRole) createServer(context.Context) (err error) {
+	n := b.node
+	handler := server.Handler(b.env)
+	if n.Harness.Wrap != nil {
+		handler = n.Harness.Wrap(handler)
+	}
+	if b.connLimits, err = settings.NewConnLimits(n.Settings, n.Settings.Listeners); err != nil {
+		return err
+	}
+	srv, err := n.listeners.newClientServer(handler, b.env.Buffers, b.connLimits.ConnLimits, n.quotas)
+	b.server.Store(srv)
+	return err
+}
+
+func (b *brokerRole) closeServer() { b.node.listeners.shutdown(b.server.Load()) }
+
+// register registers this broker with the controller, and waits until the broker has read the metadata
+// log up to that registration.
+func (b *brokerRole) register(ctx context.Context) error {
+	n := b.node
+	listeners, err := listenersToRegister(n.Settings.Listeners, b.server.Load())
+	if err != nil {
+		return err
+	}
+	b.member = control.NewMembership(n.control, listeners)
+	n.loops.Go(func(ctx context.Context) {
+		if err := b.member.Run(ctx); err != nil {
+			n.fail(err)
+		}
+	})
+	return b.member.AwaitState(ctx, lifecycle.Recovery)
+}
+
+// loadReplicas opens the logs that the metadata assigns to this broker.
+func (b *brokerRole) loadReplicas(ctx context.Context) error {
+	n := b.node
+	n.set(admin.Recovery, "loading logs")
+	im := n.images.StartApplying()
+	if err := datadir.CheckNoTieredTopic(im); err != nil {
+		return err
+	}
+	b.loaded = true // Also if loading fails, because it may have changed some logs by then.
+	b.updateFetcherEndpoints(im)
+	if err := b.replicas.LoadLogs(ctx, im, n.live.TopicConfigs(im)); err != nil || !n.dir.Findings.OnlyVoter {
+		return err
+	}
+	return datadir.CheckLeaderEpochs(n.dir.Path, im, n.dir.Store.Logs())
+}
+
+// joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
+// the coordinators have loaded their state.
+func (b *brokerRole) joinCluster(ctx context.Context) error {
+	n := b.node
+	n.set(admin.Recovery, "the controller")
+	b.applyImages()
+	n.loops.Go(b.applyImagesLoop)
+	n.loops.Go(b.proposals.Run)
+	n.loops.Go(b.directories.Run)
+	if !n.Settings.IsSingleNode() {
+		// The controller must know which replicas have lost records before it unfences this broker, or
+		// it could elect them.
+		for _, moved := n.images.Applied(); !b.replicas.ConfirmStart(); _, moved = n.images.Applied() {
+			select {
+			case <-moved:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		// Followers fetch as soon as this broker is unfenced.
+		if err := n.listeners.openClients(b.server.Load()); err != nil {
+			return err
+		}
+	}
+	b.member.SendEvent(lifecycle.LogsLoaded{})
+	if err := b.member.AwaitState(ctx, lifecycle.Running); err != nil {
+		return err
+	}
+	n.images.AwaitApplied(ctx, n.control.Quorum.Status().Committed)
+	// A remote controller's response may arrive before the metadata record that unfences this
+	// broker, so wait for that record.
+	n.images.Await(ctx, func(im *controller.Image) bool {
+		self, ok := im.Broker(n.Settings.NodeID)
+		return ok && !self.Fenced
+	})
+	n.loops.Go(b.replicas.Run)
+	if log := n.Settings.Log; log.CleanerEnabled && log.CleanerThreads != 0 {
+		n.loops.Go(func(ctx context.Context) { n.dir.Store.RunCleaner(ctx, n.live.Cleaner) })
+	}
+	n.loops.Go(n.control.WriteSnapshots)
+	n.set(admin.Recovery, "groups and transactions")
+	if err := b.replicas.WaitForBackgroundFlushes(ctx); err != nil {
+		return err // Serving now would hide records after the last checkpoint.
+	}
+	return b.coordinators.WaitUntilLoaded(ctx)
+}
+
+// openToClients creates the configured topics and users, and then opens the client listeners.
+func (b *brokerRole) openToClients(ctx context.Context) error {
+	n := b.node
+	b.createFirstTopics(ctx)
+	n.live.WarnIfMinISROverridden(n.Logger)
+	n.control.ApplyUserList(ctx)
+	return n.listeners.openClients(b.server.Load())
+}
+
+// leaveCluster runs the controlled shutdown. After a failure or an abort the broker does not wait for it.
+func (b *brokerRole) leaveCluster() {
+	if b.node.failure == nil {
+		b.member.Leave()
+	}
+}

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/protocol"
+)
+
+// shutdownGrace is how long running requests may take when the broker stops.
+const shutdownGrace = time.Second
+
+// listeners makes the servers for a node's Kafka listeners.
+type listeners struct {
+	settings *settings.Settings
+	security *security.Manager
+	listen   func(network, address string) (net.Listener, error)
+	log      *slog.Logger
+	metrics  *server.Metrics // All servers share them.
+}
+
+func newListeners(s *settings.Settings, sec *security.Manager, listen func(network, address string) (net.Listener, error), log *slog.Logger, reg prometheus.Registerer) *listeners {
+	ls := &listeners{settings: s, security: sec, listen: listen, log: log, metrics: server.NewMetrics(reg)}
+	if s.Admin.Address != "" {
+		ls.metrics.Requests = new(instrument.RequestMetrics)
+	}
+	return ls
+}
+
+// checkPortsFree checks that the configured ports are free.
+func (ls *listeners) checkPortsFree() error {
+	for _, l := range slices.Concat(ls.settings.Listeners, ls.settings.ControllerListeners) {
+		if l.Port == 0 {
+			continue
+		}
+		s, err := ls.listen("tcp", l.BindAddress())
+		if err != nil {
+			return fmt.Errorf("listener %s cannot have %s: %w; stop what uses the port, or set another by --listen or listeners",
+				l.Name, l.BindAddress(), err)
+		}
+		if err := s.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// serverConfig returns what the servers of client listeners and of controller listeners have in common.
+func (ls *listeners) serverConfig(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, controller bool) server.Config {
+	s := ls.settings
+	cfg := server.Config{
+		Handler: h, Buffers: buffers, ConnLimits: limits, Listen: ls.listen, Logger: ls.log, Metrics: ls.metrics,
+		Limits:      protocol.FrameSizeLimits{Unauthenticated: s.Network.MaxBytesBeforeAuth},
+		IdleTimeout: s.Network.IdleTimeout, SendBufferBytes: s.Network.SendBufferBytes, ReceiveBufferBytes: s.Network.ReceiveBufferBytes,
+	}
+	served := s.Listeners
+	if controller {
+		served = s.ControllerListeners
+	}
+	for _, l := range served {
+		cfg.Listeners = append(cfg.Listeners, server.Listener{
+			Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: controller,
+			Upgrade: ls.security.TLSHandshakeFunc(l.Name), SASL: ls.security.SASLConfig(l.Name),
+			InterBroker: len(s.Listeners) > 1 && l.Name == s.InterBrokerListener,
+		})
+	}
+	return cfg
+}
+
+// newClientServer returns the server of the client listeners. It accepts no connection until openClients.
+func (ls *listeners) newClientServer(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, quotas *quota.Manager) (*server.Server, error) {
+	cfg := ls.serverConfig(h, buffers, limits, false)
+	cfg.Quotas, cfg.Limits.Produce, cfg.QueuedBytes = quotas, ls.settings.Network.MaxRequestBytes, ls.settings.Network.QueuedBytes
+	return server.New(cfg)
+}
+
+// openClients starts accepting connections from clients and other brokers. A second call does nothing.
+func (ls *listeners) openClients(srv *server.Server) error {
+	ls.security.ReloadCertificates() // Dynamic settings may name other keystores.
+	for _, l := range ls.settings.Listeners {
+		if err := srv.Start(l.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// serveControllers serves a handler on the controller listeners.
+func (ls *listeners) serveControllers(h server.Handler, buffers *protocol.BufferPool) (*server.Server, error) {
+	limits, err := settings.NewConnLimits(ls.settings, ls.settings.ControllerListeners)
+	if err != nil {
+		return nil, err
+	}
+	srv, err := server.New(ls.serverConfig(h, buffers, limits.ConnLimits, true))
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range ls.settings.ControllerListeners {
+		if err := srv.Start(l.Name); err != nil {
+			ls.shutdown(srv)
+			return nil, err
+		}
+	}
+	return srv, nil
+}
+
+// serveIdentity implements control.ServeIdentity.
+func (ls *listeners) serveIdentity(id api.ControllerIdentity) (stop func(), err error) {
+	srv, err := ls.serveControllers(id, new(protocol.BufferPool))
+	return func() { ls.shutdown(srv) }, err
+}
+
+// shutdown stops a server. In-flight requests get up to shutdownGrace to finish.
+func (ls *listeners) shutdown(s *server.Server) {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownGrace)
+	defer cancel()
+	if err := s.Shutdown(ctx); err != nil {
+		ls.log.Debug("connections were cut", slog.Any("err", err))
+	}
+}
+
+// errNoImage means that a request arrived before this node had loaded the cluster metadata.
+// The connection is closed, and the sender retries.
+var errNoImage = errors.New("this node has not read the metadata of the cluster yet")
+
+// controllerHandler answers the requests on controller listeners.
+type controllerHandler struct {
+	env    *api.HandlerEnv
+	quorum *quorum.Node
+}
+
+// Serve implements server.Handler. Until this node has a metadata image, it serves only the
+// requests that do not need metadata.
+func (h controllerHandler) Serve(ctx context.Context, call *rpc.Request) (rpc.Response, error) {
+	if h.env.Image() == nil {
+		switch kmsg.Key(call.Key) {
+		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
+			kmsg.UpdateRaftVoter, kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
+		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
+			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.quorum.Status().End > 0}.Serve(ctx, call)
+		default:
+			return rpc.Response{}, errNoImage
+		}
+	}
+	return h.env.Serve(ctx, call)
+}
+
+// dialWithReadBuffer returns a dial function that sets the size of the socket's receive buffer, unless
+// the size is 0.
+func dialWithReadBuffer(dial func(context.Context, string, string) (net.Conn, error), size int) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if socket, ok := conn.(interface{ SetReadBuffer(int) error }); ok && size > 0 {
+			if err := socket.SetReadBuffer(size); err != nil {
+				conn.Close()
+				return nil, err
+			}
+		}
+		return conn, err
+	}
+}

@@ -1,0 +1,317 @@
+// Package node creates the components of a node, connects them, starts them and stops them. It decides
+// nothing about a request or a record.
+//
+// Begin with run.go, which lists the steps of a start and of a stop. node.go has the steps of every node,
+// and broker.go those of a broker. A new component needs a field, and a row in that list.
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/security/userlist"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
+	"github.com/moldau-broker/moldau/protocol"
+)
+
+// Options is broker.Config after its settings were parsed and its defaults filled in.
+type Options struct {
+	datadir.Options
+
+	Topics   []kmsg.CreateTopicsRequestTopic
+	Services []Service
+	Listen   func(network, address string) (net.Listener, error)
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	LogLevel *slog.LevelVar
+	Metrics  prometheus.Registerer
+	Gatherer prometheus.Gatherer
+	Harness  Harness
+}
+
+// Harness is broker.Harness, which explains the fields.
+type Harness struct {
+	SkippedSince    func(time.Time) time.Duration
+	Seed            uint64
+	FirstProducerID int64
+	MountAdmin      func(http.Handler)
+	Wrap            func(server.Handler) server.Handler
+}
+
+// coordinatorClock returns the clock for groups and transactions, which includes the time that a test
+// has skipped. It returns nil if they should use the real clock.
+func (h Harness) coordinatorClock() func() time.Time {
+	if h.SkippedSince == nil {
+		return nil
+	}
+	return func() time.Time { return time.Now().Add(h.SkippedSince(time.Time{})) }
+}
+
+// Node is one node of a cluster. The steps of the start fill in its fields, and no field changes after
+// that. Any goroutine may call the exported methods.
+type Node struct {
+	Options
+	*status
+
+	admin     *adminServer
+	security  *security.Manager
+	authority atomic.Pointer[[]byte] // See CACertificate.
+	listeners *listeners
+	peers     peer.Options // For all connections to other nodes.
+	prober    *control.Prober
+	dir       *datadir.Dir
+
+	quotas           *quota.Manager
+	images           *control.Images
+	live             *settings.Live
+	storedSettings   *dynamic.Watcher
+	control          *control.Plane
+	controllerServer *server.Server // Nil without a controller listener.
+
+	broker *brokerRole // Stays empty on a node that is only a controller.
+
+	certificates, loops, services loopGroup
+
+	failure   error // Why the node stops; nil if the caller asked for it.
+	stopErr   error // What went wrong while the node stopped.
+	stopBegan time.Time
+}
+
+// New returns a node that has opened no port and no file yet.
+func New(o Options) *Node {
+	n := &Node{Options: o, status: newStatus(), dir: datadir.New(o.Options)}
+	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: n.checkHealth}
+	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
+	n.images = control.NewImages(n.quotas)
+	n.broker = &brokerRole{node: n}
+	return n
+}
+
+// ListenerAddr returns the address of a client listener; nil before it is bound.
+func (n *Node) ListenerAddr(name string) net.Addr {
+	if srv := n.broker.server.Load(); srv != nil {
+		return srv.Addr(name)
+	}
+	return nil
+}
+
+// CACertificate returns the certificate authority of moldau.tls, or nil if there is none yet.
+func (n *Node) CACertificate() []byte {
+	if pem := n.authority.Load(); pem != nil {
+		return slices.Clone(*pem)
+	}
+	return nil
+}
+
+// ApplySkippedTime runs the work that is due after a test has moved the clock forward.
+func (n *Node) ApplySkippedTime(ctx context.Context) error {
+	if !n.isReady() || !n.Settings.Roles.Broker {
+		return errors.New("the broker does not serve clients")
+	}
+	n.broker.sharePartitions.ReleaseExpiredLocks()
+	c := n.broker.coordinators
+	err := errors.Join(c.Groups.Runtime.FireDueTimers(ctx), c.Transactions.Runtime.FireDueTimers(ctx), n.dir.Store.ApplyRetention(time.Now()))
+	if n.Settings.Log.CleanerEnabled {
+		n.dir.Store.CompactNow(ctx, n.live.Cleaner())
+	}
+	return err
+}
+
+// setUpSecurity reads the keystores and the SASL and ACL settings, and prepares what needs them.
+func (n *Node) setUpSecurity(context.Context) (err error) {
+	s := n.Settings
+	n.security, err = security.New(security.Config{
+		NodeID: s.NodeID, OnlyVoter: s.IsSingleNode(), Settings: s.Static, Listeners: s.Security.Listeners, Image: n.images.Newest, Logger: n.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	n.live = &settings.Live{Settings: s, Image: n.images.Newest, CheckSecurity: n.security.ValidateDynamicSettings}
+	n.peers = s.Network.Peers
+	n.peers.Dial, n.peers.Credentials, n.peers.Logger = n.Dial, n.security.PeerCredentials, n.Logger
+	n.prober = control.NewProber(s, n.peers)
+	n.listeners = newListeners(s, n.security, n.Listen, n.Logger, n.Metrics)
+	return nil
+}
+
+// openDataDir opens the data directory, and formats it if it is empty. All checks come first, so that
+// the directory stays untouched if the node cannot start.
+func (n *Node) openDataDir(ctx context.Context) error {
+	if err := n.prober.CheckNoDuplicateVoter(ctx); err != nil {
+		return err
+	}
+	n.set(admin.Starting, "a controller that knows its cluster")
+	founding, err := n.prober.FindCluster(ctx, n.dir, n.listeners.serveIdentity)
+	// A search that was canceled has no result. Formatting now would found a second cluster.
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return err
+	}
+	if err := n.listeners.checkPortsFree(); err != nil {
+		return err
+	}
+	n.set(admin.Starting, "opening the data directory")
+	if err := n.dir.Check(); err != nil {
+		return err
+	}
+	if n.dir.Findings.OnlyVoter { // Before the quorum runs, because a leader with the same cluster id could overwrite this log.
+		if err := n.prober.CheckNoSecondCluster(ctx, n.dir.Meta.ClusterID); err != nil {
+			return err
+		}
+	}
+	return n.dir.Open(founding, n.Metrics, n.Harness.SkippedSince)
+}
+
+// closeDataDir closes all logs. After any failure the loaded logs are not marked as cleanly shut down,
+// so that the next start checks them.
+func (n *Node) closeDataDir() {
+	var err error
+	switch b, clean := n.broker, n.failure == nil && n.stopErr == nil; {
+	case !b.loaded:
+		if err = n.dir.Close(b.epoch()); !clean {
+			err = nil // The error that stopped the node says more.
+		}
+	case clean:
+		err = b.replicas.Close(b.epoch())
+	default:
+		err = b.replicas.CloseUncleanly()
+	}
+	if n.stopErr = errors.Join(n.stopErr, err); n.stopErr == nil {
+		n.Logger.Info("broker stopped", slog.Int64("took_ms", time.Since(n.stopBegan).Milliseconds()))
+	}
+}
+
+// watchCertificates reloads keystores when they change. With moldau.tls=true it first generates a
+// certificate, which is stored in the data directory.
+func (n *Node) watchCertificates(context.Context) error {
+	if n.Settings.Security.GenerateTLS {
+		authority, err := n.security.LoadOrCreateCertAuthority(n.FS, n.dir.Path, certificateHosts(n.Settings.Listeners))
+		if err != nil {
+			return err
+		}
+		n.authority.Store(&authority)
+	}
+	n.certificates.Go(n.security.WatchCertificates)
+	return nil
+}
+
+// openControlPlane opens the metadata log and the controller listeners.
+func (n *Node) openControlPlane(ctx context.Context) error {
+	n.set(admin.Starting, "the metadata log")
+	users, err := userlist.Load(userlist.Config{
+		Users: n.Settings.Security.Users, NodeUsers: n.security.NodeUsers(), Controller: n.Settings.Roles.Controller,
+		FS: n.FS, Dir: n.dir.Path, Logger: n.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	n.control, err = control.New(ctx, control.Options{
+		Settings: n.Settings, Dir: n.dir, Images: n.images, Prober: n.prober, Peers: n.peers, Users: users,
+		Logger: n.Logger, Metrics: n.Metrics, Fail: n.fail, Seed: n.Harness.Seed, FirstProducerID: n.Harness.FirstProducerID,
+	})
+	if err != nil || len(n.Settings.ControllerListeners) == 0 {
+		return err
+	}
+	env := n.newHandlerEnv()
+	n.controllerServer, err = n.listeners.serveControllers(controllerHandler{env, n.control.Quorum}, env.Buffers)
+	return err
+}
+
+func (n *Node) closeControllerListeners() {
+	if n.controllerServer != nil {
+		n.listeners.shutdown(n.controllerServer)
+	}
+}
+
+func (n *Node) startQuorum(context.Context) error {
+	n.control.Start()
+	return nil
+}
+
+func (n *Node) stopQuorum() {
+	n.control.Close(!errors.Is(n.failure, ErrAbort))
+	// The metadata log may have failed since the stop began. The stop must not count as clean then.
+	n.stopErr = n.preferFatal(nil)
+}
+
+func (n *Node) joinQuorum(ctx context.Context) error {
+	err := n.control.Join(ctx)
+	if errors.Is(err, control.ErrStopped) {
+		return <-n.fatal
+	}
+	return err
+}
+
+// checkStoredSettings stops the start if the metadata log has a setting that this node must not ignore.
+func (n *Node) checkStoredSettings(context.Context) error {
+	n.storedSettings = &dynamic.Watcher{
+		NodeID: n.Settings.NodeID, Static: n.Settings.Static, NoTelemetry: n.Settings.Roles.Broker && n.broker.telemetry == nil, Logger: n.Logger,
+	}
+	return n.storedSettings.CheckAtStart(n.images.Newest())
+}
+
+// startControllerLoops finishes the start of a node that is only a controller.
+func (n *Node) startControllerLoops(context.Context) error {
+	n.loops.Go(n.control.WriteSnapshots)
+	n.live.WarnIfMinISROverridden(n.Logger)
+	n.loops.Go(n.control.ApplyUserList)
+	return nil
+}
+
+// newHandlerEnv returns what the handlers need on any listener. brokerRole adds what only the client
+// listeners need.
+func (n *Node) newHandlerEnv() *api.HandlerEnv {
+	s := n.Settings
+	env := &api.HandlerEnv{
+		NodeID: s.NodeID, ClusterID: n.dir.Meta.ClusterID, Logger: n.Logger, LogLevel: n.LogLevel, Buffers: new(protocol.BufferPool),
+		TokenSecret: s.Controller.Tokens.Secret, FetchMaxBytes: s.Requests.FetchMaxBytes, AutoCreateTopics: s.Requests.AutoCreate,
+		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol,
+
+		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
+		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: s.Listeners},
+		Quotas: n.quotas, Requests: n.listeners.metrics.Requests,
+	}
+	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
+		env.Authorizer = n.security.Authorizer
+	}
+	return env
+}
+
+// announce reports that the node is ready. It also logs the same lines as Apache Kafka, because test
+// tools wait for them.
+func (n *Node) announce(context.Context) error {
+	n.set(admin.Running, "")
+	logListeners(n.Logger, n.Settings.Listeners, n.ListenerAddr)
+	id := n.Settings.NodeID
+	say := func(line, logger string) {
+		n.Logger.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.
+	}
+	if n.Settings.Roles.Broker {
+		say(fmt.Sprintf("[BrokerLifecycleManager id=%d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.", id),
+			"kafka.server.BrokerLifecycleManager")
+	}
+	say(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", id), "kafka.server.KafkaRaftServer")
+	if n.Settings.NamesZooKeeper() {
+		say(fmt.Sprintf("[KafkaServer id=%d] started", id), "kafka.server.KafkaServer")
+	}
+	close(n.ready)
+	return nil
+}

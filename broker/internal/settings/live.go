@@ -1,0 +1,127 @@
+package settings
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// Live reads the settings that can change while a node runs. A dynamic setting in the cluster's metadata
+// takes precedence over the static one. Any goroutine may use it once the node has a metadata image.
+type Live struct {
+	Settings *Settings
+	Image    func() *controller.Image // Returns the newest metadata.
+	// CheckSecurity returns an error if this node cannot use the keystores that dynamic settings name.
+	CheckSecurity func(map[string]string) error
+}
+
+// Layers returns the node's settings in an image, grouped by their source.
+func (l *Live) Layers(im *controller.Image) config.LayeredSettings { return l.Settings.layers(im) }
+
+func (s *Settings) layers(im *controller.Image) config.LayeredSettings {
+	return config.LayeredSettings{
+		Broker:         im.ResourceConfig(controller.KindBroker, strconv.Itoa(int(s.NodeID))),
+		ClusterDefault: im.ResourceConfig(controller.KindBroker, ""),
+		Static:         s.Static,
+	}
+}
+
+// CheckDynamic returns an error if a node cannot run with the given dynamic settings. The node is
+// a node id, or "" for all brokers. For other nodes than this one, it assumes the same static settings.
+func (l *Live) CheckDynamic(node string, after map[string]string) error {
+	layers := l.Layers(l.Image())
+	before := l.Image().ResourceConfig(controller.KindBroker, node)
+	switch node {
+	case "":
+		layers.ClusterDefault = after
+	case strconv.Itoa(int(l.Settings.NodeID)):
+		layers.Broker = after
+		if err := l.Settings.checkCordonedDirs(after[config.CordonedLogDirs]); err != nil {
+			return err
+		}
+		if err := l.CheckSecurity(after); err != nil {
+			return err
+		}
+	}
+	if !maps.Equal(connLimitSettings(before), connLimitSettings(after)) {
+		ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
+		defer cancel()
+		if _, err := parseConnLimits(ctx, connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker), nil); err != nil {
+			return err
+		}
+	}
+	return dynamic.CheckChange(l.Settings.Static, before, after)
+}
+
+// Cleaner returns the current settings of compaction.
+func (l *Live) Cleaner() logstore.CleanerConfig {
+	v := l.Layers(l.Image()).BrokerSettingGetter()
+	return logstore.CleanerConfig{
+		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
+		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
+		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
+		Backoff:        v.NonZeroDuration("log.cleaner.backoff.ms"),
+	}
+}
+
+// TopicConfigs returns a function that looks up the effective configuration of a topic in
+// the given metadata image.
+func (l *Live) TopicConfigs(im *controller.Image) func(topic string) replica.TopicConfig {
+	layers := l.Layers(im)
+	return func(topic string) replica.TopicConfig {
+		own := layers
+		own.Topic = im.ResourceConfig(controller.KindTopic, topic)
+		cfg := replica.NewTopicConfig(own.TopicSettingGetter())
+		cfg.Log.ProducerIDExpiry = own.BrokerSettingGetter().DurationFromMillis("producer.id.expiration.ms")
+		cfg.Rules.HeaderOnly = own.BrokerSettingGetter()(config.ProduceValidation) == "header"
+		return cfg
+	}
+}
+
+// WarnIfMinISROverridden warns if the cluster-wide min.insync.replicas hides the value in this node's
+// settings. As in Kafka, the first controller of a cluster stores its own value cluster-wide. A
+// start must not replace the stored value, because an operator may have chosen it.
+func (l *Live) WarnIfMinISROverridden(log *slog.Logger) {
+	own := l.Settings.Static[config.MinInsyncReplicas]
+	stored := l.Image().ResourceConfig(controller.KindBroker, "")[config.MinInsyncReplicas]
+	if own == "" || stored == "" || own == stored {
+		return
+	}
+	log.Warn("min.insync.replicas of this node has no effect, because the cluster has stored another value: change that one with the command",
+		slog.String("configured", own), slog.String("in_effect", stored), slog.String("command",
+			"moldau tool kafka-configs --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config min.insync.replicas="+own))
+}
+
+// IsDirCordoned is Settings.IsDirCordoned for the newest image.
+func (l *Live) IsDirCordoned() bool { return l.Settings.IsDirCordoned(l.Image()) }
+
+// checkCordonedDirs validates a value of cordoned.log.dirs.
+func (s *Settings) checkCordonedDirs(value string) error {
+	if dirs := config.SplitList(value); len(dirs) > 1 || len(dirs) == 1 && !s.matchesDataDir(dirs[0]) {
+		return &Error{config.CordonedLogDirs, value, "the value must be empty, * or the data directory " + s.Dir}
+	}
+	return nil
+}
+
+// IsDirCordoned reports whether the data directory is cordoned, which means that it accepts no new
+// replicas (KIP-1066).
+func (s *Settings) IsDirCordoned(im *controller.Image) bool {
+	dirs := config.SplitList(s.layers(im).BrokerSettingGetter()(config.CordonedLogDirs))
+	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(dirs, s.matchesDataDir)
+}
+
+// matchesDataDir reports whether an item of cordoned.log.dirs means this node's data directory.
+func (s *Settings) matchesDataDir(item string) bool {
+	absolute, err := filepath.Abs(s.Dir)
+	return item == "*" || item == s.Dir || err == nil && item == absolute
+}

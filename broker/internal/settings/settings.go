@@ -1,0 +1,223 @@
+// Package settings turns Kafka's broker settings into typed values. Parse does this once, before the
+// node opens a port or a file, so a wrong setting is found before it can do harm.
+//
+// Where a component has a configuration type of its own, Settings holds that type with the fields that
+// come from settings. Package node adds the other fields, such as loggers and other components.
+//
+// Begin with Parse. components.go and coordinators.go say which setting goes where. Settings that
+// can change while a node runs are read in live.go and connlimits.go. The names, types and defaults of
+// all settings are in protocol/config.
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// Settings holds the validated static settings of a node, with the defaults filled in. Nothing changes
+// it after Parse has returned, so any goroutine may read it.
+type Settings struct {
+	NodeID int32
+	Rack   string
+	Dir    string // The data directory.
+	Roles  Roles
+	Quorum Quorum
+
+	Listeners []Listener // For clients and other brokers.
+	// ControllerListeners serve other nodes. A single-node cluster may have none.
+	ControllerListeners []Listener
+	InterBrokerListener string   // The name of the listener on which brokers reach each other.
+	ServiceListener     Listener // The listener that services, such as the web console, connect to.
+
+	Network     Network
+	Admin       Admin
+	Security    Security
+	Log         Log
+	Metadata    Metadata
+	Controller  controller.Config
+	Membership  Membership
+	Replication Replication
+	Requests    Requests
+
+	Groups       Groups
+	Transactions Transactions
+	Shares       Shares
+
+	// Static has the settings that are set, by name. Values also knows the defaults. Both are for the
+	// packages that parse their own settings, such as security.
+	Static   map[string]string
+	Values   config.SettingValueGetter
+	Warnings []config.Finding // About settings without effect.
+
+	zooKeeper bool // zookeeper.connect is set.
+}
+
+// IsSingleNode reports whether the settings name no other node.
+func (s *Settings) IsSingleNode() bool { return s.Quorum.IsSingleNode(s.NodeID) }
+
+// NamesZooKeeper reports whether the settings were written for a Kafka broker that uses ZooKeeper.
+func (s *Settings) NamesZooKeeper() bool { return s.zooKeeper }
+
+// An Error says which broker setting is invalid, and how to correct it.
+type Error struct {
+	Name, Value string
+	Mend        string
+}
+
+func (e *Error) Error() string {
+	return fmt.Sprintf("setting %s cannot be %q: %s", e.Name, e.Value, e.Mend)
+}
+
+// defaultSettings returns the settings of a broker without configuration: a cluster of one node.
+func defaultSettings() map[string]string {
+	return map[string]string{
+		"process.roles":             "broker,controller",
+		"node.id":                   "1",
+		"controller.listener.names": "CONTROLLER",
+		"listeners":                 "PLAINTEXT://localhost:9092",
+	}
+}
+
+// parser has the steps of Parse. Each step fills in or checks a part of the settings.
+type parser struct{ *Settings }
+
+// Parse checks settings that have Kafka's names, and adds the defaults. It returns the first error. If dir
+// or listen is not empty, it replaces log.dirs or the listeners.
+func Parse(properties map[string]string, dir, listen string) (*Settings, error) {
+	s := parser{&Settings{Static: map[string]string{}, zooKeeper: properties["zookeeper.connect"] != ""}}
+	given, err := config.ResolveProviderReferences(properties)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if err := s.addSetting(name, given[name]); err != nil {
+			return nil, err
+		}
+	}
+	if id, ok := s.Static["broker.id"]; ok && s.Static["node.id"] == "" && id != "-1" {
+		s.Static["node.id"] = id
+	}
+	if listen != "" {
+		if hasSecuredListener(s.Static) {
+			return nil, &Error{"listeners", s.Static["listeners"], "--listen would replace it with a listener without TLS and SASL; remove one of the two"}
+		}
+		s.Static["listeners"] = "PLAINTEXT://" + listen
+		delete(s.Static, "advertised.listeners")
+		protocols, err := parseSecurityProtocolMap(s.Static["listener.security.protocol.map"])
+		if err != nil {
+			return nil, err
+		}
+		if !cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT").UsesTLSOrSASL() { // The map can give TLS or SASL to this name.
+			delete(s.Static, "listener.security.protocol.map")
+		}
+	}
+	for name, value := range defaultSettings() {
+		if _, ok := s.Static[name]; !ok {
+			s.Static[name] = value
+		}
+	}
+	s.Values = config.LayeredSettings{Static: s.Static}.BrokerSettingGetter()
+	if err := s.reviewSettings(given); err != nil {
+		return nil, err
+	}
+	if err := s.parseNodeSettings(dir); err != nil {
+		return nil, err
+	}
+	if err := s.parseListenerSettings(); err != nil {
+		return nil, err
+	}
+	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings, s.chooseServiceListener} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	s.warnUnusedSecuritySettings()
+	s.parseComponents()
+	s.parseCoordinators()
+	return s.Settings, nil
+}
+
+// addSetting validates and stores one broker setting that the user has configured. It skips unknown
+// names; reviewSettings reports them.
+func (s parser) addSetting(name, value string) error {
+	d, ok := config.LookupBrokerSetting(name)
+	if !ok {
+		return nil
+	}
+	// Drop empty list items, because Kafka accepts a trailing comma in advertised.listeners.
+	if d.Type == config.List {
+		value = strings.Join(dropEmpty(config.SplitList(value)), ",")
+	}
+	normal, err := d.NormalizeValue(value)
+	if err != nil {
+		return fmt.Errorf("broker setting: %w", err)
+	}
+	s.Static[name] = normal
+	return nil
+}
+
+// reviewSettings collects the warnings for the given settings that the broker does not apply. It returns
+// an error if ignoring one of them is unsafe and the user has not accepted that.
+func (s parser) reviewSettings(given map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if f, found := config.ReviewStaticBrokerSetting(name, given[name], s.Static); found {
+			s.Warnings = append(s.Warnings, f)
+			if f.Severity == config.Unsafe {
+				delete(s.Static, name) // If it is accepted, the broker must act as if it were not set.
+			}
+		}
+	}
+	return config.RefuseUnsafe(s.Warnings, s.Values(config.AcceptUnsupported))
+}
+
+// parseNodeSettings reads this node's id, rack, role in the cluster and data directory.
+func (s parser) parseNodeSettings(dir string) error {
+	s.NodeID = int32(s.Values.Int("node.id"))
+	s.Rack = s.Values("broker.rack")
+	if err := s.parseQuorumSettings(); err != nil {
+		return err
+	}
+	s.Dir = dir
+	if s.Dir == "" {
+		dirs := config.SplitList(s.Values("log.dirs"))
+		if len(dirs) == 0 {
+			dirs = config.SplitList(s.Values("log.dir"))
+		}
+		if len(dirs) != 1 {
+			return &Error{"log.dirs", strings.Join(dirs, ","), "this release keeps its data in one directory; name one"}
+		}
+		s.Dir = dirs[0]
+	}
+	if err := s.checkMetadataLogDir(); err != nil {
+		return err
+	}
+	return s.checkCordonedDirs(s.Values(config.CordonedLogDirs))
+}
+
+// checkMetadataLogDir refuses a metadata log outside the data directory. The node would not find that
+// log, and with it the ACLs and users.
+func (s parser) checkMetadataLogDir() error {
+	dir := s.Values("metadata.log.dir")
+	if dir == "" || filepath.Clean(dir) == filepath.Clean(s.Dir) {
+		return nil
+	}
+	return &Error{"metadata.log.dir", dir, "this release keeps the metadata log in the data directory " + s.Dir +
+		"; take the line out for a new node, and keep Apache Kafka on a node that has its metadata log there"}
+}
+
+func dropEmpty(items []string) []string {
+	var out []string
+	for _, item := range items {
+		if item != "" {
+			out = append(out, item)
+		}
+	}
+	return out
+}

@@ -1,0 +1,69 @@
+package shards
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// Shares is the share coordinator of this process. It runs one shard for each partition of
+// __share_group_state that this broker leads.
+type Shares struct {
+	*host
+	State *stateclient.Client // Reaches the share coordinators of all brokers.
+
+	replicas *replica.Manager
+	// peers sends requests to the share coordinators on other brokers. It has its own connections, so
+	// that share group acknowledgements and transaction requests do not delay each other.
+	peers *peer.Brokers
+}
+
+func newShares(o Options, groups *Groups) *Shares {
+	s := &Shares{replicas: o.Replicas, peers: o.NewBrokers()}
+	cfg := o.Settings.Shares.Shard
+	cfg.CountPartitions = func(id [16]byte) int32 { return stateclient.CountPartitions(o.Images.Newest(), id) }
+	s.host = newHost(o, o.Settings.Shares.Topic, coordinator.Options{
+		Name: "share", Metrics: coordinator.NewMetrics(o.Metrics, "share"),
+		NewShard: func(int32) coordinator.Shard { return share.New(cfg) },
+		Deliver: func(partition, _ int32, message any) {
+			s.work.Go(func() { s.pruneLog(partition, message.(share.PruneLogRequest).End, cfg.PruneInterval) })
+		},
+	})
+	s.State = stateclient.NewClient(stateclient.Options{
+		NodeID: s.nodeID, Logger: o.Logger, Shares: s, Groups: groups, ErrorCode: api.CoordinatorErrorCode,
+		Image: o.Images.Newest, Send: s.peers.Do, HighWatermark: s.readLeaderHighWatermark,
+		SendToShard: s.peers.DoForShard, ShardForKey: s.partitionForKey,
+	})
+	return s
+}
+
+func (s *Shares) readLeaderHighWatermark(topic string, partition int32) (int64, error) {
+	p, err := s.replicas.Partition(topic, partition)
+	if err != nil {
+		return 0, err
+	}
+	latest, err := p.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1, Client: true})
+	return latest.Offset, err
+}
+
+// pruneLog deletes the records before an offset in a partition of __share_group_state. If
+// that fails, the share coordinator tries again later.
+func (s *Shares) pruneLog(partition int32, end int64, timeout time.Duration) {
+	p, err := s.replicas.Partition(settings.ShareStateTopic, partition)
+	if err != nil || end <= p.LogStartOffset() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
+	defer cancel()
+	if err := p.FlushAndDeleteRecords(ctx, end); err != nil && ctx.Err() == nil {
+		s.log.Warn("old share group states were not deleted", slog.Int("partition", int(partition)), slog.Any("err", err))
+	}
+}

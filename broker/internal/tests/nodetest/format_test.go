@@ -1,0 +1,90 @@
+package nodetest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"testing"
+	"testing/synctest"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// TestFormatNamesTheCluster checks that a formatted directory cannot be formatted again, and that a
+// broker of another cluster refuses to use it.
+func TestFormatNamesTheCluster(t *testing.T) {
+	disk := vfs.NewMemFS()
+	cfg := broker.Config{
+		FS: disk, Dir: "/data", ClusterID: "4L6g3nShT-eMCtK--X86sw",
+		Settings: map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0"},
+	}
+	levels, err := broker.Format(cfg, broker.FirstVoters{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(levels) == 0 || levels[0].Name != "metadata.version" {
+		t.Errorf("begins with %v, want metadata.version first", levels)
+	}
+	if _, err := broker.Format(cfg, broker.FirstVoters{}); !errors.Is(err, datadir.ErrFormatted) {
+		t.Errorf("formatted twice: %v", err)
+	}
+	cfg.ClusterID = "MkU3OEVBNTcwNTJENDM2Qk"
+	b, err := broker.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, ok := errors.AsType[*broker.ForeignDirectoryError](b.Run(t.Context())); !ok {
+		t.Error("a broker of another cluster took the directory")
+	}
+}
+
+// formatNode formats the disk of a node that knows three bootstrap servers.
+func (n *testCluster) formatNode(id int, first broker.FirstVoters) error {
+	n.extra["controller.quorum.voters"] = ""
+	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
+	settings := maps.Clone(n.extra)
+	settings["node.id"] = strconv.Itoa(id)
+	settings["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093", id)
+	n.disks[id] = vfs.NewMemFS()
+	_, err := broker.Format(broker.Config{FS: n.disks[id], Dir: "/data", ClusterID: "cluster", Settings: settings}, first)
+	return err
+}
+
+const firstVoter = "1@node-1:9093:AAAAAAAAAAAAAAAAAAAB1A"
+
+// TestFormatWithFirstVoters checks that two formatted nodes become ready without node 3. Nodes with
+// empty directories would wait for node 3.
+func TestFormatWithFirstVoters(t *testing.T) {
+	list := broker.FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
+	for name, firsts := range map[string][]broker.FirstVoters{
+		"two of three initial controllers":     {list, list},
+		"a standalone node and one that joins": {{Standalone: true}, {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestCluster(t)
+				for i, first := range firsts {
+					if err := n.formatNode(i+1, first); err != nil {
+						t.Fatal(err)
+					}
+					n.launch(i+1, "broker,controller")
+				}
+				n.awaitReady(1, 2)
+				if _, err := n.admin(2).CreateTopic(t.Context(), 1, 2, nil, "orders"); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+func TestFormatRefusesWrongVoters(t *testing.T) {
+	for _, list := range []string{"1", "1@node-1:9093", firstVoter[2:], firstVoter + "A", firstVoter + "," + firstVoter} {
+		if newTestCluster(t).formatNode(1, broker.FirstVoters{List: list}) == nil {
+			t.Errorf("%q was accepted", list)
+		}
+	}
+}

@@ -1,0 +1,485 @@
+package nodetest
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// testBroker is a broker whose network and disk are in memory. It runs in a synctest bubble.
+type testBroker struct {
+	*broker.Broker
+	t    *testing.T
+	net  *memnet.Network
+	disk *vfs.MemFS
+	log  *logBuffer
+	stop context.CancelFunc
+	done chan error
+}
+
+const (
+	memAddr = "127.0.0.1:9092"
+
+	offsetsTopic      = "__consumer_offsets"
+	transactionsTopic = "__transaction_state"
+	shareStateTopic   = "__share_group_state"
+	metadataDir       = "__cluster_metadata-0"
+)
+
+// captureEnv returns a Harness that stores the handlers' dependencies in env, before the broker is ready.
+func captureEnv(env **api.HandlerEnv) broker.Harness {
+	return broker.Harness{Wrap: func(h server.Handler) server.Handler {
+		*env = h.(*api.HandlerEnv)
+		return h
+	}}
+}
+
+// startBroker starts a broker on a new in-memory network and waits until it is ready. The broker stops when
+// the test ends, at the latest.
+func startBroker(t *testing.T, disk *vfs.MemFS, settings map[string]string) *testBroker {
+	t.Helper()
+	return startOnNetwork(t, memnet.New(), disk, settings)
+}
+
+// startOnNetwork starts a broker on an existing network, so that the clients of an earlier broker can reach
+// it.
+func startOnNetwork(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *testBroker {
+	t.Helper()
+	return startWithFS(t, net, disk, disk, settings)
+}
+
+// startWithFS starts a broker that accesses disk through fsys, which can inject faults, for example.
+func startWithFS(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *testBroker {
+	t.Helper()
+	w, err := tryStartBroker(t, net, disk, fsys, settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// tryStartBroker starts a broker like startWithFS, but returns an error if the broker fails or is not ready
+// within a minute.
+func tryStartBroker(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*testBroker, error) {
+	t.Helper()
+	w := &testBroker{t: t, net: net, disk: disk, log: &logBuffer{}, done: make(chan error, 1)}
+	all := map[string]string{"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
+	for k, v := range settings {
+		all[k] = v
+	}
+	b, err := broker.New(broker.Config{
+		Dir: "/data", Listen: memAddr, Settings: all, FS: fsys, ListenFunc: w.net.Listen,
+		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Broker = b
+	ctx, stop := context.WithCancel(context.Background())
+	w.stop = stop
+	go func() { w.done <- b.Run(ctx) }()
+	select {
+	case <-b.Ready():
+	case err := <-w.done:
+		return nil, fmt.Errorf("the broker ended: %w", err)
+	case <-time.After(time.Minute):
+		stop()
+		<-w.done
+		return nil, fmt.Errorf("the broker waits for %s:\n%s", b.Waiting(), w.log)
+	}
+	t.Cleanup(w.shutdown)
+	return w, nil
+}
+
+// shutdown stops the broker cleanly.
+func (w *testBroker) shutdown() {
+	if w.done == nil {
+		return
+	}
+	w.stop()
+	if err := <-w.done; err != nil {
+		w.t.Errorf("the broker ended: %v", err)
+	}
+	w.done = nil
+}
+
+// client returns a new franz-go client of the broker.
+func (w *testBroker) client(opts ...kgo.Opt) *kgo.Client {
+	w.t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(memAddr),
+		kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
+			return w.net.Dial(ctx, network, host)
+		}),
+		kgo.AllowAutoTopicCreation(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	}, opts...)...)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return cl
+}
+
+// groupClient returns a client that consumes a topic as a member of a group.
+func (w *testBroker) groupClient(topic, group string) *kgo.Client {
+	// Auto-commit is disabled because it blocks on a mutex while the client joins the group. The fake
+	// clock of synctest does not advance while a goroutine waits for a mutex.
+	return w.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.DisableAutoCommit())
+}
+
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
+	mu struct {
+		sync.Mutex
+		b strings.Builder
+	}
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.b.Write(p)
+}
+
+func (l *logBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.b.String()
+}
+
+func produce(t *testing.T, cl *kgo.Client, topic string, from, to int) {
+	t.Helper()
+	for i := from; i < to; i++ {
+		r := &kgo.Record{Topic: topic, Value: fmt.Append(nil, i)}
+		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
+			t.Fatalf("record %d: %v", i, err)
+		}
+	}
+}
+
+// consume reads n records and checks that their values are 0, 1, 2 and so on.
+func consume(t *testing.T, cl *kgo.Client, n int) {
+	t.Helper()
+	for i := 0; i < n; {
+		fs := cl.PollFetches(t.Context())
+		if err := fs.Err0(); err != nil {
+			t.Fatal(err)
+		}
+		fs.EachRecord(func(r *kgo.Record) {
+			if string(r.Value) != fmt.Sprint(i) {
+				t.Fatalf("record %d holds %q", i, r.Value)
+			}
+			i++
+		})
+	}
+}
+
+func TestProduceAndConsumeByGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startBroker(t, vfs.NewMemFS(), nil)
+		p := w.client()
+		produce(t, p, "lines", 0, 50)
+		p.Close()
+		c := w.groupClient("lines", "g")
+		consume(t, c, 50)
+		if err := c.CommitUncommittedOffsets(t.Context()); err != nil {
+			t.Error(err)
+		}
+		c.Close()
+		// A new member of the group continues at the committed offset.
+		p = w.client()
+		produce(t, p, "lines", 50, 51)
+		p.Close()
+		c = w.groupClient("lines", "g")
+		r := c.PollFetches(t.Context()).Records()
+		if len(r) != 1 || string(r[0].Value) != "50" {
+			t.Errorf("a second member of the group read %v", r)
+		}
+		c.Close()
+		w.shutdown()
+	})
+}
+
+// TestStartWaitsForNoTimer checks that a broker starts without sleeping or waiting for a timer.
+func TestStartWaitsForNoTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		w := startBroker(t, vfs.NewMemFS(), nil)
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the start waited for %v", took)
+		}
+		w.shutdown()
+	})
+}
+
+// TestRestart checks that topics, their settings, acknowledged records and committed offsets survive a
+// clean stop and a kill. With log.flush.interval.messages=1 they also survive a power failure.
+func TestRestart(t *testing.T) {
+	for name, tc := range map[string]struct {
+		settings map[string]string
+		crash    vfs.CrashMode
+		clean    bool
+	}{
+		"clean stop": {clean: true},
+		"kill -9":    {crash: vfs.CrashKeepAll},
+		"power cut":  {crash: vfs.CrashLoseAll, settings: map[string]string{"log.flush.interval.messages": "1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfs.NewMemFS()
+				w := startBroker(t, disk, tc.settings)
+				cl := w.client()
+				createTopicWithConfigs(t, cl, "lines", map[string]string{"retention.ms": "123456789"})
+				cl.Close()
+				cl = w.groupClient("lines", "g")
+				produce(t, cl, "lines", 0, 20)
+				consume(t, cl, 20)
+				if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				var after *vfs.MemFS
+				if tc.clean {
+					cl.Close()
+					w.shutdown()
+					after = disk
+				} else {
+					after = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
+					cl.Close()
+					w.shutdown()
+				}
+				w = startBroker(t, after, tc.settings)
+				cl = w.client(kgo.ConsumeTopics("lines"))
+				consume(t, cl, 20)
+				if got := describeTopicSetting(t, cl, "lines", "retention.ms"); got != "123456789" {
+					t.Errorf("retention.ms is %q after the restart, want 123456789", got)
+				}
+				produce(t, cl, "lines", 20, 21)
+				cl.Close()
+				cl = w.groupClient("lines", "g")
+				r := cl.PollFetches(t.Context()).Records()
+				if len(r) != 1 || r[0].Offset != 20 {
+					t.Errorf("the group went on with %v, want the record at 20", r)
+				}
+				cl.Close()
+				w.shutdown()
+			})
+		})
+	}
+}
+
+// TestLogIsShort checks that a clean start and stop log fewer than 15 lines. The log must include the
+// lines that test harnesses for Kafka wait for.
+func TestLogIsShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startBroker(t, vfs.NewMemFS(), nil)
+		cl := w.client()
+		produce(t, cl, "lines", 0, 1)
+		cl.Close()
+		w.shutdown()
+		log := w.log.String()
+		if n := strings.Count(log, "\n"); n >= 15 {
+			t.Errorf("%d lines:\n%s", n, log)
+		}
+		for _, line := range []string{
+			"[BrokerLifecycleManager id=1] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.",
+			"[KafkaRaftServer nodeId=1] Kafka Server started",
+		} {
+			if strings.Count(log, line) != 1 {
+				t.Errorf("%q is not there once:\n%s", line, log)
+			}
+		}
+	})
+}
+
+func TestDirectoryOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		startBroker(t, disk, nil).shutdown()
+		run := func(c broker.Config) error {
+			c.Dir, c.FS, c.Listen, c.ListenFunc = "/data", disk, memAddr, memnet.New().Listen
+			b, err := broker.New(c)
+			if err != nil {
+				return err
+			}
+			return b.Run(t.Context())
+		}
+		err := run(broker.Config{ClusterID: "anotherClustersId00000"})
+		if e, ok := errors.AsType[*broker.ForeignDirectoryError](err); !ok || e.What != "cluster id" || len(e.There) != 22 ||
+			!strings.Contains(err.Error(), e.There) || !strings.Contains(err.Error(), "anotherClustersId00000") {
+			t.Errorf("another cluster's directory, case O15: %v", err)
+		}
+		err = run(broker.Config{Settings: map[string]string{"node.id": "2"}})
+		if e, ok := errors.AsType[*broker.ForeignDirectoryError](err); !ok || e.What != "node id" {
+			t.Errorf("another node's directory: %v", err)
+		}
+		if err := vfs.WriteFileAtomic(disk, "/other/thesis.tex", []byte("x")); err == nil {
+			t.Fatal("a file was written into a directory that is not there")
+		}
+		if err := errors.Join(disk.MkdirAll("/other", 0o755), vfs.WriteFileAtomic(disk, "/other/thesis.tex", []byte("x"))); err != nil {
+			t.Fatal(err)
+		}
+		b, err := broker.New(broker.Config{Dir: "/other", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, ok := errors.AsType[*broker.NotEmptyError](b.Run(t.Context())); !ok {
+			t.Error("a directory of other things was formatted")
+		}
+	})
+}
+
+// TestDamagedMetaProperties checks that the broker names the file if it has no node id, and that it
+// starts after the user has done what the error says.
+func TestDamagedMetaProperties(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		startBroker(t, disk, nil).shutdown()
+		const path = "/data/meta.properties"
+		whole, err := vfs.ReadFile(disk, path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, harm := range map[string]func() error{
+			"emptied": func() error { return vfs.WriteFileAtomic(disk, path, nil) },
+			"garbage": func() error { return vfs.WriteFileAtomic(disk, path, []byte("\xab\xab\xab")) },
+			"deleted": func() error { return disk.Remove(path) },
+		} {
+			if err := harm(); err != nil {
+				t.Fatal(err)
+			}
+			_, err := tryStartBroker(t, memnet.New(), disk, disk, nil)
+			if _, ok := errors.AsType[*broker.MetaPropertiesError](err); !ok {
+				t.Errorf("%s: %v, want a *MetaPropertiesError", name, err)
+			}
+		}
+		state, err := vfs.ReadFile(disk, "/data/"+metadataDir+"/quorum-state")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, directory, _ := strings.Cut(string(state), `"votedDirectoryId":"`)
+		directory, _, _ = strings.Cut(directory, `"`)
+		if !strings.Contains(string(whole), directory) {
+			t.Errorf("quorum-state names the directory %q, meta.properties had\n%s", directory, whole)
+		}
+		text := "version=1\nnode.id=1\ncluster.id=AB2pbwjbT6e3SUZO-7FlNA\ndirectory.id="
+		if err := vfs.WriteFileAtomic(disk, path, []byte(text+"K4ffiM4zQ6OmJ7ZXLiWIZQ\n")); err != nil {
+			t.Fatal(err)
+		}
+		_, err = tryStartBroker(t, memnet.New(), disk, disk, nil)
+		if _, ok := errors.AsType[*quorum.LogOwnerMismatchError](err); !ok {
+			t.Errorf("another directory id: %v, want a *quorum.LogOwnerMismatchError", err)
+		}
+		text += directory + "\n"
+		if err := vfs.WriteFileAtomic(disk, path, []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+		startBroker(t, disk, nil).shutdown()
+	})
+}
+
+// TestEmptyRequests sends a request with default values for every advertised API and version. It
+// checks that each response has the version of its request and contains no UNKNOWN_SERVER_ERROR.
+func TestEmptyRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startBroker(t, vfs.NewMemFS(), nil)
+		served := sendAndValidate(t, w, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
+		keys := served.(*kmsg.ApiVersionsResponse).ApiKeys
+		if len(keys) < 40 {
+			t.Fatalf("only %d APIs are served: %v", len(keys), keys)
+		}
+		for _, k := range keys {
+			for v := k.MinVersion; v <= k.MaxVersion; v++ {
+				req := kmsg.RequestForKey(k.ApiKey)
+				req.SetVersion(v)
+				if p, ok := req.(*kmsg.ProduceRequest); ok {
+					p.Acks = -1 // With the default, acks=0, there is no response.
+					if v < 3 {
+						// Like Kafka, the broker advertises Produce versions 0 to 2 for old clients,
+						// but does not serve them.
+						if _, _, err := rawRoundTrip(t.Context(), w, req); !errors.Is(err, io.EOF) {
+							t.Errorf("Produce version %d: %v, want a connection that is closed", v, err)
+						}
+						continue
+					}
+				}
+				sendAndValidate(t, w, req)
+			}
+		}
+		w.shutdown()
+	})
+}
+
+// sendAndValidate sends req over a new connection, in exactly the version that req has. A normal client would
+// choose the version itself. The test fails if the response is not valid in that version or contains
+// UNKNOWN_SERVER_ERROR.
+func sendAndValidate(t *testing.T, w *testBroker, req kmsg.Request) kmsg.Response {
+	t.Helper()
+	name := fmt.Sprintf("%s version %d", kmsg.NameForKey(req.Key()), req.GetVersion())
+	resp, wire, err := rawRoundTrip(t.Context(), w, req)
+	if err != nil {
+		t.Errorf("%s: %v", name, err)
+		return resp
+	}
+	if again := resp.AppendTo(nil); !bytes.Equal(wire, again) {
+		t.Errorf("%s: the answer is %x, of which the version has %x", name, wire, again)
+	}
+	if wiretest.UnknownServerErrors(resp) > 0 {
+		t.Errorf("%s: UNKNOWN_SERVER_ERROR in %+v", name, resp)
+	}
+	return resp
+}
+
+// rawRoundTrip sends a request over a new connection and reads the response. wire is the encoded response
+// without its header.
+func rawRoundTrip(ctx context.Context, w *testBroker, req kmsg.Request) (resp kmsg.Response, wire []byte, err error) {
+	resp = req.ResponseKind()
+	conn, err := w.net.Dial(ctx, "tcp", memAddr)
+	if err != nil {
+		return resp, nil, err
+	}
+	defer conn.Close()
+	const correlation = 7
+	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, correlation)); err != nil {
+		return resp, nil, err
+	}
+	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		return resp, nil, err
+	}
+	var size [4]byte
+	if _, err := io.ReadFull(conn, size[:]); err != nil {
+		return resp, nil, fmt.Errorf("no answer: %w", err)
+	}
+	frame := make([]byte, binary.BigEndian.Uint32(size[:]))
+	if _, err := io.ReadFull(conn, frame); err != nil {
+		return resp, nil, fmt.Errorf("half an answer: %w", err)
+	}
+	header := 4
+	if resp.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
+		header = 5
+	}
+	if len(frame) < header || binary.BigEndian.Uint32(frame) != correlation {
+		return resp, nil, fmt.Errorf("the answer %x is not to the request", frame)
+	}
+	return resp, frame[header:], resp.ReadFrom(frame[header:])
+}

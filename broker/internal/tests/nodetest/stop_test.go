@@ -1,0 +1,158 @@
+package nodetest
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// TestFailureWhileStopping checks that the shutdown returns an error if the metadata log fails after
+// the shutdown has begun. The clean shutdown file must not be written.
+func TestFailureWhileStopping(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
+		var env *api.HandlerEnv
+		// A service is the first to stop, so its loop ends when the node has decided on a clean shutdown.
+		breakDisk := func(ctx context.Context) {
+			<-ctx.Done()
+			fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: metadataDir + "/*.log", Times: -1, Err: syscall.EIO})
+			req := kmsg.NewPtrCreateTopicsRequest()
+			req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "lines", NumPartitions: 1, ReplicationFactor: 1}}
+			if _, err := env.Controller.CallLocal(t.Context(), controller.ClientRequest{Body: req}); err == nil {
+				t.Error("a topic was made on a disk that fails")
+			}
+		}
+		b, err := broker.New(broker.Config{
+			Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen, Harness: captureEnv(&env),
+			Services: []broker.Service{{Name: "fault", Start: func(broker.ClientAccess) (http.Handler, func(context.Context)) { return nil, breakDisk }}},
+		})
+		mustSucceed(t, err)
+		ctx, stop := context.WithCancel(t.Context())
+		go func() { <-b.Ready(); stop() }()
+		if err := b.Run(ctx); !errors.Is(err, syscall.EIO) {
+			t.Errorf("the stop says %v, want the disk's %v", err, syscall.EIO)
+		}
+		if _, err := disk.Stat("/data/.kafka_cleanshutdown"); err == nil {
+			t.Error("the directory is marked as cleanly stopped")
+		}
+	})
+}
+
+// TestStopBeforeTheStart checks that Run treats a context that is already canceled as a request to
+// stop, and returns no error.
+func TestStopBeforeTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		startBroker(t, disk, nil).shutdown()
+		for name, ctx := range map[string]func() context.Context{
+			"canceled": func() context.Context {
+				ctx, stop := context.WithCancel(t.Context())
+				stop()
+				return ctx
+			},
+			"with a cause": func() context.Context {
+				ctx, stop := context.WithCancelCause(t.Context())
+				stop(errors.New("signal: terminated"))
+				return ctx
+			},
+		} {
+			b, err := broker.New(broker.Config{Dir: "/data", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := b.Run(ctx()); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		startBroker(t, disk, nil).shutdown()
+	})
+}
+
+// TestStopWhileRecovering checks that a stop during log recovery does not write the clean shutdown
+// file, however many logs are open by then. The next start must recover all logs. This is case ST03
+// of docs/evidence/cases.md.
+func TestStopWhileRecovering(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		w := startBroker(t, disk, nil)
+		cl := w.client()
+		for _, topic := range []string{"a", "b", "c"} {
+			produce(t, cl, topic, 0, 20)
+		}
+		disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
+		cl.Close()
+		w.shutdown()
+
+		for opened := range 3 {
+			fault := vfs.NewFaultFS(disk)
+			ctx, stop := context.WithCancel(t.Context())
+			logs := map[string]bool{}
+			fault.SetBeforeCallHook(func(e vfs.FileSystemCall) {
+				if dir := filepath.Dir(e.Path); len(dir) == len("/data/a-0") && strings.HasSuffix(e.Path, ".log") {
+					if logs[dir] = true; len(logs) > opened {
+						stop()
+					}
+				}
+			})
+			b, err := broker.New(broker.Config{
+				Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen,
+				Settings: map[string]string{"num.recovery.threads.per.data.dir": "1"},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := b.Run(ctx); err != nil {
+				t.Errorf("stopped at log %d: %v", opened, err)
+			}
+			if len(logs) != opened+1 {
+				t.Errorf("%d logs were opened, want the stop to come at the %dth", len(logs), opened+1)
+			}
+			if _, err := disk.Stat("/data/.kafka_cleanshutdown"); err == nil {
+				t.Errorf("the directory is marked as cleanly stopped, at log %d of 3", opened)
+			}
+		}
+		w = startBroker(t, disk, nil)
+		for _, topic := range []string{"a", "b", "c"} {
+			cl := w.client(kgo.ConsumeTopics(topic))
+			consume(t, cl, 20)
+			cl.Close()
+		}
+		w.shutdown()
+	})
+}
+
+// TestUnsupportedProtectionStopsTheStart checks that the broker refuses to start if it cannot provide
+// a security feature that its settings ask for.
+func TestUnsupportedProtectionStopsTheStart(t *testing.T) {
+	for wantErr, given := range map[string]map[string]string{
+		"org.example.Opa":       {"authorizer.class.name": "org.example.Opa", "allow.everyone.if.no.acl.found": "true"},
+		"GSSAPI":                {"listeners": "SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms": "GSSAPI"},
+		"ssl.keystore.location": {"listeners": "SSL://:9092"},
+	} {
+		b, err := broker.New(broker.Config{Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Settings: given})
+		if err == nil {
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			err = b.Run(ctx)
+		}
+		if err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("error %v, want one about %q", err, wantErr)
+		}
+	}
+}
