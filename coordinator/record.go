@@ -33,7 +33,7 @@ func Tombstone(recordType int16, parts ...string) Record {
 func NewRecord(key []byte, fields func(*wire.Codec)) Record {
 	c := wire.NewWriter(make([]byte, 2, 32))
 	fields(c)
-	return Record{Key: key, Value: c.Output()}
+	return Record{Key: key, Value: c.Buffer()}
 }
 
 // ReadValue reads what NewRecord writes. It fails unless the fields take the whole value.

@@ -2,11 +2,12 @@ package protocol
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/wire"
 )
 
 // MinRequestBytes is the size of the smallest valid request: API key, version,
@@ -151,22 +152,7 @@ func firstFlexibleVersions() (first [kmsg.MaxKey + 1]int16) {
 // skipTaggedFields skips a set of tagged fields and returns the remaining bytes. Skipping is safe, because
 // the protocol defines no tagged fields for headers so far, and Kafka also ignores unknown tags.
 func skipTaggedFields(b []byte) ([]byte, error) {
-	count, n := binary.Uvarint(b)
-	if n <= 0 || count > uint64(len(b)) {
-		return nil, fmt.Errorf("%d tagged fields in %d bytes", count, len(b))
-	}
-	b = b[n:]
-	for ; count > 0; count-- {
-		_, n := binary.Uvarint(b)
-		if n <= 0 {
-			return nil, errors.New("a tagged field without a tag")
-		}
-		b = b[n:]
-		size, n := binary.Uvarint(b)
-		if n <= 0 || size > uint64(len(b)-n) {
-			return nil, fmt.Errorf("a tagged field of %d bytes in %d", size, len(b))
-		}
-		b = b[n+int(size):]
-	}
-	return b, nil
+	c := wire.NewReader(b)
+	c.Tags()
+	return c.Buffer(), c.Err()
 }

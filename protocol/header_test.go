@@ -32,9 +32,9 @@ func TestReadRequestHeader(t *testing.T) {
 		"client id of length -2":     {"0003 0008 00000007 fffe 6869", RequestHeader{}, "", "client id of length -2"},
 		"unknown key":                {"03e7 0000 00000007 ffff", RequestHeader{}, "", "unknown API key"},
 		"negative key":               {"ffff 0000 00000007 ffff", RequestHeader{}, "", "unknown API key"},
-		"no tags where there should": {"0003 0009 00000007 ffff", RequestHeader{}, "", "tagged fields in 0 bytes"},
-		"more tags than bytes":       {"0003 0009 00000007 ffff ffffffff0f", RequestHeader{}, "", "4294967295 tagged fields in 5 bytes"},
-		"a tag longer than all":      {"0003 0009 00000007 ffff 01 00 7f 00", RequestHeader{}, "", "a tagged field of 127 bytes"},
+		"no tags where there should": {"0003 0009 00000007 ffff", RequestHeader{}, "", "bad varint"},
+		"more tags than bytes":       {"0003 0009 00000007 ffff ffffffff0f", RequestHeader{}, "", "bad varint"},
+		"a tag longer than all":      {"0003 0009 00000007 ffff 01 00 7f 00", RequestHeader{}, "", "tagged field needs 127 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, body, err := ReadRequestHeader(unhex(t, tc.hex))

@@ -93,8 +93,8 @@ func (c *partitionChange) completeReassignment() {
 		return
 	}
 	isr, replicas := sliceDifference(c.isr, c.removing), sliceDifference(c.replicas, c.removing)
-	// The removed replicas delete their logs, so all others must have the records. Kafka asks this only
-	// if the replication factor shrinks, and otherwise waits for the added ones (PartitionReassignmentReplicas).
+	// The removed replicas delete their logs, so all others must have the records. This is Kafka 4.2's
+	// rule (PartitionReassignmentReplicas). Kafka 4.4 waits only for the added replicas, unless fewer remain.
 	if len(replicas) == 0 || !containsAll(isr, replicas) {
 		return
 	}

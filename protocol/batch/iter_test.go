@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
@@ -191,12 +193,12 @@ func rawRecord(fields ...any) []byte {
 		case byte:
 			body = append(body, f)
 		case int:
-			body = appendVarint(body, int64(f))
+			body = binary.AppendVarint(body, int64(f))
 		case string:
 			body = append(body, f...)
 		}
 	}
-	return append(appendVarint(nil, int64(len(body))), body...)
+	return append(binary.AppendVarint(nil, int64(len(body))), body...)
 }
 
 // badRecords returns malformed record payloads, keyed by a description of the fault.
@@ -219,9 +221,9 @@ func badRecords() map[string]struct {
 		"one too many":                {1, bytes.Repeat(good, 2), errRecordsRemain.Error()},
 		"a byte too many":             {1, append(bytes.Clone(good), 0), errRecordsRemain.Error()},
 		"cut in the middle":           {1, good[:5], errRecordCut.Error()},
-		"negative length":             {1, appendVarint(nil, -1), errRecordCut.Error()},
+		"negative length":             {1, binary.AppendVarint(nil, -1), errRecordCut.Error()},
 		"length without end":          {1, bytes.Repeat([]byte{0x80}, 12), errRecordCut.Error()},
-		"length of 2 GiB":             {1, appendVarint(nil, math.MaxInt32), errRecordCut.Error()},
+		"length of 2 GiB":             {1, binary.AppendVarint(nil, math.MaxInt32), errRecordCut.Error()},
 		"empty record":                {1, rawRecord(), errRecordFields.Error()},
 		"attributes alone":            {1, rawRecord(byte(0)), errRecordFields.Error()},
 		"timestamp without end":       {1, rawRecord(byte(0), strings.Repeat("\x80", 11), 0, -1, -1, 0), errRecordFields.Error()},
@@ -308,7 +310,7 @@ func TestRecordsLimit(t *testing.T) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		record := rawRecord(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0)
 		b := batchOfRawRecords(t, c, 2, record, record) // The limit applies to each record, not to the batch.
-		size := int64(len(record) - varintLen(int64(len(record))))
+		size := int64(len(record) - kbin.VarlongLen(int64(len(record))))
 		if _, err := readTestRecords(b, size); err != nil {
 			t.Errorf("%v: exactly the limit: %v", c, err)
 		}
@@ -417,12 +419,12 @@ func TestScans(t *testing.T) {
 func TestVarints(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Int64().Draw(t, "v")
-		p := appendVarint(nil, v)
+		p := binary.AppendVarint(nil, v)
 		want, _ := binary.Varint(p)
-		if got, n := decodeVarint64(p); got != v || want != v || n != len(p) || varintLen(v) != n {
+		if got, n := decodeVarint64(p); got != v || want != v || n != len(p) || kbin.VarlongLen(v) != n {
 			t.Fatalf("%d: read %d, %d bytes of %d", v, got, n, len(p))
 		}
-		p = appendVarint(nil, int64(int32(v)))
+		p = binary.AppendVarint(nil, int64(int32(v)))
 		if got, n := decodeVarint32(p); got != int32(v) || n != len(p) {
 			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), got, n, len(p))
 		}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"math"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
@@ -137,13 +139,13 @@ func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit fun
 		}
 		return scratch, nil
 	}
-	length := 1 + int64(varintLen(rec.timestampDelta)+varintLen(int64(rec.offsetDelta))) + rest
+	length := 1 + int64(kbin.VarlongLen(rec.timestampDelta)+kbin.VarlongLen(int64(rec.offsetDelta))) + rest
 	if length > math.MaxInt32 {
 		return scratch, errRecordLength
 	}
-	scratch = append(appendVarint(scratch[:0], length), 0)
-	scratch = appendVarint(scratch, rec.timestampDelta)
-	scratch = appendVarint(scratch, int64(rec.offsetDelta))
+	scratch = append(binary.AppendVarint(scratch[:0], length), 0)
+	scratch = binary.AppendVarint(scratch, rec.timestampDelta)
+	scratch = binary.AppendVarint(scratch, int64(rec.offsetDelta))
 	if rest <= int64(len(w.buf)) && w.fillBuffer(int(rest)) {
 		// If the whole record is buffered, write it in one call, because many short writes
 		// slow down the compressor.

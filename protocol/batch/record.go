@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kbin"
 )
 
 // Record is one record of a batch. Its offset and timestamp are relative to the batch's base offset
@@ -118,34 +120,32 @@ func (r *Record) parse(body []byte) error {
 
 // appendTo appends the encoded record, with its length prefix, to dst.
 func (r *Record) appendTo(dst []byte) []byte {
-	size := 1 + varintLen(r.TimestampDelta) + varintLen(int64(r.OffsetDelta)) +
-		lengthPrefixedSize(r.Key) + lengthPrefixedSize(r.Value) + varintLen(int64(len(r.Headers)))
+	size := 1 + kbin.VarlongLen(r.TimestampDelta) + kbin.VarlongLen(int64(r.OffsetDelta)) +
+		lengthPrefixedSize(r.Key) + lengthPrefixedSize(r.Value) + kbin.VarlongLen(int64(len(r.Headers)))
 	for _, h := range r.Headers {
-		size += varintLen(int64(len(h.Key))) + len(h.Key) + lengthPrefixedSize(h.Value)
+		size += kbin.VarlongLen(int64(len(h.Key))) + len(h.Key) + lengthPrefixedSize(h.Value)
 	}
-	dst = appendVarint(dst, int64(size))
+	dst = binary.AppendVarint(dst, int64(size))
 	dst = append(dst, 0)
-	dst = appendVarint(dst, r.TimestampDelta)
-	dst = appendVarint(dst, int64(r.OffsetDelta))
+	dst = binary.AppendVarint(dst, r.TimestampDelta)
+	dst = binary.AppendVarint(dst, int64(r.OffsetDelta))
 	dst = appendLengthPrefixedBytes(dst, r.Key)
 	dst = appendLengthPrefixedBytes(dst, r.Value)
-	dst = appendVarint(dst, int64(len(r.Headers)))
+	dst = binary.AppendVarint(dst, int64(len(r.Headers)))
 	for _, h := range r.Headers {
-		dst = appendVarint(dst, int64(len(h.Key)))
+		dst = binary.AppendVarint(dst, int64(len(h.Key)))
 		dst = append(dst, h.Key...)
 		dst = appendLengthPrefixedBytes(dst, h.Value)
 	}
 	return dst
 }
 
-func appendVarint(dst []byte, v int64) []byte { return binary.AppendUvarint(dst, encodeZigzag(v)) }
-
 // appendLengthPrefixedBytes appends the length of p as a varint, and then p. A nil p has the length -1.
 func appendLengthPrefixedBytes(dst, p []byte) []byte {
 	if p == nil {
-		return appendVarint(dst, -1)
+		return binary.AppendVarint(dst, -1)
 	}
-	return append(appendVarint(dst, int64(len(p))), p...)
+	return append(binary.AppendVarint(dst, int64(len(p))), p...)
 }
 
 // lengthPrefixedSize returns the encoded size of p, including its length prefix.
@@ -153,5 +153,5 @@ func lengthPrefixedSize(p []byte) int {
 	if p == nil {
 		return 1
 	}
-	return varintLen(int64(len(p))) + len(p)
+	return kbin.VarlongLen(int64(len(p))) + len(p)
 }

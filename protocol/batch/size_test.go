@@ -1,10 +1,13 @@
 package batch
 
 import (
+	"encoding/binary"
 	"io"
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
@@ -42,7 +45,7 @@ func twoRecordBatch(t *testing.T, c codec.Codec, size int) Batch {
 }
 
 // recordBodySize returns the encoded size of one record of twoRecordBatch, without its length field.
-func recordBodySize(size int) int64 { return int64(5 + varintLen(int64(size)) + size) }
+func recordBodySize(size int) int64 { return int64(5 + kbin.VarlongLen(int64(size)) + size) }
 
 // compressionBomb returns a compressed batch with one record, whose key and value are size zero bytes each.
 func compressionBomb(t *testing.T, c codec.Codec, size int64) Batch {
@@ -51,8 +54,8 @@ func compressionBomb(t *testing.T, c codec.Codec, size int64) Batch {
 	if err != nil {
 		t.Fatal(err)
 	}
-	length := appendVarint(nil, size)
-	start := appendVarint(nil, 4+2*int64(len(length))+2*size)
+	length := binary.AppendVarint(nil, size)
+	start := binary.AppendVarint(nil, 4+2*int64(len(length))+2*size)
 	write := func(p []byte) {
 		if _, err := zw.Write(p); err != nil {
 			t.Fatal(err)

@@ -40,15 +40,3 @@ func decodeVarint64(p []byte) (int64, int) {
 // encodeZigzag encodes a signed integer as an unsigned one, with the sign in the lowest bit. It also
 // works for 32-bit values.
 func encodeZigzag(v int64) uint64 { return uint64(v<<1) ^ uint64(v>>63) }
-
-// uvarintLen returns the size in bytes of u as an unsigned varint.
-func uvarintLen(u uint64) int {
-	n := 1
-	for ; u >= 0x80; u >>= 7 {
-		n++
-	}
-	return n
-}
-
-// varintLen returns the encoded length of a signed number.
-func varintLen(v int64) int { return uvarintLen(encodeZigzag(v)) }

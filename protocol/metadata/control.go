@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/moldau-broker/moldau/protocol/wire"
@@ -32,12 +31,7 @@ type ControlRecord interface {
 func EncodeControlRecord(r ControlRecord) []byte {
 	c := wire.NewWriter(nil)
 	r.fields(c)
-	return c.Output()
-}
-
-// EncodeControlKey encodes the key of a control record: version 0 and the type.
-func EncodeControlKey(controlType int16) []byte {
-	return binary.BigEndian.AppendUint16(make([]byte, 2, 4), uint16(controlType))
+	return c.Buffer()
 }
 
 // DecodeControlRecord decodes the value of a control record of the given type. The errors are

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moldau-broker/moldau/protocol/batch"
+
 	"github.com/google/go-cmp/cmp"
 )
 
@@ -79,7 +81,7 @@ func TestGolden(t *testing.T) {
 			c, err = DecodeControlRecord(int16(l.key[3]), l.value)
 			if err == nil {
 				again, got = EncodeControlRecord(c), c
-				if diff := cmp.Diff(l.key, EncodeControlKey(c.ControlType())); diff != "" {
+				if diff := cmp.Diff(l.key, batch.EncodeControlKey(c.ControlType())); diff != "" {
 					t.Errorf("%s: key (-kafka +ours)\n%s", l.where, diff)
 				}
 			}

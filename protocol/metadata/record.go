@@ -151,7 +151,7 @@ func EncodeRecord(r Record, version int16) []byte {
 	c := wire.NewWriter(binary.AppendUvarint(prefix, uint64(version)))
 	c.Version = version
 	r.fields(c)
-	return c.Output()
+	return c.Buffer()
 }
 
 // DecodeRecord decodes one record. The errors are *UnknownRecordTypeError, *UnsupportedVersionError and

@@ -41,8 +41,8 @@ func NewWriter(dst []byte) *Codec { return &Codec{buf: dst} }
 // Reading reports whether c is a reader.
 func (c *Codec) Reading() bool { return c.reading }
 
-// Output returns the bytes of a writer.
-func (c *Codec) Output() []byte { return c.buf }
+// Buffer returns the output of a writer, or the remaining input of a reader.
+func (c *Codec) Buffer() []byte { return c.buf }
 
 // Err returns the first error of a reader.
 func (c *Codec) Err() error { return c.err }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
@@ -159,5 +160,5 @@ func isNotControllerResponse(call *rpc.Request, frame []byte) bool {
 		code = kerr.NotLeaderForPartition.Code
 	}
 	resp, err := decodeForwardedResponse(call, rpc.Response{Parts: []rpc.Part{{Bytes: frame}}})
-	return err == nil && slices.Contains(slices.Collect(protocol.ErrorCodes(resp)), code)
+	return err == nil && slices.Contains(slices.Collect(instrument.ErrorCodes(resp)), code)
 }

@@ -230,7 +230,7 @@ func (u *groupUpdate) validateOrStoreTopology(t *topology.Topology) *group.APIEr
 		ca, cb := wire.NewWriter(nil), wire.NewWriter(nil)
 		subtopologyFields(ca, &a)
 		subtopologyFields(cb, &b)
-		return bytes.Equal(ca.Output(), cb.Output())
+		return bytes.Equal(ca.Buffer(), cb.Buffer())
 	}
 	switch {
 	case t == nil || t.Epoch < u.topology.Epoch:

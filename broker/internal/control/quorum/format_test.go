@@ -106,7 +106,7 @@ func roundTripControl(in []byte, n *formattest.FieldNameValueList) ([]byte, erro
 		n.Add("lastContainedLogTimestamp", r.LastContainedLogTimestamp)
 		n.Add("tags", 0)
 	}
-	return slices.Concat(metadata.EncodeControlKey(typ), metadata.EncodeControlRecord(r)), nil
+	return slices.Concat(batch.EncodeControlKey(typ), metadata.EncodeControlRecord(r)), nil
 }
 
 func roundTripState(in []byte, n *formattest.FieldNameValueList) ([]byte, error) {

@@ -123,7 +123,7 @@ func buildControlBatch(nowMs int64, base int64, epoch int32, records ...metadata
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
 	})
 	for _, r := range records {
-		b.Append(nowMs, metadata.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
+		b.Append(nowMs, batch.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
 	}
 	return b.Build()
 }

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/moldau-broker/moldau/protocol"
 )
 
 // RequestPhase is a part of the time that a request spends in the broker. The phases are named after
@@ -165,7 +163,7 @@ func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) {
 	if r == nil {
 		return
 	}
-	for code := range protocol.ErrorCodes(resp) {
+	for code := range ErrorCodes(resp) {
 		r.CountError(resp.Key(), code)
 	}
 }

@@ -82,7 +82,7 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 		meta.Control = true
 		b := batch.NewBuilder(meta)
 		for _, r := range eff.AppendControl {
-			b.Append(time.Now().UnixMilli(), metadata.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
+			b.Append(time.Now().UnixMilli(), batch.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
 		}
 		must(q.log.AppendAsFollower(time.Now(), b.Build()))
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 )
 
 // ReadFrame reads one message and returns it without its size prefix.
@@ -42,7 +42,7 @@ func UnknownServerErrors(resp kmsg.Response) (n int) {
 	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
 		return 0
 	}
-	for code := range protocol.ErrorCodes(resp) {
+	for code := range instrument.ErrorCodes(resp) {
 		if code == kerr.UnknownServerError.Code {
 			n++
 		}
