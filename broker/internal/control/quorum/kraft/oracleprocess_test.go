@@ -37,7 +37,7 @@ func startOracle(t *testing.T) *oracle {
 		t.Skipf("SKIP Apache Kafka: its jars are missing; run make check WHAT=quorum: %v", err)
 	}
 	if _, err := exec.LookPath("javac"); err != nil {
-		t.Skipf("needs a Java development kit: %v", err)
+		t.Skipf("SKIP javac: %v", err)
 	}
 	classes := t.TempDir()
 	source := filepath.Join(root, "compat", "apache", "RaftOracle.java")
