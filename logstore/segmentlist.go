@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -102,7 +103,7 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 			list = append(list, s)
 		}
 	}
-	return list, cleaned == fmt.Sprint(l.cleaned.Load())
+	return list, cleaned == strconv.FormatInt(l.cleaned.Load(), 10)
 }
 
 // errAbortSum means that a transaction index has a wrong checksum.

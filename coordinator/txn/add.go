@@ -17,7 +17,7 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 	}
 	e := s.lookupTxnState(in.TransactionalID)
 	if code := e.validateAddPartitions(in); code != 0 {
-		s.reply(t, newAddPartitionsResponse(in, func(string, int32) int16 { return code }))
+		s.reply(t, NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }))
 		return
 	}
 	next := *e
@@ -32,7 +32,7 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 		s.appendStateRecord(&next)
 		s.scheduleTimeoutScan()
 	}
-	s.reply(t, newAddPartitionsResponse(in, func(string, int32) int16 { return 0 }))
+	s.reply(t, NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }))
 }
 
 // validateAddPartitions returns 0 if the producer may add partitions now, and an error code
@@ -81,7 +81,7 @@ func (s *Shard) verifyPartitionsInTxn(in AddPartitionsRequest) *kmsg.AddPartitio
 	case e.isPreparingCommitOrAbort():
 		code = kerr.ConcurrentTransactions.Code
 	}
-	return newAddPartitionsResponse(in, func(topic string, partition int32) int16 {
+	return NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(topic string, partition int32) int16 {
 		if code == 0 && !e.containsPartition(topic, partition) {
 			return kerr.TransactionAbortable.Code
 		}
@@ -89,8 +89,8 @@ func (s *Shard) verifyPartitionsInTxn(in AddPartitionsRequest) *kmsg.AddPartitio
 	})
 }
 
-// newAddPartitionsResponse returns a response with a code for each partition.
-func newAddPartitionsResponse(in AddPartitionsRequest, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+// NewAddPartitionsResponse returns a response with a code for each partition.
+func NewAddPartitionsResponse(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	resp := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	resp.TransactionalID = in.TransactionalID
 	for _, topic := range in.Topics {

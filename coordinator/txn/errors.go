@@ -39,7 +39,7 @@ func errorCodeForFailedAppend(err error) int16 {
 func (s *Shard) replyWithError(q pendingRequest, code int16) {
 	switch in := q.in.(type) {
 	case AddPartitionsRequest:
-		s.reply(q.ticket, newAddPartitionsResponse(in, func(string, int32) int16 { return code }))
+		s.reply(q.ticket, NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }))
 	case ClientRequest:
 		switch req := in.Body.(type) {
 		case *kmsg.InitProducerIDRequest:

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kbin"
-
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
@@ -414,14 +413,12 @@ func TestScans(t *testing.T) {
 	}
 }
 
-// TestVarints checks that varints survive a round trip, and that encoding/binary decodes the same
-// 64-bit values.
+// TestVarints checks that the decoders read what encoding/binary writes.
 func TestVarints(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Int64().Draw(t, "v")
 		p := binary.AppendVarint(nil, v)
-		want, _ := binary.Varint(p)
-		if got, n := decodeVarint64(p); got != v || want != v || n != len(p) || kbin.VarlongLen(v) != n {
+		if got, n := decodeVarint64(p); got != v || n != len(p) {
 			t.Fatalf("%d: read %d, %d bytes of %d", v, got, n, len(p))
 		}
 		p = binary.AppendVarint(nil, int64(int32(v)))

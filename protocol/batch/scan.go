@@ -25,7 +25,7 @@ func readUvarint32Slow(p []byte, i int) (uint32, int) {
 	if n == 0 {
 		return 0, -1
 	}
-	return uint32(encodeZigzag(int64(v))), i + n
+	return uint32(v<<1 ^ v>>31), i + n // Back to the zigzag encoding.
 }
 
 // decodeZigzag32 decodes a zigzag-encoded number into a signed integer.

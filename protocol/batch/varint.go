@@ -36,7 +36,3 @@ func decodeVarint64(p []byte) (int64, int) {
 	}
 	return 0, 0
 }
-
-// encodeZigzag encodes a signed integer as an unsigned one, with the sign in the lowest bit. It also
-// works for 32-bit values.
-func encodeZigzag(v int64) uint64 { return uint64(v<<1) ^ uint64(v>>63) }

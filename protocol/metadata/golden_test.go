@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/moldau-broker/moldau/protocol/batch"
-
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // goldenLine is one record that Apache Kafka 4.2.2 wrote, with the output of kafka-dump-log for it. A

@@ -174,11 +174,8 @@ func DecodeRecordAndVersion(in []byte) (Record, int16, error) {
 	if err := c.Err(); err != nil {
 		return nil, 0, &MalformedRecordError{Key: "frame", Reason: err.Error()}
 	}
-	if key > math.MaxInt16 {
-		return nil, 0, &UnknownRecordTypeError{Key: key}
-	}
 	kind, ok := recordTypes[RecordType(key)]
-	if !ok {
+	if !ok || key > math.MaxInt16 {
 		return nil, 0, &UnknownRecordTypeError{Key: key}
 	}
 	if version > uint32(kind.max) {

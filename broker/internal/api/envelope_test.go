@@ -14,7 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
-
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

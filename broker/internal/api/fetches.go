@@ -17,7 +17,7 @@ type FetchSessions struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
 
-		cache *fetchsession.FetchSessionCache
+		cache *fetchsession.Cache
 		rng   *rand.Rand
 	}
 }
@@ -25,7 +25,7 @@ type FetchSessions struct {
 // NewFetchSessions returns an empty cache of sessions. rng creates the session ids.
 func NewFetchSessions(cfg fetchsession.Config, rng *rand.Rand) *FetchSessions {
 	f := &FetchSessions{}
-	f.mu.cache = fetchsession.NewFetchSessionCache(cfg)
+	f.mu.cache = fetchsession.NewCache(cfg)
 	f.mu.rng = rng
 	return f
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
-
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

@@ -37,7 +37,7 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 	if n := len(b.asked); n <= len(b.codes) {
 		code = b.codes[n-1]
 	}
-	return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
+	return txn.NewAddPartitionsResponse(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
 func staticSettings(values map[string]string) func(*controller.Image) config.LayeredSettings {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

@@ -161,7 +161,7 @@ func (stubTxns) CallAllShards(context.Context, func() any) ([]any, error) {
 
 func (stubTxns) CallShard(_ context.Context, id string, in any) (any, error) {
 	if add, ok := in.(txn.AddPartitionsRequest); ok {
-		return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
+		return txn.NewAddPartitionsResponse(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
 	}
 	switch resp := in.(txn.ClientRequest).Body.ResponseKind().(type) {
 	case *kmsg.InitProducerIDResponse:

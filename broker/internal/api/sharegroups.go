@@ -10,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator/share"
-
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

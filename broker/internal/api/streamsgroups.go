@@ -15,7 +15,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
-
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 

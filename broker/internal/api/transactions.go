@@ -149,7 +149,7 @@ func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *rpc.Req
 // rejects internal topics.
 func (e *HandlerEnv) addTxnPartitionsIfAuthorized(ctx context.Context, call *rpc.Request, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
-		return buildAddPartitionsToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
+		return txn.NewAddPartitionsResponse(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
 	return e.addTxnPartitionsIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
 		return !isInternalTopic(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
@@ -170,7 +170,7 @@ func (e *HandlerEnv) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddP
 		}
 		return 0
 	}
-	out := buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
+	out := txn.NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
 		if c := wrong(topic, n); c != 0 {
 			sound = false
 			return c
@@ -210,25 +210,7 @@ func newAddPartitionsToTxnErrorResult(ctx context.Context, in txn.AddPartitionsR
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
-	return buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return CoordinatorErrorCode(err) }), nil
-}
-
-// buildAddPartitionsToTxnResult builds an AddPartitionsToTxn result. The callback provides the error code of
-// each partition.
-func buildAddPartitionsToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
-	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
-	out.TransactionalID = in.TransactionalID
-	for _, t := range in.Topics {
-		rt := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
-		rt.Topic = t.Topic
-		for _, n := range t.Partitions {
-			rp := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
-			rp.Partition, rp.ErrorCode = n, code(t.Topic, n)
-			rt.Partitions = append(rt.Partitions, rp)
-		}
-		out.Topics = append(out.Topics, rt)
-	}
-	return &out
+	return txn.NewAddPartitionsResponse(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return CoordinatorErrorCode(err) }), nil
 }
 
 // serveAddOffsetsToTxn serves AddOffsetsToTxn (25), versions 0 to 4. It adds the group's partition of

@@ -84,6 +84,7 @@ func (m *Meter) RemainingFetchBytes() int {
 	return m.quotas.RemainingFetchBytes(time.Now(), m.client)
 }
 
+// ChargeFetch counts the bytes of a Fetch response against the quotas, and returns the throttle time.
 func (m *Meter) ChargeFetch(bytes int) time.Duration {
 	return m.chargeRequestTimeAndBytes(records.QuotaConsumerBytes, bytes)
 }

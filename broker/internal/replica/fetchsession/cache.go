@@ -43,7 +43,7 @@ func nextEpoch(e int32) int32 {
 	return e + 1
 }
 
-// Config sets the limits of a FetchSessionCache.
+// Config sets the limits of a Cache.
 type Config struct {
 	// Slots is the maximum number of sessions. Default 1000; negative allows none.
 	// Kafka's max.incremental.fetch.session.cache.slots.
@@ -54,23 +54,23 @@ type Config struct {
 	EvictAfter time.Duration
 }
 
-// FetchSessionCache holds the fetch sessions of one broker. It is not safe for concurrent use.
-type FetchSessionCache struct {
+// Cache holds the fetch sessions of one broker. It is not safe for concurrent use.
+type Cache struct {
 	cfg       Config
 	sessions  map[int32]*FetchSession
 	evictions int64
 	usage     map[usageKey]usage
 }
 
-// NewFetchSessionCache returns an empty cache.
-func NewFetchSessionCache(cfg Config) *FetchSessionCache {
+// NewCache returns an empty cache.
+func NewCache(cfg Config) *Cache {
 	if cfg.Slots == 0 {
 		cfg.Slots = 1000
 	}
 	if cfg.EvictAfter == 0 {
 		cfg.EvictAfter = 2 * time.Minute
 	}
-	return &FetchSessionCache{cfg: cfg, sessions: map[int32]*FetchSession{}, usage: map[usageKey]usage{}}
+	return &Cache{cfg: cfg, sessions: map[int32]*FetchSession{}, usage: map[usageKey]usage{}}
 }
 
 // CacheStats holds the values of Kafka's FetchSessionCache metrics.
@@ -81,7 +81,7 @@ type CacheStats struct {
 }
 
 // Stats returns the current counts of sessions, partitions and evictions.
-func (c *FetchSessionCache) Stats() CacheStats {
+func (c *Cache) Stats() CacheStats {
 	st := CacheStats{Sessions: len(c.sessions), Evictions: c.evictions}
 	for _, s := range c.sessions {
 		st.Partitions += s.size
@@ -92,7 +92,7 @@ func (c *FetchSessionCache) Stats() CacheStats {
 // BeginFetch looks up the session of a fetch request, and adds, updates and removes partitions as
 // the request specifies. A returned error applies to the whole fetch, not to a single
 // partition.
-func (c *FetchSessionCache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
+func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
 	if f.Epoch == firstEpoch || f.Epoch == FinalEpoch {
 		return c.beginFullFetch(f), nil
 	}
@@ -120,7 +120,7 @@ func (c *FetchSessionCache) BeginFetch(now time.Time, f FetchRequest) (*FetchCon
 }
 
 // beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
-func (c *FetchSessionCache) beginFullFetch(f FetchRequest) *FetchContext {
+func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
 	p := &FetchContext{cache: c, Session: newFetchSession(f), kind: full}
 	if s, ok := c.sessions[f.SessionID]; ok {
 		c.remove(s)
@@ -132,14 +132,14 @@ func (c *FetchSessionCache) beginFullFetch(f FetchRequest) *FetchContext {
 	return p
 }
 
-func (c *FetchSessionCache) remove(s *FetchSession) {
+func (c *Cache) remove(s *FetchSession) {
 	delete(c.sessions, s.id)
 	c.addUsage(s, -1, -s.charged)
 }
 
 // tryAddSession stores a new session if there is a free slot, or if another session can be
 // evicted.
-func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *FetchSession) (evicted []*FetchSession, ok bool) {
+func (c *Cache) tryAddSession(now time.Time, rng *rand.Rand, s *FetchSession) (evicted []*FetchSession, ok bool) {
 	if !c.hasMemoryFor(s) {
 		evicted = c.evictUnused(now)
 	}
@@ -173,7 +173,7 @@ func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *Fetc
 // lowest priority, if fresh has a higher priority. Followers have a higher priority than consumers.
 // Among sessions of the same kind, more partitions mean a higher priority. A session that is younger
 // than EvictAfter is protected, except that a follower may replace a consumer's session of any age.
-func (c *FetchSessionCache) evictionCandidate(now time.Time, fresh *FetchSession) *FetchSession {
+func (c *Cache) evictionCandidate(now time.Time, fresh *FetchSession) *FetchSession {
 	all := make([]*FetchSession, 0, len(c.sessions))
 	for _, s := range c.sessions {
 		all = append(all, s)

@@ -2,7 +2,7 @@
 // partitions that the client adds, changes or removes, and the response contains only the partitions
 // that have new records or other changes.
 //
-// A FetchSessionCache is deterministic and does no I/O or locking: the caller supplies the time and
+// A Cache is deterministic and does no I/O or locking: the caller supplies the time and
 // random numbers, serializes the calls, and reads the partitions.
 //
 // A session tracks which of its partitions need to be read: partitions listed in the request,

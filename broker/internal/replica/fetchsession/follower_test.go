@@ -13,7 +13,7 @@ import (
 func TestBothHalvesAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		slots := rapid.SampledFrom([]int{-1, 1, 1, 1}).Draw(t, "slots")
-		leader, f, want := NewFetchSessionCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]PartitionFetchParams{}
+		leader, f, want := NewCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]PartitionFetchParams{}
 		for range rapid.IntRange(1, 40).Draw(t, "requests") {
 			for range rapid.IntRange(0, 4).Draw(t, "changes") {
 				k := PartitionKey{TopicID: [16]byte{1}, Partition: rapid.Int32Range(0, 4).Draw(t, "partition")}
@@ -34,7 +34,7 @@ func TestBothHalvesAgree(t *testing.T) {
 				f.OnFetchFailed()
 				continue
 			case 1: // The leader restarts.
-				leader = NewFetchSessionCache(Config{Slots: slots})
+				leader = NewCache(Config{Slots: slots})
 			}
 			req := f.NextRequest()
 			p, err := leader.BeginFetch(t0, req)

@@ -32,7 +32,7 @@ func (s *FetchSession) clientKey() usageKey {
 }
 func (s *FetchSession) totalKey() usageKey { return usageKey{follower: s.privileged, all: true} }
 
-func (c *FetchSessionCache) addUsage(s *FetchSession, sessions, bytes int) {
+func (c *Cache) addUsage(s *FetchSession, sessions, bytes int) {
 	for _, key := range []usageKey{s.clientKey(), s.totalKey()} {
 		u := c.usage[key]
 		if c.usage[key] = (usage{u.sessions + sessions, u.bytes + bytes}); u.sessions+sessions == 0 {
@@ -42,7 +42,7 @@ func (c *FetchSessionCache) addUsage(s *FetchSession, sessions, bytes int) {
 }
 
 // hasMemoryFor reports whether the limits allow the bytes of s that are not charged yet.
-func (c *FetchSessionCache) hasMemoryFor(s *FetchSession) bool {
+func (c *Cache) hasMemoryFor(s *FetchSession) bool {
 	growth, limit := s.bytes-s.charged, maxClientBytes
 	if s.privileged {
 		limit *= 2
@@ -51,7 +51,7 @@ func (c *FetchSessionCache) hasMemoryFor(s *FetchSession) bool {
 }
 
 // tryChargeGrowth charges the new partitions of a cached session, or returns false if they do not fit.
-func (c *FetchSessionCache) tryChargeGrowth(s *FetchSession) bool {
+func (c *Cache) tryChargeGrowth(s *FetchSession) bool {
 	if s.bytes <= s.charged {
 		return true
 	}
@@ -64,7 +64,7 @@ func (c *FetchSessionCache) tryChargeGrowth(s *FetchSession) bool {
 }
 
 // evictUnused removes and returns the sessions that have been unused for EvictAfter.
-func (c *FetchSessionCache) evictUnused(now time.Time) (evicted []*FetchSession) {
+func (c *Cache) evictUnused(now time.Time) (evicted []*FetchSession) {
 	for _, id := range slices.Sorted(maps.Keys(c.sessions)) {
 		if s := c.sessions[id]; now.Sub(s.used) > c.cfg.EvictAfter {
 			c.remove(s)
@@ -77,7 +77,7 @@ func (c *FetchSessionCache) evictUnused(now time.Time) (evicted []*FetchSession)
 
 // sessionOfGreedyClient returns the least recently used session of a consumer that has more than half
 // of the slots. It returns nil if there is no such client, or if fresh belongs to it.
-func (c *FetchSessionCache) sessionOfGreedyClient(fresh *FetchSession) (oldest *FetchSession) {
+func (c *Cache) sessionOfGreedyClient(fresh *FetchSession) (oldest *FetchSession) {
 	for _, s := range c.sessions {
 		greedy := !s.privileged && s.client != fresh.client && c.usage[s.clientKey()].sessions > (c.cfg.Slots+1)/2
 		if greedy && (oldest == nil || cmp.Or(s.used.Compare(oldest.used), cmp.Compare(s.id, oldest.id)) < 0) {

@@ -16,7 +16,7 @@ func mebibytes(first, count int) (parts []RequestedPartition) {
 	return parts
 }
 
-func fetchAt(t *testing.T, c *FetchSessionCache, second int64, f FetchRequest) (id int32) {
+func fetchAt(t *testing.T, c *Cache, second int64, f FetchRequest) (id int32) {
 	t.Helper()
 	p, err := c.BeginFetch(time.Unix(second, 0), f)
 	if err == nil {
@@ -29,7 +29,7 @@ func fetchAt(t *testing.T, c *FetchSessionCache, second int64, f FetchRequest) (
 }
 
 func TestMemoryOfSessionsIsBounded(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	expect := func(what string, second int64, f FetchRequest, cached bool) int32 {
 		t.Helper()
 		id := fetchAt(t, c, second, f)
@@ -53,7 +53,7 @@ func TestMemoryOfSessionsIsBounded(t *testing.T) {
 }
 
 func TestOneClientCannotKeepAllSlots(t *testing.T) {
-	c, got := NewFetchSessionCache(Config{Slots: 4}), ""
+	c, got := NewCache(Config{Slots: 4}), ""
 	for _, client := range "aaaaabbba" {
 		if fetchAt(t, c, 0, FetchRequest{Client: string(client), Parts: []RequestedPartition{requestedPartition("t", 0, 0)}}) != NoSession {
 			got += string(client)

@@ -89,7 +89,7 @@ func (w *fakeLogs) changeRandomPartition(t *rapid.T, s *FetchSession) {
 
 func TestSessionIsKafkas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w, m, c := &fakeLogs{}, &modelSession{}, NewFetchSessionCache(Config{})
+		w, m, c := &fakeLogs{}, &modelSession{}, NewCache(Config{})
 		p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("t", 0, 0), requestedPartition("t", 1, 0), requestedPartition("t", 2, 0)}})
 		for _, a := range p.PartitionsToRead() {
 			p.RecordReadResult(a.CachedPartition, w.read(a.PartitionKey.Partition, a.PartitionFetchParams.Offset, 0))

@@ -12,11 +12,11 @@ type FetchContext struct {
 	Session *FetchSession
 	// Removed lists partitions that the request removed from the session.
 	Removed []*CachedPartition
-	// Closed lists the sessions that this fetch has closed or evicted in FetchSessionCache.BeginFetch or
+	// Closed lists the sessions that this fetch has closed or evicted in Cache.BeginFetch or
 	// FetchContext.Finish. The caller must stop watching their partitions.
 	Closed []*FetchSession
 
-	cache *FetchSessionCache
+	cache *Cache
 	kind  fetchKind
 	epoch int32 // The session epoch that Finish expects to find unchanged.
 }

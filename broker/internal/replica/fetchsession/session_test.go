@@ -25,7 +25,7 @@ func requestedPartition(topic string, n int32, offset int64) RequestedPartition 
 
 // openSession opens a session with n partitions at the time now, and returns the context of its finished
 // first fetch.
-func openSession(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bool) *FetchContext {
+func openSession(t *testing.T, c *Cache, now time.Time, n int, follower bool) *FetchContext {
 	t.Helper()
 	f := FetchRequest{Follower: follower}
 	for i := range n {
@@ -67,7 +67,7 @@ func finishFetch(t *testing.T, p *FetchContext, result func(PartitionToRead) Par
 // TestResolve checks that a session looks up the name of a topic id until it finds one, and then
 // keeps that name.
 func TestResolve(t *testing.T) {
-	c, id := NewFetchSessionCache(Config{}), [16]byte{7}
+	c, id := NewCache(Config{}), [16]byte{7}
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{PartitionKey: PartitionKey{TopicID: id}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestResolve(t *testing.T) {
 func emptyReadResult(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
 
 func TestLifeOfASession(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	p, err := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 5), requestedPartition("b", 0, 6), requestedPartition("a", 1, 7)}})
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestBeginErrors(t *testing.T) {
 		"the expected one": {FetchRequest{SessionID: 1, Epoch: 2}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewFetchSessionCache(Config{})
+			c := NewCache(Config{})
 			id := openSession(t, c, t0, 1, false).Session.ID()
 			if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1}); err != nil {
 				t.Fatal(err)
@@ -169,7 +169,7 @@ func TestBeginErrors(t *testing.T) {
 
 func TestFullFetchClosesItsSession(t *testing.T) {
 	for _, epoch := range []int32{firstEpoch, FinalEpoch} {
-		c := NewFetchSessionCache(Config{})
+		c := NewCache(Config{})
 		old := openSession(t, c, t0, 1, false).Session
 		p, err := c.BeginFetch(t0, FetchRequest{SessionID: old.ID(), Epoch: epoch, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
 		if err != nil || !slices.Equal(p.Closed, []*FetchSession{old}) {
@@ -204,7 +204,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 		"records held back": {PartitionReadResult{HighWatermark: 10, LogStart: 2, ReadAgain: true}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewFetchSessionCache(Config{})
+			c := NewCache(Config{})
 			p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
 			_, id := finishFetch(t, p, func(PartitionToRead) PartitionReadResult { return told })
 			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
@@ -223,7 +223,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 // TestErrorGoesAway checks that the response includes a partition whose error has ended, even if
 // nothing else has changed.
 func TestErrorGoesAway(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
 	_, id := finishFetch(t, p, emptyReadResult)
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{requestedPartition("a", 0, 0)}})
@@ -235,7 +235,7 @@ func TestErrorGoesAway(t *testing.T) {
 }
 
 func TestTopicIDsTellPartitionsApart(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	id1, id2 := [16]byte{1}, [16]byte{2}
 	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
 		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
@@ -253,7 +253,7 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 // TestOvertakenPoll checks two overlapping fetches in one session. The older fetch must fail with
 // ErrEpoch, and its read results must not affect the response to the newer fetch.
 func TestOvertakenPoll(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	id := openSession(t, c, t0, 2, false).Session.ID()
 	slow, _ := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1})
 	if slow.HasNewerRequest() {
@@ -277,7 +277,7 @@ func TestOvertakenPoll(t *testing.T) {
 }
 
 func TestReadyAfterForgotten(t *testing.T) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	p := openSession(t, c, t0, 2, false)
 	e := p.PartitionsToRead()[0].CachedPartition
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: p.Session.ID(), Epoch: 1, Forgotten: []PartitionKey{e.PartitionKey}})
@@ -310,7 +310,7 @@ func TestEviction(t *testing.T) {
 		"a client never evicts a live replica": {[]old{{1, true, 0, 125 * s}, {1, true, 0, 125 * s}}, 9, false, 130 * s, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewFetchSessionCache(Config{Slots: 2})
+			c := NewCache(Config{Slots: 2})
 			var all []*FetchSession
 			for _, o := range tc.old {
 				sess := openSession(t, c, t0.Add(o.made), o.size, o.follower).Session
@@ -334,7 +334,7 @@ func TestEviction(t *testing.T) {
 }
 
 func TestNoSlots(t *testing.T) {
-	c := NewFetchSessionCache(Config{Slots: -1})
+	c := NewCache(Config{Slots: -1})
 	if p := openSession(t, c, t0, 1, true); p.IsSessionCached() || p.Session.ID() != NoSession {
 		t.Error("a session without a slot")
 	}
@@ -343,7 +343,7 @@ func TestNoSlots(t *testing.T) {
 // BenchmarkQuietPoll measures an incremental fetch in a session with 10,000 partitions, of which only
 // one has changed.
 func BenchmarkQuietPoll(b *testing.B) {
-	c := NewFetchSessionCache(Config{})
+	c := NewCache(Config{})
 	f := FetchRequest{}
 	for i := range 10_000 {
 		f.Parts = append(f.Parts, requestedPartition("t", int32(i), 0))
