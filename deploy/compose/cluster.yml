@@ -1,6 +1,7 @@
 # Three nodes, each a broker and a controller. Any one of them may fail. Clients on this
 # machine connect to localhost:9092, 9093 and 9094. The variables are those of apache/kafka
-# and confluentinc/cp-kafka.
+# and confluentinc/cp-kafka. Each node has the console, the first one at
+# http://localhost:9464/console. Its password is "moldau", or the value of CONSOLE_PASSWORD.
 x-node: &node
   image: ${MOLDAU_IMAGE:-moldau:dev}
 
@@ -16,15 +17,18 @@ x-settings: &settings
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_LOG_DIRS: /var/lib/kafka/data
+  MOLDAU_CONSOLE_PASSWORD: ${CONSOLE_PASSWORD:-moldau}
 
 services:
   kafka-1:
     <<: *node
     ports:
       - "127.0.0.1:${PORT:-9092}:9092"
+      - "127.0.0.1:${CONSOLE_PORT:-9464}:${CONSOLE_PORT:-9464}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
+      MOLDAU_ADMIN_LISTENER: ":${CONSOLE_PORT:-9464}"
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-1:19092,PLAINTEXT_HOST://localhost:${PORT:-9092}
     volumes:
       - data-1:/var/lib/kafka/data
@@ -33,9 +37,11 @@ services:
     <<: *node
     ports:
       - "127.0.0.1:${PORT_2:-9093}:9092"
+      - "127.0.0.1:${CONSOLE_PORT_2:-9465}:${CONSOLE_PORT_2:-9465}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
+      MOLDAU_ADMIN_LISTENER: ":${CONSOLE_PORT_2:-9465}"
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-2:19092,PLAINTEXT_HOST://localhost:${PORT_2:-9093}
     volumes:
       - data-2:/var/lib/kafka/data
@@ -44,9 +50,11 @@ services:
     <<: *node
     ports:
       - "127.0.0.1:${PORT_3:-9094}:9092"
+      - "127.0.0.1:${CONSOLE_PORT_3:-9466}:${CONSOLE_PORT_3:-9466}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3
+      MOLDAU_ADMIN_LISTENER: ":${CONSOLE_PORT_3:-9466}"
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-3:19092,PLAINTEXT_HOST://localhost:${PORT_3:-9094}
     volumes:
       - data-3:/var/lib/kafka/data

@@ -1,16 +1,21 @@
 # A broker as a project keeps it beside its services: healthy before they start, its
-# data on a volume, its topics made at the start.
+# data on a volume, its topics made at the start. The console is at
+# http://localhost:9464/console. It needs a password, because the browser is outside of the
+# container: "moldau", or the value of CONSOLE_PASSWORD.
 services:
   kafka:
     image: ${MOLDAU_IMAGE:-moldau:dev}
     ports:
       - "127.0.0.1:${PORT:-9092}:9092"
+      - "127.0.0.1:${CONSOLE_PORT:-9464}:${CONSOLE_PORT:-9464}"
     environment:
       KAFKA_LISTENERS: INSIDE://:19092,OUTSIDE://:9092
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka:19092,OUTSIDE://localhost:${PORT:-9092}
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
       KAFKA_CREATE_TOPICS: numbers:1:1,latest:3:1:compact
+      MOLDAU_ADMIN_LISTENER: ":${CONSOLE_PORT:-9464}"
+      MOLDAU_CONSOLE_PASSWORD: ${CONSOLE_PASSWORD:-moldau}
     volumes:
       - data:/var/lib/kafka/data
     healthcheck:

@@ -28,6 +28,9 @@ func TestComposeCluster(t *testing.T) {
 			p.waitForTopic(t, "made-by-its-writer "+tc.parts)
 			p.mustExec(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --topic numbers --replica-assignment "+tc.replicas)
 			produce(t, p.addr, "numbers", 0, 100)
+			if file == "cluster.yml" {
+				p.checkConsole(t, "kafka-3")
+			}
 
 			p.mustRun(t, "kill", "kafka-2")
 			produce(t, p.addr, "numbers", 100, 200)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -43,6 +44,9 @@ func TestCompose(t *testing.T) {
 			p.mustExec(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --if-not-exists --topic numbers --partitions 1")
 			produce(t, p.addr, "numbers", 0, 100)
 			consume(t, p.addr, "numbers", 100)
+			if name == "docker-compose.yml" {
+				p.checkConsole(t, tc.broker)
+			}
 			p.mustExec(t, "echo 100 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic numbers")
 			read := p.mustExec(t, "kafka-console-consumer --bootstrap-server $BOOTSTRAP --topic numbers --from-beginning "+
 				"--max-messages 101 --timeout-ms 30000")
@@ -84,6 +88,9 @@ func newComposeProject(t *testing.T, file string) *composeProject {
 	p := &composeProject{
 		name: "moldau" + port, addr: "localhost:" + port,
 		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
+	}
+	for _, node := range []string{"", "_2", "_3"} {
+		p.env = append(p.env, "CONSOLE_PORT"+node+"="+freePort(t))
 	}
 	p.command = append(compose, "-f", "../../deploy/compose/"+file, "-p", p.name)
 	t.Cleanup(func() {
@@ -172,6 +179,16 @@ func (p *composeProject) exec(t *testing.T, line string) (stdout string, err err
 		err = fmt.Errorf("%w: %s", err, x.Stderr)
 	}
 	return string(out), err
+}
+
+// checkConsole checks that the host finds the topic "numbers" at the URL in a service's log.
+func (p *composeProject) checkConsole(t *testing.T, service string) {
+	t.Helper()
+	url := regexp.MustCompile(`http://\S+/console`).FindString(p.mustRun(t, "logs", "--no-color", service))
+	page, err := exec.CommandContext(t.Context(), "curl", "-fsSL", "-u", ":moldau", url+"/topics").CombinedOutput()
+	if !bytes.Contains(page, []byte("numbers")) {
+		t.Errorf("the console at %q has no topic numbers: %v\n%s", url, err, page)
+	}
 }
 
 // waitUntilHealthy waits until Docker reports that a service is healthy.

@@ -36,6 +36,8 @@ var plays = map[string]struct {
 	kind playKind
 	play func(*player)
 }{
+	"README.md": {isolated, playReadme},
+
 	"cluster.md: Try it":                   {isolated, playTryIt},
 	"cluster.md: Set it up":                {quick, playSetUp},
 	"cluster.md: More brokers":             {quick, playMoreBrokers},
@@ -191,7 +193,7 @@ func (s *shell) try(commands string, variables ...string) (string, error) {
 	for _, tool := range apacheTool.FindAllStringSubmatch(commands, -1) {
 		integration.ApacheToolPath(s.t, tool[1])
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(s.t.Context(), 15*time.Minute) // The README builds everything.
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", commands)
 	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true}

@@ -30,6 +30,7 @@ type adminServer struct {
 
 	router  *admin.Router
 	serving loopGroup
+	url     string // For a browser on this machine. Empty without a listener of its own.
 
 	exporter  *metrics.Exporter
 	telemetry *telemetry.Receiver // May be nil.
@@ -50,6 +51,12 @@ func (a *adminServer) open(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", a.settings.Address, err, config.AdminListener)
 	}
+	host, _, _ := net.SplitHostPort(a.settings.Address)
+	if host == "" || settings.IsWildcardHost(host) {
+		host = "localhost"
+	}
+	_, port, _ := net.SplitHostPort(l.Addr().String()) // The setting may have port 0.
+	a.url = "http://" + net.JoinHostPort(host, port)
 	a.serving.Go(func(ctx context.Context) {
 		if err := admin.Serve(ctx, l, a.router, a.log); err != nil {
 			a.log.Error("admin listener failed; restart the node to get metrics and health checks again", slog.Any("err", err))
@@ -64,6 +71,13 @@ func (a *adminServer) serveAll(caCertificate []byte, services []admin.Service) {
 		a.router.SetHandlerAfterStartup(admin.Handler(admin.Options{
 			NewGatherer: a.newGatherer, KafkaMetrics: a.exporter, Hosts: a.settings.Hosts, CACertificate: caCertificate, Services: services,
 		}))
+	}
+	if a.url != "" {
+		urls := []slog.Attr{slog.String("metrics", a.url+"/metrics")}
+		for _, s := range services {
+			urls = append(urls, slog.String(s.Name, a.url+"/"+s.Name))
+		}
+		a.log.LogAttrs(context.Background(), slog.LevelInfo, "admin listener started", urls...)
 	}
 }
 

@@ -1,0 +1,70 @@
+package procedures
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/moldau-broker/moldau/integration"
+)
+
+var commandSpan = regexp.MustCompile("`((?:make|go|git|docker|kcat|curl|\\S*moldau\\S*) [^`]+)`")
+
+// findCommands returns a page as one procedure. Its steps are the code blocks, and the commands in the text.
+func findCommands(page string) procedure {
+	p := procedure{text: page}
+	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
+		p.steps = append(p.steps, block[1]+block[2])
+	}
+	for _, span := range commandSpan.FindAllStringSubmatch(page, -1) {
+		p.steps = append(p.steps, span[1])
+	}
+	return p
+}
+
+// playReadme does what a new user does. The namespace has no network, so "make build" must have filled
+// Go's cache of modules.
+func playReadme(p *player) {
+	// A copy instead of "git clone", which would miss the changes that are not committed.
+	p.run(`mkdir clone
+		cd "$REPO"
+		git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x --no-same-owner -C "$OLDPWD/clone"`,
+		"REPO="+integration.RepoPath("."))
+	installed := filepath.Join(p.dir, "bin", "moldau")
+	p.must(os.Remove(installed))
+	p.installScript("moldau", "echo moldau is not installed yet; exit 127") // It hides the developer's own.
+	run := func(words string, variables ...string) string { return p.run("cd clone\n"+p.step(words), variables...) }
+
+	// serve runs a step whose last line does not end. It calls use with the output.
+	serve := func(words, ready string, use func(log string)) {
+		step := p.step(words)
+		p.wantOutput(step, regexp.QuoteMeta(words)+`.*\n$`)
+		session := strings.TrimSpace(p.run(`cd clone; : >../log; setsid bash -ec "$STEP" >../log 2>&1 & echo $!`, "STEP="+step))
+		// Nothing reaps orphans in the namespace, so a process that has ended stays as a zombie.
+		running := "ps -o stat= -p " + session + " -s " + session + " | grep -v Z >/dev/null"
+		log := p.run("while " + running + " && ! grep -q '" + ready + "' log; do sleep 0.1; done; cat log")
+		p.wantOutput(log, ready)
+		use(log)
+		p.run("kill -TERM -- -" + session + "; while " + running + "; do sleep 0.1; done")
+	}
+	const started = "Kafka Server started"
+	console := func(text string) string { return p.wantOutput(text, `http://\S+/console`)[0] }
+	wantTopics := func(text string) { p.wantOutput(p.run("curl -fsSL "+console(text)+"/topics"), `(?s)numbers.*orders`) }
+
+	serve("make run", started, func(log string) {
+		p.wantOutput(run("kcat"), `(?m)^1000$`)
+		p.wantOutput(run("bin/moldau topics"), `(?ms)^tea$.*PartitionCount: 3`)
+		wantTopics(log)
+		wantTopics(p.step("make run"))
+	})
+	serve("make cluster", "Clients connect", func(log string) {
+		p.run("curl -fsSL " + console(log) + " " + console(p.step("make cluster")))
+	})
+	p.must(os.Remove(installed))
+	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau \S+$`)
+	serve("serve server.properties", started, wantTopics) // It has the data directory of "make run".
+	serve("serve --test-api", started, func(string) { p.run("moldau test reset") })
+	// All tests must build here, but only the examples run. The check "test" runs the others.
+	run("make test", "GOFLAGS=-run=^Example "+os.Getenv("GOFLAGS"))
+}
