@@ -109,8 +109,8 @@ linters:
       # The fields of a system call's structures have other types on other systems.
       - path: _unix\.go$
         linters: [unconvert]
-      # Programs may print.
-      - path: ^cmd/
+      # Programs and examples may print.
+      - path: ^cmd/|example_test\.go$
         linters: [forbidigo]
         text: fmt\.Print
 

@@ -8,6 +8,6 @@
 // values cause a warning or a refusal). The package keeps no state.
 // Only ResolveProviderReferences reads files and environment variables.
 //
-// This package does not apply settings (see package broker) or store dynamic settings (see
+// This package does not apply settings (see package settings) or store dynamic settings (see
 // coordinator/controller).
 package config

@@ -6,6 +6,6 @@
 //
 // Begin with sender.go, then answer.go.
 //
-// Package txn decides which markers have to be written, and package broker manages the
+// Package txn decides which markers have to be written, and package shards manages the
 // connections.
 package marker

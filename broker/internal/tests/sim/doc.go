@@ -8,7 +8,7 @@
 //   - the coordinators, their runtime, and the sender of transaction markers
 //   - the log store, on an in-memory disk
 //
-// Simplified test code replaces the code that connects these parts: package broker, most request
+// Simplified test code replaces the code that connects these parts: package node, most request
 // handlers, the quorum's node, and package replication. docs/evidence/simulation.md has the exact
 // list, the invariants, and the deliberately inserted bugs that the simulation detects.
 //

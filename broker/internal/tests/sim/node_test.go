@@ -95,7 +95,7 @@ type node struct {
 }
 
 // process is a broker process on a node, from its start to its stop or crash. It is a simplified
-// replacement for package broker.
+// replacement for package node.
 type process struct {
 	*node
 
