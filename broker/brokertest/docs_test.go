@@ -52,7 +52,7 @@ func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 		t.Fatal(files, err)
 	}
 	function := regexp.MustCompile(`(?m)^func (?:\(\w \*?[A-Z]\w*\) )?([A-Z]\w*)\(`)
-	for _, file := range append(files, filepath.FromSlash("../internal/testcluster/hooks.go")) { // Rule, Hook and Request are there.
+	for _, file := range append(files, filepath.FromSlash("../internal/harness/testcluster/hooks.go")) { // Rule, Hook and Request are there.
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
