@@ -76,8 +76,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPar
 		byTopic[p.Topic] = append(byTopic[p.Topic], p.Partition)
 	}
 	for topic, numbers := range byTopic {
-		rt := kmsg.NewListOffsetsRequestTopic()
-		rt.Topic = topic
+		rt := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {
 			rp := kmsg.NewListOffsetsRequestTopicPartition()
 			rp.Partition, rp.Timestamp = n, timestamp

@@ -10,11 +10,9 @@ import (
 // DescribeMetadataQuorum returns the quorum state of the metadata partition and the addresses of the quorum's
 // nodes.
 func (cl *Client) DescribeMetadataQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	rt := kmsg.NewDescribeQuorumRequestTopic()
-	rt.Topic = "__cluster_metadata"
-	rt.Partitions = append(rt.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Topics = append(req.Topics, rt)
+	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}}},
+	}}
 	resp, err := sendToAnyBroker[*kmsg.DescribeQuorumResponse](ctx, cl, req)
 	if err != nil {
 		return nil, nil, err

@@ -93,7 +93,11 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			}
 		}
 		if f.group == "" {
-			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: toKgoOffsets(starts)}))
+			offsets := map[int32]kgo.Offset{}
+			for p, at := range starts {
+				offsets[p] = kgo.NewOffset().At(at)
+			}
+			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsets}))
 		}
 	}
 	cl, err := a.newClient(cmd.Context(), opts...)
@@ -120,15 +124,6 @@ func parseGroupStartOffset(from string) (kgo.Offset, error) {
 	}
 	return kgo.Offset{}, usageErrorf("--from %s: a new group starts at the beginning or at the end; "+
 		"use `moldau groups reset-offsets` for other offsets", from)
-}
-
-// toKgoOffsets converts per-partition start offsets to kgo.Offset values.
-func toKgoOffsets(starts map[int32]int64) map[int32]kgo.Offset {
-	out := map[int32]kgo.Offset{}
-	for p, at := range starts {
-		out[p] = kgo.NewOffset().At(at)
-	}
-	return out
 }
 
 // resolveConsumeRange returns the offset at which to start reading each partition, and the

@@ -50,12 +50,9 @@ func (r *topicReader) checkPartitionForUnreadRecords(ctx context.Context, leader
 	if r.committed {
 		req.IsolationLevel, level = 1, kgo.ReadCommitted()
 	}
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic, rt.TopicID = r.topic, id
 	rp := kmsg.NewFetchRequestTopicPartition()
 	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, offset, 1<<20
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{rp}}}
 	resp, err := req.RequestWith(ctx, leader)
 	switch {
 	case err != nil:

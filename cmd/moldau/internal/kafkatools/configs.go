@@ -370,8 +370,7 @@ func (t *configTool) alterEntityConfigs(ctx context.Context, set properties, rem
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		r.Configs = append(r.Configs, change{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(set[key])})
 	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = append(req.Resources, r)
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
 	resp, err := client.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err

@@ -53,6 +53,18 @@ func (p properties) withOverrides(pairs []string) properties {
 	return out
 }
 
+// valueOr returns a setting, even if it is empty, or the default if it is missing.
+func (p properties) valueOr(name, without string) string {
+	if value, ok := p[name]; ok {
+		return value
+	}
+	return without
+}
+
+func (p properties) isTrue(name string, without bool) bool {
+	return strings.EqualFold(strings.TrimSpace(p.valueOr(name, strconv.FormatBool(without))), "true")
+}
+
 // durationFromMillis parses a setting as a duration in milliseconds. It returns the given default if the
 // setting is not a number.
 func (p properties) durationFromMillis(name string, without time.Duration) time.Duration {

@@ -170,10 +170,9 @@ func (c *consoleConsumerTool) configure() error {
 			c.settings["auto.offset.reset"] = "earliest"
 		}
 	}
-	if _, ok := c.settings["isolation.level"]; c.o.has("isolation-level") {
+	c.settings["isolation.level"] = c.settings.valueOr("isolation.level", "read_uncommitted")
+	if c.o.has("isolation-level") {
 		c.settings["isolation.level"] = c.o.stringValue("isolation-level")
-	} else if !ok {
-		c.settings["isolation.level"] = "read_uncommitted"
 	}
 	if err := c.parseStartOffset(); err != nil {
 		return err

@@ -59,7 +59,7 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 // defaultMessageFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that
 // the user selected.
 type defaultMessageFormatter struct {
-	shown map[string]bool // shown["key"] is the property print.key, and so on.
+	shown []string // The columns whose property, such as print.key, is true.
 
 	keySeparator, lineSeparator, headersSeparator, nullLiteral []byte
 
@@ -70,18 +70,13 @@ type defaultMessageFormatter struct {
 var columns = []string{"timestamp", "partition", "offset", "delivery", "epoch", "headers", "key", "value"}
 
 func newDefaultMessageFormatter(e *Env, p properties) *defaultMessageFormatter {
-	f := &defaultMessageFormatter{shown: map[string]bool{"value": true}}
+	f := &defaultMessageFormatter{}
 	for _, c := range columns {
-		if v, ok := p["print."+c]; ok {
-			f.shown[c] = strings.EqualFold(strings.TrimSpace(v), "true")
+		if p.isTrue("print."+c, c == "value") {
+			f.shown = append(f.shown, c)
 		}
 	}
-	text := func(name, without string) []byte {
-		if v, ok := p[name]; ok {
-			return []byte(v)
-		}
-		return []byte(without)
-	}
+	text := func(name, without string) []byte { return []byte(p.valueOr(name, without)) }
 	f.keySeparator, f.lineSeparator = text("key.separator", "\t"), text("line.separator", "\n")
 	f.headersSeparator, f.nullLiteral = text("headers.separator", ","), text("null.literal", "null")
 	for name, to := range map[string]*deserializer{"key.deserializer": &f.key, "value.deserializer": &f.value, "headers.deserializer": &f.header} {
@@ -101,19 +96,13 @@ func newDefaultMessageFormatter(e *Env, p properties) *defaultMessageFormatter {
 }
 
 func (f *defaultMessageFormatter) writeRecord(w io.Writer, r *kgo.Record) error {
-	var shown []string
-	for _, c := range columns {
-		if f.shown[c] {
-			shown = append(shown, c)
-		}
-	}
 	var line []byte
-	for i, c := range shown {
+	for i, c := range f.shown {
 		var err error
 		if line, err = f.appendRecordField(line, c, r); err != nil {
 			return err
 		}
-		if i < len(shown)-1 {
+		if i < len(f.shown)-1 {
 			line = append(line, f.keySeparator...)
 		} else {
 			line = append(line, f.lineSeparator...)

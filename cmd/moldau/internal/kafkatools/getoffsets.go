@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -28,21 +27,14 @@ var getOffsetsOptions = []optionSpec{
 // runKafkaGetOffsets implements kafka-get-offsets.
 func runKafkaGetOffsets(ctx context.Context, e *Env, args []string) error {
 	failed := func(err error) error {
-		if _, ok := errors.AsType[*exitError](err); ok {
+		if isReported(err) {
 			return err
 		}
 		return exitWithMessage(e, "Error occurred: %s", toJavaException(err).message)
 	}
-	const about = "An interactive shell for getting topic-partition offsets."
-	if len(args) == 0 {
-		return e.exitWithUsage(getOffsetsOptions, about)
-	}
-	o, err := parseOptions(getOffsetsOptions, args)
+	o, err := e.parseArgs(getOffsetsOptions, args, "An interactive shell for getting topic-partition offsets.")
 	if err != nil {
 		return failed(err)
-	}
-	if err := e.handleHelpOrVersion(o, args, about); err != nil {
-		return err
 	}
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
@@ -50,10 +42,7 @@ func runKafkaGetOffsets(ctx context.Context, e *Env, args []string) error {
 	if err := e.validateBootstrapServers(o); err != nil {
 		return err
 	}
-	if err := printOffsets(ctx, e, o); err != nil {
-		return failed(err)
-	}
-	return nil
+	return failed(printOffsets(ctx, e, o))
 }
 
 func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {

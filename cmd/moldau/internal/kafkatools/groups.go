@@ -320,9 +320,7 @@ func (t *consumerGroupTool) list(ctx context.Context, types, states []string) er
 // selectedGroups returns the groups given with --group, or all groups if --all-groups is set.
 func (t *consumerGroupTool) selectedGroups(ctx context.Context) ([]string, error) {
 	if !t.o.has("all-groups") {
-		names := slices.Clone(t.o.allValues("group"))
-		slices.Sort(names)
-		return slices.Compact(names), nil
+		return slices.Compact(slices.Sorted(slices.Values(t.o.allValues("group")))), nil
 	}
 	groups, err := t.fetchGroupList(ctx, nil, nil)
 	var names []string

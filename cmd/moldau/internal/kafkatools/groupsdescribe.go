@@ -131,8 +131,7 @@ func formatAssignment(partitions []client.TopicPartition) string {
 	}
 	var out []string
 	for topic, numbers := range byTopic {
-		slices.Sort(numbers)
-		out = append(out, topic+":"+joinIDsWithCommas(numbers))
+		out = append(out, topic+":"+joinIDsWithCommas(slices.Sorted(slices.Values(numbers))))
 	}
 	slices.Sort(out)
 	return strings.Join(out, ";")

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/internal/client"
 )
 
@@ -101,10 +103,9 @@ func (t *consumerGroupTool) resetOffsets(ctx context.Context) error {
 // fetchGroupState returns the state of a group. A group that does not exist counts as dead.
 func (t *consumerGroupTool) fetchGroupState(ctx context.Context, name string) (string, error) {
 	groups, err := t.fetchGroupDescriptions(ctx, []string{name})
-	if err != nil {
-		if strings.HasSuffix(toJavaException(err).class, "GroupIdNotFoundException") {
-			return "Dead", nil
-		}
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return "Dead", nil
+	} else if err != nil {
 		return "", err
 	}
 	return groups[0].State, nil

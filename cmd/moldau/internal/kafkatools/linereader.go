@@ -27,19 +27,12 @@ func newKafkaException(format string, args ...any) error {
 // newTextRecordParser returns a textRecordParser configured with the console producer's reader
 // properties, such as null.marker.
 func newTextRecordParser(p properties) (*textRecordParser, error) {
-	text := func(name, without string) string {
-		if v, ok := p[name]; ok {
-			return v
-		}
-		return without
-	}
-	yes := func(name string) bool { return strings.EqualFold(strings.TrimSpace(p[name]), "true") }
 	r := &textRecordParser{
-		parseKey: yes("parse.key"), parseHeaders: yes("parse.headers"), ignoreError: yes("ignore.error"),
-		keySeparator: text("key.separator", "\t"), headersDelimiter: text("headers.delimiter", "\t"),
-		headersKeySeparator: text("headers.key.separator", ":"),
+		parseKey: p.isTrue("parse.key", false), parseHeaders: p.isTrue("parse.headers", false), ignoreError: p.isTrue("ignore.error", false),
+		keySeparator: p.valueOr("key.separator", "\t"), headersDelimiter: p.valueOr("headers.delimiter", "\t"),
+		headersKeySeparator: p.valueOr("headers.key.separator", ":"),
 	}
-	separator := text("headers.separator", ",")
+	separator := p.valueOr("headers.separator", ",")
 	r.nullMarker, r.hasNullMarker = p["null.marker"]
 	pairs := [][2][2]string{
 		{{"headers.delimiter", r.headersDelimiter}, {"headers.separator", separator}},

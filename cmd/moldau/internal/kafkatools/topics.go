@@ -186,9 +186,7 @@ func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, erro
 	if err := t.o.validateValues("topic", "partitions", "replication-factor", "replica-assignment"); err != nil {
 		return nil, err
 	}
-	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic = t.o.stringValue("topic")
-	topic.NumPartitions = int32(t.o.intValue("partitions", -1))
+	topic := kmsg.CreateTopicsRequestTopic{Topic: t.o.stringValue("topic"), NumPartitions: int32(t.o.intValue("partitions", -1))}
 	factor := t.o.intValue("replication-factor", -1)
 	var err error
 	if topic.ReplicaAssignment, err = parseReplicaAssignment(t.o.stringValue("replica-assignment")); err != nil {
@@ -221,8 +219,7 @@ func parseReplicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplica
 	}
 	var out []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	for i, partition := range strings.Split(strings.TrimRight(list, ","), ",") {
-		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		a.Partition = int32(i)
+		a := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i)}
 		var twice []string
 		for broker := range strings.SplitSeq(strings.TrimRight(partition, ":"), ":") {
 			id, err := strconv.ParseInt(strings.TrimSpace(broker), 10, 32)
