@@ -62,7 +62,7 @@ func playReadme(p *player) {
 		p.run("curl -fsSL " + console(log) + " " + console(p.step("make cluster")))
 	})
 	p.must(os.Remove(installed))
-	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau \S+$`)
+	p.wantOutput(run("make install", "GOBIN="+filepath.Dir(installed)), `(?m)^moldau version \S+$`)
 	serve("serve server.properties", started, wantTopics) // It has the data directory of "make run".
 	serve("serve --test-api", started, func(string) { p.run("moldau test reset") })
 	// All tests must build here, but only the examples run. The check "test" runs the others.
