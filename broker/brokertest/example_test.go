@@ -10,7 +10,7 @@ import (
 
 // A test starts a broker, lets the code under test write to it, and looks at what was written.
 func ExampleStart() {
-	var t *testing.T // The parameter of the test function.
+	t := new(testing.T) // Stands for the parameter of the test function.
 
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	client, err := kgo.NewClient(kgo.SeedBrokers(mb.Addrs()...))

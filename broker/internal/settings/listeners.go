@@ -273,6 +273,7 @@ func parseSecurityProtocolMap(text string) (map[string]security.Protocol, error)
 	return out, nil
 }
 
+// IsWildcardHost reports whether host is 0.0.0.0 or ::, which stand for all addresses of the machine.
 func IsWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
