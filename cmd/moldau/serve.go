@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -95,6 +96,14 @@ func (f *serveFlags) defineSettingFlags(cmd *cobra.Command) {
 		}
 		if len(args) == 1 {
 			f.configFile = args[0]
+		}
+		// A script passes an empty path if its variable is not set. The defaults would then start a node
+		// without the file's TLS and logins, in another data directory.
+		if f.configFile == "" && (len(args) == 1 || cmd.Flags().Changed("config")) {
+			return &cli.UsageError{Err: errors.New("the name of the settings file is empty; name a file or leave it out")}
+		}
+		if f.dataDir == "" && cmd.Flags().Changed("data-dir") {
+			return &cli.UsageError{Err: errors.New("--data-dir is empty; name a directory or leave the flag out")}
 		}
 		return nil
 	}

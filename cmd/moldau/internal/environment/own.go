@@ -24,6 +24,12 @@ func ownSettings() map[string]*config.SettingDefinition {
 func (src ConfigSources) settingsFromOwnVariables(env map[string]string) (_ map[string]string, err error) {
 	settings := map[string]string{}
 	for variable, d := range ownSettings() {
+		protects := d.IsSensitive() || d.Name == config.GenerateTLS
+		for _, long := range []string{prefix + variable, bitnamiPrefix + variable} {
+			if a, b := env[long], env[variable]; protects && a != "" && b != "" && a != b {
+				return nil, fmt.Errorf("%s and %s differ; remove one of the two", long, variable)
+			}
+		}
 		for _, name := range []string{prefix + variable, variable, variable + "_FILE"} { // The last one wins.
 			value, set := env[name]
 			inFile := name == variable+"_FILE"
@@ -32,7 +38,7 @@ func (src ConfigSources) settingsFromOwnVariables(env map[string]string) (_ map[
 			}
 			// Docker Compose passes an empty value if a variable is not set on the host. That must not
 			// turn off a protection in silence.
-			if value == "" && (d.IsSensitive() || d.Name == config.GenerateTLS) {
+			if value == "" && protects {
 				return nil, fmt.Errorf("%s is empty; give it a value or remove it", name)
 			}
 			if inFile {

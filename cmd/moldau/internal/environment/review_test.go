@@ -84,3 +84,16 @@ func TestVariablesOutsideContainers(t *testing.T) {
 		t.Error(diff, err)
 	}
 }
+
+func TestVariablesThatDisagreeOnAProtection(t *testing.T) {
+	for variables, refused := range map[string]bool{
+		"KAFKA_MOLDAU_TLS=true MOLDAU_TLS=false":     true,
+		"KAFKA_CFG_MOLDAU_TLS=true MOLDAU_TLS=false": true,
+		"KAFKA_MOLDAU_USERS=a:b MOLDAU_USERS=c:d":    true,
+		"KAFKA_MOLDAU_TLS=true MOLDAU_TLS=true":      false,
+	} {
+		if _, err := BuildStartupConfig(fakeContainer(variables)); (err != nil) != refused {
+			t.Errorf("%s: got %v", variables, err)
+		}
+	}
+}
