@@ -64,6 +64,7 @@ var composedNames = []struct{ names, part string }{
 	{`^sasl\.oauthbearer\.client\.credentials\.`, "sasl.oauthbearer.client.credentials.client."},
 	// Every value works, because the format is detected.
 	{`^ssl\.(key|trust)store\.type$`, ".location"},
+	{`^(offsets\.topic|transaction\.state\.log|share\.coordinator\.state\.topic)\.(num\.partitions|replication\.factor|segment\.bytes)$`, "replication.factor"},
 	// These are the bounds of group settings; see groupSettingBounds.
 	{`^group\.(consumer|share|streams)\.(min|max)\..*\.`, ".min."},
 }
