@@ -2,7 +2,6 @@ package nodetest
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -21,34 +20,20 @@ import (
 // advertises there. log returns the broker's log so far.
 func startForAdvertiseTest(t *testing.T, settings map[string]string) (ask func(from, dial string) string, log func() string) {
 	t.Helper()
-	w := &testBroker{t: t, net: memnet.New(), log: &logBuffer{}, done: make(chan error, 1)}
+	mem := memnet.New()
 	listen := func(network, address string) (net.Listener, error) {
-		l, err := w.net.Listen(network, address)
+		l, err := mem.Listen(network, address)
 		if err == nil && address == ":9092" {
 			l = wildcardListener{l}
 		}
 		return l, err
 	}
-	b, err := broker.New(broker.Config{
-		Dir: "/data", Settings: settings, FS: vfs.NewMemFS(), ListenFunc: listen,
-		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.Broker = b
-	ctx, stop := context.WithCancel(context.Background())
-	w.stop = stop
-	go func() { w.done <- b.Run(ctx) }()
-	<-b.Ready()
-	t.Cleanup(w.shutdown)
+	w := startOnNetwork(t, mem, broker.Config{Settings: settings, FS: vfs.NewMemFS(), ListenFunc: listen})
 	return func(from, dial string) string {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(dial), kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return w.net.DialFrom(ctx, from, network, dial)
 		}))
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		defer cl.Close()
 		meta, err := kadm.NewClient(cl).BrokerMetadata(t.Context())
 		if err != nil || len(meta.Brokers) != 1 {

@@ -25,30 +25,16 @@ func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 			metadata := func(topic string) (partitions int, err error) {
 				req := kmsg.NewPtrMetadataRequest()
 				req.AllowAutoTopicCreation = true
-				rt := kmsg.NewMetadataRequestTopic()
-				rt.Topic = &topic
-				req.Topics = append(req.Topics, rt)
+				req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 				resp, err := req.RequestWith(t.Context(), cl)
-				if err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, err)
 				return len(resp.Topics[0].Partitions), kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-			}
-			remove := func(topic string) {
-				req := kmsg.NewPtrDeleteTopicsRequest()
-				rt := kmsg.NewDeleteTopicsRequestTopic()
-				rt.Topic = &topic
-				req.TopicNames, req.Topics = []string{topic}, append(req.Topics, rt)
-				resp, err := req.RequestWith(t.Context(), cl)
-				if err != nil || resp.Topics[0].ErrorCode != 0 {
-					t.Fatalf("delete %s: %v, %+v", topic, err, resp)
-				}
 			}
 
 			if n, err := metadata("orders"); n != 1 || err != nil {
 				t.Fatalf("a new topic has %d partitions: %v", n, err)
 			}
-			remove("orders")
+			deleteTopic(t, cl, "orders")
 			for range 2 {
 				if _, err := metadata("orders"); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 					t.Errorf("just after the deletion: %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
@@ -59,7 +45,7 @@ func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 				t.Errorf("%v after the deletion: %d partitions, %v", recreateDelay, n, err)
 			}
 
-			remove("orders")
+			deleteTopic(t, cl, "orders")
 			createTopics(t, cl, 3, "orders")
 			if n, err := metadata("orders"); n != 3 || err != nil {
 				t.Errorf("created by CreateTopics at once after the deletion: %d partitions, %v", n, err)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -32,9 +33,7 @@ func TestCompactedTopic(t *testing.T) {
 				Topic: "table", Key: []byte(k), Value: []byte(v),
 				Headers: []kgo.RecordHeader{{Key: "of", Value: []byte(k + v)}},
 			}
-			if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, cl.ProduceSync(t.Context(), r).FirstErr())
 			want[k] = v
 			time.Sleep(2 * time.Millisecond) // Each record gets its own segment.
 		}
@@ -54,7 +53,9 @@ func TestCompactedTopic(t *testing.T) {
 		if again, got := readLatestValues(t, w, "table", 300); again != records || !maps.Equal(got, want) {
 			t.Errorf("after a restart %d records, %v", again, got)
 		}
-		setCleanupPolicy(t, cl, "table", "delete")
+		if code := alterSetting(t, cl, kmsg.ConfigResourceTypeTopic, "table", "cleanup.policy=delete"); code != 0 {
+			t.Fatalf("changing cleanup.policy: error code %d", code)
+		}
 		deleteRecordsBefore(t, cl, "table", 300)
 		w.shutdown()
 	})
@@ -92,9 +93,7 @@ func TestCleanerSettings(t *testing.T) {
 				createTopicWithConfigs(t, cl, "table", map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
 				for i := range 60 {
 					r := &kgo.Record{Topic: "table", Key: fmt.Append(nil, i%30), Value: []byte("v")}
-					if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-						t.Fatal(err)
-					}
+					mustSucceed(t, cl.ProduceSync(t.Context(), r).FirstErr())
 					time.Sleep(2 * time.Millisecond) // Each record gets its own segment.
 				}
 				time.Sleep(tc.wait)
@@ -114,19 +113,12 @@ func createCompactedTopic(t *testing.T, cl *kgo.Client, topic string) {
 
 func createTopicWithConfigs(t *testing.T, cl *kgo.Client, topic string, settings map[string]string) {
 	t.Helper()
-	req := kmsg.NewPtrCreateTopicsRequest()
-	rt := kmsg.NewCreateTopicsRequestTopic()
-	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = topic, 1, 1
+	configs := map[string]*string{}
 	for name, value := range settings {
-		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = name, &value
-		rt.Configs = append(rt.Configs, c)
+		configs[name] = &value
 	}
-	req.Topics = append(req.Topics, rt)
-	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil || resp.Topics[0].ErrorCode != 0 {
-		t.Fatal(resp, err)
-	}
+	_, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, configs, topic)
+	mustSucceed(t, err)
 }
 
 // readLatestValues reads a topic up to the record at offset end-1. It returns the number of records and the
@@ -155,33 +147,10 @@ func readLatestValues(t *testing.T, w *testBroker, topic string, end int64) (rec
 	return records, values
 }
 
-func setCleanupPolicy(t *testing.T, cl *kgo.Client, topic, policy string) {
-	t.Helper()
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, topic
-	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	c.Name, c.Value = "cleanup.policy", &policy
-	r.Configs = append(r.Configs, c)
-	req.Resources = append(req.Resources, r)
-	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil || resp.Resources[0].ErrorCode != 0 {
-		t.Fatal(resp, err)
-	}
-}
-
 func deleteRecordsBefore(t *testing.T, cl *kgo.Client, topic string, offset int64) {
 	t.Helper()
-	req := kmsg.NewPtrDeleteRecordsRequest()
-	rt := kmsg.NewDeleteRecordsRequestTopic()
-	rt.Topic = topic
-	p := kmsg.NewDeleteRecordsRequestTopicPartition()
-	p.Offset = offset
-	rt.Partitions = append(rt.Partitions, p)
-	req.Topics = append(req.Topics, rt)
-	req.TimeoutMillis = 1000
-	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 || resp.Topics[0].Partitions[0].LowWatermark != offset {
+	resp, err := kadm.NewClient(cl).DeleteRecords(t.Context(), offsetAt(topic, offset))
+	if p := resp[topic][0]; err != nil || p.Err != nil || p.LowWatermark != offset {
 		t.Fatal(resp, err)
 	}
 }

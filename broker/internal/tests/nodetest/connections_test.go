@@ -1,7 +1,6 @@
 package nodetest
 
 import (
-	"context"
 	"errors"
 	"io"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
@@ -72,9 +70,7 @@ func TestConnectionRateOfZero(t *testing.T) {
 func (w *testBroker) tryConnectFrom(t *testing.T, ip string) string {
 	t.Helper()
 	nc, err := w.net.DialFrom(t.Context(), ip, "tcp", memAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	defer nc.Close()
 	h := protocol.RequestHeader{Key: 18, Correlation: 1} // ApiVersions.
 	frame := protocol.AppendRequestHeader([]byte{0, 0, 0, 0}, h)
@@ -97,26 +93,9 @@ func (w *testBroker) tryConnectFrom(t *testing.T, ip string) string {
 // close every connection.
 func TestNobodyMayConnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := memnet.New()
-		b, err := broker.New(broker.Config{
-			Dir: "/data", Listen: memAddr, FS: vfs.NewMemFS(), ListenFunc: net.Listen,
-			Settings: map[string]string{"max.connections.per.ip": "0"},
-		})
-		if err != nil {
-			t.Fatal(err)
+		_, err := tryStartBroker(t, vfs.NewMemFS(), map[string]string{"max.connections.per.ip": "0"})
+		if refused, ok := errors.AsType[*broker.SettingError](err); !ok || refused.Name != "max.connections.per.ip" {
+			t.Errorf("the start returned %v, want a *SettingError for max.connections.per.ip", err)
 		}
-		ctx, stop := context.WithCancel(t.Context())
-		defer stop()
-		done := make(chan error, 1)
-		go func() { done <- b.Run(ctx) }()
-		select {
-		case <-b.Ready():
-			t.Error("it serves")
-		case err := <-done:
-			if refused, ok := errors.AsType[*broker.SettingError](err); !ok || refused.Name != "max.connections.per.ip" {
-				t.Error(err)
-			}
-		}
-		stop()
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -32,29 +33,24 @@ func pollAndCommit(t *testing.T, cl *kgo.Client, long time.Duration, into map[in
 	for ctx.Err() == nil {
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			n, err := strconv.Atoi(string(r.Value))
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			into[n]++
 		})
-		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, cl.CommitUncommittedOffsets(t.Context()))
 		cl.AllowRebalance()
 	}
 }
 
 func createTopics(t *testing.T, cl *kgo.Client, partitions int32, names ...string) {
 	t.Helper()
-	req := kmsg.NewPtrCreateTopicsRequest()
-	for _, name := range names {
-		ct := kmsg.NewCreateTopicsRequestTopic()
-		ct.Topic, ct.NumPartitions, ct.ReplicationFactor = name, partitions, 1
-		req.Topics = append(req.Topics, ct)
-	}
-	if _, err := req.RequestWith(t.Context(), cl); err != nil {
-		t.Fatal(err)
-	}
+	created, err := kadm.NewClient(cl).CreateTopics(t.Context(), partitions, 1, nil, names...)
+	mustSucceed(t, err, created.Error())
+}
+
+func deleteTopic(t *testing.T, cl *kgo.Client, topic string) {
+	t.Helper()
+	_, err := kadm.NewClient(cl).DeleteTopic(t.Context(), topic)
+	mustSucceed(t, err)
 }
 
 func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeResponseGroup {
@@ -62,9 +58,7 @@ func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeRespo
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{"g"}
 	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return resp.Groups[0]
 }
 
@@ -113,7 +107,7 @@ func TestConsumerGroup(t *testing.T) {
 
 		after := disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
 		w.shutdown()
-		again := startOnNetwork(t, w.net, after, nil)
+		again := startOnNetwork(t, w.net, memConfig(after, nil))
 		produce(t, p, "lines-b", 40, 60)
 		for range 6 {
 			pollAndCommit(t, one, 5*time.Second, got)

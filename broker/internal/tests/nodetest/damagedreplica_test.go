@@ -46,18 +46,12 @@ func TestDamagedReplicaDoesNotLead(t *testing.T) {
 					n.launch(id, "broker")
 					n.awaitReady(id)
 				}
-				if _, err := n.admin(4).CreateTopic(t.Context(), 1, 2, nil, "lines"); err != nil {
-					t.Fatal(err)
-				}
-				if err := n.client(4).ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("acknowledged")}).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
+				n.createTopic(4, "lines", 1, 2)
+				mustSucceed(t, n.client(4).ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("acknowledged")}).FirstErr())
 				n.stopNode(5)
 				n.stopNode(4)
 				time.Sleep(time.Minute)
-				if err := damage(n.disks[4]); err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, damage(n.disks[4]))
 				for _, id := range []int{4, 5} {
 					n.launch(id, "broker")
 					n.awaitReady(id)
@@ -81,17 +75,13 @@ func TestControllerWithShortenedLogDoesNotVote(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("broker,controller")
 		n.stopNode(3)
-		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "committed"); err != nil {
-			t.Fatal(err)
-		}
+		n.createTopic(1, "committed", 1, 1)
 		n.stopNode(1)
 		n.stopNode(2)
-		err := editFile(n.disks[2], "/data/"+metadataDir+"/00000000000000000000.log", func(b []byte) []byte {
+		err := editFile(n.disks[2], firstSegment, func(b []byte) []byte {
 			return b[:strings.Index(string(b), "committed")]
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		n.launch(3, "broker,controller")
 		for range 2 { // The node must remember the loss after a restart.
 			n.stopNode(2)

@@ -25,13 +25,7 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 			t.Helper()
 			cl := w.client(kgo.TransactionalID(id))
 			defer cl.Close()
-			if err := cl.BeginTransaction(); err != nil {
-				t.Fatal(err)
-			}
-			produce(t, cl, "lines", 0, 1)
-			if err := cl.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
-				t.Fatalf("%s: %v", id, err)
-			}
+			produceInTxn(t, cl, "lines", true, "0")
 		}
 		groups := func(do func(adm *kadm.Client, group string)) {
 			cl := w.client()
@@ -44,23 +38,12 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 			transact(fmt.Sprint("t", i))
 		}
 		groups(func(adm *kadm.Client, group string) {
-			offsets := make(kadm.Offsets)
-			offsets.AddOffset("lines", 0, 1, -1)
-			if err := adm.CommitAllOffsets(t.Context(), group, offsets); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, adm.CommitAllOffsets(t.Context(), group, offsetAt("lines", 1)))
 		})
 		w.shutdown()
 		for _, topic := range []string{offsetsTopic, transactionsTopic} {
 			path := filepath.Join("/data", topic+"-0", "00000000000000000000.log")
-			log, err := vfs.ReadFile(disk, path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			log[len(log)/2] ^= 1
-			if err := vfs.WriteFileAtomic(disk, path, log); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, editFile(disk, path, func(log []byte) []byte { log[len(log)/2] ^= 1; return log }))
 		}
 		w = startBroker(t, disk, settings)
 		for i := range 9 {
@@ -69,9 +52,7 @@ func TestDamagedCoordinatorLogs(t *testing.T) {
 		lost := 0
 		groups(func(adm *kadm.Client, group string) {
 			got, err := adm.FetchOffsets(t.Context(), group)
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			if _, ok := got.Lookup("lines", 0); !ok {
 				lost++
 			}

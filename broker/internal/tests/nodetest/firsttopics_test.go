@@ -1,9 +1,7 @@
 package nodetest
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,23 +19,8 @@ import (
 // It returns the broker's log.
 func withBroker(t *testing.T, c broker.Config, ask func(*testBroker)) string {
 	t.Helper()
-	w := &testBroker{t: t, net: memnet.New(), log: &logBuffer{}, done: make(chan error, 1)}
-	c.Dir, c.Listen, c.ListenFunc = "/data", memAddr, w.net.Listen
-	c.Logger = slog.New(slog.NewTextHandler(w.log, nil))
-	b, err := broker.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.Broker = b
-	ctx, stop := context.WithCancel(t.Context())
-	w.stop = stop
-	go func() { w.done <- b.Run(ctx) }()
-	select {
-	case <-b.Ready():
-	case err := <-w.done:
-		stop()
-		t.Fatalf("the broker ended: %v", err)
-	}
+	c.Listen = memAddr
+	w := startOnNetwork(t, memnet.New(), c)
 	ask(w)
 	w.shutdown()
 	return w.log.String()
@@ -48,9 +31,7 @@ func withBroker(t *testing.T, c broker.Config, ask func(*testBroker)) string {
 func describeTopicSetting(t *testing.T, cl *kgo.Client, topic, key string) string {
 	t.Helper()
 	configs, err := kadm.NewClient(cl).DescribeTopicConfigs(t.Context(), topic)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	for _, c := range configs[0].Configs {
 		if c.Key == key {
 			return c.MaybeValue()
@@ -76,9 +57,7 @@ func TestFirstTopics(t *testing.T) {
 			cl := w.client()
 			defer cl.Close()
 			topics, err := kadm.NewClient(cl).ListTopics(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			got := map[string]int{}
 			for _, topic := range topics {
 				got[topic.Topic] = len(topic.Partitions)

@@ -22,9 +22,7 @@ func TestFormatNamesTheCluster(t *testing.T) {
 		Settings: map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0"},
 	}
 	levels, err := broker.Format(cfg, broker.FirstVoters{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	if len(levels) == 0 || levels[0].Name != "metadata.version" {
 		t.Errorf("begins with %v, want metadata.version first", levels)
 	}
@@ -32,10 +30,7 @@ func TestFormatNamesTheCluster(t *testing.T) {
 		t.Errorf("formatted twice: %v", err)
 	}
 	cfg.ClusterID = "MkU3OEVBNTcwNTJENDM2Qk"
-	b, err := broker.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := newBroker(t, cfg)
 	if _, ok := errors.AsType[*broker.ForeignDirectoryError](b.Run(t.Context())); !ok {
 		t.Error("a broker of another cluster took the directory")
 	}
@@ -43,8 +38,7 @@ func TestFormatNamesTheCluster(t *testing.T) {
 
 // formatNode formats the disk of a node that knows three bootstrap servers.
 func (n *testCluster) formatNode(id int, first broker.FirstVoters) error {
-	n.extra["controller.quorum.voters"] = ""
-	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
+	n.useBootstrapServers()
 	settings := maps.Clone(n.extra)
 	settings["node.id"] = strconv.Itoa(id)
 	settings["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093", id)
@@ -67,9 +61,7 @@ func TestFormatWithFirstVoters(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newTestCluster(t)
 				for i, first := range firsts {
-					if err := n.formatNode(i+1, first); err != nil {
-						t.Fatal(err)
-					}
+					mustSucceed(t, n.formatNode(i+1, first))
 					n.launch(i+1, "broker,controller")
 				}
 				n.awaitReady(1, 2)

@@ -49,16 +49,12 @@ func (n *testCluster) expectExitError(id int, parts ...string) {
 	}
 }
 
-// describeQuorum sends DescribeQuorum to a node and returns the state of the metadata partition.
-func (n *testCluster) describeQuorum(of int) kmsg.DescribeQuorumResponseTopicPartition {
+// describeQuorum asks a node for the state of the metadata partition.
+func (n *testCluster) describeQuorum(of int) *kmsg.DescribeQuorumResponse {
 	n.t.Helper()
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := req.RequestWith(n.t.Context(), n.client(of))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	return resp.Topics[0].Partitions[0]
+	return mustRequest[*kmsg.DescribeQuorumResponse](n.t, n.client(of), req)
 }
 
 func TestBootstrapServersFormACluster(t *testing.T) {
@@ -118,7 +114,7 @@ func TestReplaceVoter(t *testing.T) {
 			t.Errorf("the log does not say what to do:\n%s", m.log)
 		}
 		time.Sleep(5 * time.Second)
-		q := n.describeQuorum(1)
+		q := n.describeQuorum(1).Topics[0].Partitions[0]
 		old, fresh := q.CurrentVoters[2], q.Observers[0]
 		add(fresh.ReplicaDirectoryID, kerr.DuplicateVoter)
 		remove(fresh, kerr.VoterNotFound)
@@ -129,7 +125,7 @@ func TestReplaceVoter(t *testing.T) {
 		// After the leader is removed, two voters remain, so every majority needs the new voter.
 		remove(q.CurrentVoters[q.LeaderID-1], nil)
 		time.Sleep(10 * time.Second)
-		if now := n.describeQuorum(1); now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
+		if now := n.describeQuorum(1).Topics[0].Partitions[0]; now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
 			t.Errorf("after leader %d was removed: %+v", q.LeaderID, now)
 		}
 		if _, err := n.admin(int(q.LeaderID)).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
@@ -152,11 +148,8 @@ func TestVoterChangesItsAddress(t *testing.T) {
 		n.launch(moved, "broker,controller")
 		n.awaitReady(moved)
 		time.Sleep(10 * time.Second)
-		req := kmsg.NewPtrDescribeQuorumRequest()
-		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-		resp, err := req.RequestWith(t.Context(), n.client(leader))
-		if err != nil || resp.Nodes[moved-1].Listeners[0].Host != "moved" {
-			t.Fatalf("the quorum is %+v, %v", resp, err)
+		if q := n.describeQuorum(leader); q.Nodes[moved-1].Listeners[0].Host != "moved" {
+			t.Fatalf("the quorum is %+v", q)
 		}
 		n.stopNode(leader)
 		if _, err := n.admin(moved%3+1).CreateTopic(t.Context(), 1, 2, nil, "t"); err != nil {
@@ -172,9 +165,7 @@ func TestWipedControllerDoesNotVote(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("broker,controller")
 		n.stopNode(3)
-		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "committed"); err != nil {
-			t.Fatal(err)
-		}
+		n.createTopic(1, "committed", 1, 1)
 		n.stopNode(1)
 		n.stopNode(2)
 		n.disks[2] = nil
@@ -231,9 +222,7 @@ func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 			n.stopNode(id)
 		}
 		before, err := vfs.ReadFile(n.disks[1], "/data/.kafka_cleanshutdown")
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		n.launch(1, "broker,controller")
 		time.Sleep(10 * time.Second)
 		n.stopNode(1)
@@ -250,13 +239,9 @@ func TestDirectoryWithoutID(t *testing.T) {
 		n := newTestCluster(t)
 		n.launchThreeNodes("broker,controller")
 		n.stopNode(3)
-		text, err := vfs.ReadFile(n.disks[3], "/data/meta.properties")
-		if err == nil {
-			err = vfs.WriteFileAtomic(n.disks[3], "/data/meta.properties", regexp.MustCompile(`directory\.id=.*\n`).ReplaceAll(text, nil))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, editFile(n.disks[3], "/data/meta.properties", func(text []byte) []byte {
+			return regexp.MustCompile(`directory\.id=.*\n`).ReplaceAll(text, nil)
+		}))
 		n.launch(3, "broker,controller")
 		n.awaitReady(3)
 	})
@@ -274,9 +259,7 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 		find := func() error {
 			req := &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"g"}}
 			resp, err := req.RequestWith(t.Context(), n.client(1).SeedBrokers()[0])
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			return kerr.ErrorForCode(resp.Coordinators[0].ErrorCode)
 		}
 		if err := find(); !errors.Is(err, kerr.CoordinatorNotAvailable) {
@@ -335,9 +318,7 @@ func TestConflictOutlivesRestart(t *testing.T) {
 		n.launchThreeNodes("controller")
 		n.launch(7, "broker")
 		n.awaitReady(7)
-		if _, err := n.admin(7).CreateTopic(t.Context(), 50, 1, nil, "t"); err != nil {
-			t.Fatal(err)
-		}
+		n.createTopic(7, "t", 50, 1)
 		time.Sleep(time.Second)
 		for id := 1; id <= 3; id++ {
 			n.stopNode(id)

@@ -1,10 +1,9 @@
 package nodetest
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"maps"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,11 +28,7 @@ func TestStartOnFullDisk(t *testing.T) {
 				w := startBroker(t, disk, nil)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 20)
-				offsets := make(kadm.Offsets)
-				offsets.AddOffset("lines", 0, 7, -1)
-				if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsets); err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsetAt("lines", 7)))
 				cl.Close()
 				w.shutdown()
 
@@ -53,9 +48,7 @@ func TestStartOnFullDisk(t *testing.T) {
 				cl = w.client(kgo.ConsumeTopics("lines"))
 				consume(t, cl, 20)
 				got, err := kadm.NewClient(cl).FetchOffsets(t.Context(), "g")
-				if err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, err)
 				if o, ok := got.Lookup("lines", 0); !ok || o.At != 7 {
 					t.Errorf("the group has committed %v", got)
 				}
@@ -71,21 +64,16 @@ func TestStartOnFullDisk(t *testing.T) {
 // the error must be ENOSPC and must name a file.
 func startOnFullDisk(t *testing.T, fsys vfs.FS) {
 	t.Helper()
-	b, err := broker.New(broker.Config{Dir: "/data", FS: fsys, Listen: memAddr, ListenFunc: memnet.New().Listen})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	done := make(chan error, 1)
-	go func() { done <- b.Run(ctx) }()
+	w := launchBroker(t, memnet.New(), broker.Config{FS: fsys, Listen: memAddr})
+	defer w.stop()
+	var err error
 	served := false
 	select {
-	case <-b.Ready():
+	case <-w.Ready():
 		served = true
-		stop()
-		err = <-done
-	case err = <-done:
+		w.stop()
+		err = <-w.done
+	case err = <-w.done:
 	}
 	switch {
 	case err == nil && served:
@@ -94,32 +82,11 @@ func startOnFullDisk(t *testing.T, fsys vfs.FS) {
 	}
 }
 
-// readSegmentFiles returns the content of every log segment under dir, by path.
+// readSegmentFiles returns the contents of the segments below dir, by name.
 func readSegmentFiles(t *testing.T, disk vfs.FS, dir string) map[string]string {
 	t.Helper()
-	found := map[string]string{}
-	logs, err := disk.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, log := range logs {
-		if !log.IsDir() {
-			continue
-		}
-		files, err := disk.ReadDir(filepath.Join(dir, log.Name()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range files {
-			if name := filepath.Join(dir, log.Name(), f.Name()); strings.HasSuffix(name, ".log") {
-				b, err := vfs.ReadFile(disk, name)
-				if err != nil {
-					t.Fatal(err)
-				}
-				found[name] = string(b)
-			}
-		}
-	}
+	found := readTree(t, disk, dir)
+	maps.DeleteFunc(found, func(name, _ string) bool { return !strings.HasSuffix(name, ".log") })
 	if len(found) == 0 {
 		t.Fatal("no segments below " + dir)
 	}

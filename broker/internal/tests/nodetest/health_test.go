@@ -20,9 +20,7 @@ func (n *testCluster) expectAdminResponse(id int, path string, status int, text 
 	n.t.Helper()
 	web := &http.Client{Transport: &http.Transport{DialContext: n.net.Dial, DisableKeepAlives: true}}
 	resp, err := web.Get(fmt.Sprintf("http://node-%d:9464%s", id, path))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	mustSucceed(n.t, err)
 	defer resp.Body.Close()
 	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), text) {
 		n.t.Fatalf("%s of node %d: %d %q, want %d and %q", path, id, resp.StatusCode, body, status, text)
@@ -55,9 +53,7 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 		expect("/v1/broker-state", 200, `{"brokerState":3}`)
 		expect("/metrics", 200, "moldau_")
 
-		if _, err := n.admin(2).CreateTopic(t.Context(), 2, 3, nil, "orders"); err != nil {
-			t.Fatal(err)
-		}
+		n.createTopic(2, "orders", 2, 3)
 		n.stopNode(1)
 		var mayReplicate atomic.Bool
 		n.dial = func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -94,7 +94,7 @@ func newRequestFuzzer(t *testing.T, seed uint64, most *peakAllocation) *requestF
 
 // serveInMemory runs a broker that has the topics t and u.
 func serveInMemory(t *testing.T, log *logBuffer) (env *api.HandlerEnv, stop func()) {
-	b, err := broker.New(broker.Config{
+	b := newBroker(t, broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: listenIdle, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Topics: []broker.Topic{{Name: "t", Partitions: 1}, {Name: "u", Partitions: 3}}, Harness: captureEnv(&env),
 		Settings: map[string]string{
@@ -102,9 +102,6 @@ func serveInMemory(t *testing.T, log *logBuffer) (env *api.HandlerEnv, stop func
 			"moldau.admin.listener": "localhost:9464", // It enables the telemetry APIs.
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()

@@ -31,9 +31,7 @@ func TestDeletedShardTopics(t *testing.T) {
 			defer cl.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			offsets := make(kadm.Offsets)
-			offsets.AddOffset("lines", 0, 7, -1)
-			return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets)
+			return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsetAt("lines", 7))
 		},
 	} {
 		t.Run(topic, func(t *testing.T) {
@@ -46,9 +44,7 @@ func TestDeletedShardTopics(t *testing.T) {
 					if err := use(t, w); err != nil {
 						t.Fatalf("after %d deletions: %v", i, err)
 					}
-					if _, err := kadm.NewClient(cl).DeleteTopic(t.Context(), topic); err != nil {
-						t.Fatal(err)
-					}
+					deleteTopic(t, cl, topic)
 				}
 				w.shutdown()
 			})
@@ -74,9 +70,7 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 			defer cl.Close()
 			for i := range keys {
 				got, err := kadm.NewClient(cl).FetchOffsets(t.Context(), fmt.Sprint("g", i))
-				if err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, err)
 				if o, ok := got.Lookup("lines", 0); !ok || o.At != 7 {
 					t.Errorf("group g%d has committed %v", i, got)
 				}
@@ -89,12 +83,8 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 				w := startBroker(t, disk, txnSettings)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 1)
-				offsets := make(kadm.Offsets)
-				offsets.AddOffset("lines", 0, 7, -1)
 				for i := range keys {
-					if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), fmt.Sprint("g", i), offsets); err != nil {
-						t.Fatal(err)
-					}
+					mustSucceed(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), fmt.Sprint("g", i), offsetAt("lines", 7)))
 					producerEpoch(t, w, fmt.Sprint("t", i))
 				}
 				cl.Close()
@@ -103,9 +93,7 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 				cl = w.client()
 				defer cl.Close()
 				added, err := kadm.NewClient(cl).UpdatePartitions(t.Context(), 11, topic)
-				if err := cmp.Or(err, added.Error()); err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, cmp.Or(err, added.Error()))
 				check(t, w)
 				w.shutdown()
 			})
@@ -119,8 +107,6 @@ func producerEpoch(t *testing.T, w *testBroker, id string) int16 {
 	cl := w.client(kgo.TransactionalID(id))
 	defer cl.Close()
 	_, epoch, err := cl.ProducerID(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return epoch
 }

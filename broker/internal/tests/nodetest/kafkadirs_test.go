@@ -34,9 +34,7 @@ func copyToMemory(t *testing.T, from fs.FS, dir string) *vfs.MemFS {
 		}
 		return vfs.WriteFileAtomic(disk, target, content)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return disk
 }
 
@@ -44,9 +42,7 @@ func copyToMemory(t *testing.T, from fs.FS, dir string) *vfs.MemFS {
 // Apache Kafka. The cluster must keep its metadata.version until the operator raises it.
 func TestDirectoriesOfApacheKafka(t *testing.T) {
 	archive, err := zip.OpenReader("../../../../logstore/testdata/kafka-4.4.zip")
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	defer archive.Close()
 	for level, files := range map[metadata.VersionLevel]fs.FS{
 		metadata.Level42IV1: os.DirFS("../../../../logstore/testdata/kafka-4.2"), metadata.Level44IV2: archive,
@@ -85,9 +81,7 @@ func (n *testCluster) checkUpgradeFromLevel(first metadata.VersionLevel) {
 		n.launch(1, "broker,controller")
 		n.awaitReady(1)
 		versions, err := n.admin(1).ApiVersions(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		for _, f := range versions.Sorted()[0].Raw().FinalizedFeatures {
 			if f.Name == metadata.FeatureMetadataVersion && f.MaxVersionLevel != int16(level) {
 				t.Errorf("metadata.version is %d, want %d", f.MaxVersionLevel, level)

@@ -13,9 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // fileHarms are the ways in which a test can damage a file, by name. A nil function means that the
@@ -35,9 +33,7 @@ func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ..
 	t.Helper()
 	dir := "/data/" + metadataDir
 	files, err := disk.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	for _, f := range files {
 		if !slices.ContainsFunc(patterns, func(p string) bool { ok, _ := filepath.Match(p, f.Name()); return ok }) {
 			continue
@@ -45,14 +41,9 @@ func damageMetadataFiles(t *testing.T, disk *vfs.MemFS, harm string, patterns ..
 		found = true
 		path := filepath.Join(dir, f.Name())
 		if change := fileHarms[harm]; change == nil {
-			err = disk.Remove(path)
-		} else if before, readErr := vfs.ReadFile(disk, path); readErr != nil {
-			err = readErr
+			mustSucceed(t, disk.Remove(path))
 		} else {
-			err = vfs.WriteFileAtomic(disk, path, change(before))
-		}
-		if err != nil {
-			t.Fatal(err)
+			mustSucceed(t, editFile(disk, path, change))
 		}
 	}
 	return found
@@ -106,7 +97,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 func checkTwoStarts(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
 	t.Helper()
 	for life := range 2 {
-		w, err := tryStartBroker(t, memnet.New(), disk, disk, settings)
+		w, err := tryStartBroker(t, disk, settings)
 		if err != nil {
 			return err.Error()
 		}
@@ -132,16 +123,11 @@ func checkTwoStarts(t *testing.T, disk *vfs.MemFS, settings map[string]string) (
 func TestDamagedMetadataInCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "broker,controller")
-		}
-		n.awaitReady(1, 2, 3)
+		n.launchThreeNodes("broker,controller")
 		topics := 0
 		for _, files := range [][]string{{"*.log"}, {"*.checkpoint"}, {"*.log", "*.checkpoint"}} {
 			for _, harm := range slices.Sorted(maps.Keys(fileHarms)) {
-				if _, err := n.admin(1).CreateTopic(t.Context(), 1, 3, nil, fmt.Sprint("t", topics)); err != nil {
-					t.Fatal(err)
-				}
+				n.createTopic(1, fmt.Sprint("t", topics), 1, 3)
 				topics++
 				n.stopNode(2)
 				damageMetadataFiles(t, n.disks[2], harm, files...)
@@ -176,8 +162,7 @@ func TestHoleInMetadataLogOfVoter(t *testing.T) {
 			n.stopNode(3)
 			for _, topic := range []string{"before", "in-the-hole", "after"} {
 				time.Sleep(2 * time.Second)
-				_, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, topic)
-				mustSucceed(t, err)
+				n.createTopic(2, topic, 1, 1)
 			}
 			time.Sleep(time.Second)
 			atKill := n.disks[2].SimulateCrash(nil, vfs.CrashKeepAll)
@@ -239,28 +224,20 @@ func TestDamagedMetadataBatchHeader(t *testing.T) {
 		for at := range 17 {
 			topic := fmt.Sprintf("topic-%02d", at)
 			for _, name := range []string{topic, topic + "-next"} { // Only a following batch reveals a damaged epoch.
-				if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, name); err != nil {
-					t.Fatal(err)
-				}
+				n.createTopic(2, name, 1, 1)
 			}
 			time.Sleep(time.Second) // Node 2 copies the records.
 			n.stopNode(2)
-			const segment = "/data/" + metadataDir + "/00000000000000000000.log"
 			var intact []byte
-			if err := editFile(n.disks[2], segment, func(log []byte) []byte {
-				b := batch.Batch(log)
-				for !bytes.Contains(b[:b.Size()], []byte(topic)) {
-					b = b[b.Size():]
-				}
+			mustSucceed(t, editFile(n.disks[2], firstSegment, func(log []byte) []byte {
+				b := batchWith(log, topic)
 				intact = bytes.Clone(b[:b.Size()])
 				b[at] ^= 0x10
 				return log
-			}); err != nil {
-				t.Fatal(err)
-			}
+			}))
 			n.launch(2, "broker,controller")
 			n.awaitReady(2)
-			if log, err := vfs.ReadFile(n.disks[2], segment); !bytes.Contains(log, intact) {
+			if log, err := vfs.ReadFile(n.disks[2], firstSegment); !bytes.Contains(log, intact) {
 				t.Fatalf("byte %d of the header was not repaired: %v\n%s", at, err, n.all[2].log)
 			}
 		}

@@ -29,24 +29,14 @@ func TestCoordinatorMetrics(t *testing.T) {
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		offsets := make(kadm.Offsets)
-		offsets.AddOffset("lines", 0, 7, -1)
-		if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsets); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsetAt("lines", 7)))
 
 		web := &http.Client{Transport: &http.Transport{DialContext: w.net.Dial, DisableKeepAlives: true}}
 		resp, err := web.Get("http://" + address + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		page, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := resp.Body.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
+		mustSucceed(t, resp.Body.Close())
 		values := map[string]string{}
 		for line := range strings.Lines(string(page)) {
 			if name, value, ok := strings.Cut(strings.TrimSpace(line), " "); ok {

@@ -17,9 +17,7 @@ func (n *testCluster) expectTopicLayout(at int, topic string, partitions, replic
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
 	resp, err := req.RequestWith(n.t.Context(), n.client(at).SeedBrokers()[0])
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	mustSucceed(n.t, err)
 	if got := resp.Topics[0].Partitions; len(got) != partitions || len(got[0].Replicas) != replicas {
 		n.t.Errorf("%s has %+v, want %d partitions with %d replicas", topic, got, partitions, replicas)
 	}
@@ -89,9 +87,7 @@ func TestInternalTopicWaitsForConfiguredReplicas(t *testing.T) {
 		}
 		n.launch(2, "broker")
 		n.awaitReady(2)
-		if err := n.admin(1).FindGroupCoordinators(t.Context(), "late").Error(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, n.admin(1).FindGroupCoordinators(t.Context(), "late").Error())
 		time.Sleep(time.Second)
 		n.expectTopicLayout(1, offsetsTopic, 1, 2)
 	})

@@ -13,18 +13,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
+
+// offsetAt names one offset of partition 0.
+func offsetAt(topic string, offset int64) kadm.Offsets {
+	return kadm.Offsets{topic: {0: {Topic: topic, At: offset, LeaderEpoch: -1}}}
+}
 
 // commitOnce commits an offset of partition 0 of a topic, without the client's retries.
 func commitOnce(t *testing.T, cl *kgo.Client, group, topic string, offset int64) error {
 	t.Helper()
 	topics, err := kadm.NewClient(cl).ListTopics(t.Context(), topic)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group = group
 	rt := kmsg.NewOffsetCommitRequestTopic()
@@ -34,9 +36,7 @@ func commitOnce(t *testing.T, cl *kgo.Client, group, topic string, offset int64)
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := cl.Broker(1).Request(t.Context(), req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return kerr.ErrorForCode(resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -59,20 +59,15 @@ func (w *testBroker) shutdownExpectingError() {
 // __consumer_offsets fails. The broker must still serve new topics afterwards.
 func TestFailedSyncOfOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMemFS()
-		fault := vfs.NewFaultFS(disk)
-		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{
+		fault := vfs.NewFaultFS(vfs.NewMemFS())
+		w := startBroker(t, fault, map[string]string{
 			"log.flush.interval.messages": "1", "offsets.topic.num.partitions": "1",
 		})
 		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()
 		produce(t, cl, "lines", 0, 1)
-		offsets := make(kadm.Offsets)
-		offsets.AddOffset("lines", 0, 1, -1)
-		if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsets); err != nil { // This creates __consumer_offsets.
-			t.Fatal(err)
-		}
+		mustSucceed(t, kadm.NewClient(cl).CommitAllOffsets(t.Context(), "g", offsetAt("lines", 1))) // This creates __consumer_offsets.
 		failNextSync(fault, 0)
 		began := time.Now()
 		if err := commitOnce(t, cl, "g", "lines", 2); !errors.Is(err, kerr.NotCoordinator) || time.Since(began) > time.Second {
@@ -93,9 +88,8 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 // the healthy partitions of __consumer_offsets, even if the log of another partition has failed.
 func TestOffsetsOfDeletedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMemFS()
-		fault := vfs.NewFaultFS(disk)
-		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{"log.flush.interval.messages": "1"})
+		fault := vfs.NewFaultFS(vfs.NewMemFS())
+		w := startBroker(t, fault, map[string]string{"log.flush.interval.messages": "1"})
 		defer w.shutdownExpectingError()
 		cl := w.client()
 		defer cl.Close()
@@ -109,28 +103,18 @@ func TestOffsetsOfDeletedTopics(t *testing.T) {
 			}
 		}
 		for _, group := range groups {
-			offsets := make(kadm.Offsets)
-			offsets.AddOffset("lines", 0, 7, -1)
-			if err := adm.CommitAllOffsets(t.Context(), group, offsets); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, adm.CommitAllOffsets(t.Context(), group, offsetAt("lines", 7)))
 		}
 		failNextSync(fault, 0)
 		if err := commitOnce(t, cl, groups[0], "lines", 8); err == nil {
 			t.Error("a commit to the failed log succeeded")
 		}
-		if _, err := adm.DeleteTopic(t.Context(), "lines"); err != nil {
-			t.Fatal(err)
-		}
-		if r, err := adm.CreateTopic(t.Context(), 1, 1, nil, "lines"); err != nil || r.Err != nil {
-			t.Fatal(err, r.Err)
-		}
+		deleteTopic(t, cl, "lines")
+		createTopics(t, cl, 1, "lines")
 		synctest.Wait()
 		for p := int32(1); p < 3; p++ {
 			got, err := adm.FetchOffsets(t.Context(), groups[p])
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			if o, ok := got.Lookup("lines", 0); ok {
 				t.Errorf("partition %d: group %s is at %d of the new topic", p, groups[p], o.At)
 			}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,16 +17,11 @@ func TestPlacementOnOneNode(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), nil)
 		cl := w.client()
 		defer cl.Close()
-		adm := kadm.NewClient(cl)
-		if _, err := adm.CreateTopic(t.Context(), 2, 1, nil, "t"); err != nil {
-			t.Fatal(err)
-		}
+		createTopics(t, cl, 2, "t")
 		elect := kmsg.NewPtrElectLeadersRequest()
 		elect.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 1, 2}}}
 		elected, err := elect.RequestWith(t.Context(), cl)
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		for i, want := range []int16{kerr.ElectionNotNeeded.Code, kerr.ElectionNotNeeded.Code, kerr.UnknownTopicOrPartition.Code} {
 			if got := elected.Topics[0].Partitions[i].ErrorCode; got != want {
 				t.Errorf("election in t-%d: error %d, want %d", i, got, want)
@@ -39,9 +33,7 @@ func TestPlacementOnOneNode(t *testing.T) {
 			p.Replicas = replicas
 			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
 			resp, err := req.RequestWith(t.Context(), cl)
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			return resp.Topics[0].Partitions[0].ErrorCode
 		}
 		if got := move(1); got != 0 {

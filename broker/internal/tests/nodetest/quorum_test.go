@@ -3,7 +3,6 @@ package nodetest
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"strings"
@@ -40,12 +39,8 @@ const givenClusterID = "firstClusterId00000000"
 
 // testNode is one running node of a test cluster.
 type testNode struct {
-	*broker.Broker
-
-	env  *api.HandlerEnv // Nil on a node that is only a controller.
-	log  *logBuffer
-	stop context.CancelFunc
-	done chan error
+	*testBroker
+	env *api.HandlerEnv // Nil on a node that is only a controller.
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -71,18 +66,10 @@ func (n *testCluster) launch(id int, roles string) *testNode {
 		"controller.quorum.voters": "1@node-1:9093,2@node-2:9093,3@node-3:9093",
 	}
 	maps.Copy(settings, n.extra)
-	m := &testNode{log: &logBuffer{}, done: make(chan error, 1)}
-	var err error
-	m.Broker, err = broker.New(broker.Config{
-		Dir: "/data", ClusterID: n.cluster, Settings: settings, FS: n.disks[id], ListenFunc: n.net.Listen, DialFunc: n.dial,
-		Logger: slog.New(slog.NewTextHandler(m.log, nil)), Topics: n.topics, Harness: captureEnv(&m.env),
+	m := &testNode{}
+	m.testBroker = launchBroker(n.t, n.net, broker.Config{
+		ClusterID: n.cluster, Settings: settings, FS: n.disks[id], DialFunc: n.dial, Topics: n.topics, Harness: captureEnv(&m.env),
 	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	m.stop = stop
-	go func() { m.done <- m.Run(ctx) }()
 	n.all[id] = m
 	n.t.Cleanup(func() { n.stopNode(id) })
 	return m
@@ -119,13 +106,18 @@ func (n *testCluster) stopNode(id int) {
 
 func (n *testCluster) admin(id int) *kadm.Client { return kadm.NewClient(n.client(id)) }
 
+// createTopic creates a topic through the node with id at.
+func (n *testCluster) createTopic(at int, topic string, partitions int32, replicas int16) {
+	n.t.Helper()
+	_, err := n.admin(at).CreateTopic(n.t.Context(), partitions, replicas, nil, topic)
+	mustSucceed(n.t, err)
+}
+
 // client returns a new client whose seed broker is the given node.
 func (n *testCluster) client(id int) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9092", id)), kgo.Dialer(n.net.Dial))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	mustSucceed(n.t, err)
 	n.t.Cleanup(cl.Close)
 	return cl
 }
@@ -133,15 +125,7 @@ func (n *testCluster) client(id int) *kgo.Client {
 // quorumLeader asks a node for the id of the quorum's leader.
 func (n *testCluster) quorumLeader(of int) int {
 	n.t.Helper()
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
-		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
-	}}
-	resp, err := n.client(of).Request(n.t.Context(), req)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	p := resp.(*kmsg.DescribeQuorumResponse).Topics[0].Partitions[0]
+	p := n.describeQuorum(of).Topics[0].Partitions[0]
 	if p.ErrorCode != 0 || p.LeaderID <= 0 || len(p.CurrentVoters) != 3 {
 		n.t.Fatalf("node %d describes the quorum as %+v", of, p)
 	}
@@ -154,10 +138,7 @@ func TestEmptyNodesServeSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		began := time.Now()
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "broker,controller")
-		}
-		n.awaitReady(1, 2, 3)
+		n.launchThreeNodes("broker,controller")
 		if took := time.Since(began); took >= time.Second {
 			t.Errorf("they served after %v", took)
 		}
@@ -222,18 +203,10 @@ func TestThreeNodesAndABroker(t *testing.T) {
 func TestNodeOfAnotherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "controller")
-		}
-		n.awaitReady(1, 2, 3)
+		n.launchThreeNodes("controller")
 		n.cluster = "ofSomebodyElse00000000"
-		stranger := n.launch(7, "broker")
-		err := <-stranger.done
-		delete(n.all, 7)
-		if err == nil || strings.Count(err.Error(), "\n") > 0 || !strings.Contains(err.Error(), n.cluster) ||
-			!strings.Contains(err.Error(), "correct controller.quorum.voters") {
-			t.Errorf("it ended with %v", err)
-		}
+		n.launch(7, "broker")
+		n.expectExitError(7, n.cluster, "correct controller.quorum.voters")
 	})
 }
 
@@ -242,17 +215,11 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 func (n *testCluster) describeControllers(id int) *kmsg.DescribeClusterResponse {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("node-%d:9093", id)), kgo.Dialer(n.net.Dial))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	mustSucceed(n.t, err)
 	defer cl.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType = 2
-	resp, err := cl.SeedBrokers()[0].Request(n.t.Context(), req)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	return resp.(*kmsg.DescribeClusterResponse)
+	return mustRequest[*kmsg.DescribeClusterResponse](n.t, cl.SeedBrokers()[0], req)
 }
 
 // TestControllersRegister checks that all controllers register themselves. Feature levels can then be
@@ -260,10 +227,7 @@ func (n *testCluster) describeControllers(id int) *kmsg.DescribeClusterResponse 
 func TestControllersRegister(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "broker,controller")
-		}
-		n.awaitReady(1, 2, 3)
+		n.launchThreeNodes("broker,controller")
 		time.Sleep(time.Second)
 		features := kmsg.NewPtrUpdateFeaturesRequest()
 		features.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "transaction.version", MaxVersionLevel: 1, UpgradeType: 2}}
@@ -287,10 +251,7 @@ func TestDuplicateController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.useBootstrapServers() // A duplicate of a static voter would refuse to start.
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "controller")
-		}
-		n.awaitReady(1, 2, 3)
+		n.launchThreeNodes("controller")
 		time.Sleep(time.Second)
 		id := 2
 		if n.describeControllers(1).ControllerID == 2 {
@@ -298,10 +259,8 @@ func TestDuplicateController(t *testing.T) {
 		}
 		// A registration contains the controller's host name, so count both names in the log of node 1.
 		countRegistrations := func() int {
-			log, err := vfs.ReadFile(n.disks[1], "/data/"+metadataDir+"/00000000000000000000.log")
-			if err != nil {
-				t.Fatal(err)
-			}
+			log, err := vfs.ReadFile(n.disks[1], firstSegment)
+			mustSucceed(t, err)
 			return strings.Count(string(log), fmt.Sprint("node-", id)) + strings.Count(string(log), "elsewhere")
 		}
 		before := countRegistrations()
@@ -332,16 +291,8 @@ func TestDescribeQuorum(t *testing.T) {
 		n.launch(7, "broker")
 		n.awaitReady(1, 2, 3, 7)
 		time.Sleep(time.Minute)
-		req := kmsg.NewPtrDescribeQuorumRequest()
-		req.Topics = []kmsg.DescribeQuorumRequestTopic{{
-			Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
-		}}
 		for _, id := range []int{1, 2, 3, 7} {
-			resp, err := req.RequestWith(t.Context(), n.client(id))
-			if err != nil {
-				t.Fatal(err)
-			}
-			p := resp.Topics[0].Partitions[0]
+			p := n.describeQuorum(id).Topics[0].Partitions[0]
 			if len(p.CurrentVoters) != 3 || len(p.Observers) != 1 || p.Observers[0].ReplicaID != 7 {
 				t.Fatalf("node %d describes %+v", id, p)
 			}
@@ -362,29 +313,18 @@ func TestReplicasTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.extra["min.insync.replicas"] = "2"
-		for id := 1; id <= 3; id++ {
-			n.launch(id, "broker,controller")
-		}
-		n.awaitReady(1, 2, 3)
-		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
-			t.Fatal(err)
-		}
+		n.launchThreeNodes("broker,controller")
+		n.createTopic(1, "t", 1, 3)
 		cl, err := kgo.NewClient(kgo.SeedBrokers("node-1:9092", "node-2:9092", "node-3:9092"), kgo.Dialer(n.net.Dial),
 			kgo.DefaultProduceTopic("t"), kgo.ConsumeTopics("t"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		defer cl.Close()
 		for i := range 6 {
 			began := time.Now()
-			if err := cl.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint(i))).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, cl.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint(i))).FirstErr())
 			t.Logf("record %d took %v", i, time.Since(began))
 			topics, err := kadm.NewClient(cl).ListTopics(t.Context(), "t")
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			leader := int(topics["t"].Partitions[0].Leader)
 			n.stopNode(leader)
 			time.Sleep(time.Second)

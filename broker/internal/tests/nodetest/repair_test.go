@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -70,7 +69,7 @@ func writeTree(t *testing.T, disk vfs.FS, dir string, files map[string]string) {
 func expectRefusal(t *testing.T, disk *vfs.MemFS, settings map[string]string, parts ...string) {
 	t.Helper()
 	before := readTree(t, disk, "/data")
-	_, err := tryStartBroker(t, memnet.New(), disk, disk, settings)
+	_, err := tryStartBroker(t, disk, settings)
 	for _, part := range parts {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Fatalf("the start returned %v, want an error with %q", err, part)
@@ -114,11 +113,8 @@ func fillNode(t *testing.T) (n filledNode) {
 	adm := kadm.NewClient(cl)
 	produce(t, cl, "first", 2, 3)
 	produce(t, cl, "deleted", 0, 3)
-	offsets := make(kadm.Offsets)
-	offsets.AddOffset("first", 0, 2, -1)
-	mustSucceed(t, adm.CommitAllOffsets(t.Context(), "g", offsets))
-	_, err := adm.DeleteTopic(t.Context(), "deleted")
-	mustSucceed(t, err)
+	mustSucceed(t, adm.CommitAllOffsets(t.Context(), "g", offsetAt("first", 2)))
+	deleteTopic(t, cl, "deleted")
 	produce(t, cl, "last", 0, 3)
 	addUser(adm, "late")
 	n.killed = n.stopped.SimulateCrash(nil, vfs.CrashKeepAll)
@@ -337,7 +333,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 			return nil
 		}}
 		for life := range 2 {
-			w := startWithFS(t, memnet.New(), disk, fsys, settings)
+			w := startBroker(t, fsys, settings)
 			cl := w.client()
 			for i := range 4 {
 				produce(t, cl, fmt.Sprint("t", 4*life+i), 0, 1)
@@ -351,7 +347,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 			t.Fatal("no segment was deleted")
 		}
 		for i, disk := range crashed {
-			w, err := tryStartBroker(t, memnet.New(), disk, disk, settings)
+			w, err := tryStartBroker(t, disk, settings)
 			if err != nil {
 				t.Errorf("crash %d of %d: %v", i, len(crashed), err)
 				continue

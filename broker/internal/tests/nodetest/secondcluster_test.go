@@ -6,8 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -17,9 +15,7 @@ func (n *testCluster) runNodeAlone() {
 	n.extra["controller.quorum.voters"] = ""
 	n.launch(1, "broker,controller")
 	n.awaitReady(1)
-	if _, err := n.admin(1).CreateTopic(n.t.Context(), 1, 1, nil, "old"); err != nil {
-		n.t.Fatal(err)
-	}
+	n.createTopic(1, "old", 1, 1)
 	n.stopNode(1)
 	clear(n.extra)
 }
@@ -115,18 +111,8 @@ func TestAutoCreateUsesControllerDefaults(t *testing.T) {
 		n.extra["num.partitions"] = "3"
 		n.launch(5, "broker")
 		n.awaitReady(4, 5)
-		for id, want := range map[int]int{4: 5, 5: 3} {
-			req := kmsg.NewPtrMetadataRequest()
-			req.AllowAutoTopicCreation = true
-			req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(strings.Repeat("t", id))}}
-			resp, err := req.RequestWith(t.Context(), n.client(id).SeedBrokers()[0])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := resp.Topics[0].Partitions; len(got) != want || len(got[0].Replicas) != 2 {
-				t.Errorf("broker %d created %+v, want %d partitions with 2 replicas", id, got, want)
-			}
-		}
+		n.expectTopicLayout(4, "tttt", 5, 2)
+		n.expectTopicLayout(5, "ttttt", 3, 2)
 	})
 }
 

@@ -38,15 +38,10 @@ func TestServices(t *testing.T) {
 				lastPing = cl.Ping(t.Context())
 			}
 		}}
-		b, err := broker.New(broker.Config{
-			Dir: "/data", FS: vfs.NewMemFS(), Listen: memAddr, ListenFunc: network.Listen, DialFunc: network.Dial,
+		w := startOnNetwork(t, network, broker.Config{
+			FS: vfs.NewMemFS(), Listen: memAddr, DialFunc: network.Dial,
 			Settings: map[string]string{config.AdminListener: "127.0.0.1:9644"}, Services: []broker.Service{loop, page("one"), page("two")},
 		})
-		mustSucceed(t, err)
-		ctx, stop := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() { done <- b.Run(ctx) }()
-		<-b.Ready()
 		web := &http.Client{Transport: &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}}
 		for path, want := range map[string]string{"/": "one got /one/", "/two": "two got /two", "/two/x": "two got /two/x", "/loop/": "404 page not found\n"} {
 			resp, err := web.Get("http://127.0.0.1:9644" + path)
@@ -57,8 +52,7 @@ func TestServices(t *testing.T) {
 				t.Errorf("%s: got %q, want %q", path, got, want)
 			}
 		}
-		stop()
-		mustSucceed(t, <-done)
+		w.shutdown()
 		mustSucceed(t, lastPing)
 	})
 }

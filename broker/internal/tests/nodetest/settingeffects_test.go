@@ -28,9 +28,7 @@ func alterSetting(t *testing.T, cl *kgo.Client, kind kmsg.ConfigResourceType, re
 		ResourceType: kind, ResourceName: resource, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
 	}}
 	resp, err := req.RequestWith(t.Context(), cl)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return resp.Resources[0].ErrorCode
 }
 
@@ -87,7 +85,7 @@ func TestUnsafeStoredSettingStopsTheStart(t *testing.T) {
 		cl.Close()
 		w.shutdown()
 		const accept = "moldau.accept.unsupported"
-		if _, err := tryStartBroker(t, memnet.New(), disk, disk, nil); !strings.Contains(fmt.Sprint(err), accept+"=config.providers") {
+		if _, err := tryStartBroker(t, disk, nil); !strings.Contains(fmt.Sprint(err), accept+"=config.providers") {
 			t.Errorf("without the value in the file: error %v", err)
 		}
 		startBroker(t, disk, map[string]string{accept: "config.providers"}).shutdown()
@@ -102,13 +100,9 @@ func TestRebalanceProtocolsCanBeTurnedOff(t *testing.T) {
 			cl := w.client()
 			defer cl.Close()
 			consumer, err := (&kmsg.ConsumerGroupHeartbeatRequest{Group: "g"}).RequestWith(t.Context(), cl.SeedBrokers()[0])
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			streams, err := (&kmsg.StreamsGroupHeartbeatRequest{Group: "g"}).RequestWith(t.Context(), cl.SeedBrokers()[0])
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			if got := [2]bool{consumer.ErrorCode == kerr.UnsupportedVersion.Code, streams.ErrorCode == kerr.UnsupportedVersion.Code}; got != off {
 				t.Errorf("%s: consumer and streams are off: %v, want %v", protocols, got, off)
 			}
@@ -164,28 +158,20 @@ func TestSocketBuffers(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			network, accepted := memnet.New(), new(logBuffer)
-			b, err := broker.New(broker.Config{
-				Dir: "/data", Listen: memAddr, Settings: settings, FS: vfs.NewMemFS(),
+			startOnNetwork(t, network, broker.Config{
+				Listen: memAddr, Settings: settings, FS: vfs.NewMemFS(),
 				ListenFunc: func(kind, address string) (net.Listener, error) {
 					l, err := network.Listen(kind, address)
 					return spyingListener{l, accepted}, err
 				},
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			go b.Run(t.Context())
-			<-b.Ready()
 			conn, err := network.Dial(t.Context(), "tcp", memAddr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			defer conn.Close()
 			synctest.Wait()
 			if got := accepted.String(); got != want {
 				t.Errorf("%v: buffers %q, want %q", settings, got, want)
 			}
-			t.Cleanup(func() { time.Sleep(time.Minute) }) // The broker stops meanwhile.
 		})
 	}
 }
@@ -210,9 +196,7 @@ func TestConnectionSetupTimeout(t *testing.T) {
 				return nil, ctx.Err()
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		if err := b.Run(ctx); err != nil {
 			t.Error(err)
 		}
@@ -234,8 +218,7 @@ func TestSocketBufferOfFollowers(t *testing.T) {
 		if got := dialed.String(); got != "" {
 			t.Errorf("buffers %q before a replica follows, want none", got)
 		}
-		_, err := n.admin(1).CreateTopic(t.Context(), 1, 3, nil, "lines")
-		mustSucceed(t, err)
+		n.createTopic(1, "lines", 1, 3)
 		time.Sleep(time.Second)
 		if got, want := dialed.String(), "receive 300;receive 300;"; got != want {
 			t.Errorf("buffers %q, want %q for the two followers", got, want)

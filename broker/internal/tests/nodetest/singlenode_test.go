@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -33,7 +33,6 @@ type testBroker struct {
 	*broker.Broker
 	t    *testing.T
 	net  *memnet.Network
-	disk *vfs.MemFS
 	log  *logBuffer
 	stop context.CancelFunc
 	done chan error
@@ -56,61 +55,71 @@ func captureEnv(env **api.HandlerEnv) broker.Harness {
 	}}
 }
 
-// startBroker starts a broker on a new in-memory network and waits until it is ready. The broker stops when
-// the test ends, at the latest.
-func startBroker(t *testing.T, disk *vfs.MemFS, settings map[string]string) *testBroker {
-	t.Helper()
-	return startOnNetwork(t, memnet.New(), disk, settings)
+// memConfig configures a single node that keeps its data in fsys, and whose groups form at once.
+func memConfig(fsys vfs.FS, settings map[string]string) broker.Config {
+	all := map[string]string{"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
+	maps.Copy(all, settings)
+	return broker.Config{Listen: memAddr, FS: fsys, Settings: all}
 }
 
-// startOnNetwork starts a broker on an existing network, so that the clients of an earlier broker can reach
-// it.
-func startOnNetwork(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *testBroker {
+// startBroker starts a single node on a network of its own, and waits until it serves.
+func startBroker(t *testing.T, fsys vfs.FS, settings map[string]string) *testBroker {
 	t.Helper()
-	return startWithFS(t, net, disk, disk, settings)
+	return startOnNetwork(t, memnet.New(), memConfig(fsys, settings))
 }
 
-// startWithFS starts a broker that accesses disk through fsys, which can inject faults, for example.
-func startWithFS(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *testBroker {
+// tryStartBroker is startBroker for a start that may fail.
+func tryStartBroker(t *testing.T, fsys vfs.FS, settings map[string]string) (*testBroker, error) {
 	t.Helper()
-	w, err := tryStartBroker(t, net, disk, fsys, settings)
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := launchBroker(t, memnet.New(), memConfig(fsys, settings))
+	return w, w.awaitReady()
+}
+
+// startOnNetwork starts a node with any configuration, and waits until it serves. Clients of an
+// earlier node on the same network reach the new one.
+func startOnNetwork(t *testing.T, net *memnet.Network, c broker.Config) *testBroker {
+	t.Helper()
+	w := launchBroker(t, net, c)
+	mustSucceed(t, w.awaitReady())
 	return w
 }
 
-// tryStartBroker starts a broker like startWithFS, but returns an error if the broker fails or is not ready
-// within a minute.
-func tryStartBroker(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*testBroker, error) {
+// launchBroker runs a node in /data and does not wait for it. The node listens on net, unless c has
+// a ListenFunc.
+func launchBroker(t *testing.T, net *memnet.Network, c broker.Config) *testBroker {
 	t.Helper()
-	w := &testBroker{t: t, net: net, disk: disk, log: &logBuffer{}, done: make(chan error, 1)}
-	all := map[string]string{"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
-	for k, v := range settings {
-		all[k] = v
-	}
-	b, err := broker.New(broker.Config{
-		Dir: "/data", Listen: memAddr, Settings: all, FS: fsys, ListenFunc: w.net.Listen,
-		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.Broker = b
 	ctx, stop := context.WithCancel(context.Background())
-	w.stop = stop
-	go func() { w.done <- b.Run(ctx) }()
-	select {
-	case <-b.Ready():
-	case err := <-w.done:
-		return nil, fmt.Errorf("the broker ended: %w", err)
-	case <-time.After(time.Minute):
-		stop()
-		<-w.done
-		return nil, fmt.Errorf("the broker waits for %s:\n%s", b.Waiting(), w.log)
+	w := &testBroker{t: t, net: net, log: &logBuffer{}, stop: stop, done: make(chan error, 1)}
+	c.Dir, c.Logger = "/data", slog.New(slog.NewTextHandler(w.log, nil))
+	if c.ListenFunc == nil {
+		c.ListenFunc = net.Listen
 	}
-	t.Cleanup(w.shutdown)
-	return w, nil
+	w.Broker = newBroker(t, c)
+	go func() { w.done <- w.Run(ctx) }()
+	return w
+}
+
+func newBroker(t *testing.T, c broker.Config) *broker.Broker {
+	t.Helper()
+	b, err := broker.New(c)
+	mustSucceed(t, err)
+	return b
+}
+
+// awaitReady waits until the broker serves, and then lets the end of the test stop it. After an
+// error the broker has ended.
+func (w *testBroker) awaitReady() error {
+	select {
+	case <-w.Ready():
+	case err := <-w.done:
+		return fmt.Errorf("the broker ended: %w", err)
+	case <-time.After(time.Minute):
+		w.stop()
+		<-w.done
+		return fmt.Errorf("the broker waits for %s:\n%s", w.Waiting(), w.log)
+	}
+	w.t.Cleanup(w.shutdown)
+	return nil
 }
 
 // shutdown stops the broker cleanly.
@@ -130,14 +139,10 @@ func (w *testBroker) client(opts ...kgo.Opt) *kgo.Client {
 	w.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(memAddr),
-		kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
-			return w.net.Dial(ctx, network, host)
-		}),
+		kgo.Dialer(w.net.Dial),
 		kgo.AllowAutoTopicCreation(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}, opts...)...)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	mustSucceed(w.t, err)
 	return cl
 }
 
@@ -171,10 +176,14 @@ func (l *logBuffer) String() string {
 func produce(t *testing.T, cl *kgo.Client, topic string, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
-		r := &kgo.Record{Topic: topic, Value: fmt.Append(nil, i)}
-		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-			t.Fatalf("record %d: %v", i, err)
-		}
+		produceValue(t, cl, topic, fmt.Sprint(i))
+	}
+}
+
+func produceValue(t *testing.T, cl *kgo.Client, topic, value string) {
+	t.Helper()
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
+		t.Fatalf("record %q: %v", value, err)
 	}
 }
 
@@ -183,9 +192,7 @@ func consume(t *testing.T, cl *kgo.Client, n int) {
 	t.Helper()
 	for i := 0; i < n; {
 		fs := cl.PollFetches(t.Context())
-		if err := fs.Err0(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, fs.Err0())
 		fs.EachRecord(func(r *kgo.Record) {
 			if string(r.Value) != fmt.Sprint(i) {
 				t.Fatalf("record %d holds %q", i, r.Value)
@@ -255,20 +262,14 @@ func TestRestart(t *testing.T) {
 				cl = w.groupClient("lines", "g")
 				produce(t, cl, "lines", 0, 20)
 				consume(t, cl, 20)
-				if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
-					t.Fatal(err)
+				mustSucceed(t, cl.CommitUncommittedOffsets(t.Context()))
+				if !tc.clean {
+					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
-				var after *vfs.MemFS
-				if tc.clean {
-					cl.Close()
-					w.shutdown()
-					after = disk
-				} else {
-					after = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
-					cl.Close()
-					w.shutdown()
-				}
-				w = startBroker(t, after, tc.settings)
+				cl.Close()
+				w.shutdown()
+
+				w = startBroker(t, disk, tc.settings)
 				cl = w.client(kgo.ConsumeTopics("lines"))
 				consume(t, cl, 20)
 				if got := describeTopicSetting(t, cl, "lines", "retention.ms"); got != "123456789" {
@@ -336,13 +337,8 @@ func TestDirectoryOfAnother(t *testing.T) {
 		if err := vfs.WriteFileAtomic(disk, "/other/thesis.tex", []byte("x")); err == nil {
 			t.Fatal("a file was written into a directory that is not there")
 		}
-		if err := errors.Join(disk.MkdirAll("/other", 0o755), vfs.WriteFileAtomic(disk, "/other/thesis.tex", []byte("x"))); err != nil {
-			t.Fatal(err)
-		}
-		b, err := broker.New(broker.Config{Dir: "/other", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, disk.MkdirAll("/other", 0o755), vfs.WriteFileAtomic(disk, "/other/thesis.tex", []byte("x")))
+		b := newBroker(t, broker.Config{Dir: "/other", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
 		if _, ok := errors.AsType[*broker.NotEmptyError](b.Run(t.Context())); !ok {
 			t.Error("a directory of other things was formatted")
 		}
@@ -357,43 +353,33 @@ func TestDamagedMetaProperties(t *testing.T) {
 		startBroker(t, disk, nil).shutdown()
 		const path = "/data/meta.properties"
 		whole, err := vfs.ReadFile(disk, path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		for name, harm := range map[string]func() error{
 			"emptied": func() error { return vfs.WriteFileAtomic(disk, path, nil) },
 			"garbage": func() error { return vfs.WriteFileAtomic(disk, path, []byte("\xab\xab\xab")) },
 			"deleted": func() error { return disk.Remove(path) },
 		} {
-			if err := harm(); err != nil {
-				t.Fatal(err)
-			}
-			_, err := tryStartBroker(t, memnet.New(), disk, disk, nil)
+			mustSucceed(t, harm())
+			_, err := tryStartBroker(t, disk, nil)
 			if _, ok := errors.AsType[*broker.MetaPropertiesError](err); !ok {
 				t.Errorf("%s: %v, want a *MetaPropertiesError", name, err)
 			}
 		}
 		state, err := vfs.ReadFile(disk, "/data/"+metadataDir+"/quorum-state")
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		_, directory, _ := strings.Cut(string(state), `"votedDirectoryId":"`)
 		directory, _, _ = strings.Cut(directory, `"`)
 		if !strings.Contains(string(whole), directory) {
 			t.Errorf("quorum-state names the directory %q, meta.properties had\n%s", directory, whole)
 		}
 		text := "version=1\nnode.id=1\ncluster.id=AB2pbwjbT6e3SUZO-7FlNA\ndirectory.id="
-		if err := vfs.WriteFileAtomic(disk, path, []byte(text+"K4ffiM4zQ6OmJ7ZXLiWIZQ\n")); err != nil {
-			t.Fatal(err)
-		}
-		_, err = tryStartBroker(t, memnet.New(), disk, disk, nil)
+		mustSucceed(t, vfs.WriteFileAtomic(disk, path, []byte(text+"K4ffiM4zQ6OmJ7ZXLiWIZQ\n")))
+		_, err = tryStartBroker(t, disk, nil)
 		if _, ok := errors.AsType[*quorum.LogOwnerMismatchError](err); !ok {
 			t.Errorf("another directory id: %v, want a *quorum.LogOwnerMismatchError", err)
 		}
 		text += directory + "\n"
-		if err := vfs.WriteFileAtomic(disk, path, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, vfs.WriteFileAtomic(disk, path, []byte(text)))
 		startBroker(t, disk, nil).shutdown()
 	})
 }
@@ -466,13 +452,9 @@ func rawRoundTrip(ctx context.Context, w *testBroker, req kmsg.Request) (resp km
 	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		return resp, nil, err
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
+	frame, err := wiretest.ReadFrame(conn)
+	if err != nil {
 		return resp, nil, fmt.Errorf("no answer: %w", err)
-	}
-	frame := make([]byte, binary.BigEndian.Uint32(size[:]))
-	if _, err := io.ReadFull(conn, frame); err != nil {
-		return resp, nil, fmt.Errorf("half an answer: %w", err)
 	}
 	header := 4
 	if resp.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {

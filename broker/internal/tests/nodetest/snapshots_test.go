@@ -8,9 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
-	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -20,7 +17,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()
 		fault := vfs.NewFaultFS(disk)
-		w := startWithFS(t, memnet.New(), disk, fault, map[string]string{
+		w := startBroker(t, fault, map[string]string{
 			"metadata.log.max.record.bytes.between.snapshots": "1",
 		})
 		wait := func(ticks time.Duration) {
@@ -30,9 +27,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 		wait(1)
 		cl := w.client()
 		defer cl.Close()
-		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "lines"); err != nil {
-			t.Fatal(err)
-		}
+		createTopics(t, cl, 1, "lines")
 		fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
 		before := countSnapshots(t, disk)
 		wait(2)
@@ -69,9 +64,7 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 			cl := w.client()
 			time.Sleep(15 * time.Second) // The snapshot loop checks every 10 s, so it runs once.
 			for i := range 5 {
-				if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, fmt.Sprintf("t%d.%d", life, i)); err != nil {
-					t.Fatal(err)
-				}
+				createTopics(t, cl, 1, fmt.Sprintf("t%d.%d", life, i))
 			}
 			cl.Close()
 			w.shutdown()
@@ -86,9 +79,7 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 func countSnapshots(t *testing.T, disk *vfs.MemFS) int {
 	t.Helper()
 	files, err := disk.ReadDir("/data/" + metadataDir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	n := 0
 	for _, f := range files {
 		if strings.HasSuffix(f.Name(), ".checkpoint") {

@@ -38,11 +38,10 @@ func TestFailureWhileStopping(t *testing.T) {
 				t.Error("a topic was made on a disk that fails")
 			}
 		}
-		b, err := broker.New(broker.Config{
+		b := newBroker(t, broker.Config{
 			Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen, Harness: captureEnv(&env),
 			Services: []broker.Service{{Name: "fault", Start: func(broker.ClientAccess) (http.Handler, func(context.Context)) { return nil, breakDisk }}},
 		})
-		mustSucceed(t, err)
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { <-b.Ready(); stop() }()
 		if err := b.Run(ctx); !errors.Is(err, syscall.EIO) {
@@ -72,10 +71,7 @@ func TestStopBeforeTheStart(t *testing.T) {
 				return ctx
 			},
 		} {
-			b, err := broker.New(broker.Config{Dir: "/data", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
-			if err != nil {
-				t.Fatal(err)
-			}
+			b := newBroker(t, broker.Config{Dir: "/data", FS: disk, Listen: memAddr, ListenFunc: memnet.New().Listen})
 			if err := b.Run(ctx()); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -110,13 +106,10 @@ func TestStopWhileRecovering(t *testing.T) {
 					}
 				}
 			})
-			b, err := broker.New(broker.Config{
+			b := newBroker(t, broker.Config{
 				Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen,
 				Settings: map[string]string{"num.recovery.threads.per.data.dir": "1"},
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			if err := b.Run(ctx); err != nil {
 				t.Errorf("stopped at log %d: %v", opened, err)
 			}

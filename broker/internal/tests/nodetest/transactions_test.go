@@ -26,17 +26,11 @@ var txnSettings = map[string]string{"transaction.state.log.num.partitions": "2",
 // produceInTxn produces values to a topic in one transaction.
 func produceInTxn(t *testing.T, cl *kgo.Client, topic string, commit bool, values ...string) {
 	t.Helper()
-	if err := cl.BeginTransaction(); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, cl.BeginTransaction())
 	for _, v := range values {
-		if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(); err != nil {
-			t.Fatalf("%s: %v", v, err)
-		}
+		produceValue(t, cl, topic, v)
 	}
-	if err := cl.EndTransaction(t.Context(), kgo.TransactionEndTry(commit)); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, cl.EndTransaction(t.Context(), kgo.TransactionEndTry(commit)))
 }
 
 // readCommittedValues reads a topic with read_committed until no record arrives for 10 s. It returns the sorted
@@ -75,12 +69,8 @@ func TestTransactions(t *testing.T) {
 		wantValues(t, readCommittedValues(t, w, "lines"), "a", "b", "e")
 		// A new producer with the same transactional id fences the old producer and aborts its open
 		// transaction.
-		if err := p.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("zombie")}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, p.BeginTransaction())
+		produceValue(t, p, "lines", "zombie")
 		q := w.client(kgo.TransactionalID("t"))
 		produceInTxn(t, q, "lines", true, "f")
 		if err := p.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
@@ -99,12 +89,8 @@ func TestTransactionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"), kgo.TransactionTimeout(20*time.Second))
-		if err := p.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("open")}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, p.BeginTransaction())
+		produceValue(t, p, "lines", "open")
 		q := w.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		produce(t, q, "lines", 0, 1)
 		q.Close()
@@ -142,12 +128,8 @@ func TestTransactionsSurvive(t *testing.T) {
 				}))
 				produceInTxn(t, p, "lines", true, "a")
 				produceInTxn(t, p, "lines", false, "not this")
-				if err := p.BeginTransaction(); err != nil {
-					t.Fatal(err)
-				}
-				if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("b")}).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
+				mustSucceed(t, p.BeginTransaction())
+				produceValue(t, p, "lines", "b")
 				if !tc.clean {
 					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
@@ -161,12 +143,8 @@ func TestTransactionsSurvive(t *testing.T) {
 				wantValues(t, readCommittedValues(t, w, "lines"), "a")
 				// The same producer continues its open transaction as if the broker had not
 				// restarted.
-				if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("c")}).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
-				if err := p.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
-					t.Fatal(err)
-				}
+				produceValue(t, p, "lines", "c")
+				mustSucceed(t, p.EndTransaction(t.Context(), kgo.TryCommit))
 				wantValues(t, readCommittedValues(t, w, "lines"), "a", "b", "c")
 				p.Close()
 			})
@@ -179,9 +157,7 @@ func listTransactions(t *testing.T, w *testBroker) map[string]string {
 	cl := w.client()
 	defer cl.Close()
 	listed, err := kadm.NewClient(cl).ListTransactions(t.Context(), nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	states := map[string]string{}
 	for id, tx := range listed {
 		states[id] = tx.State
@@ -195,23 +171,14 @@ func TestDeletedTopicInTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
-		if err := p.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, p.BeginTransaction())
 		for _, topic := range []string{"kept", "gone"} {
-			if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte("x")}).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			produceValue(t, p, topic, "x")
 		}
 		cl := w.client()
-		adm := kadm.NewClient(cl)
 		defer cl.Close()
-		if _, err := adm.DeleteTopic(t.Context(), "gone"); err != nil {
-			t.Fatal(err)
-		}
-		if err := p.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
-			t.Fatal(err)
-		}
+		deleteTopic(t, cl, "gone")
+		mustSucceed(t, p.EndTransaction(t.Context(), kgo.TryCommit))
 		produceInTxn(t, p, "kept", true, "y")
 		wantValues(t, readCommittedValues(t, w, "kept"), "x", "y")
 		p.Close()
@@ -230,9 +197,7 @@ func TestConsumeTransformProduce(t *testing.T) {
 		for _, commit := range []bool{false, true} {
 			s := w.transactSession(t, "t", "g", "in")
 			fs := s.PollFetches(t.Context())
-			if err := s.Begin(); err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, s.Begin())
 			for _, r := range fs.Records() {
 				s.Produce(t.Context(), &kgo.Record{Topic: "out", Value: fmt.Appendf(nil, "%s commit=%v", r.Value, commit)}, nil)
 			}
@@ -257,9 +222,7 @@ func (w *testBroker) transactSession(t *testing.T, id, group, topic string) *kgo
 		kgo.TransactionalID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 	)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return s
 }
 
@@ -283,12 +246,10 @@ func TestFirstInitProducerID(t *testing.T) {
 }
 
 // mustRequest sends a request and returns the response as type R. It fails the test if the request fails.
-func mustRequest[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
+func mustRequest[R kmsg.Response](t *testing.T, cl kmsg.Requestor, req kmsg.Request) R {
 	t.Helper()
 	resp, err := cl.Request(t.Context(), req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return resp.(R)
 }
 
@@ -298,16 +259,10 @@ func TestAbortHangingTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startBroker(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
-		if err := p.BeginTransaction(); err != nil {
-			t.Fatal(err)
-		}
-		if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "lines", Value: []byte("a")}).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, p.BeginTransaction())
+		produceValue(t, p, "lines", "a")
 		id, epoch, err := p.ProducerID(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		cl := w.client()
 		defer cl.Close()
 		req := kmsg.NewPtrWriteTxnMarkersRequest()
@@ -322,9 +277,7 @@ func TestAbortHangingTransaction(t *testing.T) {
 			}
 		}
 		described, err := kadm.NewClient(cl).DescribeProducers(t.Context(), kadm.TopicsSet{"lines": {0: {}, 1: {}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		described.EachProducer(func(p kadm.DescribedProducer) {
 			if p.CurrentTxnStartOffset != -1 {
 				t.Errorf("still open: %+v", p)

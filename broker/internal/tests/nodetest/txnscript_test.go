@@ -1,10 +1,8 @@
 package nodetest
 
 import (
-	"encoding/binary"
 	"flag"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strconv"
@@ -17,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/tests/wiretest"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -32,9 +31,7 @@ var (
 func TestTransactionScripts(t *testing.T) {
 	const path = "testdata/transactions.script"
 	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	var got string
 	if *otherBroker != "" {
 		s := newTxnScript(t, func() (net.Conn, error) { return net.Dial("tcp", *otherBroker) })
@@ -49,9 +46,7 @@ func TestTransactionScripts(t *testing.T) {
 		})
 	}
 	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, os.WriteFile(path, []byte(got), 0o644))
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
 		t.Errorf("(-want +got; -update rewrites)\n%s", diff)
@@ -81,9 +76,7 @@ type scriptProducer struct {
 func newTxnScript(t *testing.T, dial func() (net.Conn, error)) *txnScript {
 	t.Helper()
 	conn, err := dial()
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return &txnScript{t: t, conn: conn, producers: map[string]scriptProducer{"none": {-1, -1}}, ids: map[int64]string{-1: "-1"}}
 }
@@ -150,9 +143,7 @@ func (s *txnScript) intOption(name string, or int64) int64 {
 		return or
 	}
 	n, err := strconv.ParseInt(v, 10, 64)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	mustSucceed(s.t, err)
 	return n
 }
 
@@ -171,9 +162,7 @@ func (s *txnScript) parseProducer(w string) scriptProducer {
 	}
 	if i < len(w) {
 		n, err := strconv.Atoi(strings.TrimPrefix(w[i:], "#"))
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		mustSucceed(s.t, err)
 		if w[i] == '#' {
 			p.id += int64(n)
 		} else {
@@ -212,13 +201,9 @@ func (s *txnScript) roundTrip(req kmsg.Request) kmsg.Response {
 	if _, err := s.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("script")).AppendRequest(nil, req, s.sent)); err != nil {
 		s.t.Fatal(err)
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(s.conn, size[:]); err != nil {
+	body, err := wiretest.ReadFrame(s.conn)
+	if err != nil {
 		s.t.Fatalf("%T: %v", req, err)
-	}
-	body := make([]byte, binary.BigEndian.Uint32(size[:]))
-	if _, err := io.ReadFull(s.conn, body); err != nil {
-		s.t.Fatal(err)
 	}
 	resp := req.ResponseKind()
 	body = body[4:]
