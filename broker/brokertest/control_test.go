@@ -37,13 +37,6 @@ func wantValues(t *testing.T, mb *brokertest.Cluster, topic, want string) {
 	}
 }
 
-func failOnError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestSnapshotsAndForksAreIndependent(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
 		mb.Produce("orders", brokertest.Record{Value: []byte("tea")})

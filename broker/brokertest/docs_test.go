@@ -12,9 +12,7 @@ import (
 // test, line by line. This ensures that the documented code runs.
 func TestDocumentedCodeRuns(t *testing.T) {
 	page, err := os.ReadFile(filepath.FromSlash("../../docs/guide/brokertest.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	var tests strings.Builder
 	for _, pattern := range []string{"*_test.go", "../../integration/inprocess/*_test.go"} {
 		names, err := filepath.Glob(filepath.FromSlash(pattern))
@@ -23,9 +21,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 		}
 		for _, name := range names {
 			code, err := os.ReadFile(name)
-			if err != nil {
-				t.Fatal(err)
-			}
+			failOnError(t, err)
 			tests.WriteString(stripIndentation(string(code)))
 		}
 	}
@@ -44,9 +40,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 // and method of this package. That page explains how a test does the same over HTTP.
 func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 	manual, err := os.ReadFile(filepath.FromSlash("../../docs/reference/test-api.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	files, err := filepath.Glob("*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -57,9 +51,7 @@ func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
 			continue
 		}
 		code, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		failOnError(t, err)
 		for _, match := range function.FindAllStringSubmatch(string(code), -1) {
 			if !regexp.MustCompile("[`.]" + match[1] + "`").Match(manual) {
 				t.Errorf("the manual does not name %s of %s", match[1], file)

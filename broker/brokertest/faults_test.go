@@ -93,9 +93,7 @@ func TestGroupSurvives(t *testing.T) {
 				mb.Produce("orders", brokertest.Record{Value: []byte("a")}, brokertest.Record{Value: []byte("b")})
 				c := groupClient(t, mb, "g", "orders")
 				consume(t, c, 2)
-				if err := c.CommitUncommittedOffsets(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				failOnError(t, c.CommitUncommittedOffsets(t.Context()))
 				end(mb)
 				mb.Restart()
 				mb.Produce("orders", brokertest.Record{Value: []byte("c")})
@@ -116,9 +114,7 @@ func TestCut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mb := brokertest.Start(t, opts...)
 			conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
-			if err != nil {
-				t.Fatal(err)
-			}
+			failOnError(t, err)
 			defer conn.Close()
 			mb.Cut()
 			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, io.EOF) {

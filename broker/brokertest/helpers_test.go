@@ -17,6 +17,13 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+func failOnError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // client returns a new franz-go client of the cluster. The client consumes from the beginning.
 func client(t *testing.T, mb *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
@@ -24,9 +31,7 @@ func client(t *testing.T, mb *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 		kgo.SeedBrokers(mb.Addrs()...), kgo.Dialer(mb.Dial),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	t.Cleanup(cl.Close)
 	return cl
 }
@@ -44,9 +49,7 @@ func produce(t *testing.T, cl *kgo.Client, topic, value string) *kgo.Record {
 	t.Helper()
 	r := kgo.KeySliceRecord(nil, []byte(value))
 	r.Topic = topic
-	if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, cl.ProduceSync(t.Context(), r).FirstErr())
 	return r
 }
 
@@ -56,9 +59,7 @@ func consume(t *testing.T, cl *kgo.Client, n int) []string {
 	var got []string
 	for len(got) < n {
 		fs := cl.PollFetches(t.Context())
-		if err := fs.Err(); err != nil {
-			t.Fatal(err)
-		}
+		failOnError(t, fs.Err())
 		fs.EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
 	return got

@@ -219,9 +219,7 @@ func TestHooksInOrder(t *testing.T) {
 		var codes []int16
 		for range 3 {
 			resp, _, err := timedRequest(t, mb, newMetadataRequest("orders"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			failOnError(t, err)
 			codes = append(codes, resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode)
 		}
 		if !slices.Equal(codes, []int16{1, 2, 0}) || strings.Join(seen, "") != "aaab(c)" {
@@ -399,9 +397,7 @@ func TestMaxVersions(t *testing.T) {
 	var asked atomic.Int32
 	mb.On(kmsg.Metadata).Observe(func(r *brokertest.Request) { asked.Store(int32(r.Body.GetVersion())) })
 	resp, _, err := timedRequest(t, mb, kmsg.NewPtrApiVersionsRequest())
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	got := map[int16]int16{}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		got[k.ApiKey] = k.MaxVersion
@@ -416,9 +412,7 @@ func TestMaxVersions(t *testing.T) {
 	for _, req := range []kmsg.Request{kmsg.NewPtrListGroupsRequest(), newMetadataRequest()} {
 		req.SetVersion(5)
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
+		failOnError(t, err)
 		defer conn.Close()
 		if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)); err != nil {
 			t.Fatal(err)
@@ -483,9 +477,7 @@ func TestThrottleKeepsLaterCloseAfter(t *testing.T) {
 		mb.On(kmsg.ApiVersions).Throttle(time.Second)
 		mb.On(kmsg.ApiVersions).CloseAfter()
 		conn, err := mb.Dial(t.Context(), "tcp", mb.Addrs()[0])
-		if err != nil {
-			t.Fatal(err)
-		}
+		failOnError(t, err)
 		defer conn.Close()
 		if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
 			t.Fatal(err)

@@ -336,9 +336,7 @@ func TestKfakeTransactions(t *testing.T) {
 		}{
 			{"a", kgo.TryCommit, false}, {"b", kgo.TryAbort, false}, {"c", kgo.TryCommit, true}, {"d", kgo.TryCommit, false},
 		} {
-			if err := cl.BeginTransaction(); err != nil {
-				t.Fatal(err)
-			}
+			failOnError(t, cl.BeginTransaction())
 			produce(t, cl, "orders", tc.value)
 			if tc.kill {
 				mb.Kill()
@@ -372,9 +370,7 @@ func TestKfakeDuplicate(t *testing.T) {
 	first := produce(t, cl, "orders", "tea")
 	cl.Close()
 	resp, err := mb.Do(t.Context(), <-seen)
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	if p.ErrorCode != 0 || p.BaseOffset != first.Offset || len(mb.Records("orders")) != 1 {
 		t.Errorf("the answer to a duplicate of offset %d: %+v", first.Offset, p)
@@ -412,9 +408,7 @@ func TestKfakePartitionInfo(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Records("orders",
 		brokertest.Record{Value: []byte("a")}, brokertest.Record{Value: []byte("b")}))
 	resp, err := mb.Do(t.Context(), newMetadataRequest("orders"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	topic := resp.(*kmsg.MetadataResponse).Topics[0]
 	if topic.TopicID == [16]byte{} || topic.Partitions[0].Leader != 1 {
 		t.Errorf("metadata: %+v", topic)

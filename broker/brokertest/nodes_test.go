@@ -16,9 +16,7 @@ import (
 func inSyncReplicas(t *testing.T, mb *brokertest.Cluster) []int32 {
 	t.Helper()
 	resp, err := mb.DoAt(t.Context(), mb.Leader("orders", 0), kmsg.NewPtrMetadataRequest())
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	return slices.Sorted(slices.Values(resp.(*kmsg.MetadataResponse).Topics[0].Partitions[0].ISR))
 }
 

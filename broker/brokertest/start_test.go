@@ -61,9 +61,7 @@ func TestStart(t *testing.T) {
 		req.Resources = append(req.Resources, rr)
 	}
 	resp, err := mb.Do(t.Context(), req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	got := map[string]string{}
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		for _, c := range r.Configs {
@@ -76,9 +74,7 @@ func TestStart(t *testing.T) {
 		t.Error(diff)
 	}
 	resp, err = mb.Do(t.Context(), kmsg.NewPtrMetadataRequest())
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	if id := resp.(*kmsg.MetadataResponse).ClusterID; id == nil || *id != "aClusterOfOurOwn000000" {
 		t.Errorf("the cluster's id is %v", id)
 	}
@@ -110,9 +106,7 @@ func TestFiveHundred(t *testing.T) {
 				for range 20 {
 					mb := brokertest.Start(t, brokertest.Topic("orders", 3))
 					mb.Produce("orders", brokertest.Record{Value: []byte("x")})
-					if err := client(t, mb).Ping(t.Context()); err != nil {
-						t.Fatal(err)
-					}
+					failOnError(t, client(t, mb).Ping(t.Context()))
 				}
 			})
 		}
@@ -160,9 +154,7 @@ func TestMemoryNetwork(t *testing.T) {
 
 func TestPort(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	failOnError(t, err)
 	port := l.Addr().(*net.TCPAddr).Port
 	failed := runWithFakeTB(t, func(t testing.TB) { brokertest.Start(t, brokertest.Port(port)) })
 	if !failed.Failed() || !strings.Contains(failed.output(), strconv.Itoa(port)) {

@@ -114,6 +114,14 @@ func withHourTimeout(req *kmsg.ProduceRequest) *kmsg.ProduceRequest {
 	return req
 }
 
+func txnProduceOfSize(size int) *kmsg.ProduceRequest {
+	b := batch.NewBuilder(batch.HeaderFields{ProducerID: 7, Transactional: true})
+	b.Append(0, nil, make([]byte, size))
+	req := withHourTimeout(produceOf(-1, ""))
+	req.TransactionID, req.Topics[0].Partitions[0].Records = kmsg.StringPtr("id"), b.Build()
+	return req
+}
+
 // waitingRequests are requests that block. Each entry has the expected numbers of fetch watches, of
 // offset waiters, and of blocked calls to a coordinator or the controller.
 var waitingRequests = map[string]struct {
@@ -134,17 +142,11 @@ var waitingRequests = map[string]struct {
 		req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
 		return req
 	}, [3]int{3, 0, 0}},
-	"a produce":       {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, "x")) }, [3]int{0, 1, 0}},
-	"a large produce": {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, string(make([]byte, 600_000)))) }, [3]int{0, 1, 0}},
-	"a transactional produce": {func(*stalledNode) kmsg.Request {
-		m := batch.DefaultHeaderFields(0, -1)
-		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-		b := batch.NewBuilder(m)
-		b.Append(0, nil, []byte("x"))
-		req := withHourTimeout(produceOf(-1, ""))
-		req.TransactionID, req.Topics[0].Partitions[0].Records = kmsg.StringPtr("id"), b.Build()
-		return req
-	}, [3]int{0, 0, 1}},
+	"a produce":               {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, "x")) }, [3]int{0, 1, 0}},
+	"a large produce":         {func(*stalledNode) kmsg.Request { return withHourTimeout(produceOf(-1, string(make([]byte, 600_000)))) }, [3]int{0, 1, 0}},
+	"a transactional produce": {func(*stalledNode) kmsg.Request { return txnProduceOfSize(1000) }, [3]int{0, 0, 1}},
+	// The broker reads a large transactional request completely before it appends anything.
+	"a large transactional produce": {func(*stalledNode) kmsg.Request { return txnProduceOfSize(600_000) }, [3]int{0, 0, 1}},
 	"DeleteRecords": {func(*stalledNode) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Version, req.TimeoutMillis = 2, 3_600_000
@@ -204,10 +206,7 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newStalledNode(t)
-				nc, err := startServer(t, n.HandlerEnv).Dial(t.Context(), "tcp", addr)
-				if err != nil {
-					t.Fatal(err)
-				}
+				nc := connectToServer(t, n.HandlerEnv)
 				go nc.Write(encodeFrame(1, tc.req(n)))
 				synctest.Wait()
 				if got := n.countBlocked(t); got != tc.waits {

@@ -82,12 +82,7 @@ func TestClientSoftware(t *testing.T) {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, tc.name, tc.version
 			call := rawRequestOf(req)
-			answer, err := newEnv().Serve(t.Context(), call)
-			if err != nil {
-				t.Fatal(err)
-			}
-			resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
-			decodeResponse(t, answer, resp)
+			resp := serveAndDecode(t, newEnv(), call).(*kmsg.ApiVersionsResponse)
 			if resp.ErrorCode != tc.want {
 				t.Errorf("error %d, want %d", resp.ErrorCode, tc.want)
 			}

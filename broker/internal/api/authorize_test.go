@@ -44,3 +44,8 @@ func (authorizeFunc) LogDenial(acl.AccessRequest, string)          {}
 func denyResourceType(kind kmsg.ACLResourceType) func(*rpc.Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
 	return func(_ *rpc.Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
 }
+
+// denyOperation allows everything but one operation.
+func denyOperation(op kmsg.ACLOperation) func(*rpc.Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
+	return func(_ *rpc.Conn, o kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool { return o != op }
+}

@@ -96,6 +96,16 @@ func TestClient(t *testing.T) {
 	})
 }
 
+// connectToServer starts a server and returns a connection to it.
+func connectToServer(t *testing.T, env *api.HandlerEnv) net.Conn {
+	t.Helper()
+	nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return nc
+}
+
 // encodeFrame encodes a request with its size and header.
 func encodeFrame(correlation int32, req kmsg.Request) []byte {
 	h := protocol.RequestHeader{Key: req.Key(), Version: req.GetVersion(), Correlation: correlation, ClientID: []byte("raw")}
@@ -137,10 +147,7 @@ func TestPipelinedProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
 		topic("t", 1)
-		nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		nc := connectToServer(t, env)
 		defer nc.Close()
 		const n = 200
 		go func() {
@@ -170,10 +177,7 @@ func TestNoAcksOverTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
 		topic("t", 1)
-		nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		nc := connectToServer(t, env)
 		defer nc.Close()
 		metadata := kmsg.NewPtrMetadataRequest()
 		metadata.Version = 12
@@ -191,54 +195,4 @@ func TestNoAcksOverTheWire(t *testing.T) {
 			t.Errorf("the record behind it has offset %d", base)
 		}
 	})
-}
-
-// blockingTxns is a transaction coordinator that blocks until the caller's context ends.
-type blockingTxns struct {
-	api.TxnCoordinator
-	asked, gone bool
-}
-
-func (s *blockingTxns) CallShard(ctx context.Context, _ string, _ any) (any, error) {
-	s.asked = true
-	<-ctx.Done()
-	s.gone = true
-	return nil, context.Cause(ctx)
-}
-
-// TestLargeTransactionalProduceEndsWithItsClient checks that a transactional Produce request stops
-// waiting for the coordinator when its client disconnects. This includes a large request, which the
-// broker reads completely before it appends anything.
-func TestLargeTransactionalProduceEndsWithItsClient(t *testing.T) {
-	for name, size := range map[string]int{"small": 1000, "large": 600_000} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				env, topic := api.NewNode(t)
-				topic("t", 1)
-				coordinator := &blockingTxns{}
-				env.Transactions = coordinator
-				nc, err := startServer(t, env).Dial(t.Context(), "tcp", addr)
-				if err != nil {
-					t.Fatal(err)
-				}
-				m := batch.DefaultHeaderFields(0, -1)
-				m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-				b := batch.NewBuilder(m)
-				b.Append(time.Now().UnixMilli(), nil, make([]byte, size))
-				req := produceOf(-1, "")
-				req.TransactionID = kmsg.StringPtr("txn")
-				req.Topics[0].Partitions[0].Records = b.Build()
-				go nc.Write(encodeFrame(1, req))
-				synctest.Wait()
-				if !coordinator.asked || coordinator.gone {
-					t.Fatalf("the coordinator was asked: %v, and left: %v", coordinator.asked, coordinator.gone)
-				}
-				nc.Close()
-				synctest.Wait()
-				if !coordinator.gone {
-					t.Error("the client has left, and the request still waits")
-				}
-			})
-		})
-	}
 }

@@ -75,23 +75,22 @@ func TestDescribeQuorum(t *testing.T) {
 	}
 }
 
-// placementRequests returns requests that change the replicas or leaders of t-0 and t-1.
-// codes returns a response's top-level error code and those of its partitions.
-func placementRequests() map[string]struct {
+// placementRequest is a request. codes returns the top-level error code of its response and those of
+// the partitions.
+type placementRequest struct {
 	req   kmsg.Request
 	codes func(kmsg.Response) []int16
-} {
+}
+
+// placementRequests returns requests that change the replicas or leaders of t-0 and t-1.
+func placementRequests() map[string]placementRequest {
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version, elect.Topics = 2, []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}}
 	alter := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	alter.Version = 1
 	alter.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: 0}, {Partition: 1}}}}
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
-	type request = struct {
-		req   kmsg.Request
-		codes func(kmsg.Response) []int16
-	}
-	return map[string]request{
+	return map[string]placementRequest{
 		"ElectLeaders": {elect, func(r kmsg.Response) []int16 {
 			resp := r.(*kmsg.ElectLeadersResponse)
 			codes := []int16{resp.ErrorCode}

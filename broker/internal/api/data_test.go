@@ -130,6 +130,12 @@ func batchOf(values ...string) batch.Batch {
 	return batchWithHeader(batch.DefaultHeaderFields(0, -1), values...)
 }
 
+func txnBatchOf(producerID int64, epoch int16, sequence int32, value string) batch.Batch {
+	m := batch.DefaultHeaderFields(0, -1)
+	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = producerID, epoch, sequence, true
+	return batchWithHeader(m, value)
+}
+
 func batchWithHeader(m batch.HeaderFields, values ...string) batch.Batch {
 	b := batch.NewBuilder(m)
 	for _, v := range values {

@@ -36,13 +36,7 @@ func askController(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Respons
 	t.Helper()
 	call := rawRequestOf(req)
 	call.Conn.Controller = true
-	answer, err := env.Serve(t.Context(), call)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp := req.ResponseKind()
-	decodeResponse(t, answer, resp)
-	return resp
+	return serveAndDecode(t, env, call)
 }
 
 func TestForwardedRequestHasTheClientsRights(t *testing.T) {
@@ -127,9 +121,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 // Otherwise a client could vote, register as a broker, or forward requests as any user.
 func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 	env := newEnv()
-	env.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
-		return op != kmsg.ACLOperationClusterAction
-	})
+	env.Authorizer = authorizeFunc(denyOperation(kmsg.ACLOperationClusterAction))
 	for key, r := range betweenNodes {
 		req := key.Request()
 		req.SetVersion(r.max)
@@ -188,12 +180,7 @@ func TestDescribeClusterFitsTheListener(t *testing.T) {
 			req.Version, req.EndpointType = 1, tt.asked
 			call := rawRequestOf(req)
 			call.Conn.Controller = tt.controller
-			answer, err := env.Serve(t.Context(), call)
-			if err != nil {
-				t.Fatal(err)
-			}
-			resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-			decodeResponse(t, answer, resp)
+			resp := serveAndDecode(t, env, call).(*kmsg.DescribeClusterResponse)
 			if got := kerr.ErrorForCode(resp.ErrorCode); !errors.Is(got, tt.want) && !(got == nil && tt.want == nil) {
 				t.Errorf("code %v, want %v", got, tt.want)
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
-	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -334,8 +333,6 @@ func TestFetchCommitted(t *testing.T) {
 	n.createTopic("t", 1, 1)
 	n.createTopic("filler", 2, 1)
 	n.appendValues("filler", 0, "x")
-	m := batch.DefaultHeaderFields(0, -1)
-	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	p := n.partition("t", 0)
 	appendTo := func(b batch.Batch, o producer.AppendOrigin) {
 		t.Helper()
@@ -343,7 +340,7 @@ func TestFetchCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	appendTo(batchWithHeader(m, "open"), producer.Client)
+	appendTo(txnBatchOf(7, 0, 0, "open"), producer.Client)
 	n.appendValues("t", 0, "plain")
 	fetch := func(isolation int8) (*kmsg.FetchResponseTopicPartition, string) {
 		req := fetchOf(12, "t", [16]byte{}, fetchAt{0, 0})
@@ -404,9 +401,7 @@ func TestFetchOfFollowers(t *testing.T) {
 	if hw := n.partition("t", 0).HighWatermark(); hw != 2 {
 		t.Errorf("high watermark %d", hw)
 	}
-	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
-		return op != kmsg.ACLOperationClusterAction
-	})
+	n.Authorizer = authorizeFunc(denyOperation(kmsg.ACLOperationClusterAction))
 	if diff := cmp.Diff([]string{"0: error 29"}, summarizeFetch(t, follower(17, 2))); diff != "" {
 		t.Errorf("without the right: %s", diff)
 	}
@@ -429,9 +424,7 @@ func TestFetchNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.createTopic("t", 1, 1)
 	n.appendValues("t", 0, "secret")
-	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
-		return op != kmsg.ACLOperationRead
-	})
+	n.Authorizer = authorizeFunc(denyOperation(kmsg.ACLOperationRead))
 	for _, v := range []int16{12, 13} {
 		if diff := cmp.Diff([]string{"0: error 29"}, summarizeFetch(t, askFetch(t, n, fetchOf(v, "t", id, fetchAt{0, 0})))); diff != "" {
 			t.Errorf("version %d: %s", v, diff)

@@ -88,14 +88,6 @@ func TestOffsetFetchOfNoTopics(t *testing.T) {
 	}
 }
 
-// failingGroups is a group coordinator whose CallShard fails with err.
-type failingGroups struct {
-	minimalGroups
-	err error
-}
-
-func (g failingGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
-
 // TestOffsetFetchOfNoCoordinator checks that a coordinator error is in the field where each version
 // of OffsetFetch expects it. Before version 2, it is in every partition. It covers case G19 in
 // docs/evidence/cases.md.
@@ -107,7 +99,7 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 		coordinator.ErrNotCoordinator: kerr.NotCoordinator,
 		coordinator.ErrUnavailable:    kerr.CoordinatorNotAvailable,
 	} {
-		n.Groups = failingGroups{err: err}
+		n.Groups = unavailableGroups{err: err}
 		for version := range int16(11) {
 			req := kmsg.NewPtrOffsetFetchRequest()
 			req.Version, req.Group = version, "g"
@@ -148,23 +140,11 @@ type offsetFetchGroups struct{ minimalGroups }
 
 func (offsetFetchGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
 	req := in.(group.ClientRequest).Body.(*kmsg.OffsetFetchRequest)
-	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
-	out := kmsg.NewOffsetFetchResponseGroup()
-	if m := req.Groups[0].MemberID; m != nil && *m != "m" {
-		out.ErrorCode = kerr.UnknownMemberID.Code
-	} else {
-		for _, t := range req.Groups[0].Topics {
-			rt := kmsg.NewOffsetFetchResponseGroupTopic()
-			rt.Topic, rt.TopicID = t.Topic, t.TopicID
-			for _, n := range t.Partitions {
-				rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-				rp.Partition, rp.Offset = n, 5
-				rt.Partitions = append(rt.Partitions, rp)
-			}
-			out.Topics = append(out.Topics, rt)
-		}
+	if m := req.Groups[0].MemberID; m == nil || *m == "m" {
+		return stubOffsetResponse(req), nil
 	}
-	resp.Groups = append(resp.Groups, out)
+	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+	resp.Groups = []kmsg.OffsetFetchResponseGroup{{ErrorCode: kerr.UnknownMemberID.Code}}
 	return resp, nil
 }
 
@@ -211,19 +191,10 @@ type offsetDeleteGroups struct{ minimalGroups }
 
 func (offsetDeleteGroups) CallShard(_ context.Context, name string, in any) (any, error) {
 	req := in.(group.ClientRequest).Body.(*kmsg.OffsetDeleteRequest)
-	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if name == "none" {
-		resp.ErrorCode = kerr.GroupIDNotFound.Code
-		return resp, nil
+		return &kmsg.OffsetDeleteResponse{Version: req.Version, ErrorCode: kerr.GroupIDNotFound.Code}, nil
 	}
-	for _, t := range req.Topics {
-		rt := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
-		for _, p := range t.Partitions {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition})
-		}
-		resp.Topics = append(resp.Topics, rt)
-	}
-	return resp, nil
+	return stubOffsetResponse(req), nil
 }
 
 // TestOffsetDelete checks that each topic has one entry in the response, whether the broker or the

@@ -99,32 +99,9 @@ func TestListOffsets(t *testing.T) {
 func TestListOffsetsTwice(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 3)
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = 7, -1
-	for _, named := range [][]int32{{0, 1, 0}, {}, {2, 0}} {
-		topic := kmsg.ListOffsetsRequestTopic{Topic: "t"}
-		for _, i := range named {
-			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp, p.CurrentLeaderEpoch = i, -1, -1
-			topic.Partitions = append(topic.Partitions, p)
-		}
-		req.Topics = append(req.Topics, topic)
-	}
-	type answer struct {
-		Topic     string
-		Partition int32
-		Code      int16
-	}
-	var got []answer
-	resp := ask(t, n.HandlerEnv, req).(*kmsg.ListOffsetsResponse)
-	for _, rt := range resp.Topics {
-		for _, p := range rt.Partitions {
-			got = append(got, answer{rt.Topic, p.Partition, p.ErrorCode})
-		}
-	}
-	want := []answer{{"t", 0, kerr.InvalidRequest.Code}, {"t", 1, 0}, {"t", 2, 0}}
-	if diff := cmp.Diff(want, got); diff != "" || len(resp.Topics) != 1 {
-		t.Errorf("%d topics: %s", len(resp.Topics), diff)
+	resp := ask(t, n.HandlerEnv, listOffsetsRequestFor("t 0 1 0", "t", "t 2 0"))
+	if got, want := formatEntries(t, resp), "t 0 INVALID_REQUEST 1 2"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -210,11 +210,6 @@ func TestIdempotentProduce(t *testing.T) {
 func TestTransactionalProduceNeedsAnId(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 2)
-	txn := func(pid int64) batch.Batch {
-		m := batch.DefaultHeaderFields(0, -1)
-		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = pid, 0, 0, true
-		return batchWithHeader(m, "x")
-	}
 	for name, tc := range map[string]struct {
 		id      *string
 		second  batch.Batch
@@ -222,11 +217,11 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 		wantTwo int16
 	}{
 		"without one":         {nil, batchOf("plain"), kerr.TransactionalIDAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code},
-		"two producers":       {kmsg.StringPtr("txn"), txn(8), kerr.InvalidProducerIDMapping.Code, kerr.InvalidProducerIDMapping.Code},
+		"two producers":       {kmsg.StringPtr("txn"), txnBatchOf(8, 0, 0, "x"), kerr.InvalidProducerIDMapping.Code, kerr.InvalidProducerIDMapping.Code},
 		"no such transaction": {kmsg.StringPtr("txn"), batchOf("plain"), kerr.InvalidProducerIDMapping.Code, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			req := produceOf(9, -1, "t", [16]byte{}, txn(7), tc.second)
+			req := produceOf(9, -1, "t", [16]byte{}, txnBatchOf(7, 0, 0, "x"), tc.second)
 			req.TransactionID = tc.id
 			got := askProduce(t, n, req)
 			if got[0].Code != tc.want || got[1].Code != tc.wantTwo {
@@ -241,9 +236,7 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n := newNode(t, 1)
 	n.createTopic("t", 1, 2)
-	m := batch.DefaultHeaderFields(0, -1)
-	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-	whole := batchWithHeader(m, "x")
+	whole := txnBatchOf(7, 0, 0, "x")
 	for _, id := range []*string{nil, kmsg.StringPtr("txn")} {
 		req := produceOf(9, -1, "t", [16]byte{}, whole[:len(whole)-3], batchOf("plain"))
 		req.TransactionID = id
@@ -403,9 +396,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 		}
 		return ends
 	}
-	m := batch.DefaultHeaderFields(0, -1)
-	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-	txn := batchWithHeader(m, "x")
+	txn := txnBatchOf(7, 0, 0, "x")
 	none := kerr.TransactionalIDAuthorizationFailed.Code
 	for _, tc := range []struct {
 		name string

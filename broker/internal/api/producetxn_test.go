@@ -13,7 +13,6 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
-	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -45,9 +44,7 @@ func staticSettings(values map[string]string) func(*controller.Image) config.Lay
 }
 
 func txnProduceRequest(version int16) *kmsg.ProduceRequest {
-	m := batch.DefaultHeaderFields(0, -1)
-	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
-	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, batchWithHeader(m, "x"))
+	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, txnBatchOf(7, 3, 0, "x"))
 	req.TransactionID = kmsg.StringPtr("id")
 	return req
 }
@@ -160,9 +157,7 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 				}
 			}
 			next := txnProduceRequest(tc.version)
-			m := batch.DefaultHeaderFields(0, -1)
-			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 1, true
-			next.Topics[0].Partitions[0].Records = batchWithHeader(m, "y")
+			next.Topics[0].Partitions[0].Records = txnBatchOf(7, 3, 1, "y")
 			if got := askProduce(t, n, next); got[0].Code != 0 || got[0].Base != 1 || len(coordinator.adds) != tc.asked {
 				t.Errorf("within the transaction: %+v, asked %d times", got, len(coordinator.adds))
 			}
@@ -177,11 +172,7 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 	n.createTopic("t", 1, 2)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
-	m := batch.DefaultHeaderFields(0, -1)
-	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
-	newer := m
-	newer.ProducerEpoch = 4
-	req := produceOf(11, -1, "t", [16]byte{}, batchWithHeader(m, "x"), batchWithHeader(newer, "y"))
+	req := produceOf(11, -1, "t", [16]byte{}, txnBatchOf(7, 3, 0, "x"), txnBatchOf(7, 4, 0, "y"))
 	req.TransactionID = kmsg.StringPtr("id")
 	for i, got := range askProduce(t, n, req) {
 		if got.Code != kerr.InvalidProducerIDMapping.Code {

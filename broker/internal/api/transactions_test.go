@@ -13,7 +13,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 	"github.com/moldau-broker/moldau/coordinator/txn"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // memTxnCoordinator is an in-memory transaction coordinator with one shard. It collects the shard's requests to
@@ -135,9 +134,7 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
 		n.Transactions = &memTxnCoordinator{err: err}
-		m := batch.DefaultHeaderFields(0, -1)
-		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
-		req := produceOf(9, -1, "t", [16]byte{}, batchWithHeader(m, "x"))
+		req := produceOf(9, -1, "t", [16]byte{}, txnBatchOf(7, 0, 0, "x"))
 		req.TransactionID = kmsg.StringPtr("id")
 		if got := askProduce(t, n, req); got[0].Code != want.Code {
 			t.Errorf("when %v: %+v, want %v", err, got[0], want)
@@ -158,7 +155,7 @@ func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 		n := newNode(t, 1)
 		n.createTopic("t", 1, 1)
 		n.createTopic(consumerOffsets, 2, 1)
-		n.Groups = failingGroups{err: err}
+		n.Groups = unavailableGroups{err: err}
 		init := kmsg.NewPtrInitProducerIDRequest()
 		init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = kmsg.StringPtr("id"), 1000, -1, -1
 		who := ask(t, n.HandlerEnv, init).(*kmsg.InitProducerIDResponse)
