@@ -31,9 +31,7 @@ func BenchmarkAppend(b *testing.B) {
 // BenchmarkReadTail reads the newest batch, as a consumer without lag does.
 func BenchmarkReadTail(b *testing.B) {
 	_, l := openLogOnDisk(b, Options{}, Config{})
-	for range 100 {
-		mustAppend(b, l, plainBatch(10, t0, "value"))
-	}
+	appendCopies(b, l, 100, plainBatch(10, t0, "value"))
 	b.ReportAllocs()
 	for b.Loop() {
 		span, err := l.Read(l.EndPosition().Offset-5, 1<<20, l.EndPosition(), true)
@@ -68,9 +66,7 @@ func BenchmarkReadRandom(b *testing.B) {
 func newLogWithSegments(tb testing.TB, n int) *Log {
 	// The log is in memory, because creating so many real files takes minutes.
 	_, l := openLog(tb, vfs.NewMemFS(), Config{SegmentBytes: 200, IndexIntervalBytes: 1 << 20})
-	for range 2 * n {
-		mustAppend(tb, l, plainBatch(2, t0, "value"))
-	}
+	appendCopies(tb, l, 2*n, plainBatch(2, t0, "value"))
 	return l
 }
 
@@ -98,24 +94,15 @@ func BenchmarkLocate(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	const partitions = 2000
 	dir := b.TempDir()
-	s, err := Open(Options{Dir: dir})
-	if err != nil {
-		b.Fatal(err)
-	}
+	s := mustOpen(b, Options{Dir: dir})
 	for i := range int32(partitions) {
-		l, err := s.CreateLog("t", i, testID, Config{})
-		if err != nil {
-			b.Fatal(err)
-		}
+		l := createLog(b, s, "t", i, testID, Config{})
 		mustAppend(b, l, plainBatch(2, t0, "value"))
 	}
 	closeStore(b, s)
 	for b.Loop() {
 		began := time.Now()
-		s, err := Open(Options{Dir: dir})
-		if err != nil {
-			b.Fatal(err)
-		}
+		s := mustOpen(b, Options{Dir: dir})
 		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
 			b.Fatal(err)
 		}

@@ -47,9 +47,7 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 			disk := vfs.NewMemFS()
 			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 300})
-			for l.SegmentCount() < 4 {
-				mustAppend(t, l, plainBatch(1, t0, "value"))
-			}
+			fillSegments(t, l, 4)
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
@@ -78,9 +76,7 @@ func TestUnsyncedLogStart(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	for range 20 {
-		mustAppend(t, l, plainBatch(1, t0, "value"))
-	}
+	appendCopies(t, l, 20, plainBatch(1, t0, "value"))
 	l.SetHighWatermark(20)
 	if err := l.AdvanceStartOffset(15); err != nil {
 		t.Fatal(err)
@@ -95,9 +91,7 @@ func TestUnsyncedLogStart(t *testing.T) {
 	if err := l.TruncateFully(5); err != nil {
 		t.Fatal(err)
 	}
-	for range 3 {
-		mustAppend(t, l, plainBatch(1, t0, "value"))
-	}
+	appendCopies(t, l, 3, plainBatch(1, t0, "value"))
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -116,9 +110,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 		fs := vfs.NewFaultFS(disk)
 		cfg := Config{SegmentBytes: 300, Delete: true, RetentionBytes: 1, RetentionAge: -1}
 		s, l := openLog(t, fs, cfg)
-		for l.SegmentCount() < 4 {
-			mustAppend(t, l, plainBatch(1, t0, "value"))
-		}
+		fillSegments(t, l, 4)
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
@@ -149,9 +141,7 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
-	for range 20 {
-		mustAppend(t, l, plainBatch(1, t0, "value"))
-	}
+	appendCopies(t, l, 20, plainBatch(1, t0, "value"))
 	l.SetHighWatermark(5)
 	if err := s.writeHighWatermarks(); err != nil {
 		t.Fatal(err)

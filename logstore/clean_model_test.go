@@ -277,9 +277,7 @@ func crashDuringSwapRecovery(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg 
 		t.Fatal(err)
 	}
 	fault.SetBeforeCallHook(nil)
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 }
 
 // checkCompactedLogAfterCrash opens the log on a disk after a power cut. It checks the keys, the producers and the

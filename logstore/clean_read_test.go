@@ -21,10 +21,7 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 		t.Fatal(err)
 	}
 	defer span.Release()
-	buf := make([]byte, span.Len())
-	if err := span.CopyTo(buf); err != nil {
-		t.Fatal(err)
-	}
+	buf := spanBytes(t, span)
 	b, _, err := batch.ParseFirstBatch(buf)
 	if err != nil {
 		t.Fatal(err)
@@ -71,10 +68,7 @@ func TestPinnedReaderSurvives(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer span.Release()
-	before := make([]byte, span.Len())
-	if err := span.CopyTo(before); err != nil {
-		t.Fatal(err)
-	}
+	before := spanBytes(t, span)
 	compactNow(s)
 	after := make([]byte, span.Len())
 	if err := span.CopyTo(after); err != nil || !slices.Equal(before, after) {
@@ -140,9 +134,7 @@ func TestAbortedTxnsOfRemovedSegment(t *testing.T) {
 			defer closeStore(t, s)
 			mustAppend(t, l, keyedBatchWithHeader(batch.HeaderFields{ProducerID: 1, Transactional: true}, t0, "aborted", "k"))
 			mustAppend(t, l, markerBatch(1, 0, false, t0))
-			for range 20 {
-				mustAppend(t, l, keyedBatch(t0, 0, "new", "k"))
-			}
+			appendCopies(t, l, 20, keyedBatch(t0, 0, "new", "k"))
 			commitAll(l)
 			span, err := l.Read(0, 1, l.EndPosition(), true)
 			if err != nil {

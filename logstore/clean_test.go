@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -192,9 +193,7 @@ func TestTombstone(t *testing.T) {
 			return false
 		}
 		round := func() {
-			for range 20 {
-				mustAppend(t, l, keyedBatch(t0, 0, "filler", "k"))
-			}
+			appendCopies(t, l, 20, keyedBatch(t0, 0, "filler", "k"))
 			commitAll(l)
 			compactNow(s)
 		}
@@ -227,9 +226,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 		} {
 			b.SetBaseOffset(int64(i))
 			b.SetLeaderEpoch(0)
-			if err := l.AppendAsFollower(t0, b); err != nil {
-				t.Fatal(err)
-			}
+			mustReplicate(t, l, b)
 		}
 		cfg.SegmentBytes = 1 << 20 // Compaction now merges the three closed segments.
 		l.SetConfig(cfg)
@@ -274,15 +271,11 @@ func tombstoneBatch(since time.Time, key string) batch.Batch {
 func TestCompactedByAnother(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
-	for range 60 {
-		mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
-	}
+	appendCopies(t, l, 60, keyedBatch(t0, 0, "v", "k"))
 	commitAll(l)
 	compactNow(s)
 	end := l.EndPosition().Offset
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 	if err := disk.Remove(dataDir + "/" + checkpoint.RecoveryPoints); err != nil {
 		t.Fatal(err)
 	}
@@ -313,9 +306,7 @@ func TestTruncateIntoGap(t *testing.T) {
 	far := keyedBatch(t0, 0, "70", "k")
 	far.SetBaseOffset(70)
 	far.SetLeaderEpoch(firstBatch(t, l, 20).LeaderEpoch())
-	if err := l.AppendAsFollower(t0, far); err != nil {
-		t.Fatal(err)
-	}
+	mustReplicate(t, l, far)
 	for range 2 {
 		if b := firstBatch(t, l, 5); b.BaseOffset() != 20 || l.EndPosition().Offset != 71 {
 			t.Errorf("batch at %d, end %d", b.BaseOffset(), l.EndPosition().Offset)
@@ -323,9 +314,7 @@ func TestTruncateIntoGap(t *testing.T) {
 		if b := firstBatch(t, l, 21); b.BaseOffset() != 70 {
 			t.Errorf("batch at %d", b.BaseOffset())
 		}
-		if err := s.CloseWithoutFlush(); err != nil {
-			t.Fatal(err)
-		}
+		closeWithoutFlush(t, s)
 		s, l = openLog(t, disk, compacted)
 	}
 	closeStore(t, s)
@@ -339,14 +328,10 @@ func TestTruncateIntoGap(t *testing.T) {
 func TestCompactLeavesUndecided(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
-	for range 10 {
-		mustAppend(t, l, keyedBatch(t0, 0, "old", "k"))
-	}
+	appendCopies(t, l, 10, keyedBatch(t0, 0, "old", "k"))
 	m := batch.HeaderFields{ProducerID: 1, Transactional: true}
 	open := mustAppend(t, l, keyedBatchWithHeader(m, t0, "open", "k")).Base
-	for range 20 {
-		mustAppend(t, l, keyedBatch(t0, 0, "new", "k"))
-	}
+	appendCopies(t, l, 20, keyedBatch(t0, 0, "new", "k"))
 	commitAll(l)
 	compactNow(s)
 	if got := l.cleaned.Load(); got == 0 || got > open {
@@ -356,9 +341,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 		t.Errorf("the open batch became %d", b.BaseOffset())
 	}
 	mustAppend(t, l, markerBatch(1, 0, false, t0))
-	for range 10 {
-		mustAppend(t, l, keyedBatch(t0, 0, "newer", "k"))
-	}
+	appendCopies(t, l, 10, keyedBatch(t0, 0, "newer", "k"))
 	commitAll(l)
 	compactNow(s)
 	// The aborted batch stays as an empty batch, because it is the producer's last one. The
@@ -380,9 +363,7 @@ func TestPolicyChanges(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 600, MinCleanableRatio: -1, RetentionAge: -1})
 	defer closeStore(t, s)
 	fill := func() {
-		for range 30 {
-			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
-		}
+		appendCopies(t, l, 30, keyedBatch(t0, 0, "v", "k"))
 		commitAll(l)
 	}
 	fill()
@@ -417,9 +398,7 @@ func TestStartInOpenSegment(t *testing.T) {
 	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	fill := func() {
-		for range 30 {
-			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
-		}
+		appendCopies(t, l, 30, keyedBatch(t0, 0, "v", "k"))
 		commitAll(l)
 	}
 	fill()
@@ -450,9 +429,7 @@ func TestCompactionStops(t *testing.T) {
 			disk := vfs.NewMemFS()
 			fault := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fault, compacted)
-			for range 60 {
-				mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
-			}
+			appendCopies(t, l, 60, keyedBatch(t0, 0, "v", "k"))
 			commitAll(l)
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
@@ -460,7 +437,7 @@ func TestCompactionStops(t *testing.T) {
 			st := l.state.Load()
 			done := false
 			fault.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
-				if !done && hasFileSuffix(e.Path, ".log.cleaned") {
+				if !done && strings.HasSuffix(e.Path, ".log.cleaned") {
 					done = true
 					if err := act(s, l); err != nil {
 						t.Error(err)
@@ -480,17 +457,13 @@ func TestCompactionStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
-				if hasFileSuffix(e.Name(), ".cleaned") || hasFileSuffix(e.Name(), ".swap") {
+				if strings.HasSuffix(e.Name(), ".cleaned") || strings.HasSuffix(e.Name(), ".swap") {
 					t.Errorf("%s was left", e.Name())
 				}
 			}
 			closeStore(t, s)
 		})
 	}
-}
-
-func hasFileSuffix(name, suffix string) bool {
-	return len(name) > len(suffix) && name[len(name)-len(suffix):] == suffix
 }
 
 // TestPacer checks that the rate limiter of compaction keeps its rate, and that canceling the context
@@ -527,9 +500,7 @@ func TestCompactLoop(t *testing.T) {
 			s.RunCleaner(ctx, func() CleanerConfig { return CleanerConfig{Backoff: time.Minute} })
 		}()
 		synctest.Wait()
-		for range 40 {
-			mustAppend(t, l, keyedBatch(t0, 0, "v", "k"))
-		}
+		appendCopies(t, l, 40, keyedBatch(t0, 0, "v", "k"))
 		commitAll(l)
 		time.Sleep(time.Minute - time.Second)
 		synctest.Wait()

@@ -71,10 +71,7 @@ func closeManyLogsAndCrash(t *testing.T, foreign bool, failAt int) (files map[st
 		return nil
 	}}, Config{})
 	for n := range int32(manyLogs) {
-		l, err := s.CreateLog("t", n, testID, Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := createLog(t, s, "t", n, testID, Config{})
 		mustAppend(t, l, producerBatch(7, 0, 0, 2, false, t0))
 	}
 	var count atomic.Int64

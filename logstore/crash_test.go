@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -329,9 +328,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	for l.SegmentCount() < 4 {
-		mustAppend(t, l, plainBatch(1, t0, "value"))
-	}
+	fillSegments(t, l, 4)
 	to := l.state.Load().activeSegment().BaseOffset() - 1
 	flushes := 0
 	fs.SetBeforeSyncHook(func(e vfs.FileSystemCall) {
@@ -363,19 +360,13 @@ func TestCrashInRecovery(t *testing.T) {
 	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, Compact: true}
 	s, l := openLog(t, disk, cfg)
-	for l.SegmentCount() < 4 {
-		mustAppend(t, l, plainBatch(1, t0, "value"))
-	}
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
-	f, err := disk.OpenFile(l.state.Load().segments[1].DataFilePath(), os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt([]byte{0xff}, l.state.Load().segments[1].Size()-1); err != nil {
-		t.Fatal(err)
-	}
+	fillSegments(t, l, 4)
+	closeWithoutFlush(t, s)
+	second := l.state.Load().segments[1]
+	modifyFile(t, disk, second.DataFilePath(), func(f vfs.File) error {
+		_, err := f.WriteAt([]byte{0xff}, second.Size()-1)
+		return err
+	})
 	disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	fs, cuts := vfs.NewFaultFS(disk), uint64(0)
 	fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {

@@ -82,9 +82,7 @@ func TestDamagedFiles(t *testing.T) {
 			if err := s.RunMaintenance(t0); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.CloseWithoutFlush(); err != nil {
-				t.Fatal(err)
-			}
+			closeWithoutFlush(t, s)
 		}
 		whole := readValidBatches(t, l)
 		var files []string
@@ -118,9 +116,7 @@ func TestDamagedFiles(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if err := s.CloseWithoutFlush(); err != nil {
-						t.Fatal(err)
-					}
+					closeWithoutFlush(t, s)
 					_, l = openLog(t, disk, cfg)
 					for b, err := range l.Batches(a.Base, a.Base+1) {
 						if err != nil || b.BaseOffset() != a.Base {
@@ -186,10 +182,7 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 		if err != nil {
 			t.Fatalf("read at %d: %v", from, err)
 		}
-		buf := make([]byte, span.Len())
-		if err := span.CopyTo(buf); err != nil {
-			t.Fatal(err)
-		}
+		buf := spanBytes(t, span)
 		at, position, next := span.StartPosition(), span.StartPosition().Position, from
 		span.Release()
 		for rest := buf; ; {

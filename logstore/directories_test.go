@@ -29,10 +29,7 @@ func TestLoadUnusualDirectories(t *testing.T) {
 	}
 	s := load()
 	for _, topic := range []string{".dotted", "linked", "mounted"} {
-		l, err := s.CreateLog(topic, 0, testID, Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := createLog(t, s, topic, 0, testID, Config{})
 		mustAppend(t, l, plainBatch(1, t0, "x"))
 	}
 	closeStore(t, s)

@@ -126,9 +126,7 @@ func writeMixedLog(t *testing.T, dir string) {
 		if i%400 == 399 {
 			if i == 799 {
 				// Simulate a crash, so that the next start runs recovery.
-				if err := s.CloseWithoutFlush(); err != nil {
-					t.Fatal(err)
-				}
+				closeWithoutFlush(t, s)
 			} else {
 				closeStore(t, s)
 			}
@@ -143,16 +141,10 @@ func writeMixedLog(t *testing.T, dir string) {
 
 // writeCompactedLog fills the log t-0 with all kinds of batches and compacts it.
 func writeCompactedLog(t *testing.T, dir string) {
-	s, err := Open(Options{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: dir})
 	cfg := compacted
 	cfg.SegmentBytes = 4000
-	l, err := s.CreateLog("t", 0, testID, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, testID, cfg)
 	rng, m := rand.New(rand.NewPCG(5, 6)), newCompactionModel()
 	for range 4 {
 		for range 300 {

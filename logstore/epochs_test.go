@@ -35,12 +35,8 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	b := plainBatch(1, t0, "of the new leader")
 	b.SetBaseOffset(3)
 	b.SetLeaderEpoch(3)
-	if err := l.AppendAsFollower(t0, b); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	mustReplicate(t, l, b)
+	closeWithoutFlush(t, s)
 
 	s, l = openLog(t, fs, Config{})
 	defer closeStore(t, s)
@@ -73,9 +69,7 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 	if _, err := l.Append(t0, plainBatch(2, t0, "new"), 0, producer.Client); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 	s, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), Config{})
 	defer closeStore(t, s)
 	for offset := range int64(2) {
@@ -98,10 +92,7 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range int32(10) {
-		l, err := s.CreateLog("t", i, testID, Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := createLog(t, s, "t", i, testID, Config{})
 		if _, err := l.Append(t0, plainBatch(1, t0, "v"), 7, 0); err != nil {
 			t.Fatal(err)
 		}
@@ -113,9 +104,7 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 	if got := trace.DrainTrace(); got != "" {
 		t.Errorf("synced:\n%s", got)
 	}
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 	s = openStore(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), Config{})
 	if got := len(s.Logs()); got != 10 {
 		t.Errorf("%d logs after the kill, want 10", got)

@@ -44,15 +44,9 @@ func TestFullDisk(t *testing.T) {
 func TestFullDiskIsTold(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	var text strings.Builder
-	s, err := Open(Options{Dir: "/data", FS: fs, Logger: slog.New(slog.NewTextHandler(&text, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: "/data", FS: fs, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	defer closeStore(t, s)
-	l, err := s.CreateLog("t", 0, testID, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, testID, Config{})
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
 	for range 3 {
 		if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {

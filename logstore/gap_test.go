@@ -74,9 +74,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 			return disk
 		},
 		"kill": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
-			if err := s.CloseWithoutFlush(); err != nil {
-				t.Fatal(err)
-			}
+			closeWithoutFlush(t, s)
 			return disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		},
 		"power cut after a flush": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
@@ -212,12 +210,8 @@ func TestHoleBeforeDamage(t *testing.T) {
 			disk := vfs.NewMemFS()
 			cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 			s, l := openLog(t, disk, cfg)
-			for l.SegmentCount() < 4 {
-				mustAppend(t, l, plainBatch(1, t0, "value"))
-			}
-			if err := s.CloseWithoutFlush(); err != nil {
-				t.Fatal(err)
-			}
+			fillSegments(t, l, 4)
+			closeWithoutFlush(t, s)
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
 			modifyFile(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })

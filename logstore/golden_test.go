@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -151,15 +152,12 @@ func checkKafkaDirectories(t *testing.T, root string, goldenWritten time.Time) {
 
 func openGoldenStore(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: dataDir, FS: fsys})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: dataDir, FS: fsys})
 	keep := Config{ProducerIDExpiry: expiry}
 	if _, err := s.OpenMetadataLog(keep); err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, PartitionDirAction) {
+	err := s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, PartitionDirAction) {
 		if id == ([16]byte{}) {
 			t.Errorf("%s has no topic id", topic)
 		}
@@ -309,10 +307,10 @@ func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 		got := goldenSegment{Index: [][2]int64{}, TimeIndex: [][2]int64{}}
 		err := errors.Join(
 			v.forEachIndexEntry(s.Base, ".index", 8, func(_ string, e []byte) {
-				got.Index = append(got.Index, [2]int64{s.Base + int64(be32(e)), int64(be32(e[4:]))})
+				got.Index = append(got.Index, [2]int64{s.Base + int64(binary.BigEndian.Uint32(e)), int64(binary.BigEndian.Uint32(e[4:]))})
 			}),
 			v.forEachIndexEntry(s.Base, ".timeindex", 12, func(_ string, e []byte) {
-				got.TimeIndex = append(got.TimeIndex, [2]int64{int64(be32(e))<<32 | int64(be32(e[4:])), s.Base + int64(be32(e[8:]))})
+				got.TimeIndex = append(got.TimeIndex, [2]int64{int64(binary.BigEndian.Uint64(e)), s.Base + int64(binary.BigEndian.Uint32(e[8:]))})
 			}))
 		if err != nil {
 			t.Error(err)
@@ -324,10 +322,6 @@ func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 			t.Errorf("%s, segment %d: time index differs\n%s", l.name(), s.Base, diff)
 		}
 	}
-}
-
-func be32(b []byte) uint32 {
-	return uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 }
 
 // copyTree copies the real directory from to the path under in another file system.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -39,6 +40,25 @@ func tryOpenStore(fs vfs.FS, cfg Config) (*Store, error) {
 	return s, err
 }
 
+// mustOpen opens a store and loads no logs.
+func mustOpen(t testing.TB, o Options) *Store {
+	t.Helper()
+	s, err := Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func createLog(t testing.TB, s *Store, topic string, partition int32, id [16]byte, cfg Config) *Log {
+	t.Helper()
+	l, err := s.CreateLog(topic, partition, id, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
 // openLog opens the store and returns it with the log of partition t-0. It creates that log if
 // needed.
 func openLog(t testing.TB, fs vfs.FS, cfg Config) (*Store, *Log) {
@@ -46,10 +66,7 @@ func openLog(t testing.TB, fs vfs.FS, cfg Config) (*Store, *Log) {
 	s := openStore(t, fs, cfg)
 	l, ok := s.Log("t", 0)
 	if !ok {
-		var err error
-		if l, err = s.CreateLog("t", 0, testID, cfg); err != nil {
-			t.Fatal(err)
-		}
+		l = createLog(t, s, "t", 0, testID, cfg)
 	}
 	return s, l
 }
@@ -92,6 +109,31 @@ func mustAppend(t testing.TB, l *Log, b batch.Batch) AppendResult {
 	return a
 }
 
+// appendCopies appends b n times.
+func appendCopies(t testing.TB, l *Log, n int, b batch.Batch) {
+	t.Helper()
+	for range n {
+		mustAppend(t, l, slices.Clone(b))
+	}
+}
+
+// fillSegments appends small batches until the log has n segments.
+func fillSegments(t testing.TB, l *Log, n int) {
+	t.Helper()
+	for l.SegmentCount() < n {
+		mustAppend(t, l, plainBatch(1, t0, "value"))
+	}
+}
+
+func spanBytes(t testing.TB, span BatchSpan) []byte {
+	t.Helper()
+	buf := make([]byte, span.Len())
+	if err := span.CopyTo(buf); err != nil {
+		t.Fatal(err)
+	}
+	return buf
+}
+
 // readToEnd reads the log from offset from to its end, in reads of maxBytes, as a consumer does. It
 // checks the CRC of each batch, and returns all batches.
 func readToEnd(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
@@ -104,10 +146,7 @@ func readToEnd(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 		if span.Len() == 0 {
 			return all
 		}
-		buf := make([]byte, span.Len())
-		if err := span.CopyTo(buf); err != nil {
-			t.Fatal(err)
-		}
+		buf := spanBytes(t, span)
 		span.Release()
 		for rest := buf; ; {
 			b, after, err := batch.ParseFirstBatch(rest)
@@ -132,6 +171,13 @@ func readToEnd(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 func closeStore(t testing.TB, s *Store) {
 	t.Helper()
 	if err := s.Close(7); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func closeWithoutFlush(t testing.TB, s *Store) {
+	t.Helper()
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -204,9 +203,7 @@ func TestLostMarkers(t *testing.T) {
 						t.Fatal(err)
 					}
 					check("on a follower", follower)
-					if err := s.CloseWithoutFlush(); err != nil {
-						t.Fatal(err)
-					}
+					closeWithoutFlush(t, s)
 					_, l = openLog(t, s.fs, holesConfig)
 					check("after a restart", l)
 				}
@@ -291,9 +288,7 @@ func TestLostSegmentOfCompactedLog(t *testing.T) {
 	} {
 		disk := vfs.NewMemFS()
 		s, l := openLog(t, disk, cfg)
-		for range 20 {
-			mustAppend(t, l, plainBatch(1, t0, "value"))
-		}
+		appendCopies(t, l, 20, plainBatch(1, t0, "value"))
 		if err := errors.Join(l.flushSealedSegments(), s.writeOffsetCheckpoints(), s.CloseWithoutFlush()); err != nil {
 			t.Fatal(err)
 		}
@@ -312,13 +307,10 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 	if _, err := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 1, 0); err != nil {
 		t.Fatal(err)
 	}
-	f, err := disk.OpenFile(l.filePath(segment.FileName(0, segment.TxnIndexSuffix)), os.O_RDWR, 0)
-	if err == nil {
-		_, err = f.WriteAt([]byte{3}, 9) // The producer id.
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.TxnIndexSuffix)), func(f vfs.File) error {
+		_, err := f.WriteAt([]byte{3}, 9) // The producer id.
+		return err
+	})
 	if found, err := l.AbortedTxns(0, 3); !errors.Is(err, errAbortSum) || l.Err() == nil {
 		t.Errorf("got %v, %v", found, err)
 	}
@@ -376,9 +368,7 @@ func TestReplayOfCompactedLog(t *testing.T) {
 	for i := range int64(batches) {
 		b := plainBatch(1, t0, fmt.Sprintf("<%d>", i))
 		b.SetBaseOffset(3 * i)
-		if err := l.AppendAsFollower(t0, b); err != nil {
-			t.Fatal(err)
-		}
+		mustReplicate(t, l, b)
 	}
 	closeStore(t, s)
 	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte {
@@ -403,18 +393,11 @@ func TestReplayOfCompactedLog(t *testing.T) {
 func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
-	for range 3 {
-		mustAppend(t, l, plainBatch(1, t0, "unsynced"))
-	}
+	appendCopies(t, l, 3, plainBatch(1, t0, "unsynced"))
 	rebooted := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 	damageFile(t, rebooted, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
-	killed, err := Open(Options{Dir: s.Dir(), FS: rebooted})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := killed.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	killed := mustOpen(t, Options{Dir: s.Dir(), FS: rebooted})
+	closeWithoutFlush(t, killed)
 	if _, l = openLog(t, rebooted, Config{}); l.EndPosition().Offset != 1 {
 		t.Errorf("the log ends at %d, its damage is %v", l.EndPosition().Offset, l.Damage())
 	}
@@ -439,9 +422,7 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 			}
 			from := l.EndPosition().Position
 			end(aborter, false)
-			for range lostOffsets - 1 {
-				mustAppend(t, l, plainBatch(1, t0, strings.Repeat("x", markerBytes)))
-			}
+			appendCopies(t, l, int(lostOffsets)-1, plainBatch(1, t0, strings.Repeat("x", markerBytes)))
 			to := l.EndPosition().Position
 			mustAppend(t, l, producerBatch(aborter, 0, 1, 1, true, t0))
 			for id := range int64(3) {
@@ -463,9 +444,7 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 				if fits := lostOffsets == 3; errors.Is(skipErr, ErrNoRoomForMarkers) == fits || (copyErr == nil) != fits {
 					t.Errorf("producer %d, %d lost offsets, start %d: skipping gives %v, copying %v", aborter, lostOffsets, start, skipErr, copyErr)
 				}
-				if err := s.CloseWithoutFlush(); err != nil {
-					t.Fatal(err)
-				}
+				closeWithoutFlush(t, s)
 			}
 		}
 	}

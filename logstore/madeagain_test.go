@@ -18,10 +18,7 @@ func TestNewLogDoesNotInheritAHighWatermark(t *testing.T) {
 	if err := errors.Join(appended, s.writeHighWatermarks(), s.DeleteLog(old)); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, [16]byte{9}, Config{})
 	if err := errors.Join(l.AppendAsFollower(time.Now(), plainBatch(2, time.Now(), "new")), s.CloseWithoutFlush()); err != nil {
 		t.Fatal(err)
 	}

@@ -55,14 +55,7 @@ func TestManifestTellsTheSame(t *testing.T) {
 		t.Fatal(err)
 	}
 	damaged := disk.SimulateCrash(nil, vfs.CrashKeepAll)
-	bytes, err := vfs.ReadFile(damaged, dataDir+"/"+manifestName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	bytes[len(bytes)/2]++
-	if err := vfs.WriteFileAtomic(damaged, dataDir+"/"+manifestName, bytes); err != nil {
-		t.Fatal(err)
-	}
+	damageFile(t, damaged, dataDir+"/"+manifestName, func(b []byte) []byte { b[len(b)/2]++; return b })
 	changed := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	changed.SetClock(func() time.Time { return t0.Add(1000 * time.Hour) })
 	if err := changed.Remove(l.Dir() + "/00000000000000000000.index"); err != nil {
@@ -141,9 +134,7 @@ func TestManifestGoesWithMark(t *testing.T) {
 	mustAppend(t, l, plainBatch(1, t0, "value"))
 	closeStore(t, s)
 	s = openStore(t, disk, Config{})
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 	for _, mode := range []vfs.CrashMode{vfs.CrashLoseAll, vfs.CrashKeepAll} {
 		after := disk.SimulateCrash(nil, mode)
 		for _, name := range []string{manifestName, checkpoint.CleanShutdown} {

@@ -311,21 +311,13 @@ func (m *logModel) compareRead(rt *rapid.T, want []batch.Batch) {
 		}
 		return
 	}
-	all := slices.Concat(byteSlices(want[i:])...)
+	all := slices.Concat(want[i:]...)
 	if !bytes.HasPrefix(all, got) {
 		rt.Fatalf("read at %d is not what was appended", from)
 	}
 	if whole := len(want[i]); want[i].NextOffset() <= upTo.Offset && len(got) < whole || len(got) > max(limit, whole) {
 		rt.Fatalf("read at %d, limit %d, gave %d bytes; the first batch has %d", from, limit, len(got), whole)
 	}
-}
-
-func byteSlices(bs []batch.Batch) [][]byte {
-	list := make([][]byte, len(bs))
-	for i, b := range bs {
-		list[i] = b
-	}
-	return list
 }
 
 // compareTimestampLookups checks the lookup of a random timestamp and of the maximum timestamp.

@@ -63,9 +63,7 @@ func TestRetentionRules(t *testing.T) {
 
 func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
 	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1})
-	for range 10 {
-		mustAppend(t, l, plainBatch(2, t0, "x"))
-	}
+	appendCopies(t, l, 10, plainBatch(2, t0, "x"))
 	if n, err := l.ApplyRetention(t0); n != 0 || err != nil {
 		t.Errorf("removed %d, %v: nothing was committed", n, err)
 	}
@@ -82,9 +80,7 @@ func TestRetainWholeLog(t *testing.T) {
 	fs := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 200, Delete: true, RetentionAge: time.Hour}
 	s, l := openLog(t, fs, cfg)
-	for range 10 {
-		mustAppend(t, l, plainBatch(2, t0, "x"))
-	}
+	appendCopies(t, l, 10, plainBatch(2, t0, "x"))
 	l.SetHighWatermark(20)
 	n, err := l.ApplyRetention(t0.Add(time.Hour + time.Millisecond))
 	if err != nil || n < 4 || l.StartOffset() != 20 || l.Size() != 0 || l.SegmentCount() != 1 {
@@ -129,18 +125,12 @@ func TestDeleteAllRecords(t *testing.T) {
 // TestFirstRetention checks that retention waits for Options.FirstRetention after a start, so that
 // already expired records stay readable for that time.
 func TestFirstRetention(t *testing.T) {
-	s, err := Open(Options{Dir: "/data", FS: vfs.NewMemFS(), RetentionInterval: 5 * time.Minute, FirstRetention: 30 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: "/data", FS: vfs.NewMemFS(), RetentionInterval: 5 * time.Minute, FirstRetention: 30 * time.Second})
 	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
 	if err := s.WriteMetaProperties(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.CreateLog("t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
 	start := t0.Add(100 * time.Hour)
 	mustAppend(t, l, plainBatch(2, t0, "x"))
 	l.SetHighWatermark(2)
@@ -176,9 +166,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	for l.SegmentCount() < 6 {
 		b := plainBatch(1, t0, "value")
 		b.SetBaseOffset(l.EndPosition().Offset)
-		if err := l.AppendAsFollower(t0, b); err != nil {
-			t.Fatal(err)
-		}
+		mustReplicate(t, l, b)
 	}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"os"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -63,11 +62,7 @@ func TestPlanSettle(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, n := range tc.names {
-				if f, err := m.OpenFile("/d/"+n, os.O_CREATE|os.O_RDWR, 0o644); err != nil {
-					t.Fatal(err)
-				} else if err := f.Close(); err != nil {
-					t.Fatal(err)
-				}
+				modifyFile(t, m, "/d/"+n, func(vfs.File) error { return nil })
 			}
 			entries, err := m.ReadDir("/d")
 			if err != nil {
@@ -89,9 +84,7 @@ func TestPlanSettle(t *testing.T) {
 func TestSettleCompletesCompaction(t *testing.T) {
 	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{SegmentBytes: 200})
-	for range 6 {
-		mustAppend(t, l, plainBatch(2, t0, "x"))
-	}
+	appendCopies(t, l, 6, plainBatch(2, t0, "x"))
 	closeStore(t, s)
 	dir := l.Dir()
 	// Rename the files of segment 0 to .swap, and add two fake old segments for them to replace.

@@ -19,18 +19,12 @@ import (
 func openLogOnDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	t.Helper()
 	o.Dir = t.TempDir()
-	s, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, o)
 	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
 	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.CreateLog("t", 0, testID, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, testID, cfg)
 	return s, l
 }
 
@@ -127,9 +121,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	bufs, mapped := span.AppendMmapBuffers(nil)
-	for range 20 {
-		mustAppend(t, l, plainBatch(2, t0, "more"))
-	}
+	appendCopies(t, l, 20, plainBatch(2, t0, "more"))
 	for i := range int64(20) { // Opens more files than MaxFiles allows.
 		other, err := l.Read(i*2, 10, l.EndPosition(), true)
 		if err != nil {
@@ -266,10 +258,7 @@ func TestSpanEndsWithBatch(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			buf := make([]byte, span.Len())
-			if err := span.CopyTo(buf); err != nil {
-				t.Fatal(err)
-			}
+			buf := spanBytes(t, span)
 			span.Release()
 			batches, rest := 0, buf
 			for ; len(rest) > 0; batches++ {

@@ -24,8 +24,8 @@ func TestStableAfterReopen(t *testing.T) {
 			}
 			if clean {
 				closeStore(t, s)
-			} else if err := s.CloseWithoutFlush(); err != nil {
-				t.Fatal(err)
+			} else {
+				closeWithoutFlush(t, s)
 			}
 			s, l = openLog(t, fs, Config{})
 			l.SetHighWatermark(3)

@@ -93,9 +93,7 @@ func TestFlushAfterKill(t *testing.T) {
 	if err := l.AppendAsFollower(t0, unled); err == nil {
 		t.Fatal("appended on a full disk")
 	}
-	if err := s.CloseWithoutFlush(); err != nil {
-		t.Fatal(err)
-	}
+	closeWithoutFlush(t, s)
 	_, l = openLog(t, fs, Config{})
 	want := mustReplicate(t, l, unled)
 	if err := l.Flush(); err != nil {
@@ -137,9 +135,7 @@ func checkShutdownWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (call
 		after := w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 		s := openStore(t, after, w.cfg)
 		_, clean := s.WasCleanShutdown()
-		if err := s.CloseWithoutFlush(); err != nil {
-			t.Fatal(err)
-		}
+		closeWithoutFlush(t, s)
 		after = w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 		w.reopenAndCompare(after, want, flushed, clean)
 	}
@@ -273,9 +269,7 @@ func mustAppendWithEpoch(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	t.Helper()
 	b.SetBaseOffset(l.EndPosition().Offset)
 	b.SetLeaderEpoch(epoch)
-	if err := l.AppendAsFollower(t0, b); err != nil {
-		t.Fatal(err)
-	}
+	mustReplicate(t, l, b)
 }
 
 // capturedLog is the state of a log that must survive a clean shutdown.

@@ -15,19 +15,13 @@ import (
 
 func TestStoreIsLocked(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(Options{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: dir})
 	var locked *DirLockedError
 	if _, err := Open(Options{Dir: dir}); !errors.As(err, &locked) || !strings.Contains(err.Error(), dir) {
 		t.Errorf("second open: %v", err)
 	}
 	closeStore(t, s)
-	s, err = Open(Options{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s = mustOpen(t, Options{Dir: dir})
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Error(err)
 	}
@@ -66,10 +60,7 @@ func TestStoreNotWritable(t *testing.T) {
 
 func TestFormat(t *testing.T) {
 	fs := vfs.NewMemFS()
-	s, err := Open(Options{Dir: dataDir, FS: fs})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, Options{Dir: dataDir, FS: fs})
 	if _, ok := s.MetaProperties(); ok {
 		t.Error("an empty directory is formatted")
 	}
@@ -78,10 +69,7 @@ func TestFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
-	s, err = Open(Options{Dir: dataDir, FS: fs})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s = mustOpen(t, Options{Dir: dataDir, FS: fs})
 	if got, ok := s.MetaProperties(); !ok || got != want {
 		t.Errorf("meta %+v", got)
 	}
@@ -147,10 +135,7 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	closeStore(t, s)
 
 	stop := errors.New("stopped while loading")
-	s, err := Open(Options{Dir: dataDir, FS: fs})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s = mustOpen(t, Options{Dir: dataDir, FS: fs})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(stop)
 	keep := func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }
@@ -188,10 +173,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	if _, err := l.Append(t0, plainBatch(1, t0, "x"), 1, 0); !errors.As(err, &closed) {
 		t.Errorf("append to a deleted log: %v", err)
 	}
-	again, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := createLog(t, s, "t", 0, [16]byte{9}, Config{})
 	if a := mustAppend(t, again, plainBatch(1, t0, "new")); a.Base != 0 {
 		t.Errorf("new log begins at %d", a.Base)
 	}
@@ -236,18 +218,12 @@ func TestStrays(t *testing.T) {
 	fs := vfs.NewMemFS()
 	s := openStore(t, fs, Config{})
 	for i := range int32(3) {
-		l, err := s.CreateLog("t", i, testID, Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := createLog(t, s, "t", i, testID, Config{})
 		mustAppend(t, l, plainBatch(1, t0, "x"))
 	}
 	closeStore(t, s)
-	s, err := Open(Options{Dir: dataDir, FS: fs})
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, PartitionDirAction) {
+	s = mustOpen(t, Options{Dir: dataDir, FS: fs})
+	err := s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, PartitionDirAction) {
 		if id != testID {
 			t.Errorf("topic id %v", id)
 		}
@@ -274,10 +250,7 @@ func TestCreateTouchesNoDisk(t *testing.T) {
 	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s := openStore(t, fs, Config{})
 	fs.StartTrace(dataDir)
-	l, err := s.CreateLog("t", 0, testID, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := createLog(t, s, "t", 0, testID, Config{})
 	l.AssignEpoch(5)
 	l.SetHighWatermark(0)
 	if err := l.Flush(); err != nil {
@@ -302,10 +275,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	if err := s.DeleteLog(l); err == nil {
 		t.Fatal("delete succeeded")
 	}
-	l, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l = createLog(t, s, "t", 0, [16]byte{9}, Config{})
 	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
 	if _, err := l.Append(t0, plainBatch(1, t0, "new"), 1, 0); err == nil {
 		t.Fatal("append without partition.metadata succeeded")

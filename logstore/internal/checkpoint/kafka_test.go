@@ -44,9 +44,7 @@ func TestKafkaFiles(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustDo(t, err)
 	for name := range again {
 		if found[name] == 0 {
 			t.Errorf("no file %s", name)
@@ -63,9 +61,7 @@ func reencodeOffsets(b []byte) ([]byte, error) {
 // bytes, because Java writes a date and does not sort the keys.
 func TestKafkaMetaProperties(t *testing.T) {
 	b, err := os.ReadFile("../../testdata/kafka-4.2/clean/" + MetaProperties)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustDo(t, err)
 	m, err := DecodeMetaProperties(b)
 	if err != nil || m.Version != 1 || m.NodeID != 1 || len(m.ClusterID) != 22 || m.Directory == ([16]byte{}) {
 		t.Errorf("read %+v, %v", m, err)

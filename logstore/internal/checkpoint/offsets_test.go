@@ -19,9 +19,7 @@ func TestOffsetsGolden(t *testing.T) {
 		t.Errorf("EncodeOffsets (-want +got):\n%s", diff)
 	}
 	got, err := DecodeOffsets([]byte(golden))
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustDo(t, err)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("DecodeOffsets (-want +got):\n%s", diff)
 	}
