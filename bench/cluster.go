@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -46,35 +45,21 @@ const partLimit = 8 * time.Minute
 
 func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
-	cmd := &cobra.Command{
-		Use:    "cluster",
-		Hidden: true,
-		Short:  "Measure three nodes of this broker and three of Apache Kafka (make check WHAT=bench-cluster)",
-		Args:   cobra.NoArgs,
-		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
-	}
+	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
 	set := cmd.Flags()
 	set.StringSliceVar(&b.parts, "parts", []string{"speed", "failover", "restart"}, "some of speed, failover, idle and restart")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
-	b.addFlags(cmd)
 	return cmd
 }
 
-// run runs the selected sections of the benchmark. A missed performance target appears in the report,
-// but does not cause an error.
+// run runs the selected sections of the benchmark.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterMeasurementGroup) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
 		return fmt.Errorf("--parts %v: use speed, failover, idle or restart, each at most once", b.parts)
 	}
-	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
-		return err
-	}
-	defer func() {
-		b.killClustersExceptFirstN(0)
-		err = errors.Join(err, os.RemoveAll(b.dir))
-	}()
+	defer b.killClustersExceptFirstN(0)
 	if !parts[0].withApache {
 		b.apache = ""
 	}

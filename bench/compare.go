@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -207,7 +208,7 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 
 // selectedWorkloads returns the workloads that --only selects.
 func (c brokerComparison) selectedWorkloads() []workload {
-	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !containsSubstring(w.name, c.only) })
+	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !strings.Contains(w.name, c.only) })
 }
 
 // idlePartitionsRowName returns the name of the report row that shows the cost of idle partitions.
@@ -217,7 +218,7 @@ func (c brokerComparison) idlePartitionsRowName() string {
 
 // shouldMeasureIdlePartitions reports whether --only selects the measurement of idle partitions.
 func (c brokerComparison) shouldMeasureIdlePartitions() bool {
-	return c.partitions > 0 && containsSubstring(c.idlePartitionsRowName(), c.only)
+	return c.partitions > 0 && strings.Contains(c.idlePartitionsRowName(), c.only)
 }
 
 // prepareBrokers prepares the brokers to compare. They are not running when it returns.

@@ -106,9 +106,7 @@ func (c *minimalServerConn) sendResponse(q requestHeader, resp kmsg.Response) er
 func (f *MinimalServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, v := range minimalServerAPIVersions {
-		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = v.key, v.low, v.high
-		resp.ApiKeys = append(resp.ApiKeys, k)
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: v.key, MinVersion: v.low, MaxVersion: v.high})
 	}
 	return resp
 }
@@ -117,9 +115,7 @@ const minimalServerNodeID = 1
 
 func (f *MinimalServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
-	b := kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = minimalServerNodeID, f.host, f.port
-	resp.Brokers = append(resp.Brokers, b)
+	resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: minimalServerNodeID, Host: f.host, Port: f.port})
 	resp.ControllerID = minimalServerNodeID
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -198,10 +194,8 @@ func (f *MinimalServer) handleCreateTopics(req *kmsg.CreateTopicsRequest) *kmsg.
 func (f *MinimalServer) handleDeleteTopics(req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	for _, name := range req.TopicNames {
-		answer := kmsg.NewDeleteTopicsResponseTopic()
-		answer.Topic = &name
 		f.deleteTopic(name)
-		resp.Topics = append(resp.Topics, answer)
+		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: &name})
 	}
 	return resp
 }

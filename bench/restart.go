@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -72,7 +73,7 @@ func (c brokerComparison) restartBenchmarks() []restartBenchmark {
 	if c.groups > 0 {
 		rows = append(rows, newManyGroupsBenchmark(c.groups))
 	}
-	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !containsSubstring(r.name, c.only) })
+	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !strings.Contains(r.name, c.only) })
 }
 
 // supportsRestartBenchmarks reports whether the restart benchmarks run on the named broker. They skip

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -172,8 +173,8 @@ func (g consumerGroupsFixture) deleteGroups(ctx context.Context, p *brokerProces
 		return
 	}
 	defer cl.CloseAllowingRebalance()
-	for from := 0; from < len(g.groups); from += groupsOfRequest {
-		_, _ = kadm.NewClient(cl).DeleteGroups(ctx, g.groups[from:min(from+groupsOfRequest, len(g.groups))]...)
+	for groups := range slices.Chunk(g.groups, groupsOfRequest) {
+		_, _ = kadm.NewClient(cl).DeleteGroups(ctx, groups...)
 	}
 }
 

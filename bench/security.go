@@ -2,10 +2,8 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -22,31 +20,19 @@ type securityBench struct {
 
 func newSecurityBenchCommand() *cobra.Command {
 	var b securityBench
-	cmd := &cobra.Command{
-		Use:    "security",
-		Hidden: true,
-		Short:  "Measure TLS and logins on this broker and on Apache Kafka (make check WHAT=bench-security)",
-		Args:   cobra.NoArgs,
-		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
-	}
-	b.addFlags(cmd)
+	cmd := b.newCommand("security", "TLS and logins on this broker and on Apache Kafka", b.run)
 	cmd.Flags().IntVar(&b.logins, "logins", 1000, "the number of clients that log in at once")
 	return cmd
 }
 
-// run runs the benchmark. A missed performance target appears in the report, but does not cause an
-// error.
-func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
+// run runs the benchmark.
+func (b *securityBench) run(ctx context.Context, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
-	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
-		return err
-	}
 	defer func() {
 		for _, n := range b.nodes {
 			_ = n.kill() // The process may have ended already.
 		}
-		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
 	b.keystore = filepath.Join(b.dir, "keystore.pem")
 	if err := writeKeystore(b.keystore); err != nil {

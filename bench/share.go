@@ -2,10 +2,8 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,30 +38,17 @@ type shareGroupBench struct {
 
 func newShareGroupBenchCommand() *cobra.Command {
 	var b shareGroupBench
-	cmd := &cobra.Command{
-		Use:    "share",
-		Hidden: true,
-		Short:  "Measure share groups on this broker and on Apache Kafka (make check WHAT=bench-share)",
-		Args:   cobra.NoArgs,
-		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
-	}
-	b.addFlags(cmd)
-	return cmd
+	return b.newCommand("share", "share groups on this broker and on Apache Kafka", b.run)
 }
 
-// run runs the benchmark. A missed performance target appears in the report, but does not cause an
-// error.
-func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
+// run runs the benchmark.
+func (b *shareGroupBench) run(ctx context.Context, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
-	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
-		return err
-	}
 	defer func() {
 		for _, n := range b.nodes {
 			_ = n.kill() // The process may have ended already.
 		}
-		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
 	if err := b.startBrokers(ctx, b.startNode); err != nil {
 		return err

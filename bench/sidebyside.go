@@ -18,13 +18,29 @@ type kafkaComparisonOptions struct {
 	moldau, apache, dir, report string
 }
 
-func (o *kafkaComparisonOptions) addFlags(cmd *cobra.Command) {
+// newCommand returns a command that calls run, with o.dir set to a new directory that is removed
+// afterwards. A missed performance target appears in the report, but does not cause an error.
+func (o *kafkaComparisonOptions) newCommand(name, what string, run func(context.Context, io.Writer) error) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:    name,
+		Hidden: true,
+		Short:  fmt.Sprintf("Measure %s (make check WHAT=bench-%s)", what, name),
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if o.dir, err = os.MkdirTemp(o.dir, "moldau-bench-"); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
+			return run(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
 	set := cmd.Flags()
 	set.Float64Var(&o.scale, "scale", 1, "a factor for the length of each run that measures speed")
 	set.StringVar(&o.moldau, "moldau", "bin/moldau", "the `program` of this broker")
 	set.StringVar(&o.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
 	set.StringVar(&o.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
 	set.StringVar(&o.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
+	return cmd
 }
 
 // largeBatchProduceConfig returns the load used to measure CPU time: half a GiB in large batches.

@@ -2,11 +2,8 @@ package bench
 
 import (
 	"fmt"
-	"strings"
 	"time"
 )
-
-func containsSubstring(name, part string) bool { return strings.Contains(name, part) }
 
 // valueFromResult returns the value of the metric m in r.
 func (m comparisonMetric) valueFromResult(r Result) float64 {
