@@ -36,11 +36,7 @@ type bugCaseRow struct {
 // parseBugCaseRows parses the rows of the table of cases from the text of a Markdown page.
 func parseBugCaseRows(text string) (rows []bugCaseRow) {
 	for _, m := range caseRow.FindAllStringSubmatch(text, -1) {
-		row := bugCaseRow{id: m[1], remark: strings.TrimSpace(m[5])}
-		for _, name := range quoted.FindAllStringSubmatch(m[4], -1) {
-			row.names = append(row.names, name[1])
-		}
-		rows = append(rows, row)
+		rows = append(rows, bugCaseRow{id: m[1], remark: strings.TrimSpace(m[5]), names: findCaptures(quoted, m[4])})
 	}
 	return rows
 }
@@ -55,13 +51,8 @@ func bugCasesByScenario(t *testing.T, root string) map[string][]string {
 			continue
 		}
 		for line := range strings.Lines(readFile(t, path)) {
-			id := scenarioID.FindStringSubmatch(line)
-			if id == nil {
-				continue
-			}
-			cases[id[1]] = []string{}
-			for _, c := range caseRef.FindAllStringSubmatch(line, -1) {
-				cases[id[1]] = append(cases[id[1]], c[1])
+			if id := scenarioID.FindStringSubmatch(line); id != nil {
+				cases[id[1]] = findCaptures(caseRef, line)
 			}
 		}
 	}
@@ -79,7 +70,7 @@ func glob(t *testing.T, root, pattern string) []string {
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	text, err := os.ReadFile(filepath.FromSlash(path))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,9 +134,7 @@ func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 func testNamesIn(t *testing.T, root, folder string) (names []string) {
 	t.Helper()
 	for _, path := range glob(t, root, folder+"/*_test.go") {
-		for _, m := range goTest.FindAllStringSubmatch(readFile(t, path), -1) {
-			names = append(names, m[1])
-		}
+		names = append(names, findCaptures(goTest, readFile(t, path))...)
 	}
 	return names
 }
@@ -153,7 +142,7 @@ func testNamesIn(t *testing.T, root, folder string) (names []string) {
 // TestCasesAreTested checks that casesPage lists every case, and that the tests, scripts and
 // scenarios that it names exist.
 func TestCasesAreTested(t *testing.T) {
-	for _, w := range checkBugCaseTable(t, ".", readFile(t, filepath.FromSlash(casesPage))) {
+	for _, w := range checkBugCaseTable(t, ".", readFile(t, casesPage)) {
 		t.Errorf("%s: %s", casesPage, w)
 	}
 }

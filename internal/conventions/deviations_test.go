@@ -1,9 +1,6 @@
 package conventions
 
 import (
-	"io/fs"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,12 +27,9 @@ func findCaptures(pattern *regexp.Regexp, text string) []string {
 // TestDeviations checks that each row of docs/reference/deviations.md is complete and has a unique id. It also
 // checks that each id that Go code refers to has a row.
 func TestDeviations(t *testing.T) {
-	page, err := os.ReadFile("docs/reference/deviations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := findCaptures(deviationRow, string(page))
-	if all := strings.Count(string(page), "\n| `"); all != len(rows) || all == 0 {
+	page := readFile(t, "docs/reference/deviations.md")
+	rows := findCaptures(deviationRow, page)
+	if all := strings.Count(page, "\n| `"); all != len(rows) || all == 0 {
 		t.Errorf("%d of %d rows have an id, both behaviours and a reason", len(rows), all)
 	}
 	slices.Sort(rows)
@@ -43,29 +37,15 @@ func TestDeviations(t *testing.T) {
 		t.Errorf("an id is used twice: %q", rows)
 	}
 	used := 0
-	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() && path != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules" || d.Name() == "bin") {
-			return filepath.SkipDir
-		}
-		if filepath.Ext(path) != ".go" {
-			return nil
-		}
-		code, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		for _, id := range findCaptures(deviationUse, string(code)) {
+	for _, f := range scanGoFiles(t, ".") {
+		for _, id := range findCaptures(deviationUse, readFile(t, f.path)) {
 			used++
 			if !slices.Contains(rows, id) {
-				t.Errorf("%s refers to %q, which is no row of docs/reference/deviations.md", path, id)
+				t.Errorf("%s refers to %q, which is no row of docs/reference/deviations.md", f.path, id)
 			}
 		}
-		return nil
-	})
-	if err != nil || used == 0 {
-		t.Errorf("%d references found: %v", used, err)
+	}
+	if used == 0 {
+		t.Error("no reference found: the search is broken")
 	}
 }

@@ -1,7 +1,6 @@
 package conventions
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,24 +22,18 @@ func TestFormatPagesShowTheGoldenFiles(t *testing.T) {
 	}
 	var shown []string
 	for _, page := range pages {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.Contains(string(text), "\n## After a crash\n") {
+		text := readFile(t, page)
+		if !strings.Contains(text, "\n## After a crash\n") {
 			t.Errorf("%s has no section 'After a crash'", page)
 		}
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			if !strings.HasPrefix(m[1], "golden/") {
 				continue
 			}
 			name := filepath.Join("docs", "internals", "format", filepath.FromSlash(m[1]))
-			bytes, err := os.ReadFile(name)
-			if err != nil {
-				t.Fatal(err)
-			}
+			bytes := readFile(t, name)
 			shown = append(shown, name)
-			if !strings.Contains(string(text), "\n```\n"+string(bytes)+"```\n") {
+			if !strings.Contains(text, "\n```\n"+bytes+"```\n") {
 				t.Errorf("%s does not show the current content of %s", page, name)
 			}
 		}

@@ -94,11 +94,8 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		t.Fatalf("documents %q lack the architecture", names)
 	}
 	for _, name := range names {
-		text, err := os.ReadFile(filepath.FromSlash(name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, gone := range findMissingPaths(".", name, string(text)) {
+		text := readFile(t, name)
+		for _, gone := range findMissingPaths(".", name, text) {
 			t.Errorf("%s names %s, which does not exist", name, gone)
 		}
 	}
@@ -108,11 +105,8 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 func TestIndexListsEveryPage(t *testing.T) {
 	listed := map[string]bool{"docs/README.md": true}
 	for _, index := range []string{"docs/README.md", "docs/internals/adr/README.md"} {
-		text, err := os.ReadFile(filepath.FromSlash(index))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+		text := readFile(t, index)
+		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			listed[path.Join(path.Dir(index), m[1])] = true
 		}
 	}
@@ -130,9 +124,7 @@ func TestMissing(t *testing.T) {
 	writeFileWithImport(t, root, "broker/internal/api/table.go", "fmt")
 	writeFileWithImport(t, root, "docs/there.go", "fmt")
 	writeFileWithImport(t, root, "bin/built.go", "fmt")
-	if err := os.WriteFile(filepath.Join(root, "docs", "page.md"), []byte("## Kafka's `acks`\n```\n# comment\n```\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, root, "docs/page.md", "## Kafka's `acks`\n```\n# comment\n```\n")
 	for name, tc := range map[string]struct {
 		text string
 		want []string

@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,19 +12,13 @@ import (
 // TestGoroutinesAreNamed checks that the section "Goroutines" of docs/internals/architecture.md lists each file
 // of the broker's production code that starts a goroutine.
 func TestGoroutinesAreNamed(t *testing.T) {
-	text, err := os.ReadFile("docs/internals/architecture.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, ok := strings.Cut(string(text), "\n## Goroutines\n")
+	text := readFile(t, "docs/internals/architecture.md")
+	_, table, ok := strings.Cut(text, "\n## Goroutines\n")
 	table, _, ended := strings.Cut(table, "\n## ")
 	if !ok || !ended {
 		t.Fatal("docs/internals/architecture.md has no section Goroutines")
 	}
-	files, err := scanGoFiles(".")
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := scanGoFiles(t, ".")
 	starting := 0
 	for _, f := range files {
 		if f.isTest() || !isWithin(f.path, "broker", "coordinator", "logstore", "protocol") || isWithin(f.path, "broker/brokertest") {

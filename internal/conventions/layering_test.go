@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -286,15 +285,14 @@ func checkPureImport(f goFile, imported string) []string {
 	return []string{"a pure package does no I/O and uses no lock and no context"}
 }
 
+func importPath(spec *ast.ImportSpec) string { return strings.Trim(spec.Path.Value, "\"`") }
+
 // findImpureCode returns a message with a line number for each use of a goroutine, a channel, the clock or
 // the global random source in a file. A pure package must use none of them.
 func findImpureCode(fset *token.FileSet, parsed *ast.File) []string {
 	packages := map[string]string{} // The imports, by their name in this file.
 	for _, spec := range parsed.Imports {
-		imported, err := strconv.Unquote(spec.Path.Value)
-		if err != nil {
-			continue // The parser accepts only valid strings.
-		}
+		imported := importPath(spec)
 		name := path.Base(imported)
 		if imported == "math/rand/v2" {
 			name = "rand"
@@ -341,7 +339,8 @@ func findImpureCode(fset *token.FileSet, parsed *ast.File) []string {
 // scanGoFiles parses every Go file below root, including files for other operating systems and files of
 // nested modules. It does not call "go list", because the test cache would then not know which files
 // the test depends on. A cached result could hide a new violation.
-func scanGoFiles(root string) ([]goFile, error) {
+func scanGoFiles(t *testing.T, root string) []goFile {
+	t.Helper()
 	var files []goFile
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -375,25 +374,21 @@ func scanGoFiles(root string) ([]goFile, error) {
 			f.unpure = findImpureCode(fset, parsed)
 		}
 		for _, spec := range parsed.Imports {
-			imported, err := strconv.Unquote(spec.Path.Value)
-			if err != nil {
-				return err
-			}
-			f.imports = append(f.imports, imported)
+			f.imports = append(f.imports, importPath(spec))
 		}
 		files = append(files, f)
 		return nil
 	})
-	return files, err
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
 }
 
 // TestLayering checks that no Go file in the repository breaks the import rules or the rules for pure
 // packages.
 func TestLayering(t *testing.T) {
-	files, err := scanGoFiles(".")
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := scanGoFiles(t, ".")
 	if !slices.ContainsFunc(files, func(f goFile) bool { return f.path == "internal/conventions/layering_test.go" }) {
 		t.Fatalf("scanned %d files and did not find this one", len(files))
 	}
@@ -444,17 +439,7 @@ func TestLayeringFindsImpureCode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
 			writeFile(t, root, tc.path, "package x\n\n"+tc.code+"\n")
-			files, err := scanGoFiles(root)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := findViolations(files)
-			switch {
-			case tc.want == "" && len(got) > 0:
-				t.Errorf("legal, but: %q", got)
-			case tc.want != "" && (len(got) != 1 || !strings.Contains(got[0], tc.want)):
-				t.Errorf("violations %q, want one with %q", got, tc.want)
-			}
+			checkViolation(t, root, tc.want)
 		})
 	}
 }
@@ -530,18 +515,19 @@ func TestLayeringFindsViolation(t *testing.T) {
 			writeFileWithImport(t, root, "logstore/testdata/x.go", module+"/broker")
 			writeFileWithImport(t, root, ".apache/x.go", module+"/broker")
 
-			files, err := scanGoFiles(root)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := findViolations(files)
-			switch {
-			case tc.want == "" && len(got) > 0:
-				t.Errorf("legal, but: %q", got)
-			case tc.want != "" && (len(got) != 1 || !strings.Contains(got[0], tc.want)):
-				t.Errorf("violations %q, want one with %q", got, tc.want)
-			}
+			checkViolation(t, root, tc.want)
 		})
+	}
+}
+
+// checkViolation checks that the files below root have one violation, which contains want, or none if want is empty.
+func checkViolation(t *testing.T, root, want string) {
+	t.Helper()
+	switch got := findViolations(scanGoFiles(t, root)); {
+	case want == "" && len(got) > 0:
+		t.Errorf("legal, but: %q", got)
+	case want != "" && (len(got) != 1 || !strings.Contains(got[0], want)):
+		t.Errorf("violations %q, want one with %q", got, want)
 	}
 }
 
@@ -567,11 +553,8 @@ func writeFile(t *testing.T, root, name, text string) {
 // go.mod, which folders may import it. Every program that imports the broker downloads these
 // requirements, so a new one must be added on purpose.
 func TestRequirementsHaveAHome(t *testing.T) {
-	text, err := os.ReadFile("go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
-	direct := regexp.MustCompile(`(?m)^\t(\S+) v\S+$`).FindAllStringSubmatch(string(text), -1)
+	text := readFile(t, "go.mod")
+	direct := regexp.MustCompile(`(?m)^\t(\S+) v\S+$`).FindAllStringSubmatch(text, -1)
 	if len(direct) < 5 {
 		t.Fatalf("go.mod has %d direct requirements", len(direct))
 	}
@@ -595,11 +578,8 @@ func TestCommandsAreInstallable(t *testing.T) {
 				break
 			}
 		}
-		text, err := os.ReadFile(path.Join(dir, "go.mod"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if regexp.MustCompile(`(?m)^replace\b`).Match(text) {
+		text := readFile(t, path.Join(dir, "go.mod"))
+		if regexp.MustCompile(`(?m)^replace\b`).MatchString(text) {
 			t.Errorf("%s cannot be installed: %s/go.mod has a replace directive", command, dir)
 		}
 	}

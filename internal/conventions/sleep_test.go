@@ -4,9 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,10 +49,7 @@ const synctest = "testing/synctest"
 
 // TestNoSleepOutsideBubble checks that test files use time.Sleep only together with testing/synctest.
 func TestNoSleepOutsideBubble(t *testing.T) {
-	files, err := scanGoFiles(".")
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := scanGoFiles(t, ".")
 	bubbles := map[string]bool{}
 	for _, f := range files {
 		bubbles[path.Dir(f.path)] = bubbles[path.Dir(f.path)] || slices.Contains(f.imports, synctest)
@@ -63,10 +58,7 @@ func TestNoSleepOutsideBubble(t *testing.T) {
 		if !f.isTest() {
 			continue
 		}
-		text, err := os.ReadFile(filepath.FromSlash(f.path))
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := readFile(t, f.path)
 		found, err := findForbiddenSleeps(f.path, text, bubbles[path.Dir(f.path)])
 		if err != nil {
 			t.Fatal(err)
