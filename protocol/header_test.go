@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 func TestReadRequestHeader(t *testing.T) {
@@ -37,7 +39,7 @@ func TestReadRequestHeader(t *testing.T) {
 		"a tag longer than all":      {"0003 0009 00000007 ffff 01 00 7f 00", RequestHeader{}, "", "tagged field needs 127 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, body, err := ReadRequestHeader(unhex(t, tc.hex))
+			h, body, err := ReadRequestHeader(formattest.Unhex(t, tc.hex))
 			if tc.err != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.err) {
 					t.Fatalf("error %v, want %q", err, tc.err)
@@ -190,13 +192,4 @@ func FuzzRequestHeader(f *testing.F) {
 			t.Fatalf("%+v became %+v, %v", h, again, err)
 		}
 	})
-}
-
-func unhex(t *testing.T, s string) []byte {
-	t.Helper()
-	b, err := hex.DecodeString(strings.ReplaceAll(s, " ", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
 }

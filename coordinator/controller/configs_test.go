@@ -253,14 +253,8 @@ func TestUpdateFeatures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
-			req := kmsg.NewPtrUpdateFeaturesRequest()
-			req.Version = 2
-			f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-			f.Feature, f.MaxVersionLevel, f.UpgradeType = tc.feature, tc.level, tc.kind
-			req.FeatureUpdates = append(req.FeatureUpdates, f)
 			before := c.image().FeatureLevel(tc.feature)
-			resp := mustSend[*kmsg.UpdateFeaturesResponse](c, req)
-			if got := (codeAndMessage{resp.ErrorCode, stringOrNull(resp.ErrorMessage)}); got != tc.want {
+			if got := c.updateFeature(tc.feature, tc.level, tc.kind); got != tc.want {
 				t.Errorf("got  %v\nwant %v", got, tc.want)
 			}
 			want := before

@@ -195,9 +195,7 @@ func TestDeleteTopics(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
 	add := func(name *string, id [16]byte) {
-		rt := kmsg.NewDeleteTopicsRequestTopic()
-		rt.Topic, rt.TopicID = name, id
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: name, TopicID: id})
 	}
 	var none [16]byte
 	add(new("nosuch"), none)
@@ -246,9 +244,7 @@ func TestDeleteTopicsDisabled(t *testing.T) {
 		if version < 6 {
 			req.TopicNames = []string{"a"}
 		} else {
-			rt := kmsg.NewDeleteTopicsRequestTopic()
-			rt.Topic = new("a")
-			req.Topics = append(req.Topics, rt)
+			req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: new("a")})
 		}
 		if got := mustSend[*kmsg.DeleteTopicsResponse](c, req).Topics; len(got) != 1 || got[0].ErrorCode != want {
 			t.Errorf("version %d: %+v, want %d", version, got, want)

@@ -12,9 +12,7 @@ import (
 
 func (c *cluster) updateFeature(name string, level int16, kind int8, adjust ...func(*kmsg.UpdateFeaturesRequest)) codeAndMessage {
 	c.t.Helper()
-	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.Version = 2
-	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: kind}}
+	req := updateFeatureRequest(name, level, kind)
 	for _, f := range adjust {
 		f(req)
 	}

@@ -1,10 +1,7 @@
 package controller
 
 import (
-	"bufio"
-	"encoding/hex"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -22,13 +20,9 @@ import (
 // golden test of package protocol/metadata describes this log.
 func readKafkaGoldenLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 	t.Helper()
-	f, err := os.Open("../../protocol/metadata/testdata/kafka-4.2.2-log.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	for sc := bufio.NewScanner(f); sc.Scan(); {
-		part := strings.SplitN(sc.Text(), "\t", 4)
+	text := formattest.ReadFile(t, "../../protocol/metadata/testdata/kafka-4.2.2-log.txt")
+	for line := range strings.Lines(string(text)) {
+		part := strings.SplitN(line, "\t", 4)
 		if part[1] != "record" {
 			continue
 		}
@@ -36,10 +30,7 @@ func readKafkaGoldenLog(t testing.TB) (offsets []int64, records []coordinator.Re
 		if err != nil {
 			t.Fatal(err)
 		}
-		value, err := hex.DecodeString(part[2])
-		if err != nil {
-			t.Fatal(err)
-		}
+		value := formattest.Unhex(t, part[2])
 		offsets = append(offsets, offset)
 		records = append(records, coordinator.Record{Value: value})
 	}
@@ -194,10 +185,7 @@ func TestSameRecordsAsKafka(t *testing.T) {
 	c.alterConfigs(KindBroker, "", configEdit{"min.insync.replicas", 0, "1"}, configEdit{"log.cleaner.threads", 0, "1"})
 	c.alterConfigs(KindBroker, "1", configEdit{"log.cleaner.threads", 0, "1"})
 	for level, kind := range []int8{2, 1} {
-		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.Version = 2
-		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "streams.version", MaxVersionLevel: int16(level), UpgradeType: kind}}
-		mustSend[*kmsg.UpdateFeaturesResponse](c, req)
+		c.updateFeature("streams.version", int16(level), kind)
 	}
 	ids := kmsg.NewPtrAllocateProducerIDsRequest()
 	ids.BrokerID, ids.BrokerEpoch = 1, c.epochs[1]

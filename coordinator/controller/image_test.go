@@ -249,10 +249,7 @@ func BenchmarkFollow(b *testing.B) {
 // BenchmarkReplay loads a log of 100,000 partitions.
 func BenchmarkReplay(b *testing.B) {
 	s := newLargeCluster(b, 100_000).shard()
-	var recs []coordinator.Record
-	for r := range SnapshotRecords(s.Image(s.end, 1)) {
-		recs = append(recs, r)
-	}
+	recs := slices.Collect(SnapshotRecords(s.Image(s.end, 1)))
 	b.ReportAllocs()
 	for b.Loop() {
 		r := NewImageBuilder(testCluster, nil)

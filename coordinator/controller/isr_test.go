@@ -23,12 +23,7 @@ func (c *cluster) proposeISR(broker int32, isr []int32, adjust ...func(*kmsg.Alt
 	for _, f := range adjust {
 		f(&rp)
 	}
-	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch = 3, broker, c.epochs[broker]
-	rt := kmsg.NewAlterPartitionRequestTopic()
-	rt.TopicID = topic.ID
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := isrRequest(broker, c.epochs[broker], topic.ID, rp)
 	return mustSend[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0]
 }
 
@@ -86,9 +81,7 @@ func TestAlterPartitionChecks(t *testing.T) {
 
 func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 	c := newCluster(t, 1)
-	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch = 3, 1, c.epochs[1]
-	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.AlterPartitionRequestTopicPartition, 1)}}
+	req := isrRequest(1, c.epochs[1], [16]byte{1}, kmsg.AlterPartitionRequestTopicPartition{})
 	if got := mustSend[*kmsg.AlterPartitionResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != 100 {
 		t.Errorf("error %d, want 100", got)
 	}

@@ -15,9 +15,7 @@ func (c *cluster) createPartitions(topic string, count int32, assignment ...[]in
 	rt := kmsg.NewCreatePartitionsRequestTopic()
 	rt.Topic, rt.Count = topic, count
 	for _, replicas := range assignment {
-		a := kmsg.NewCreatePartitionsRequestTopicAssignment()
-		a.Replicas = replicas
-		rt.Assignment = append(rt.Assignment, a)
+		rt.Assignment = append(rt.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
 	}
 	req.Topics = append(req.Topics, rt)
 	r := mustSend[*kmsg.CreatePartitionsResponse](c, req).Topics[0]
@@ -93,9 +91,7 @@ func TestCreatePartitionsDuplicates(t *testing.T) {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.Version = 3
 	for _, n := range []int32{6, 7} {
-		rt := kmsg.NewCreatePartitionsRequestTopic()
-		rt.Topic, rt.Count = "t", n
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: "t", Count: n})
 	}
 	resp := mustSend[*kmsg.CreatePartitionsResponse](c, req)
 	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code || stringOrNull(resp.Topics[0].ErrorMessage) != "Duplicate topic name." {

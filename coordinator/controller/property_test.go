@@ -107,13 +107,8 @@ func (w *propertyTester) buildRequest(o randomOp) kmsg.Request {
 		req.BrokerID, req.BrokerEpoch = 1, w.brokerEpoch(1)
 		return req
 	case "feature":
-		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.Version = 2
-		f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		f.Feature = []string{metadata.FeatureELR, metadata.FeatureGroup, metadata.FeatureMetadataVersion}[o.a%3]
-		f.MaxVersionLevel, f.UpgradeType = []int16{int16(o.b % 2), int16(o.b % 2), int16(26 + o.b%4)}[o.a%3], int8(1+o.c%2)
-		req.FeatureUpdates = append(req.FeatureUpdates, f)
-		return req
+		feature := []string{metadata.FeatureELR, metadata.FeatureGroup, metadata.FeatureMetadataVersion}[o.a%3]
+		return updateFeatureRequest(feature, []int16{int16(o.b % 2), int16(o.b % 2), int16(26 + o.b%4)}[o.a%3], int8(1+o.c%2))
 	case "register", "beat", "fence", "stop", "unregister":
 		return w.brokerRequest(o)
 	}
@@ -191,11 +186,7 @@ func (w *propertyTester) topicRequest(o randomOp) kmsg.Request {
 	if o.kind == "reassign" {
 		replicas = [][]int32{{1, 2}, {2, 3}, {3}, {4, 1, 2}, {1}}[o.c%5]
 	}
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-		Topic: t.Name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: p.ID, Replicas: replicas}},
-	}}
-	return req
+	return reassignRequest(t.Name, p.ID, replicas)
 }
 
 // alterPartitionRequest builds an AlterPartition request from the leader of p. The proposed ISR has the leader and
@@ -208,10 +199,7 @@ func (w *propertyTester) alterPartitionRequest(t *Topic, p *Partition, o randomO
 			rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: w.brokerEpoch(id)})
 		}
 	}
-	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.Leader, w.brokerEpoch(p.Leader)
-	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: t.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}}
-	return req
+	return isrRequest(p.Leader, w.brokerEpoch(p.Leader), t.ID, rp)
 }
 
 // checkInvariants verifies the invariants of the controller's state and of the newly published images.

@@ -10,12 +10,8 @@ import (
 
 func (c *cluster) reassign(topic string, partition int32, replicas []int32, adjust ...func(*kmsg.AlterPartitionAssignmentsRequest)) codeAndMessage {
 	c.t.Helper()
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req := reassignRequest(topic, partition, replicas)
 	req.Version = 1
-	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
-	rt.Topic = topic
-	rt.Partitions = []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}
-	req.Topics = append(req.Topics, rt)
 	for _, f := range adjust {
 		f(req)
 	}

@@ -143,23 +143,17 @@ func (p *scriptAdapter) partitionRequest(w []string) (any, error) {
 		if len(w) > 2 {
 			to = parseBrokerIDs(w[2])
 		}
-		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-			Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: part.ID, Replicas: to}},
-		}}
-		return ClientRequest{Body: req}, nil
+		return ClientRequest{Body: reassignRequest(name, part.ID, to)}, nil
 	}
 	rp := kmsg.NewAlterPartitionRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = part.ID, part.LeaderEpoch, part.PartitionEpoch
 	for _, id := range parseBrokerIDs(w[2]) {
 		rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1})
 	}
-	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID = 3, part.Leader
+	req := isrRequest(part.Leader, -1, t.ID, rp)
 	if b, ok := p.shard.brokers.Get(part.Leader); ok {
 		req.BrokerEpoch = b.Epoch
 	}
-	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: t.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}}
 	return ClientRequest{Body: req}, nil
 }
 

@@ -77,13 +77,9 @@ func registrationRequest(id int32, run byte) *kmsg.BrokerRegistrationRequest {
 	req.IncarnationID = [16]byte{run, byte(id)}
 	req.LogDirs = [][16]byte{{0xd1, byte(id)}}
 	req.PreviousBrokerEpoch = -1
-	l := kmsg.NewBrokerRegistrationRequestListener()
-	l.Name, l.Host, l.Port = "PLAINTEXT", fmt.Sprintf("b%d.example", id), 9092
-	req.Listeners = append(req.Listeners, l)
+	req.Listeners = append(req.Listeners, kmsg.BrokerRegistrationRequestListener{Name: "PLAINTEXT", Host: fmt.Sprintf("b%d.example", id), Port: 9092})
 	for name, r := range SupportedFeatures() {
-		f := kmsg.NewBrokerRegistrationRequestFeature()
-		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, r.Min, r.Max
-		req.Features = append(req.Features, f)
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name, MinSupportedVersion: r.Min, MaxSupportedVersion: r.Max})
 	}
 	return req
 }
@@ -135,9 +131,7 @@ func newTopic(name string, partitions int32, factor int16, configs ...string) km
 func newAssignedTopic(name string, parts map[int32][]int32, order ...int32) kmsg.CreateTopicsRequestTopic {
 	t := newTopic(name, -1, -1)
 	for _, id := range order {
-		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		a.Partition, a.Replicas = id, parts[id]
-		t.ReplicaAssignment = append(t.ReplicaAssignment, a)
+		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: id, Replicas: parts[id]})
 	}
 	return t
 }
@@ -147,6 +141,25 @@ func createTopicsRequest(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTo
 	req.Version = 7
 	req.Topics = topics
 	return req
+}
+
+func updateFeatureRequest(name string, level int16, kind int8) *kmsg.UpdateFeaturesRequest {
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	req.Version = 2
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: kind}}
+	return req
+}
+
+func reassignRequest(topic string, partition int32, replicas []int32) *kmsg.AlterPartitionAssignmentsRequest {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}},
+	}}
+	return req
+}
+
+func isrRequest(broker int32, epoch int64, topic [16]byte, p ...kmsg.AlterPartitionRequestTopicPartition) *kmsg.AlterPartitionRequest {
+	return &kmsg.AlterPartitionRequest{Version: 3, BrokerID: broker, BrokerEpoch: epoch, Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: topic, Partitions: p}}}
 }
 
 // createTopics creates topics, and fails the test on an error.

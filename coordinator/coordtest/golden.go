@@ -1,10 +1,11 @@
 package coordtest
 
 import (
-	"encoding/hex"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/protocol/formattest"
@@ -25,23 +26,29 @@ func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes fo
 	return r, golden.FieldNamesAndValues()
 }
 
+// CheckGoldenFile compares got with the file at path. With the flag -update it rewrites the file.
+func CheckGoldenFile(t testing.TB, path, got string) {
+	t.Helper()
+	if *update {
+		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if diff := cmp.Diff(string(formattest.ReadFile(t, path)), got); diff != "" {
+		t.Errorf("%s (-want +got; -update rewrites):\n%s", path, diff)
+	}
+}
+
 // ReadHexRecords reads a file with one record per line: its key and its value in hex, or "null" for
 // a tombstone. Lines that begin with # are comments.
 func ReadHexRecords(t testing.TB, path string) (records []coordinator.Record) {
 	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := formattest.ReadFile(t, path)
 	decode := func(field string) []byte {
 		if field == "null" {
 			return nil
 		}
-		b, err := hex.DecodeString(field)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
+		return formattest.Unhex(t, field)
 	}
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); fields[0] != "#" {

@@ -1,24 +1,21 @@
 package coordtest
 
 import (
-	"os"
 	"testing"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // ForEachBatchInSegmentFile calls f for each batch of a segment file that Apache Kafka wrote.
 func ForEachBatchInSegmentFile(t *testing.T, path string, f func(batch.Batch)) {
 	t.Helper()
-	rest, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for len(rest) > 0 {
-		var b batch.Batch
-		if b, rest, err = batch.ParseFirstBatch(rest); err != nil {
+	for rest := formattest.ReadFile(t, path); len(rest) > 0; {
+		b, next, err := batch.ParseFirstBatch(rest)
+		if err != nil {
 			t.Fatal(err)
 		}
+		rest = next
 		f(b)
 	}
 }

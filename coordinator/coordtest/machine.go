@@ -135,6 +135,12 @@ func (m *ShardSimulator) CommitAll() {
 	m.deliverRepliesAndMessages()
 }
 
+// ResumeCommits commits all records, now and later.
+func (m *ShardSimulator) ResumeCommits() {
+	m.Log.ResumeCommits()
+	m.CommitAll()
+}
+
 // Failover simulates a leader change by loading the log into a new shard. Pending requests get
 // no reply.
 func (m *ShardSimulator) Failover() {

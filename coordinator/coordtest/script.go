@@ -4,21 +4,18 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"pgregory.net/rapid"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 var update = flag.Bool("update", false, "rewrite the output in scripts instead of comparing with it")
-
-// ShouldUpdateGoldenFiles reports whether the -update flag is set. Tests that have their own golden files use
-// it to decide whether to rewrite them.
-func ShouldUpdateGoldenFiles() bool { return *update }
 
 // ScriptRunner holds the callbacks that RunScriptFile needs to test one type of shard: they create the shard,
 // parse script commands and format the results.
@@ -65,26 +62,37 @@ type ScriptRunner struct {
 // reach the same state.
 func RunScriptFile(t *testing.T, s ScriptRunner, path string) {
 	t.Helper()
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := formattest.ReadFile(t, path)
 	got, m := s.runCommands(t, string(raw))
 	if again, _ := s.runCommands(t, string(raw)); again != got {
 		t.Fatalf("%s: the second run printed something else:\n%s", path, cmp.Diff(got, again))
 	}
-	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.ReplayIntoNewShard()); live != replayed {
-		t.Errorf("%s: replaying the log gives another state (-live +replayed):\n%s", path, cmp.Diff(live, replayed))
+	s.CheckReplay(t, m)
+	CheckGoldenFile(t, path, got)
+}
+
+// CheckReplay checks that replaying the log of m gives the persistent state of its shard. It returns
+// the replayed shard.
+func (s ScriptRunner) CheckReplay(t rapid.TB, m *ShardSimulator) coordinator.Shard {
+	t.Helper()
+	shard := m.ReplayIntoNewShard()
+	if live, replayed := s.ShowState(m.Shard()), s.ShowState(shard); live != replayed {
+		t.Fatalf("replaying the log gives another state (-live +replayed):\n%s", cmp.Diff(live, replayed))
 	}
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
+	return shard
+}
+
+// showEvent formats an event as one line of output.
+func (s ScriptRunner) showEvent(e SimulationEvent) string {
+	switch {
+	case e.Due != nil:
+		return "due " + s.ShowTimer(e.Due)
+	case e.Record != nil:
+		return fmt.Sprintf("record %d %s", e.Offset, s.ShowRecord(*e.Record))
+	case e.Reply != nil:
+		return fmt.Sprintf("reply to %d: %s", e.Reply.To, s.ShowReply(*e.Reply))
 	}
-	if diff := cmp.Diff(string(raw), got); diff != "" {
-		t.Errorf("%s (-want +got; -update rewrites):\n%s", path, diff)
-	}
+	return "send " + s.ShowSend(e.Send)
 }
 
 // runCommands runs the script's commands and returns the script text with the actual output in place
@@ -104,22 +112,14 @@ func (s ScriptRunner) runCommands(t *testing.T, text string) (string, *ShardSimu
 		due, times = "", 0
 	}
 	show := func(e SimulationEvent) {
-		if e.Due != nil {
-			if line := "due " + s.ShowTimer(e.Due); line != due {
-				flush()
-				due = line
-			}
-			times++
-			return
+		line := s.showEvent(e)
+		if line != due {
+			flush()
 		}
-		flush()
-		switch {
-		case e.Record != nil:
-			fmt.Fprintf(&out, "  record %d %s\n", e.Offset, s.ShowRecord(*e.Record))
-		case e.Reply != nil:
-			fmt.Fprintf(&out, "  reply to %d: %s\n", e.Reply.To, s.ShowReply(*e.Reply))
-		case e.Send != nil:
-			fmt.Fprintf(&out, "  send %s\n", s.ShowSend(e.Send))
+		if e.Due != nil {
+			due, times = line, times+1
+		} else {
+			fmt.Fprintf(&out, "  %s\n", line)
 		}
 	}
 	m := NewShardSimulator(s.NewShard, 1)
@@ -156,8 +156,7 @@ func (s ScriptRunner) runCommand(m *ShardSimulator, line string, out *strings.Bu
 	case "commit":
 		m.CommitAll()
 	case "release":
-		m.Log.ResumeCommits()
-		m.CommitAll()
+		m.ResumeCommits()
 	case "refuse":
 		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New(rest)})
 	case "failover":

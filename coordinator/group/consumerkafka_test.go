@@ -3,9 +3,7 @@ package group
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // encodeConsumerRecord encodes a record of the type typ from the current state of the consumer group. The parameter
@@ -57,10 +56,7 @@ func TestKafkasConsumerRecords(t *testing.T) {
 
 func checkConsumerRecords(t *testing.T, path string) {
 	t.Helper()
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := formattest.ReadFile(t, path)
 	s := New(DefaultConfig())
 	seen := make(map[int16]int)
 	for line := range strings.Lines(string(raw)) {
@@ -70,12 +66,9 @@ func checkConsumerRecords(t *testing.T, path string) {
 		}
 		offset, err := strconv.ParseInt(words[1], 10, 64)
 		must(err)
-		r := coordinator.Record{}
-		r.Key, err = hex.DecodeString(words[2])
-		must(err)
+		r := coordinator.Record{Key: formattest.Unhex(t, words[2])}
 		if words[3] != "null" {
-			r.Value, err = hex.DecodeString(words[3])
-			must(err)
+			r.Value = formattest.Unhex(t, words[3])
 		}
 		if err := s.Replay(coordinator.RecordMetadata{Offset: offset, ProducerID: -1}, r); err != nil {
 			t.Fatal(err)
@@ -124,8 +117,7 @@ func TestTopicsHash(t *testing.T) {
 		{60, "7f99d0b4218c43cd81992978245a4975"},
 		{400, "36b0060ac2e34dee974cd908dd481ac8"},
 	} {
-		raw, err := hex.DecodeString(topic.id)
-		must(err)
+		raw := formattest.Unhex(t, topic.id)
 		name := fmt.Sprintf("k848h1796056949-%d", topic.count)
 		im.topics[name] = Topic{ID: assign.TopicID(raw), Name: name, Partitions: topic.count}
 	}

@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
@@ -34,38 +32,26 @@ type simConsumer struct {
 
 // consumerSimulation simulates one consumer group whose clients act at random.
 type consumerSimulation struct {
-	t       *rapid.T
-	machine *coordtest.ShardSimulator
-	log     strings.Builder
+	*coordtest.Recording
 	clients []*simConsumer
 	made    int
 	cluster fakeCluster
 	asked   []ResolveRegexRequest
-	done    []func(*coordtest.ShardSimulator)
 }
 
-func newConsumerSimulation(t *rapid.T, assignmentInterval time.Duration) *consumerSimulation {
+func newConsumerSimulation(assignmentInterval time.Duration) *consumerSimulation {
 	cfg := DefaultConfig()
 	cfg.Consumer.MaxSize = 5
 	cfg.Consumer.AssignmentInterval = assignmentInterval
-	w := &consumerSimulation{t: t, cluster: fakeCluster{version: 1, topics: map[string]Topic{}}}
+	w := &consumerSimulation{cluster: fakeCluster{version: 1, topics: map[string]Topic{}}}
 	w.setPartitionCount("a", 4)
 	w.setPartitionCount("b", 2)
-	w.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
-	w.machine.OnEvent = w.onEvent
+	w.Recording = coordtest.NewRecording(coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1), verbatim, w.onEvent)
 	return w
 }
 
 func (w *consumerSimulation) onEvent(e coordtest.SimulationEvent) {
-	switch {
-	case e.Due != nil:
-		fmt.Fprintln(&w.log, "due", e.Due)
-	case e.Record != nil:
-		fmt.Fprintln(&w.log, "record", e.Offset, showRecord(*e.Record))
-	case e.Reply != nil:
-		fmt.Fprintln(&w.log, "reply", e.Reply.To, showReply(*e.Reply))
-	case e.Send != nil:
-		fmt.Fprintln(&w.log, showRegexRequest(e.Send))
+	if e.Send != nil {
 		w.asked = append(w.asked, e.Send.(ResolveRegexRequest))
 	}
 }
@@ -78,22 +64,11 @@ func (w *consumerSimulation) setPartitionCount(name string, count int32) {
 	w.cluster = fakeCluster{version: w.cluster.version + 1, topics: topics}
 }
 
-func (w *consumerSimulation) runAndRecord(f func(*coordtest.ShardSimulator)) {
-	w.done = append(w.done, f)
-	f(w.machine)
-}
-
 // sendRequest sends a request to the shard and returns the response body, or nil if the shard has not
 // replied.
-func (w *consumerSimulation) sendRequest(body kmsg.Request) (resp any) {
-	cluster := w.cluster
-	w.runAndRecord(func(m *coordtest.ShardSimulator) {
-		r, ok := m.SubmitAndGetReply(ClientRequest{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
-		if resp = nil; ok {
-			resp = r.Body
-		}
-	})
-	return resp
+func (w *consumerSimulation) sendRequest(body kmsg.Request) any {
+	w.Submit(ClientRequest{ClientID: "c", ClientHost: "/h", Cluster: w.cluster, Body: body})
+	return w.Machine.Replies[w.Last()].Body
 }
 
 // join creates a client and sends its first heartbeat. If the client has an instance id, it may
@@ -101,9 +76,7 @@ func (w *consumerSimulation) sendRequest(body kmsg.Request) (resp any) {
 func (w *consumerSimulation) join(t *rapid.T) {
 	w.made++
 	c := &simConsumer{id: fmt.Sprintf("m%d", w.made), fresh: true}
-	if s := pick(t, "instance", "", "", "", "i", "j"); s != "" {
-		c.instance = &s
-	}
+	c.instance = pick(t, "instance", nil, nil, nil, new("i"), new("j"))
 	w.pickSubscription(t, c)
 	c.assignor = pick(t, "assignor", nil, nil, new(assign.RangeName), new(assign.UniformName))
 	w.clients = append(w.clients, c)
@@ -130,7 +103,7 @@ func (w *consumerSimulation) joinClassic(t *rapid.T) {
 }
 
 func (w *consumerSimulation) hasConsumers() bool {
-	g := w.machine.Shard().(*Shard).groups["g"]
+	g := w.Machine.Shard().(*Shard).groups["g"]
 	return g != nil && g.consumers != nil && len(g.consumers.members) > 0
 }
 
@@ -311,7 +284,7 @@ func (w *consumerSimulation) resolveNextRegex(*rapid.T) {
 	r := w.asked[0]
 	w.asked = w.asked[1:]
 	answer := r.MatchTopics()
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.SubmitInput(answer) })
+	w.Submit(answer)
 }
 
 func (w *consumerSimulation) actions() map[string]func(*rapid.T) {
@@ -335,33 +308,22 @@ func (w *consumerSimulation) actions() map[string]func(*rapid.T) {
 		}),
 		"tick": func(t *rapid.T) {
 			d := pick(t, "time", time.Second, 5*time.Second, 21*time.Second)
-			w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
+			w.Tick(d)
 		},
-		"failover": seldom(func(*rapid.T) { w.runAndRecord((*coordtest.ShardSimulator).Failover) }),
-		"refuse": func(t *rapid.T) {
-			hard := w.machine.Shard().(*Shard).showPersistentState()
-			end := w.machine.Log.LogEndOffset()
-			w.runAndRecord(rejectNextAppend)
-			beat(t)
-			w.runAndRecord(acceptAppends)
-			if w.machine.Log.LogEndOffset() == end && w.machine.Shard().(*Shard).showPersistentState() != hard {
-				t.Fatal("nothing was written, and the hard state changed")
-			}
-		},
-		"": w.checkInvariants,
+		"failover": seldom(func(*rapid.T) { w.Failover() }),
+		"refuse":   func(t *rapid.T) { w.RejectAppend(t, beat) },
+		"":         w.checkInvariants,
 	}
 }
 
 // checkInvariants verifies the main invariant: if a member holds a partition, the coordinator records
 // that member as its only owner.
 func (w *consumerSimulation) checkInvariants(t *rapid.T) {
-	shard := w.machine.Shard().(*Shard)
+	shard := w.Machine.Shard().(*Shard)
 	if err := shard.checkInvariants(); err != nil {
-		t.Fatalf("%v\n%s", err, w.log.String())
+		t.Fatalf("%v\n%s", err, w.Events.String())
 	}
-	if live, replayed := shard.showPersistentState(), w.machine.ReplayIntoNewShard().(*Shard).showPersistentState(); live != replayed {
-		t.Fatalf("live\n%s\nreplayed\n%s", live, replayed)
-	}
+	verbatim.CheckReplay(t, w.Machine)
 	g := shard.groups["g"]
 	if g == nil || g.consumers == nil {
 		return
@@ -377,7 +339,7 @@ func (w *consumerSimulation) checkInvariants(t *rapid.T) {
 		for topic, list := range c.owned {
 			for _, n := range list {
 				if !m.assigned.Has(topic, n) && !m.revoking.Has(topic, n) {
-					t.Fatalf("%s reads %s/%d, which is not its own: %s\n%s", c.id, topicName(topic), n, showConsumerGroupState(g), w.log.String())
+					t.Fatalf("%s reads %s/%d, which is not its own: %s\n%s", c.id, topicName(topic), n, showConsumerGroupState(g), w.Events.String())
 				}
 			}
 		}
@@ -395,14 +357,14 @@ func (w *consumerSimulation) checkConvergence(t *rapid.T) {
 		for len(w.asked) > 0 {
 			w.resolveNextRegex(t)
 		}
-		w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(5 * time.Second) })
+		w.Tick(5 * time.Second)
 	}
-	g := w.machine.Shard().(*Shard).groups["g"]
+	g := w.Machine.Shard().(*Shard).groups["g"]
 	if g == nil || g.consumers == nil || len(w.clients) == 0 {
 		return
 	}
 	if state := g.consumers.stateName(); state != "Stable" && len(g.consumers.members) > 0 {
-		t.Fatalf("everybody was heard of, and the group is %s: %s\n%s", state, showConsumerGroupState(g), w.log.String())
+		t.Fatalf("everybody was heard of, and the group is %s: %s\n%s", state, showConsumerGroupState(g), w.Events.String())
 	}
 	for _, c := range w.clients {
 		if m := g.consumers.members[c.id]; m != nil && !(c.owned.Equal(m.assigned) && m.assigned.Equal(g.consumers.target[c.id])) {
@@ -421,15 +383,9 @@ func (w *consumerSimulation) checkConvergence(t *rapid.T) {
 func TestConsumerWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		interval := rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "assignment interval")
-		w := newConsumerSimulation(t, interval)
+		w := newConsumerSimulation(interval)
 		t.Repeat(w.actions())
 		w.checkConvergence(t)
-		again := newConsumerSimulation(t, interval)
-		for _, f := range w.done {
-			f(again.machine)
-		}
-		if diff := cmp.Diff(w.log.String(), again.log.String()); diff != "" {
-			t.Fatalf("the second run did something else:\n%s", diff)
-		}
+		w.CheckRerun(t, newConsumerSimulation(interval).Machine)
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // TestScriptsAgainstControl runs the test scripts against a real Apache Kafka broker, and checks that
@@ -135,10 +136,7 @@ func (r *replyCollector) formatNewReplies(ids *memberIDAliases) {
 // simulator supports. It ignores when a reply arrives, and skips the replies that the script marks
 // with "# control differs in N".
 func (c *referenceBroker) runScript(t *testing.T, path string) {
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := formattest.ReadFile(t, path)
 	ids := &memberIDAliases{numbers: make(map[string]string)}
 	p := &commandParser{ids: ids}
 	prefix := fmt.Sprintf("%s-%d-", strings.TrimSuffix(filepath.Base(path), ".script"), time.Now().UnixNano()%1e6)

@@ -55,13 +55,6 @@ func formatPartitions(p assign.PartitionSet) (out []string) {
 	return out
 }
 
-func orNull(s *string) string {
-	if s == nil {
-		return "null"
-	}
-	return *s
-}
-
 func reencodeOffset(g *group, n *formattest.FieldNameValueList) coordinator.Record {
 	k := offsetKey{group: g.id, topic: "orders", partition: 0}
 	c := g.offsets[k.topic][k.partition]
@@ -83,13 +76,13 @@ func reencodeGroupMetadata(g *group, n *formattest.FieldNameValueList) coordinat
 	n.Add("value.version", v.Version)
 	n.Add("value.protocolType", v.ProtocolType)
 	n.Add("value.generation", v.Generation)
-	n.Add("value.protocol", orNull(v.Protocol))
-	n.Add("value.leader", orNull(v.Leader))
+	n.Add("value.protocol", showNullable(v.Protocol))
+	n.Add("value.leader", showNullable(v.Leader))
 	n.Add("value.currentStateTimestamp", v.CurrentStateTimestamp)
 	n.Add("value.members", len(v.Members))
 	for _, m := range v.Members {
 		n.Add("value.memberId", m.MemberID)
-		n.Add("value.groupInstanceId", orNull(m.InstanceID))
+		n.Add("value.groupInstanceId", showNullable(m.InstanceID))
 		n.Add("value.clientId", m.ClientID)
 		n.Add("value.clientHost", m.ClientHost)
 		n.Add("value.rebalanceTimeout", m.RebalanceTimeoutMillis)
@@ -113,14 +106,14 @@ func reencodeMember(g *group, n *formattest.FieldNameValueList) coordinator.Reco
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
 	n.Add("value.version", 0)
-	n.Add("value.instanceId", orNull(m.instance))
-	n.Add("value.rackId", orNull(m.rack))
+	n.Add("value.instanceId", showNullable(m.instance))
+	n.Add("value.rackId", showNullable(m.rack))
 	n.Add("value.clientId", m.clientID)
 	n.Add("value.clientHost", m.clientHost)
 	n.Add("value.subscribedTopicNames", m.topics)
 	n.Add("value.subscribedTopicRegex", m.regex)
 	n.Add("value.rebalanceTimeoutMs", m.rebalanceMs)
-	n.Add("value.serverAssignor", orNull(m.assignor))
+	n.Add("value.serverAssignor", showNullable(m.assignor))
 	n.Add("value.tags", 1)
 	n.Add("value.tag", "0 of 1 bytes")
 	n.Add("value.classicMemberMetadata", map[bool]string{true: "null"}[m.classic == nil])

@@ -3,10 +3,8 @@ package group
 import (
 	"bytes"
 	"encoding/binary"
-	"os"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -27,16 +25,7 @@ func TestLoadsKafkasLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if coordtest.ShouldUpdateGoldenFiles() {
-		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.showPersistentState()), 0o644))
-	}
-	want, err := os.ReadFile("testdata/kafka-4.2.state")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), s.showPersistentState()); diff != "" {
-		t.Errorf("(-want +got)\n%s", diff)
-	}
+	coordtest.CheckGoldenFile(t, "testdata/kafka-4.2.state", s.showPersistentState())
 	if err := s.checkInvariants(); err != nil {
 		t.Error(err)
 	}

@@ -28,8 +28,8 @@ type groupSummary struct {
 	members, consumers     bool
 }
 
-func newMixedSimulation(t *rapid.T) *mixedSimulation {
-	w := &mixedSimulation{simulation: newSimulation(t), groups: make(map[string]groupSummary)}
+func newMixedSimulation() *mixedSimulation {
+	w := &mixedSimulation{simulation: newSimulation(), groups: make(map[string]groupSummary)}
 	w.image.topics = make(map[string]Topic)
 	w.makeTopic("t", 3)
 	w.makeTopic("u", 1)
@@ -69,7 +69,7 @@ func (w *mixedSimulation) changeTopicOrConfig(t *rapid.T) {
 		w.setTopic(Topic{Name: name})
 		if rapid.Bool().Draw(t, "told") {
 			in := TopicsDeletedEvent{Names: []string{name}, IDs: [][16]byte{topic.ID}}
-			w.withDeletionAllowed(func() { w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
+			w.withDeletionAllowed(func() { w.Submit(in) })
 		}
 	case topic.Partitions < 6:
 		topic.Partitions++
@@ -110,8 +110,8 @@ func (w *mixedSimulation) sendWithRandomTopicAccess(t *rapid.T, body kmsg.Reques
 		visible = func(topic string) bool { return topic != "u" }
 	}
 	cluster := w.cluster
-	w.runAndRecord(func(m *coordtest.ShardSimulator) {
-		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: copyRequest(body)})
+	w.Do(func(m *coordtest.ShardSimulator) {
+		m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: copyRequest(body)})
 	})
 }
 
@@ -119,7 +119,7 @@ func (w *mixedSimulation) sendWithRandomTopicAccess(t *rapid.T, body kmsg.Reques
 // heartbeat request.
 func (w *mixedSimulation) assignedPartitions(group, member string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	list := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	if g := w.machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
+	if g := w.Machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
 		if m := g.consumers.members[member]; m != nil {
 			for _, id := range m.assigned.Topics() {
 				list = append(list, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id, Partitions: slices.Clone(m.assigned[id])})
@@ -132,7 +132,7 @@ func (w *mixedSimulation) assignedPartitions(group, member string) []kmsg.Consum
 // advanceMembers makes the members of a random group send the requests that correct clients would send next.
 func (w *mixedSimulation) advanceMembers(t *rapid.T) {
 	id := w.pickGroupID(t)
-	g := w.machine.Shard().(*Shard).groups[id]
+	g := w.Machine.Shard().(*Shard).groups[id]
 	if g == nil || g.consumers == nil {
 		w.advanceClassicMembers(t)
 		return
@@ -187,7 +187,7 @@ func (w *mixedSimulation) resolveRandomRegex(t *rapid.T) {
 		in = w.asked[i].MatchTopics()
 		w.asked = slices.Delete(w.asked, i, i+1)
 	}
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
+	w.Submit(in)
 }
 
 func (w *mixedSimulation) actions() map[string]func(*rapid.T) {
@@ -209,15 +209,15 @@ func (w *mixedSimulation) actions() map[string]func(*rapid.T) {
 func (w *mixedSimulation) checkInvariants(t *rapid.T) {
 	w.simulation.checkInvariants(t)
 	groups := make(map[string]groupSummary)
-	for id, g := range w.machine.Shard().(*Shard).groups {
+	for id, g := range w.Machine.Shard().(*Shard).groups {
 		was, is := w.groups[id], g.summarize()
 		groups[id] = is
 		if was.members && is.members && is.epoch < was.epoch {
-			t.Fatalf("the epoch of group %q fell from %d to %d\n%s", id, was.epoch, is.epoch, w.log.String())
+			t.Fatalf("the epoch of group %q fell from %d to %d\n%s", id, was.epoch, is.epoch, w.Events.String())
 		}
 		if was.consumers && is.consumers && is.assignmentEpoch == is.epoch && is.assignmentEpoch != was.assignmentEpoch {
 			if err := w.checkTargetAssignment(g.consumers); err != nil {
-				t.Fatalf("group %q: %v: %s\n%s", id, err, showConsumerGroupState(g), w.log.String())
+				t.Fatalf("group %q: %v: %s\n%s", id, err, showConsumerGroupState(g), w.Events.String())
 			}
 		}
 	}
@@ -239,7 +239,7 @@ func (g *group) summarize() groupSummary {
 // checkTargetAssignment verifies that a new target assignment gives each subscribed partition to a
 // subscriber, and assigns no other partition.
 func (w *mixedSimulation) checkTargetAssignment(c *consumerGroup) error {
-	cluster := w.machine.Shard().(*Shard).cluster
+	cluster := w.Machine.Shard().(*Shard).cluster
 	given := make(assign.PartitionSet)
 	for _, id := range sortedKeys(c.target) {
 		names := c.memberSubscribedTopics(c.members[id])
@@ -272,8 +272,8 @@ func (w *mixedSimulation) checkTargetAssignment(c *consumerGroup) error {
 // never decreases, and that a new target assignment gives each subscribed partition to a subscriber.
 func TestMixedWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newMixedSimulation(t)
+		w := newMixedSimulation()
 		t.Repeat(w.actions())
-		w.finishAndRerun(t, newSimulation(t))
+		w.finishAndRerun(t)
 	})
 }

@@ -2,14 +2,11 @@ package group
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
-	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
@@ -20,49 +17,46 @@ import (
 // simulation simulates a shard with clients that act at random. It also holds what the clients have
 // learned from responses.
 type simulation struct {
-	t       *rapid.T
-	machine *coordtest.ShardSimulator
-	log     strings.Builder       // All events, for comparing two runs.
-	since   coordinator.RequestID // The last request before the latest failover.
-	last    coordinator.RequestID // The newest request.
+	*coordtest.Recording
 	ids     []string              // The member ids that requests may use.
 	cluster ClusterMetadata       // The metadata passed with each request; may be nil.
 	asked   []ResolveRegexRequest // Sent and not yet answered.
 	ledger  *offsetModel
 	forgets bool  // The current action may delete any offset.
 	broken  error // The first deletion of an offset that was not allowed.
-	// done lists all operations on the simulator, so that a second run can repeat them.
-	done []func(*coordtest.ShardSimulator)
 }
 
 // retention is the offset retention time in the simulations. It is short, so that offsets can expire
 // while their group has members.
 const retention = time.Minute
 
-func newSimulation(t *rapid.T) *simulation {
+// verbatim formats events and states with the full member ids, so that two runs must agree on them.
+var verbatim = coordtest.ScriptRunner{
+	ShowRecord: showRecord,
+	ShowReply:  showReply,
+	ShowSend:   showRegexRequest,
+	ShowTimer:  func(key any) string { return key.(timerKey).String() },
+	ShowState:  func(s coordinator.Shard) string { return s.(*Shard).showPersistentState() },
+}
+
+func newSimulation() *simulation {
 	cfg := DefaultConfig()
 	cfg.MaxSize = 3
 	cfg.OffsetMetadataMaxBytes = 5
 	cfg.OffsetsRetention, cfg.RetentionCheckInterval = retention, 10*time.Second
 	cfg.Consumer.MaxSize = 3
-	w := &simulation{t: t, ids: []string{"", "stranger"}, ledger: newOffsetModel()}
-	w.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
-	w.machine.OnEvent = w.onEvent
+	w := &simulation{ids: []string{"", "stranger"}, ledger: newOffsetModel()}
+	w.Recording = coordtest.NewRecording(coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1), verbatim, w.onEvent)
 	return w
 }
 
 func (w *simulation) onEvent(e coordtest.SimulationEvent) {
 	switch {
-	case e.Due != nil:
-		fmt.Fprintln(&w.log, "due", e.Due)
 	case e.Record != nil:
-		fmt.Fprintln(&w.log, "record", e.Offset, showRecord(*e.Record))
 		w.broken = cmp.Or(w.broken, w.ledger.applyRecord(e, w.checkOffsetDeletion))
 	case e.Reply != nil:
-		fmt.Fprintln(&w.log, "reply", e.Reply.To, showReply(*e.Reply))
 		w.rememberMemberID(e.Reply.Body)
 	case e.Send != nil:
-		fmt.Fprintln(&w.log, showRegexRequest(e.Send))
 		w.asked = append(w.asked, e.Send.(ResolveRegexRequest))
 	}
 }
@@ -83,8 +77,8 @@ func (w *simulation) rememberMemberID(body any) {
 
 // checkOffsetDeletion returns an error if the shard is not allowed to delete the offset now.
 func (w *simulation) checkOffsetDeletion(k offsetKey, s modelOffset, open bool) error {
-	nowMs := w.machine.Now().UnixMilli()
-	g, sinceMs := w.machine.Shard().(*Shard).groups[k.group], s.commitMs
+	nowMs := w.Machine.Now().UnixMilli()
+	g, sinceMs := w.Machine.Shard().(*Shard).groups[k.group], s.commitMs
 	if g.consumers == nil && g.protocolType != "" && g.state == empty {
 		sinceMs = min(sinceMs, g.sinceMs) // Kafka counts from when the last member left.
 	}
@@ -121,7 +115,7 @@ func (w *simulation) pickMemberID(t *rapid.T) string {
 // or one less.
 func (w *simulation) pickGeneration(t *rapid.T, id string) int32 {
 	var gen int32
-	if g := w.machine.Shard().(*Shard).groups[id]; g != nil {
+	if g := w.Machine.Shard().(*Shard).groups[id]; g != nil {
 		gen = g.generation
 	}
 	return gen + pick(t, "off", int32(0), 0, 0, 0, 1, -1)
@@ -136,8 +130,8 @@ func pickInstanceID(t *rapid.T) *string {
 
 func (w *simulation) sendRequest(body kmsg.Request) {
 	cluster := w.cluster
-	w.runAndRecord(func(m *coordtest.ShardSimulator) {
-		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: copyRequest(body)})
+	w.Do(func(m *coordtest.ShardSimulator) {
+		m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: copyRequest(body)})
 	})
 }
 
@@ -152,7 +146,7 @@ func copyRequest(req kmsg.Request) kmsg.Request {
 // still pending or carries no body.
 func (w *simulation) roundTrip(body kmsg.Request) any {
 	w.sendRequest(body)
-	return w.machine.Replies[w.last].Body
+	return w.Machine.Replies[w.Last()].Body
 }
 
 func (w *simulation) joinGroup(t *rapid.T) {
@@ -229,7 +223,7 @@ func (w *simulation) commitOffset(t *rapid.T) {
 // pickMemberEpoch returns an epoch for a request: the member epoch in a consumer group, or else the
 // group's generation. The result is sometimes wrong by one, on purpose.
 func (w *simulation) pickMemberEpoch(t *rapid.T, group, member string) int32 {
-	if g := w.machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
+	if g := w.Machine.Shard().(*Shard).groups[group]; g != nil && g.consumers != nil {
 		if m := g.consumers.members[member]; m != nil {
 			return m.epoch + pick(t, "off", int32(0), 0, 0, 0, 1, -1)
 		}
@@ -260,13 +254,13 @@ func (w *simulation) txnCommit(t *rapid.T) {
 // sendTxnMarker submits a commit or abort marker for a random producer, which may have no open transaction.
 func (w *simulation) sendTxnMarker(t *rapid.T) {
 	in := coordinator.TxnMarker{ProducerID: rapid.Int64Range(1, 3).Draw(t, "producer"), Epoch: 3, Commit: rapid.Bool().Draw(t, "commit")}
-	end := w.machine.Log.LogEndOffset()
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
-	if w.machine.Log.LogEndOffset() == end {
+	end := w.Machine.Log.LogEndOffset()
+	w.Submit(in)
+	if w.Machine.Log.LogEndOffset() == end {
 		return // The log rejected the marker.
 	}
 	w.ledger.applyTxnMarker(in.ProducerID, in.Commit)
-	if s := w.machine.Shard().(*Shard); s.pending[in.ProducerID] != nil {
+	if s := w.Machine.Shard().(*Shard); s.pending[in.ProducerID] != nil {
 		t.Fatalf("producer %d has offsets pending after its marker: %v", in.ProducerID, s.pending[in.ProducerID])
 	}
 }
@@ -307,7 +301,7 @@ func (w *simulation) fetchOffsets(t *rapid.T) {
 		topics = append(topics, og.Topics...)
 	}
 	if err := w.ledger.checkFetchResponse(rg.Group, stable, all, topics); err != nil {
-		t.Fatalf("%v\n%s", err, w.log.String())
+		t.Fatalf("%v\n%s", err, w.Events.String())
 	}
 }
 
@@ -348,7 +342,7 @@ func (w *simulation) runAdminOperation(t *rapid.T) {
 		if rapid.Bool().Draw(t, "by id") {
 			in.IDs = [][16]byte{topicID(in.Names[0])}
 		}
-		w.withDeletionAllowed(func() { w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
+		w.withDeletionAllowed(func() { w.Submit(in) })
 	}
 }
 
@@ -356,7 +350,7 @@ func (w *simulation) runAdminOperation(t *rapid.T) {
 // send next.
 func (w *simulation) advanceClassicMembers(t *rapid.T) {
 	id := w.pickGroupID(t)
-	g := w.machine.Shard().(*Shard).groups[id]
+	g := w.Machine.Shard().(*Shard).groups[id]
 	if g == nil {
 		w.joinGroup(t)
 		return
@@ -383,7 +377,7 @@ func (w *simulation) advanceClassicMembers(t *rapid.T) {
 			req.ProtocolType, req.Protocols = "consumer", m.protocols
 			w.sendRequest(req)
 		}
-		w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(3 * time.Second) })
+		w.Tick(3 * time.Second)
 	default:
 		for _, m := range members {
 			req := kmsg.NewPtrSyncGroupRequest()
@@ -399,7 +393,7 @@ func (w *simulation) advanceClassicMembers(t *rapid.T) {
 // without a member id.
 func (w *simulation) restartStaticMember(t *rapid.T) {
 	id := w.pickGroupID(t)
-	g := w.machine.Shard().(*Shard).groups[id]
+	g := w.Machine.Shard().(*Shard).groups[id]
 	if g == nil || len(g.statics) == 0 {
 		w.advanceClassicMembers(t)
 		return
@@ -412,41 +406,17 @@ func (w *simulation) restartStaticMember(t *rapid.T) {
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = m.sessionMs, m.rebalanceMs
 	req.ProtocolType, req.Protocols = "consumer", m.protocols
 	if rapid.IntRange(0, 3).Draw(t, "refused") == 0 {
-		w.runAndRecord(rejectNextAppend)
+		w.RejectAppend(t, func(*rapid.T) { w.sendRequest(req) })
+	} else {
+		w.sendRequest(req)
 	}
-	w.sendRequest(req)
-	w.runAndRecord(acceptAppends)
-}
-
-func (w *simulation) failover(*rapid.T) {
-	w.since = w.last
-	w.runAndRecord((*coordtest.ShardSimulator).Failover)
 }
 
 // runWithRejectedAppend makes the log reject the next append and performs a random action. If nothing was written,
 // the persistent state must be unchanged. The parameter "more" adds actions to choose from.
 func (w *simulation) runWithRejectedAppend(t *rapid.T, more ...func(*rapid.T)) {
-	shard := w.machine.Shard().(*Shard)
-	before := shard.showPersistentState()
-	w.runAndRecord(rejectNextAppend)
-	end := w.machine.Log.LogEndOffset()
 	inputs := []func(*rapid.T){w.joinGroup, w.syncGroup, w.leaveGroup, w.commitOffset, w.txnCommit, w.sendTxnMarker, w.runAdminOperation, w.advanceClock}
-	pick(t, "input", append(inputs, more...)...)(t)
-	w.runAndRecord(acceptAppends)
-	if w.machine.Log.LogEndOffset() == end && shard.showPersistentState() != before {
-		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.showPersistentState(), before)
-	}
-}
-
-func rejectNextAppend(m *coordtest.ShardSimulator) {
-	m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
-}
-
-func acceptAppends(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) }
-
-func resumeCommits(m *coordtest.ShardSimulator) {
-	m.Log.ResumeCommits()
-	m.CommitAll()
+	w.RejectAppend(t, pick(t, "input", append(inputs, more...)...))
 }
 
 // seldom wraps an action so that only some of the calls run it. It is for disruptive actions, which
@@ -464,40 +434,31 @@ func (w *simulation) actions() map[string]func(*rapid.T) {
 		"join": w.joinGroup, "join again": w.joinGroup, "sync": w.syncGroup, "beat": w.heartbeat, "leave": w.leaveGroup,
 		"settle": w.advanceClassicMembers, "settle again": w.advanceClassicMembers, "restart": w.restartStaticMember, "commit": w.commitOffset,
 		"txn commit": w.txnCommit, "marker": w.sendTxnMarker, "fetch": w.fetchOffsets, "tools": w.runAdminOperation,
-		"refuse": func(t *rapid.T) { w.runWithRejectedAppend(t) }, "failover": seldom(w.failover), "tick": w.advanceClock,
+		"refuse": func(t *rapid.T) { w.runWithRejectedAppend(t) }, "failover": seldom(func(*rapid.T) { w.Failover() }), "tick": w.advanceClock,
 		"clock": seldom(func(t *rapid.T) {
 			d := pick(t, "by", -time.Hour, -time.Second, time.Minute)
-			w.runAndRecord(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
+			w.Do(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
 		}),
-		"hold":    func(*rapid.T) { w.runAndRecord(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
-		"release": func(*rapid.T) { w.runAndRecord(resumeCommits) },
+		"hold":    func(*rapid.T) { w.Do(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
+		"release": func(*rapid.T) { w.Do((*coordtest.ShardSimulator).ResumeCommits) },
 		"":        w.checkInvariants,
 	}
 }
 
 func (w *simulation) advanceClock(t *rapid.T) {
 	d := pick(t, "time", time.Second, 3*time.Second, 10*time.Second, time.Minute, time.Hour)
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
+	w.Tick(d)
 }
 
 func (w *simulation) checkInvariants(t *rapid.T) {
-	shard := w.machine.Shard().(*Shard)
+	shard := w.Machine.Shard().(*Shard)
 	if err := cmp.Or(shard.checkInvariants(), w.broken, w.ledger.checkShard(shard)); err != nil {
-		t.Fatalf("%v\n%s", err, w.log.String())
+		t.Fatalf("%v\n%s", err, w.Events.String())
 	}
-	replayed := w.machine.ReplayIntoNewShard().(*Shard)
-	if live, loaded := shard.showPersistentState(), replayed.showPersistentState(); live != loaded {
-		t.Fatalf("live\n%s\nreplayed\n%s", live, loaded)
-	}
+	replayed := verbatim.CheckReplay(t, w.Machine).(*Shard)
 	if err := replayed.checkInvariants(); err != nil {
 		t.Fatalf("replayed: %v", err)
 	}
-}
-
-// runAndRecord runs f on the simulator, and records f so that a second run can repeat it.
-func (w *simulation) runAndRecord(f func(*coordtest.ShardSimulator)) {
-	w.done = append(w.done, f)
-	f(w.machine)
 }
 
 // TestWorld runs random requests and faults against a shard with classic groups, and checks that:
@@ -509,35 +470,25 @@ func (w *simulation) runAndRecord(f func(*coordtest.ShardSimulator)) {
 //   - a second run with the same inputs gives the same events.
 func TestWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newSimulation(t)
+		w := newSimulation()
 		t.Repeat(w.actions())
-		w.finishAndRerun(t, newSimulation(t))
+		w.finishAndRerun(t)
 	})
 }
 
 // finishAndRerun lets two hours pass, and checks that all requests since the last failover have a reply and all
 // members have expired. Then it repeats all operations in a second simulation, which must give the
 // same events.
-func (w *simulation) finishAndRerun(t *rapid.T, again *simulation) {
-	w.runAndRecord(resumeCommits)
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(2 * time.Hour) })
+func (w *simulation) finishAndRerun(t *rapid.T) {
+	w.Do((*coordtest.ShardSimulator).ResumeCommits)
+	w.Tick(2 * time.Hour)
 	w.checkInvariants(t)
-	for ticket := w.since + 1; ticket <= w.last; ticket++ {
-		if _, ok := w.machine.Replies[ticket]; !ok {
-			t.Fatalf("ticket %d was never answered\n%s", ticket, w.log.String())
-		}
-	}
-	shard := w.machine.Shard().(*Shard)
+	w.CheckAnswered(t)
+	shard := w.Machine.Shard().(*Shard)
 	for id, g := range shard.groups {
 		if len(g.members)+len(g.pendingJoin) > 0 || g.consumers != nil && len(g.consumers.members) > 0 {
 			t.Fatalf("nobody was heard of for two hours, and group %q has members: %s", id, shard.showInMemoryState())
 		}
 	}
-	again.forgets = true // The first run has already checked the deletions.
-	for _, f := range w.done {
-		f(again.machine)
-	}
-	if diff := gocmp.Diff(w.log.String(), again.log.String()); diff != "" {
-		t.Fatalf("the second run did something else:\n%s", diff)
-	}
+	w.CheckRerun(t, newSimulation().Machine)
 }

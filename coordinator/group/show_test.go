@@ -3,6 +3,7 @@ package group
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -207,7 +208,7 @@ func (s *Shard) showPersistentState() string {
 			if c, ok := g.offsets[k.topic][k.partition]; ok {
 				fmt.Fprintf(&out, "offset/%s/%s/%d %s\n", id, k.topic, k.partition, showCommittedOffset(c))
 			}
-			for _, producer := range sortedProducers(g.open[k.topic][k.partition]) {
+			for _, producer := range slices.Sorted(maps.Keys(g.open[k.topic][k.partition])) {
 				fmt.Fprintf(&out, "open/%s/%s/%d by %d: %s\n", id, k.topic, k.partition, producer, showCommittedOffset(s.pending[producer][k]))
 			}
 		}
@@ -224,15 +225,6 @@ func showCommittedOffset(c committedOffset) string {
 }
 
 func sinceStart(ms int64) time.Duration { return time.UnixMilli(ms).Sub(coordtest.Start) }
-
-func sortedProducers(m map[int64]struct{}) []int64 {
-	var ids []int64
-	for id := range m {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
-}
 
 // showInMemoryState formats the in-memory state of each group, such as its rebalance state and its waiting
 // members.

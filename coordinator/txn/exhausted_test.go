@@ -142,7 +142,5 @@ func runScriptLines(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSi
 	if len(got) > 0 {
 		t.Errorf("after the last line: %q is left over", got)
 	}
-	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.ReplayIntoNewShard()); live != replayed {
-		t.Errorf("replayed\n%s, live\n%s", replayed, live)
-	}
+	s.CheckReplay(t, m)
 }

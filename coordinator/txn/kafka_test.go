@@ -2,10 +2,7 @@ package txn
 
 import (
 	"bytes"
-	"os"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
@@ -25,16 +22,7 @@ func TestLoadsKafkasLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if coordtest.ShouldUpdateGoldenFiles() {
-		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.showPersistentState()), 0o644))
-	}
-	want, err := os.ReadFile("testdata/kafka-4.2.state")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), s.showPersistentState()); diff != "" {
-		t.Errorf("(-want +got)\n%s", diff)
-	}
+	coordtest.CheckGoldenFile(t, "testdata/kafka-4.2.state", s.showPersistentState())
 }
 
 // TestWritesAsKafka checks that decoding a record of Apache Kafka and encoding it again gives the

@@ -1,10 +1,8 @@
 package txn
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,16 +16,12 @@ import (
 // simulation simulates a shard that receives random inputs. It also holds what the clients and the marker
 // sender have learned from the shard.
 type simulation struct {
+	*coordtest.Recording
 	begun    int16 // The transaction.version at the start.
 	level    int16
-	machine  *coordtest.ShardSimulator
-	ops      []func(*coordtest.ShardSimulator) // All operations, for the second run.
-	log      strings.Builder                   // All events, for comparing two runs.
-	since    coordinator.RequestID             // The last request before the latest failover.
-	last     coordinator.RequestID             // The newest request.
-	known    []clientIdentity                  // Producer ids and epochs given to clients.
-	owed     []WriteMarkersRequest             // The markers that the shard has requested.
-	wants    int                               // The number of producer ids requested.
+	known    []clientIdentity      // Producer ids and epochs given to clients.
+	owed     []WriteMarkersRequest // The markers that the shard has requested.
+	wants    int                   // The number of producer ids requested.
 	nextID   int64
 	owner    map[int64]string                // The transactional id of each producer id.
 	decided  map[coordinator.RequestID]error // EndTxn requests that must fail, and why.
@@ -51,8 +45,7 @@ func newSimulation(t *rapid.T) *simulation {
 		acked:   make(map[MarkersWrittenEvent]bool),
 		newest:  make(map[string]*transaction),
 	}
-	w.machine = w.newShardSimulator()
-	w.machine.OnEvent = w.onEvent
+	w.Recording = coordtest.NewRecording(w.newShardSimulator(), newScriptRunner(w.begun), w.onEvent)
 	return w
 }
 
@@ -81,18 +74,7 @@ func (w *simulation) newShardSimulator() *coordtest.ShardSimulator {
 	return m
 }
 
-// runAndRecord runs op on the simulator, and records op so that a second run can repeat it.
-func (w *simulation) runAndRecord(op func(*coordtest.ShardSimulator)) {
-	w.ops = append(w.ops, op)
-	op(w.machine)
-}
-
-func (w *simulation) submit(in any) {
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
-}
-
 func (w *simulation) onEvent(e coordtest.SimulationEvent) {
-	describeEvent(&w.log, e)
 	switch {
 	case e.Record != nil:
 		w.checkRecord(*e.Record)
@@ -105,19 +87,6 @@ func (w *simulation) onEvent(e coordtest.SimulationEvent) {
 		case ProducerIDBlockRequest:
 			w.wants += int(m.Count)
 		}
-	}
-}
-
-func describeEvent(log *strings.Builder, e coordtest.SimulationEvent) {
-	switch {
-	case e.Due != nil:
-		fmt.Fprintln(log, "due", e.Due)
-	case e.Record != nil:
-		fmt.Fprintln(log, "record", e.Offset, showRecord(*e.Record))
-	case e.Reply != nil:
-		fmt.Fprintln(log, "reply", e.Reply.To, showReply(*e.Reply))
-	case e.Send != nil:
-		fmt.Fprintln(log, "send", showSentMessage(e.Send))
 	}
 }
 
@@ -223,7 +192,7 @@ func (w *simulation) init(t *rapid.T) {
 	}
 	req.TransactionalID = &id
 	req.TransactionTimeoutMillis = pick(t, "timeout", int32(60_000), 5_000, 900_000, 0, 900_001)
-	w.submit(ClientRequest{Body: req})
+	w.Submit(ClientRequest{Body: req})
 }
 
 func (w *simulation) addPartitions(t *rapid.T) {
@@ -237,8 +206,8 @@ func (w *simulation) addPartitions(t *rapid.T) {
 			Topic: pick(t, "topic", "t", "u"), Partitions: rapid.SliceOfN(rapid.Int32Range(0, 3), 0, 3).Draw(t, "partitions"),
 		})
 	}
-	w.submit(in)
-	r, _ := w.machine.Replies[w.last].Body.(*kmsg.AddPartitionsToTxnResponseTransaction)
+	w.Submit(in)
+	r, _ := w.Machine.Replies[w.Last()].Body.(*kmsg.AddPartitionsToTxnResponseTransaction)
 	if r == nil {
 		return
 	}
@@ -258,15 +227,15 @@ func (w *simulation) endTxn(t *rapid.T) {
 	req.Version = pick(t, "version", int16(1), 4, 5, 5, 5)
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	req.Commit = rapid.Bool().Draw(t, "commit")
-	w.submit(ClientRequest{Body: req})
+	w.Submit(ClientRequest{Body: req})
 	// The reply may come later, but the shard decides it from the current state. The exception is a
 	// request that waits for a new producer id.
-	s := w.machine.Shard().(*Shard)
-	if slices.ContainsFunc(s.waiting, func(q pendingRequest) bool { return q.ticket == w.last }) {
+	s := w.Machine.Shard().(*Shard)
+	if slices.ContainsFunc(s.waiting, func(q pendingRequest) bool { return q.ticket == w.Last() }) {
 		return
 	}
 	if e := s.ids[c.id]; e == nil || e.status == empty || e.status == ongoing || e.isCommittingOrCommitted() != req.Commit {
-		w.decided[w.last] = fmt.Errorf("EndTxn commit=%v, and the id is now %v", req.Commit, e)
+		w.decided[w.Last()] = fmt.Errorf("EndTxn commit=%v, and the id is now %v", req.Commit, e)
 	}
 }
 
@@ -278,7 +247,7 @@ func (w *simulation) confirmMarkers(t *rapid.T) {
 		in = MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 	}
 	w.acked[in] = true
-	w.submit(in)
+	w.Submit(in)
 }
 
 func (w *simulation) grantProducerIDs(t *rapid.T) {
@@ -288,14 +257,14 @@ func (w *simulation) grantProducerIDs(t *rapid.T) {
 	w.wants = 0
 	n := rapid.Int32Range(0, 3).Draw(t, "count")
 	w.nextID += int64(n)
-	w.submit(ProducerIDBlock{First: w.nextID - int64(n), Count: n})
+	w.Submit(ProducerIDBlock{First: w.nextID - int64(n), Count: n})
 }
 
 func (w *simulation) describeOrListTxns(t *rapid.T) {
 	if rapid.Bool().Draw(t, "describe") {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		req.TransactionalIDs = []string{"a", "none", ""}
-		w.submit(ClientRequest{Body: req})
+		w.Submit(ClientRequest{Body: req})
 		return
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
@@ -304,32 +273,23 @@ func (w *simulation) describeOrListTxns(t *rapid.T) {
 	req.TransactionalIDPattern = pick(t, "pattern", nil, new("o.*"), new(""), new("("))
 	req.DurationFilterMillis = pick(t, "duration", int64(-1), 0, 1000)
 	f, _, _ := NewListFilter(req)
-	w.submit(ListTransactionsRequest{Filter: f})
+	w.Submit(ListTransactionsRequest{Filter: f})
 }
 
 func (w *simulation) failover(*rapid.T) {
-	w.since, w.wants, w.owed = w.last, 0, nil
-	w.runAndRecord((*coordtest.ShardSimulator).Failover)
+	w.wants, w.owed = 0, nil
+	w.Failover()
 }
 
 // runWithRejectedAppend makes the log reject the next append and performs a random action. If nothing was written,
 // the persistent state must be unchanged.
 func (w *simulation) runWithRejectedAppend(t *rapid.T) {
-	shard := w.machine.Shard().(*Shard)
-	before, end := shard.showPersistentState(), w.machine.Log.LogEndOffset()
-	w.runAndRecord(func(m *coordtest.ShardSimulator) {
-		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
-	})
-	pick(t, "input", w.init, w.addPartitions, w.endTxn, w.confirmMarkers, w.grantProducerIDs, w.advanceClock)(t)
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) })
-	if w.machine.Log.LogEndOffset() == end && shard.showPersistentState() != before {
-		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.showPersistentState(), before)
-	}
+	w.RejectAppend(t, pick(t, "input", w.init, w.addPartitions, w.endTxn, w.confirmMarkers, w.grantProducerIDs, w.advanceClock))
 }
 
 func (w *simulation) advanceClock(t *rapid.T) {
 	d := pick(t, "time", time.Second, 10*time.Second, time.Minute, 20*time.Minute, 2*time.Hour)
-	w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
+	w.Tick(d)
 }
 
 func (w *simulation) actions() map[string]func(*rapid.T) {
@@ -348,53 +308,44 @@ func (w *simulation) actions() map[string]func(*rapid.T) {
 		},
 		"clock": func(t *rapid.T) {
 			d := pick(t, "by", -10*time.Second, -time.Second, time.Minute)
-			w.runAndRecord(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
+			w.Do(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
 		},
 		"level": func(t *rapid.T) {
 			level := rapid.Int16Range(0, 2).Draw(t, "level")
-			w.runAndRecord(func(*coordtest.ShardSimulator) { w.level = level })
+			w.Do(func(*coordtest.ShardSimulator) { w.level = level })
 		},
-		"hold":    func(*rapid.T) { w.runAndRecord(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
-		"release": func(*rapid.T) { w.resumeCommits() },
+		"hold":    func(*rapid.T) { w.Do(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
+		"release": func(*rapid.T) { w.Do((*coordtest.ShardSimulator).ResumeCommits) },
 		"":        w.checkInvariants,
 	}
 }
 
-func (w *simulation) resumeCommits() {
-	w.runAndRecord(func(m *coordtest.ShardSimulator) {
-		m.Log.ResumeCommits()
-		m.CommitAll()
-	})
-}
-
 func (w *simulation) checkInvariants(t *rapid.T) {
-	shard := w.machine.Shard().(*Shard)
+	shard := w.Machine.Shard().(*Shard)
 	if err := shard.checkInvariants(); err != nil {
-		t.Fatalf("%v\n%s", err, w.log.String())
+		t.Fatalf("%v\n%s", err, w.Events.String())
 	}
 	if len(w.problems) > 0 {
-		t.Fatalf("%v\n%s", w.problems, w.log.String())
+		t.Fatalf("%v\n%s", w.problems, w.Events.String())
 	}
-	if live, loaded := shard.showPersistentState(), w.machine.ReplayIntoNewShard().(*Shard).showPersistentState(); live != loaded {
-		t.Fatalf("live\n%s\nreplayed\n%s", live, loaded)
-	}
+	newScriptRunner(w.begun).CheckReplay(t, w.Machine)
 }
 
 // finishPendingWork lets all pending work finish. It supplies producer ids, confirms all requested markers, and
 // advances the clock until open transactions time out.
 func (w *simulation) finishPendingWork(t *rapid.T) {
-	w.resumeCommits()
+	w.Do((*coordtest.ShardSimulator).ResumeCommits)
 	for range 4 {
 		w.wants = 0
 		w.nextID += 100
-		w.submit(ProducerIDBlock{First: w.nextID - 100, Count: 100})
+		w.Submit(ProducerIDBlock{First: w.nextID - 100, Count: 100})
 		for _, m := range w.owed {
 			in := MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 			w.acked[in] = true
-			w.submit(in)
+			w.Submit(in)
 		}
 		w.owed = nil
-		w.runAndRecord(func(m *coordtest.ShardSimulator) { m.AdvanceClock(20 * time.Minute) })
+		w.Tick(20 * time.Minute)
 	}
 	w.checkInvariants(t)
 }
@@ -412,24 +363,12 @@ func TestWorld(t *testing.T) {
 		w := newSimulation(t)
 		t.Repeat(w.actions())
 		w.finishPendingWork(t)
-		for ticket := w.since + 1; ticket <= w.last; ticket++ {
-			if _, ok := w.machine.Replies[ticket]; !ok {
-				t.Fatalf("ticket %d was never answered\n%s", ticket, w.log.String())
-			}
-		}
-		for id, e := range w.machine.Shard().(*Shard).ids {
+		w.CheckAnswered(t)
+		for id, e := range w.Machine.Shard().(*Shard).ids {
 			if e.status == ongoing || e.isPreparingCommitOrAbort() {
-				t.Fatalf("%s is %v in the end\n%s", id, e.status, w.log.String())
+				t.Fatalf("%s is %v in the end\n%s", id, e.status, w.Events.String())
 			}
 		}
-		var again strings.Builder
-		m := w.newShardSimulator()
-		m.OnEvent = func(e coordtest.SimulationEvent) { describeEvent(&again, e) }
-		for _, op := range w.ops {
-			op(m)
-		}
-		if again.String() != w.log.String() {
-			t.Fatalf("the second run did\n%s, the first\n%s", again.String(), w.log.String())
-		}
+		w.CheckRerun(t, w.newShardSimulator())
 	})
 }

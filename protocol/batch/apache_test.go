@@ -103,12 +103,7 @@ func (a *apacheClient) createTopic(t *testing.T, r ValidationRules) string {
 func (a *apacheClient) produce(t *testing.T, topic string, in []byte) (verdict string, faulty []int32, base int64) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
-	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Records = in
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: in}}}}
 	var part kmsg.ProduceResponseTopicPartition
 	for {
 		resp, err := a.broker.RetriableRequest(t.Context(), req)

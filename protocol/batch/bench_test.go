@@ -24,18 +24,22 @@ func sampleBatch(c codec.Codec, n, size int) Batch {
 // anyRules holds validation rules that accept every well-formed batch.
 var anyRules = ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true}
 
+func benchmarkValidate(b *testing.B, in Batch, r ValidationRules) {
+	b.ReportAllocs()
+	b.SetBytes(int64(len(in)))
+	for b.Loop() {
+		if _, err := ValidateForAppend(in, r); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
 func BenchmarkAdmit(b *testing.B) {
 	for _, size := range []int{10, 150, 1000} {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			in := sampleBatch(c, 100, size)
 			b.Run(fmt.Sprintf("%v/100x%dB", c, size), func(b *testing.B) {
-				b.ReportAllocs()
-				b.SetBytes(int64(len(in)))
-				for b.Loop() {
-					if _, err := ValidateForAppend(in, anyRules); err != nil {
-						b.Fatal(err)
-					}
-				}
+				benchmarkValidate(b, in, anyRules)
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/100, "ns/record")
 			})
 		}
@@ -62,13 +66,7 @@ func BenchmarkHeaderOnly(b *testing.B) {
 	in := sampleBatch(codec.Zstd, 100, 1000)
 	r := anyRules
 	r.HeaderOnly = true
-	b.ReportAllocs()
-	b.SetBytes(int64(len(in)))
-	for b.Loop() {
-		if _, err := ValidateForAppend(in, r); err != nil {
-			b.Fatal(err)
-		}
-	}
+	benchmarkValidate(b, in, r)
 }
 
 func BenchmarkCheckCRC(b *testing.B) {
@@ -122,13 +120,7 @@ func BenchmarkRebuild(b *testing.B) {
 		r := anyRules
 		r.Recompress, r.Codec = true, c
 		b.Run(c.String(), func(b *testing.B) {
-			b.ReportAllocs()
-			b.SetBytes(int64(len(in)))
-			for b.Loop() {
-				if _, err := ValidateForAppend(in, r); err != nil {
-					b.Fatal(err)
-				}
-			}
+			benchmarkValidate(b, in, r)
 		})
 	}
 }

@@ -2,11 +2,11 @@ package batch
 
 import (
 	"bytes"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // TestGolden checks that batches that Apache Kafka 4.2.2 compressed and stored, one per codec, decode
@@ -85,9 +85,5 @@ func TestGoldenControl(t *testing.T) {
 
 func readGolden(t *testing.T, name string) []byte {
 	t.Helper()
-	in, err := os.ReadFile(filepath.Join("testdata", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return in
+	return formattest.ReadFile(t, filepath.Join("testdata", name))
 }

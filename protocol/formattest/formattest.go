@@ -27,21 +27,14 @@ type GoldenFile []AnnotatedField
 // start with # are comments.
 func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "internals", "format", "golden", name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := ReadFile(t, filepath.Join(moduleRoot(t), "docs", "internals", "format", "golden", name))
 	var field []byte // Long fields take several lines.
 	for line := range strings.Lines(string(text)) {
 		digits, note, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if digits == "#" {
 			continue
 		}
-		b, err := hex.DecodeString(digits)
-		if err != nil {
-			t.Fatal(name, err)
-		}
-		field = append(field, b...)
+		field = append(field, Unhex(t, digits)...)
 		if note = strings.TrimSpace(note); note != "" {
 			g, field = append(g, AnnotatedField{field, note}), nil
 		}
@@ -50,6 +43,26 @@ func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 		g = append(g, AnnotatedField{Bytes: field})
 	}
 	return g
+}
+
+// ReadFile returns the content of a file, or ends the test.
+func ReadFile(t testing.TB, path string) []byte {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
+// Unhex decodes hexadecimal digits, which may be separated by spaces, or ends the test.
+func Unhex(t testing.TB, digits string) []byte {
+	t.Helper()
+	b, err := hex.DecodeString(strings.ReplaceAll(digits, " ", ""))
+	if err != nil {
+		t.Fatalf("%q: %v", digits, err)
+	}
+	return b
 }
 
 // moduleRoot returns the root directory of the Go module. It searches upwards, because tests run in

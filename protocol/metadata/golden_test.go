@@ -1,11 +1,8 @@
 package metadata
 
 import (
-	"bufio"
 	"encoding/base64"
-	"encoding/hex"
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strconv"
@@ -15,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
 // goldenLine is one record that Apache Kafka 4.2.2 wrote, with the output of kafka-dump-log for it. A
@@ -39,33 +37,19 @@ func readGoldenLines(t *testing.T) []goldenLine {
 	}
 	var lines []goldenLine
 	for _, name := range files {
-		f, err := os.Open(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		for sc := bufio.NewScanner(f); sc.Scan(); {
-			part := strings.SplitN(sc.Text(), "\t", 4)
+		for line := range strings.Lines(string(formattest.ReadFile(t, name))) {
+			part := strings.SplitN(strings.TrimSuffix(line, "\n"), "\t", 4)
 			l := goldenLine{where: filepath.Base(name) + " offset " + part[0], dump: part[3]}
 			var key string
 			key, l.control = strings.CutPrefix(part[1], "control:")
 			if l.control {
-				l.key = unhex(t, key)
+				l.key = formattest.Unhex(t, key)
 			}
-			l.value = unhex(t, part[2])
+			l.value = formattest.Unhex(t, part[2])
 			lines = append(lines, l)
 		}
 	}
 	return lines
-}
-
-func unhex(t *testing.T, s string) []byte {
-	t.Helper()
-	b, err := hex.DecodeString(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
 }
 
 // TestGolden decodes records that Kafka wrote, and compares their values with the output of

@@ -3,8 +3,6 @@ package streams
 import (
 	"bytes"
 	"encoding/hex"
-	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -12,29 +10,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
 // TestRecordsOfApacheKafka replays records that Apache Kafka wrote. Encoding the resulting state must
 // give the same bytes, and every truncated value must be rejected.
 func TestRecordsOfApacheKafka(t *testing.T) {
-	text, err := os.ReadFile("testdata/kafka-4.4-records.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
 	c, types := New(nil), map[int16]bool{}
-	for line := range strings.Lines(string(text)) {
-		if strings.HasPrefix(line, "#") {
-			continue
-		}
-		var want coordinator.Record
-		if _, err := fmt.Sscanf(line, "%x %x", &want.Key, &want.Value); err != nil {
-			t.Fatal(err)
-		}
+	for _, want := range coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt") {
 		key := kbin.Reader{Src: want.Key}
 		recordType, id, memberID := key.Int16(), key.String(), key.String()
 		types[recordType] = true
 		if _, err := c.Replay(coordinator.RecordMetadata{}, recordType, want); err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("key %x: %v", want.Key, err)
 		}
 		g := c.groups[id]
 		got := map[int16]coordinator.Record{
@@ -46,11 +34,11 @@ func TestRecordsOfApacheKafka(t *testing.T) {
 			keyTopology:          encodeTopologyRecord(id, g.topology.Topology),
 		}[recordType]
 		if !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) {
-			t.Errorf("got\n%x %x, want\n%s", got.Key, got.Value, line)
+			t.Errorf("got\n%x %x, want\n%x %x", got.Key, got.Value, want.Key, want.Value)
 		}
 		for n := range want.Value {
 			if _, err := New(nil).Replay(coordinator.RecordMetadata{}, recordType, coordinator.Record{Key: want.Key, Value: want.Value[:n]}); err == nil {
-				t.Errorf("the first %d bytes of this value were accepted: %s", n, line)
+				t.Errorf("the first %d bytes of this value were accepted: %x", n, want.Value)
 			}
 		}
 	}
