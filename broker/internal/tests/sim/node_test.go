@@ -62,11 +62,17 @@ func partitionIndexOf(r *replica.Partition) partitionIndex {
 	return partitionIndex(slices.Index(parts[:], r.Topic()))
 }
 
-func topicConfig(topic string) replica.TopicConfig {
+func (w *simulation) topicConfig(topic string) replica.TopicConfig {
+	segmentBytes := int64(3000)
+	// The coordinators write little. In some runs their segments are smaller, so that a power cut comes
+	// soon after a roll.
+	if strings.HasPrefix(topic, "__") && w.seed%12 == 3 {
+		segmentBytes = 700
+	}
 	return replica.TopicConfig{
 		MinISR: minISR,
 		Log: logstore.Config{
-			SegmentBytes: 3000, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
+			SegmentBytes: segmentBytes, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
 			Compact: strings.HasPrefix(topic, "__"), // No cleaner runs, but recovery differs.
 		},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
@@ -224,7 +230,7 @@ func (p *process) loadReplicas() {
 		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
 		Leadership:      p.onLeadershipChange,
 	})
-	must(p.replicas.LoadLogs(p.ctx, p.image, topicConfig))
+	must(p.replicas.LoadLogs(p.ctx, p.image, p.w.topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
 	for len(p.unapplied) > 0 {
 		p.applyImage()
@@ -234,7 +240,7 @@ func (p *process) loadReplicas() {
 func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
-	must(p.replicas.ApplyMetadataImage(im, topicConfig))
+	must(p.replicas.ApplyMetadataImage(im, p.w.topicConfig))
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 	if !p.confirmed && p.replicas.ConfirmStart() {

@@ -21,6 +21,7 @@ import (
 // block runs in another goroutine while the event loop waits for it. Callbacks whose order would be
 // nondeterministic go into the mailbox, and the event loop sorts them before it runs them.
 type simulation struct {
+	seed    uint64
 	rand    *rand.Rand
 	began   time.Time
 	queue   eventQueue
