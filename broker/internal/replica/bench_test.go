@@ -21,7 +21,7 @@ func newDiskPartition(b *testing.B) *Partition {
 	}
 	m := New(Options{Store: s, NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
-	a := &metadataImageApplier{m: m, now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
+	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
 	p, err := m.Partition("t", 0)
 	if err != nil {
@@ -138,7 +138,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	began := time.Now()
-	a := &metadataImageApplier{m: m, now: began, cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
+	a := &metadataImageApplier{m: m, im: new(controller.Image), now: began, cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(t)
 	took := time.Since(began)
 	runtime.GC()
