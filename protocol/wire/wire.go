@@ -243,19 +243,32 @@ func NullableStruct[T any](c *Codec, v **T, null int8, fields func(*T)) {
 	}
 }
 
+// The following methods must not be inlined. In another package, the compiler would allocate the method
+// value that they pass, once for each array of each record.
+
 // Strings is an Array of strings.
+//
+//go:noinline
 func (c *Codec) Strings(v *[]string) { Array(c, v, 1, c.String) }
 
 // Int32s is an Array of int32.
+//
+//go:noinline
 func (c *Codec) Int32s(v *[]int32) { Array(c, v, 4, c.Int32) }
 
 // NullableInt32s is a NullableArray of int32.
+//
+//go:noinline
 func (c *Codec) NullableInt32s(v *[]int32) { NullableArray(c, v, 4, c.Int32) }
 
 // UUIDs is an Array of UUIDs.
+//
+//go:noinline
 func (c *Codec) UUIDs(v *[][16]byte) { Array(c, v, 16, c.UUID) }
 
 // NullableUUIDs is a NullableArray of UUIDs.
+//
+//go:noinline
 func (c *Codec) NullableUUIDs(v *[][16]byte) { NullableArray(c, v, 16, c.UUID) }
 
 // StringSet is an Array of strings. A reader sorts them and removes duplicates.
