@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -100,7 +99,7 @@ func (cl *Client) describeGroupsWithClassicFallback(ctx context.Context, names [
 			found = append(found, groupFromClassicDescription(g))
 		}
 	}
-	slices.SortFunc(found, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
+	SortBy(found, func(x Group) string { return x.Name })
 	return found, nil
 }
 

@@ -118,7 +118,7 @@ func (v *userRequest) renderSearchBar(label string, moreFields ...g.Node) g.Node
 func filterAndSortByName[T any](v *userRequest, items []T, name func(T) string) []T {
 	wanted := strings.ToLower(strings.TrimSpace(v.formValue("search")))
 	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(name(item)), wanted) })
-	slices.SortFunc(items, func(a, b T) int { return strings.Compare(name(a), name(b)) })
+	client.SortBy(items, name)
 	return items
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -78,7 +77,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 					if rc.Err != nil {
 						return wrapTopicOrGroupError(r.kind(), rc.Name, rc.Err)
 					}
-					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
+					client.SortBy(rc.Configs, func(x kadm.Config) string { return x.Key })
 					for _, c := range rc.Configs {
 						if all || c.Source != kmsg.ConfigSourceDefaultConfig {
 							t.addRow(c.Key, c.MaybeValue(), strings.ToLower(c.Source.String()))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -209,7 +208,7 @@ func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
 	for _, k := range unset {
 		out = append(out, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: k})
 	}
-	slices.SortFunc(out, func(x, y kadm.AlterConfig) int { return strings.Compare(x.Name, y.Name) })
+	client.SortBy(out, func(x kadm.AlterConfig) string { return x.Name })
 	return out, nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
 )
 
 // aclsByResourcePattern maps resource patterns to their ACL entries. Patterns and entries are printed in the same
@@ -75,5 +77,7 @@ func (op aclOperation) String() string {
 }
 
 func keysSortedAsStrings[K comparable, V any](m map[K]V) []K {
-	return slices.SortedFunc(maps.Keys(m), func(a, b K) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	keys := slices.Collect(maps.Keys(m))
+	client.SortBy(keys, func(k K) string { return fmt.Sprint(k) })
+	return keys
 }

@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -77,7 +76,7 @@ func newAPIVersionsRequest() *kmsg.ApiVersionsRequest {
 
 // printAPIVersions asks each broker for its API versions and prints them.
 func printAPIVersions(ctx context.Context, e *Env, cl *client.Client, brokers kadm.BrokerDetails) {
-	slices.SortFunc(brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	client.SortBy(brokers, func(x kadm.BrokerDetail) int32 { return x.NodeID })
 	for _, b := range brokers {
 		node := formatBrokerNode(b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.Rack)
 		resp, err := cl.Raw.Broker(int(b.NodeID)).Request(ctx, newAPIVersionsRequest())

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -173,7 +172,7 @@ func listEndpoints(ctx context.Context, w io.Writer, cl *client.Client, fenced b
 	if err := client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
-	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })
+	client.SortBy(resp.Brokers, func(x kmsg.DescribeClusterResponseBroker) int32 { return x.NodeID })
 	host, rack := 0, 0
 	for _, b := range resp.Brokers {
 		host = max(host, len(b.Host))

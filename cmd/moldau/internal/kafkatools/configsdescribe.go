@@ -46,7 +46,7 @@ func (t *configTool) describe(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		slices.SortFunc(resp.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
+		client.SortBy(resp.Configs, func(x kmsg.DescribeConfigsResponseResourceConfig) string { return x.Name })
 		for _, c := range resp.Configs {
 			if t.o.has("all") || c.Source == dynamicConfigSource(kind, name) {
 				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrDefault(c.Value, "null"), c.IsSensitive, formatConfigSynonyms(c.ConfigSynonyms))

@@ -74,7 +74,7 @@ func describeFeatures(ctx context.Context, e *Env, cl *client.Client) error {
 	for _, f := range resp.FinalizedFeatures {
 		finalized[f.Name] = f.MaxVersionLevel
 	}
-	slices.SortFunc(resp.SupportedFeatures, func(a, b kmsg.ApiVersionsResponseSupportedFeature) int { return cmp.Compare(a.Name, b.Name) })
+	client.SortBy(resp.SupportedFeatures, func(x kmsg.ApiVersionsResponseSupportedFeature) string { return x.Name })
 	for _, f := range resp.SupportedFeatures {
 		format := func(level int16) string {
 			if f.Name == metadata.FeatureMetadataVersion {

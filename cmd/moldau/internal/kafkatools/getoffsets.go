@@ -88,7 +88,7 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if len(partitions) == 0 {
 		return newIllegalArgumentException("Could not match any topic-partitions with the specified filters")
 	}
-	slices.SortFunc(partitions, func(a, b client.TopicPartition) int { return strings.Compare(a.String(), b.String()) })
+	client.SortBy(partitions, func(x client.TopicPartition) string { return x.String() })
 	offsets, err := cl.OffsetsForTimestamp(ctx, partitions, at)
 	if err != nil {
 		return err

@@ -204,7 +204,7 @@ func (t *shareGroupTool) printStateOrMembers(g client.Group) {
 		return
 	}
 	var rows [][]any
-	slices.SortFunc(g.Members, func(a, b client.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
+	client.SortBy(g.Members, func(x client.GroupMember) string { return x.ID })
 	for _, m := range g.Members {
 		rows = append(rows, []any{g.Name, m.ID, m.Host, m.Client, len(m.Assigned), *m.Epoch, formatAssignment(m.Assigned)})
 	}

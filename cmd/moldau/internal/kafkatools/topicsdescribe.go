@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,9 +106,9 @@ func sortLikeJavaHashMap(configs []kmsg.DescribeConfigsResponseResourceConfig) [
 		}
 		return int((hash ^ hash>>16) % buckets)
 	}
-	return slices.SortedStableFunc(slices.Values(configs), func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
-		return bucket(a.Name) - bucket(b.Name)
-	})
+	configs = slices.Clone(configs)
+	client.SortBy(configs, func(c kmsg.DescribeConfigsResponseResourceConfig) int { return bucket(c.Name) })
+	return configs
 }
 
 func (t *topicTool) printTopic(d *topicDescription) {
@@ -260,9 +259,9 @@ func (t *topicTool) describeWithMetadataRequest(ctx context.Context, names []str
 // sortTopics sorts topics by name and partitions by number. This differs from Kafka's tool, which
 // prints topics in hash map order.
 func sortTopics(found []*topicDescription) []*topicDescription {
-	slices.SortFunc(found, func(a, b *topicDescription) int { return strings.Compare(a.name, b.name) })
+	client.SortBy(found, func(x *topicDescription) string { return x.name })
 	for _, d := range found {
-		slices.SortFunc(d.partitions, func(a, b partitionDescription) int { return cmp.Compare(a.number, b.number) })
+		client.SortBy(d.partitions, func(x partitionDescription) int32 { return x.number })
 	}
 	return found
 }
