@@ -9,6 +9,7 @@
 //   - config: the settings of topics, brokers and groups.
 //   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
 //   - pattern: compiles the regular expressions in requests.
+//   - schema: Avro, Protobuf and JSON schemas as a schema registry sees them, and the records that they describe.
 //
 // The request and response types come from franz-go's kmsg package. The packages here define no Kafka
 // error codes. They return typed errors, which the broker's API layer maps to error codes.

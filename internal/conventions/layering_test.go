@@ -127,7 +127,7 @@ var restrictedImports = []importRestriction{
 		true,
 	},
 	{[]string{"github.com/prometheus"}, []string{"broker", "coordinator", "logstore"}, false},
-	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry"}, false},
+	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "protocol/schema/internal/protobuf"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
