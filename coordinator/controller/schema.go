@@ -190,10 +190,7 @@ func (s KafkaConfigSchema) configLayers(topic, broker, cluster map[string]string
 func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
 	layers := s.configLayers(topic, broker, cluster)
 	var out []kmsg.CreateTopicsResponseTopicConfig
-	for _, d := range config.TopicSettings() {
-		if d.Internal {
-			continue
-		}
+	for _, d := range config.TopicSettingsToDescribe(topic) {
 		c := kmsg.NewCreateTopicsResponseTopicConfig()
 		value, source := layers.EffectiveTopicValue(d), config.SourceDefault
 		if from := layers.TopicSynonyms(d); len(from) > 0 {

@@ -36,7 +36,7 @@ type ValidationRules struct {
 	// HeaderOnly limits validation to the batch header and the CRC. This avoids decompression, which
 	// is the broker's main cost for compressed batches. The records are still checked in these cases:
 	//   - The batch must be recompressed.
-	//   - The topic is compacted.
+	//   - The topic is compacted, or checks schema ids.
 	//   - The topic limits how old a timestamp may be.
 	//   - The header has a timestamp out of range, or has the LogAppendTime flag.
 	HeaderOnly bool
@@ -48,6 +48,8 @@ type ValidationRules struct {
 	// whole batch has no limit. Validation holds only a small part of the decompressed data in
 	// memory.
 	MaxRecordBytes int64
+	// SchemaIDs is nil unless the topic checks the schema ids in its records.
+	SchemaIDs *SchemaIDRules
 }
 
 // codecForStorage returns the codec for storing a batch, given the codec c that the client used.
@@ -83,7 +85,7 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 		return nil, err
 	}
 	target := r.codecForStorage(b.Codec())
-	if r.HeaderOnly && target == b.Codec() && !r.Compacted && areHeaderTimestampsInRange(b, &r) {
+	if r.HeaderOnly && target == b.Codec() && !r.Compacted && r.SchemaIDs == nil && areHeaderTimestampsInRange(b, &r) {
 		updateHeaderTimestamp(b, &r, b.MaxTimestamp())
 		return b, nil
 	}
@@ -134,7 +136,7 @@ func isLegacyFormatError(err error) bool {
 
 // checkHeader makes all checks that do not need the records.
 func checkHeader(b Batch, r *ValidationRules) error {
-	if b.BaseOffset() != 0 {
+	if _, conditional := b.AppendCondition(); b.BaseOffset() != 0 && !conditional {
 		return newInvalidBatchError("base offset is %d, a producer sends 0", b.BaseOffset())
 	}
 	if r.MaxBytes > 0 && len(b) > r.MaxBytes {

@@ -38,9 +38,12 @@ func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err er
 	if b.UsesLogAppendTime() {
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
 	}
-	if b.Codec() == codec.None {
+	switch {
+	case r.SchemaIDs != nil:
+		err = c.checkRecordsAndSchemaIDs()
+	case b.Codec() == codec.None:
 		err = c.checkUncompressedRecords(b.RawRecords())
-	} else {
+	default:
 		err = c.checkCompressedRecords()
 	}
 	if err == nil {

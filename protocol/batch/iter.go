@@ -98,15 +98,20 @@ func (it *RecordIterator) readRecordBody() ([]byte, error) {
 		it.flat = it.flat[n+int(size):]
 		return body, nil
 	}
-	size, ok := it.win.readVarint32()
-	if ok && int64(size) > it.maxRecordBytes {
-		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
+	return it.win.readRecordBody(it.maxRecordBytes)
+}
+
+// readRecordBody consumes the next record. The result is valid until the next read.
+func (w *decompressingReader) readRecordBody(maxBytes int64) ([]byte, error) {
+	size, ok := w.readVarint32()
+	if ok && int64(size) > maxBytes {
+		return nil, &recordSizeError{int64(size), maxBytes}
 	}
-	if !ok || size < 0 || !it.win.growBuffer(int(size)) {
-		return nil, it.win.preferReadError(errRecordCut)
+	if !ok || size < 0 || !w.growBuffer(int(size)) {
+		return nil, w.preferReadError(errRecordCut)
 	}
-	body := it.win.unreadBytes()[:size]
-	it.win.consumeBufferedBytes(int(size))
+	body := w.unreadBytes()[:size]
+	w.consumeBufferedBytes(int(size))
 	return body, nil
 }
 

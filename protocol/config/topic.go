@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -19,6 +20,8 @@ const (
 	FlushMs                  = "flush.ms"
 	IndexIntervalBytes       = "index.interval.bytes"
 	InternalSegmentBytes     = "internal.segment.bytes"
+	KeySchemaValidation      = "confluent.key.schema.validation"
+	KeySubjectStrategy       = "confluent.key.subject.name.strategy"
 	MaxCompactionLagMs       = "max.compaction.lag.ms"
 	MaxDecompressedBytes     = "max.decompressed.message.bytes"
 	MaxMessageBytes          = "max.message.bytes"
@@ -36,6 +39,8 @@ const (
 	SegmentJitterMs          = "segment.jitter.ms"
 	SegmentMs                = "segment.ms"
 	UncleanLeaderElection    = "unclean.leader.election.enable"
+	ValueSchemaValidation    = "confluent.value.schema.validation"
+	ValueSubjectStrategy     = "confluent.value.subject.name.strategy"
 )
 
 const (
@@ -44,7 +49,7 @@ const (
 	hour    = 60 * minute
 )
 
-var topicDefs = newSettingsTable(topicSettings())
+var topicDefs = newSettingsTable(append(topicSettings(), schemaIDSettings()...))
 
 // LookupTopicSetting returns the definition of a topic setting.
 func LookupTopicSetting(name string) (*SettingDefinition, bool) {
@@ -54,6 +59,15 @@ func LookupTopicSetting(name string) (*SettingDefinition, bool) {
 
 // TopicSettings lists the topic settings, sorted by name.
 func TopicSettings() []*SettingDefinition { return topicDefs.sorted }
+
+// TopicSettingsToDescribe lists the settings that a topic shows to clients: those of Apache Kafka, and of the
+// others only those that the topic sets. So a tool that copies all settings to Apache Kafka keeps working.
+func TopicSettingsToDescribe(set map[string]string) []*SettingDefinition {
+	return slices.DeleteFunc(slices.Clone(topicDefs.sorted), func(d *SettingDefinition) bool {
+		_, isSet := set[d.Name]
+		return !isSet && strings.HasPrefix(d.Name, "confluent.")
+	})
+}
 
 // IsObsoleteTopicSetting reports whether Kafka removed a topic setting in 4.0, and the value asks for
 // nothing. Old tools still send such settings, so they are accepted and not stored

@@ -133,7 +133,7 @@ func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConf
 	layers := d.env.Settings.Layers(d.im)
 	layers.Topic = d.im.ResourceConfig(controller.KindTopic, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range config.TopicSettings() {
+	for _, def := range config.TopicSettingsToDescribe(layers.Topic) {
 		if d.isConfigRequested(def.Name) {
 			out = append(out, d.describeConfigEntry(def, layers.EffectiveTopicValue(def), false, layers.TopicSynonyms(def)))
 		}

@@ -77,8 +77,10 @@ func replicaErrorCode(err error) (int16, bool) {
 	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err),
 		isErrorOfType[*logstore.DamagedError](err):
 		return kerr.KafkaStorageError.Code, true
-	case isErrorOfType[*logstore.OffsetOutOfRangeError](err):
+	case isErrorOfType[*logstore.OffsetOutOfRangeError](err), isErrorOfType[*replica.AppendConditionError](err):
 		return kerr.OffsetOutOfRange.Code, true
+	case isErrorOfType[*replica.SchemasUnavailableError](err): // Every producer retries after this code.
+		return kerr.NotEnoughReplicas.Code, true
 	case isErrorOfType[*replica.OffsetNotAvailableError](err):
 		return kerr.OffsetNotAvailable.Code, true
 	case isErrorOfType[*replica.PolicyViolationError](err):

@@ -316,6 +316,9 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
 		res.logStart = r.LogStartOffset()
 	}
+	if isErrorOfType[*replica.SchemasUnavailableError](err) {
+		res.message = new(err.Error())
+	}
 	e, ok := errors.AsType[*batch.InvalidRecordsError](err)
 	if !ok {
 		return res

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -44,6 +45,18 @@ type AppendOptions struct {
 	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
 	// to transaction markers.
 	TxnVersion int16
+
+	// If conditional is set, the append fails with *AppendConditionError unless the log ends at onlyAt.
+	conditional bool
+	onlyAt      int64
+}
+
+// AppendConditionError means that a batch has named another offset than the end of the log
+// (batch.Batch.SetAppendCondition). Nothing was appended.
+type AppendConditionError struct{ Want, End int64 }
+
+func (e *AppendConditionError) Error() string {
+	return fmt.Sprintf("the batch is for offset %d, but the log ends at %d", e.Want, e.End)
 }
 
 // AppendResult describes an appended batch.
@@ -78,13 +91,19 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
 		return AppendResult{}, err
 	}
-	rules := p.config.Load().Rules
+	cfg := p.config.Load()
+	rules := cfg.Rules
 	rules.NowMs, rules.AllowZstd = now.UnixMilli(), o.AllowZstd
+	if cfg.SchemaIDs.Key || cfg.SchemaIDs.Value {
+		rules.SchemaIDs = p.schemaIDRules(cfg.SchemaIDs)
+	}
 	b, err := batch.ValidateForAppend(in, rules)
 	if err != nil {
 		return AppendResult{}, err
 	}
-	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
+	a := AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard}
+	a.onlyAt, a.conditional = batch.Batch(in).AppendCondition() // From the input, because b may be a rewritten batch.
+	return p.Append(now, b, a)
 }
 
 // StartTxnVerification starts the verification of a transaction (KIP-890) and returns a token. The
@@ -152,6 +171,9 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	// A coordinator of an earlier epoch lacks the records that another leader has written since.
 	if epoch >= 0 && epoch != v.LeaderEpoch {
 		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
+	}
+	if o.conditional && o.onlyAt != p.LogEndOffset() {
+		return logstore.AppendResult{}, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
 	}
 	var a logstore.AppendResult
 	var err error

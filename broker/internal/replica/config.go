@@ -21,6 +21,8 @@ type TopicConfig struct {
 	// Rules are the validation rules for produced batches. Partition.Produce fills in their fields
 	// NowMs and AllowZstd for each request.
 	Rules batch.ValidationRules
+	// SchemaIDs says whether produced records must name a registered schema.
+	SchemaIDs SchemaIDConfig
 }
 
 // commitRequiresFlush reports whether records must be synced to disk before they are committed
@@ -33,7 +35,7 @@ func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 	policy := config.SplitList(v(config.CleanupPolicy))
 	has := func(want string) bool { return slices.Contains(policy, want) }
 	c := TopicConfig{
-		MinISR: int(v.Int(config.MinInsyncReplicas)),
+		MinISR: int(v.Int(config.MinInsyncReplicas)), SchemaIDs: newSchemaIDConfig(v),
 		Log: logstore.Config{
 			SegmentBytes:       v.Int(config.SegmentBytes),
 			SegmentAge:         v.DurationFromMillis(config.SegmentMs),

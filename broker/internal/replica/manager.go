@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
 )
 
 // Options configure a Manager. Store and NodeID are required.
@@ -46,6 +47,9 @@ type Options struct {
 	// leader: the controller elects a new leader only after this broker shuts down or is fenced. The
 	// callback runs under the partition's lock and must not block.
 	CannotLead func(error)
+	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If
+	// it is nil, topics that check schema ids take only null.
+	CheckSchemaID func(schemaid.Use) (allowed bool, err error)
 
 	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
 	traffic    *TrafficCounters // The counters of the whole broker.

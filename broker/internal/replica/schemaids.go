@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+)
+
+// SchemaIDConfig says whether the keys and the values of a topic must name a registered schema, and under which subject.
+type SchemaIDConfig struct {
+	Key, Value                 bool
+	KeyStrategy, ValueStrategy schemaid.Strategy
+}
+
+func newSchemaIDConfig(v config.SettingValueGetter) SchemaIDConfig {
+	return SchemaIDConfig{
+		Key: v.Bool(config.KeySchemaValidation), KeyStrategy: schemaid.ParseStrategy(v(config.KeySubjectStrategy)),
+		Value: v.Bool(config.ValueSchemaValidation), ValueStrategy: schemaid.ParseStrategy(v(config.ValueSubjectStrategy)),
+	}
+}
+
+// SchemasUnavailableError means that the schema id of a record could not be checked now. Nothing was appended.
+type SchemasUnavailableError struct{ Err error }
+
+func (e *SchemasUnavailableError) Error() string {
+	return "the schema id cannot be checked now: " + e.Err.Error()
+}
+
+// schemaIDRules returns the rules for one batch.
+func (p *Partition) schemaIDRules(c SchemaIDConfig) *batch.SchemaIDRules {
+	return &batch.SchemaIDRules{Key: c.Key, Value: c.Value, Check: func(id schemaid.ID, isKey bool) (string, error) {
+		if p.opt.CheckSchemaID == nil {
+			return "this broker was built without the schema registry", nil
+		}
+		use := schemaid.Use{ID: id, Topic: p.topic, IsKey: isKey, Strategy: c.ValueStrategy}
+		if isKey {
+			use.Strategy = c.KeyStrategy
+		}
+		switch allowed, err := p.opt.CheckSchemaID(use); {
+		case err != nil:
+			return "", &SchemasUnavailableError{err}
+		case allowed:
+			return "", nil
+		}
+		return fmt.Sprintf("the schema %v is not registered under its subject", id), nil
+	}}
+}
