@@ -3,6 +3,7 @@
 DATA    ?= moldau-data
 LISTEN  ?= localhost:9092
 ADMIN   ?= localhost:9464
+SCHEMAS ?= localhost:8081
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 export VERSION
 
@@ -26,10 +27,10 @@ build: ## build bin/moldau, bin/moldau-bench and bin/moldau-compat
 install: ## install moldau into Go's folder of programs, ~/go/bin (GOBIN)
 	$(release_env) go install $(release_flags) ./cmd/moldau
 
-run: build ## serve on localhost:9092 with the console on localhost:9464, data in ./moldau-data (LISTEN, ADMIN, DATA)
-	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA) --set moldau.admin.listener=$(ADMIN)
+run: build ## serve on localhost:9092 with the console on port 9464 and the schema registry on 8081, data in ./moldau-data (LISTEN, ADMIN, SCHEMAS, DATA)
+	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA) --set moldau.admin.listener=$(ADMIN) --set moldau.registry.listener=$(SCHEMAS)
 
-cluster: build ## serve three nodes on 127.0.0.1:9092 to 9094, each with the console, data in ./cluster-data (FIRST_PORT)
+cluster: build ## serve three nodes on 127.0.0.1:9092 to 9094, each with the console and the schema registry, data in ./cluster-data (FIRST_PORT)
 	@scripts/local-cluster cluster-data $(FIRST_PORT)
 
 image: ## build the container images moldau:dev and moldau:dev-scratch; needs an engine

@@ -45,6 +45,9 @@ type Config struct {
 	Topics []Topic
 	// Services run beside the broker, as its clients. The moldau command adds its web console here.
 	Services []Service
+	// Registry starts the schema registry, when the broker is about to serve clients. The moldau command and
+	// package brokertest set it. Without it, moldau.registry.listener is refused.
+	Registry func(NodeAccess) (Registry, error)
 
 	// FS is the file system of Dir. Default vfs.OS.
 	FS vfs.FS
@@ -92,6 +95,7 @@ func (c Config) dirOptions() (datadir.Options, error) {
 func (c Config) nodeOptions() (o node.Options, err error) {
 	o = node.Options{
 		Listen: c.ListenFunc, Dial: c.DialFunc, LogLevel: c.LogLevel, Metrics: c.Metrics, Gatherer: c.Gatherer, Harness: node.Harness(c.Harness),
+		Registry: c.Registry,
 	}
 	if o.Options, err = c.dirOptions(); err != nil {
 		return o, err

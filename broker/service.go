@@ -47,6 +47,9 @@ type ClientAccess struct {
 	CredentialVersion func(user string) string
 	// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy.
 	IsLocalRequest func(*http.Request) bool
+	// Registry returns the REST API of the node's schema registry, or nil if it is off. It logs each request
+	// in, as it does for any other client.
+	Registry func() http.Handler
 	// Traffic returns samples of the node's traffic counters from the last ten minutes, oldest first.
 	Traffic func() []TrafficSample
 }

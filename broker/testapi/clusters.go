@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // mainCluster is the name of the cluster that the command line configures.
@@ -41,6 +43,7 @@ type clusterState struct {
 	ClusterID     string                  `json:"clusterId,omitzero"`
 	Bootstrap     string                  `json:"bootstrapServers"`
 	Nodes         []testcluster.NodeState `json:"nodes"`
+	RegistryURLs  []string                `json:"registryUrls,omitzero" doc:"The schema registry of each node, if it is on."`
 	CACertificate string                  `json:"caCertificate,omitzero" doc:"The generated PEM certificate that TLS clients must trust."`
 }
 
@@ -50,7 +53,7 @@ func (c *namedCluster) describe() clusterState {
 	for _, n := range nodes {
 		addresses = append(addresses, n.Address)
 	}
-	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, string(c.CACertificate())}
+	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, c.RegistryURLs(), string(c.CACertificate())}
 }
 
 // clusterStateAndError returns the cluster's current state together with err. Operations that change the
@@ -155,6 +158,7 @@ type startClusterInput struct {
 	Users        map[string]string   `json:"users,omitzero" doc:"Passwords by user name. Clients must then log in with PLAIN or SCRAM."`
 	TLS          bool                `json:"tls,omitzero" doc:"Clients must use TLS and trust caCertificate of the response."`
 	SuperUsers   []string            `json:"superUsers,omitzero" doc:"Turns ACLs on. These users may do everything."`
+	Registry     bool                `json:"registry,omitzero" doc:"Each node serves a schema registry on a free port; see registryUrls of the response."`
 	Disk         bool                `json:"disk,omitzero" doc:"Store the data in a temporary directory instead of memory."`
 	ClusterID    string              `json:"clusterId,omitzero" doc:"Default: a random id."`
 	Seed         int64               `json:"seed,omitzero" min:"0" doc:"If not 0, the cluster id, topic ids and member ids are the same in each run."`
@@ -177,6 +181,10 @@ func (c operationContext) startCluster(in startClusterInput) (_ clusterState, er
 	}
 	if err := checkSettingsAllowed(append(in.NodeSettings, in.Settings)...); err != nil {
 		return clusterState{}, err
+	}
+	if in.Registry {
+		cfg.Settings = map[string]string{config.RegistryListener: net.JoinHostPort(listener.Host, "0")}
+		maps.Copy(cfg.Settings, in.Settings)
 	}
 	for _, t := range in.Topics {
 		records, err := t.decodeRecords(t.Records)

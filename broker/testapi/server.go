@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 
@@ -85,7 +86,11 @@ func Start(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	address := cluster.Settings[config.AdminListener]
-	if err := cfg.requireLoopbackListeners(address, cluster.Listeners); err != nil {
+	exposed := cluster.Listeners
+	if host, _, err := net.SplitHostPort(cluster.Settings[config.RegistryListener]); err == nil {
+		exposed = append(slices.Clip(exposed), broker.ClientListener{Name: config.RegistryListener, Host: host})
+	}
+	if err := cfg.requireLoopbackListeners(address, exposed); err != nil {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0], uploads: slots.NewPool(maxConcurrentUploads)}

@@ -19,7 +19,7 @@ var allowedTextSettings = []string{
 	"group.streams.rack.aware.assignment.tags", "group.streams.topology.description.plugin.class",
 	"log.cleanup.policy", "log.message.timestamp.type", "replica.selector.class", "sasl.enabled.mechanisms",
 	"ssl.cipher.suites", "ssl.client.auth", "ssl.enabled.protocols", "ssl.principal.mapping.rules", "super.users",
-	config.FirstUsers, config.ProduceValidation,
+	config.FirstUsers, config.ProduceValidation, config.RegistryCompatibility,
 	// These settings contain PEM text, not a path.
 	"ssl.key.password", "ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.truststore.certificates",
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -31,6 +33,9 @@ func healthCommand() *cobra.Command {
 			"controller listener. The check needs no credentials, even with TLS or SASL.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if environment.IsRegistryContainer(os.Environ()) {
+				return pingRegistry(cmd.Context())
+			}
 			f.fromEnvironment = f.configFile == ""
 			cfg, err := f.loadConfig()
 			if err != nil {

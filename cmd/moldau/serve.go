@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/internal/service/console"
+	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -59,12 +60,14 @@ func serveCommand() *cobra.Command {
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
 			"serves the web console at /console, /metrics for Prometheus, /livez, /readyz and\n" +
-			"/debug/pprof/ there.\n\n" +
+			"/debug/pprof/ there. So is the schema registry:\n" +
+			"  moldau serve --set moldau.registry.listener=localhost:8081\n\n" +
 			"--from-environment is for containers. It reads the variables of the images\n" +
 			"apache/kafka, confluentinc/cp-kafka, bitnami/kafka and wurstmeister/kafka. They\n" +
 			"override the server.properties that is mounted where those images expect it, or the\n" +
 			"settings file. `moldau environment` prints the resulting settings. Moldau's own settings\n" +
-			"are always read from variables too: moldau.admin.listener from MOLDAU_ADMIN_LISTENER.",
+			"are always read from variables too: moldau.admin.listener from MOLDAU_ADMIN_LISTENER.\n" +
+			"With the variables of confluentinc/cp-schema-registry, it runs only a schema registry.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.levelGiven = cmd.Flags().Changed("log-level")
 			err := serve(cmd.Context(), f)
@@ -122,6 +125,9 @@ func serve(ctx context.Context, f serveFlags) error {
 	signal.Ignore(syscall.SIGPIPE)
 	if err := f.testAPI.validate(); err != nil {
 		return err
+	}
+	if f.fromEnvironment && environment.IsRegistryContainer(os.Environ()) {
+		return serveRegistryAlone(ctx, f)
 	}
 	cfg, err := f.loadConfig()
 	if err != nil {
@@ -185,7 +191,7 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	cfg := broker.Config{Services: []broker.Service{console.Service()}}
+	cfg := broker.Config{Services: []broker.Service{console.Service()}, Registry: registry.Start}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

@@ -2,6 +2,7 @@
 # machine connect to localhost:9092, 9093 and 9094. The variables are those of apache/kafka
 # and confluentinc/cp-kafka. Each node has the console, the first one at
 # http://localhost:9464/console. Its password is "moldau", or the value of CONSOLE_PASSWORD.
+# Each node has the schema registry, too: at http://localhost:8081, 8082 and 8083.
 x-node: &node
   image: ${MOLDAU_IMAGE:-moldau:dev}
 
@@ -17,6 +18,7 @@ x-settings: &settings
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_LOG_DIRS: /var/lib/kafka/data
+  MOLDAU_REGISTRY_LISTENER: ":8081"
   MOLDAU_CONSOLE_PASSWORD: ${CONSOLE_PASSWORD:-moldau}
 
 services:
@@ -25,6 +27,7 @@ services:
     ports:
       - "127.0.0.1:${PORT:-9092}:9092"
       - "127.0.0.1:${CONSOLE_PORT:-9464}:${CONSOLE_PORT:-9464}"
+      - "127.0.0.1:${REGISTRY_PORT:-8081}:8081"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
@@ -38,6 +41,7 @@ services:
     ports:
       - "127.0.0.1:${PORT_2:-9093}:9092"
       - "127.0.0.1:${CONSOLE_PORT_2:-9465}:${CONSOLE_PORT_2:-9465}"
+      - "127.0.0.1:${REGISTRY_PORT_2:-8082}:8081"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
@@ -51,6 +55,7 @@ services:
     ports:
       - "127.0.0.1:${PORT_3:-9094}:9092"
       - "127.0.0.1:${CONSOLE_PORT_3:-9466}:${CONSOLE_PORT_3:-9466}"
+      - "127.0.0.1:${REGISTRY_PORT_3:-8083}:8081"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3
@@ -68,6 +73,7 @@ services:
       kafka-3: {condition: service_healthy}
     environment:
       BOOTSTRAP: kafka-1:19092,kafka-2:19092,kafka-3:19092
+      REGISTRY: http://kafka-1:8081,http://kafka-2:8081,http://kafka-3:8081
     command: sleep infinity
     healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.

@@ -1,5 +1,5 @@
-# The broker of Confluent's all-in-one example, with what it carries for JMX and for
-# services of Confluent's. The schema registry, Connect, ksqlDB and the REST proxy of
+# The broker and the schema registry of Confluent's all-in-one example, with what they carry
+# for JMX and for services of Confluent's. Connect, ksqlDB and the REST proxy of
 # the example are images of their own and are left out; what they wait for at their
 # start, the script "cub kafka-ready", is what the service below waits for.
 services:
@@ -30,12 +30,25 @@ services:
     volumes:
       - data:/tmp/kraft-combined-logs
 
+  schema-registry:
+    image: ${MOLDAU_IMAGE:-moldau:dev} # confluentinc/cp-schema-registry:8.2.0
+    hostname: schema-registry
+    depends_on:
+      - broker
+    ports:
+      - "127.0.0.1:${REGISTRY_PORT:-8081}:8081"
+    environment:
+      SCHEMA_REGISTRY_HOST_NAME: schema-registry
+      SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS: broker:29092
+      SCHEMA_REGISTRY_LISTENERS: http://0.0.0.0:8081
+
   service:
     image: ${MOLDAU_IMAGE:-moldau:dev}
     depends_on:
       - broker
     environment:
       BOOTSTRAP: broker:29092
+      REGISTRY: http://schema-registry:8081
     command: sh -c "cub kafka-ready -b $$BOOTSTRAP 1 40 && exec sleep infinity"
     healthcheck: {disable: true} # The image's check looks for a broker.
     stop_grace_period: 0s # Nothing is lost with it.

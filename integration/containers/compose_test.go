@@ -22,11 +22,13 @@ func TestCompose(t *testing.T) {
 		broker string   // The name of the broker's Compose service.
 		topics []string // The topics that exist from the start, as "NAME PARTITIONS".
 		parts  int      // The partition count of an automatically created topic.
+		// registry is the name of the Compose service that has the schema registry, if there is one.
+		registry string
 	}{
-		"docker-compose.yml": {broker: "kafka", topics: []string{"numbers 1", "latest 3"}, parts: 1},
+		"docker-compose.yml": {broker: "kafka", topics: []string{"numbers 1", "latest 3"}, parts: 1, registry: "kafka"},
 		"apache.yml":         {broker: "broker", parts: 1},
 		"file-input.yml":     {broker: "kafka", parts: 3},
-		"confluent.yml":      {broker: "broker", parts: 1},
+		"confluent.yml":      {broker: "broker", parts: 1, registry: "schema-registry"},
 		"bitnami.yml":        {broker: "kafka", parts: 2},
 		"wurstmeister.yml":   {broker: "kafka", topics: []string{"UploadFile 1", "Seen 3"}, parts: 1},
 		"debezium.yml": {
@@ -55,11 +57,21 @@ func TestCompose(t *testing.T) {
 			}
 			p.mustExec(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
 			p.waitForTopic(t, fmt.Sprint("made-by-its-writer ", tc.parts))
+			if tc.registry != "" {
+				p.waitUntilHealthy(t, tc.registry)
+				p.mustExec(t, `echo '"long"' | moldau schemas register numbers-value - --type avro --registry $REGISTRY`)
+			}
 
 			p.mustRun(t, "down")
 			p.mustRun(t, "up", "-d")
 			p.waitUntilHealthy(t, tc.broker)
 			consumeInGroup(t, p.addr, "numbers", "after", 101)
+			if tc.registry != "" {
+				p.waitUntilHealthy(t, tc.registry)
+				if got := p.mustExec(t, "moldau schemas show --id 1 --registry $REGISTRY"); got != "\"long\"\n" {
+					t.Errorf("after the restart, the schema with the id 1 is %q", got)
+				}
+			}
 			p.mustRun(t, "down", "-v")
 			if left := p.queryDocker(t, "volume", "ls", "-q") + p.queryDocker(t, "ps", "-aq"); left != "" {
 				t.Errorf("down -v left %q", left)
@@ -90,7 +102,7 @@ func newComposeProject(t *testing.T, file string) *composeProject {
 		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
 	}
 	for _, node := range []string{"", "_2", "_3"} {
-		p.env = append(p.env, "CONSOLE_PORT"+node+"="+freePort(t))
+		p.env = append(p.env, "CONSOLE_PORT"+node+"="+freePort(t), "REGISTRY_PORT"+node+"="+freePort(t))
 	}
 	p.command = append(compose, "-f", "../../deploy/compose/"+file, "-p", p.name)
 	t.Cleanup(func() {

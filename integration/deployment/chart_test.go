@@ -171,3 +171,13 @@ func TestConsoleUsesTheClientListener(t *testing.T) {
 		t.Errorf("the settings are\n%s", settings)
 	}
 }
+
+func TestSchemaRegistryIsOneValue(t *testing.T) {
+	for values, want := range map[string]bool{"": false, "schemaRegistry: {enabled: true}": true} {
+		objects := must(renderChart(values, nil))
+		listens := strings.Contains(findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"], "\nmoldau.registry.listener=:8081\n")
+		if ports := findObject[*core.Service](t, objects, "moldau").Spec.Ports; listens != want || (ports[len(ports)-1].Port == 8081) != want {
+			t.Errorf("with %q, the listener is %v and the ports are %v", values, listens, ports)
+		}
+	}
+}

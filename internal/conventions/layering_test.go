@@ -39,6 +39,9 @@ var allowedImports = map[string][]string{
 	"compat/scenarios":      {"compat/scenario"},
 	"integration":           {},
 	"integration/inprocess": {"broker/brokertest", "compat"},
+
+	// The brokers of tests have the schema registry, as those of the command have.
+	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/registry", "logstore", "protocol"},
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are
@@ -120,14 +123,15 @@ var restrictedImports = []importRestriction{
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
 	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},
-	{[]string{"github.com/tidwall/btree", "github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
+	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "internal/service/registry/state"}, false},
+	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
 		[]string{"cmd", "internal/client", "internal/service", "bench", "compat", "integration"},
 		true,
 	},
-	{[]string{"github.com/prometheus"}, []string{"broker", "coordinator", "logstore"}, false},
 	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/observe/telemetry", "protocol/schema/internal/protobuf"}, false},
+	{[]string{"github.com/prometheus"}, []string{"broker", "cmd/moldau", "coordinator", "internal/service/registry", "logstore"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
@@ -149,6 +153,7 @@ var purePackages = []string{
 	"broker/internal/control/quorum/kraft",
 	"broker/internal/share/inflight",
 	"broker/internal/observe/telemetry/clients",
+	"internal/service/registry/record", "internal/service/registry/state",
 	"logstore/compact",
 	"logstore/producer",
 }

@@ -89,6 +89,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,
+		CheckSchemaID:   n.registry.checker(),
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
 		// Stop the broker if a disk failure prevents it from leading a partition. Kafka also stops
 		// when its only log directory fails.

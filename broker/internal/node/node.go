@@ -40,6 +40,7 @@ type Options struct {
 
 	Topics   []kmsg.CreateTopicsRequestTopic
 	Services []Service
+	Registry func(NodeAccess) (Registry, error)
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	LogLevel *slog.LevelVar
@@ -87,7 +88,8 @@ type Node struct {
 	control          *control.Plane
 	controllerServer *server.Server // Nil without a controller listener.
 
-	broker *brokerRole // Stays empty on a node that is only a controller.
+	broker   *brokerRole // Stays empty on a node that is only a controller.
+	registry *registryHost
 
 	certificates, loops, services loopGroup
 
@@ -102,7 +104,7 @@ func New(o Options) *Node {
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: n.checkHealth}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
-	n.broker = &brokerRole{node: n}
+	n.broker, n.registry = &brokerRole{node: n}, &registryHost{node: n}
 	return n
 }
 

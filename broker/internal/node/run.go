@@ -54,6 +54,8 @@ func (n *Node) steps() []step {
 		{n.checkStoredSettings, nil, always},
 		{b.loadReplicas, nil, broker},
 		{b.joinCluster, nil, broker},
+		// Above the next row, because a leader asks the registry about schema ids until it has handed over.
+		{n.registry.start, n.registry.stop, broker},
 		// Leadership moves away while all rows above still serve, so that producers lose nothing.
 		{b.openToClients, b.leaveCluster, broker},
 		{n.startControllerLoops, nil, !broker},

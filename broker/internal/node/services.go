@@ -34,6 +34,7 @@ type ClientAccess struct {
 	SASLMechanisms    []string
 	CredentialVersion func(user string) string
 	IsLocalRequest    func(*http.Request) bool
+	Registry          func() http.Handler
 	Traffic           func() []replica.TrafficSample
 }
 
@@ -47,6 +48,7 @@ func (n *Node) startServices(context.Context) error {
 		access := ClientAccess{
 			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Address: d.address, Dial: d.dialBroker,
 			Traffic: n.broker.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
+			Registry:          n.registry.handler,
 			CredentialVersion: func(user string) string { return credentialVersion(n.images.Newest(), user) },
 		}
 		if sasl := n.security.SASLConfig(l.Name); sasl != nil {

@@ -34,13 +34,12 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	c := &sasl.Config{FailureDelay: config.SettingValueGetter(s.getOrDefault).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
-		newExchange, err := n.saslExchangeFactory(ms)
+		m, err := n.newMechanism(ms)
 		if err != nil {
 			return nil, err
 		}
-		c.Mechanisms = append(c.Mechanisms, sasl.Mechanism{
-			Name: name, NewExchange: newExchange, MaxSession: config.SettingValueGetter(ms.getOrDefault).DurationFromMillis("connections.max.reauth.ms"),
-		})
+		m.Name, m.MaxSession = name, config.SettingValueGetter(ms.getOrDefault).DurationFromMillis("connections.max.reauth.ms")
+		c.Mechanisms = append(c.Mechanisms, m)
 	}
 	if len(c.Mechanisms) == 0 {
 		return nil, errors.New("sasl.enabled.mechanisms is empty; name at least one mechanism")
@@ -48,24 +47,23 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	return c, nil
 }
 
-// saslExchangeFactory returns a function that starts a new SASL authentication with the mechanism
-// s.mechanism.
-func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.AuthExchange, error) {
+// newMechanism returns the functions that authenticate with the mechanism s.mechanism.
+func (n *Manager) newMechanism(s listenerSettings) (sasl.Mechanism, error) {
 	options, err := s.jaasOptions()
 	if err != nil {
-		return nil, err
+		return sasl.Mechanism{}, err
 	}
 	switch m, isSCRAM := scram.ParseMechanism(s.mechanism); {
 	case isSCRAM:
-		return func() sasl.AuthExchange { return sasl.NewSCRAMExchange(m, n.users) }, nil
+		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewSCRAMExchange(m, n.users) }, CheckPassword: n.users.PasswordVerifier(m)}, nil
 	case s.mechanism == plainMechanism:
 		check := n.newPasswordVerifier(options)
-		return func() sasl.AuthExchange { return sasl.NewPlainExchange(check) }, nil
+		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewPlainExchange(check) }, CheckPassword: check}, nil
 	case s.mechanism == oauthMechanism:
 		check, err := n.newOAuthTokenVerifier(s, options)
-		return func() sasl.AuthExchange { return sasl.NewOAuthBearerExchange(check) }, err
+		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewOAuthBearerExchange(check) }, CheckToken: check}, err
 	}
-	return nil, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
+	return sasl.Mechanism{}, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
 }
 
 // newPasswordVerifier returns the function that verifies PLAIN passwords. The passwords come from the

@@ -3,6 +3,7 @@ package security
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -83,19 +84,24 @@ func (l *listenerTLSConfig) handshake(ctx context.Context, plain net.Conn) (net.
 		}
 		return nil, "", fmt.Errorf("TLS handshake: %w", err)
 	}
-	chain := conn.ConnectionState().PeerCertificates
+	principal, err := l.principalOf(conn.ConnectionState().PeerCertificates)
+	return conn, principal, err
+}
+
+// principalOf returns the principal of a client with this verified chain of certificates, which may be empty.
+func (l *listenerTLSConfig) principalOf(chain []*x509.Certificate) (string, error) {
 	if len(chain) == 0 || l.settings.Protocol.UsesSASL() {
-		return conn, protocol.AnonymousPrincipal, nil
+		return protocol.AnonymousPrincipal, nil
 	}
 	name, err := certs.DistinguishedName(chain[0].RawSubject)
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
 	user, err := l.rules.UserName(name)
 	if err == nil && user == "" {
 		err = fmt.Errorf("the certificate of %q yields an empty user name", name)
 	}
-	return conn, "User:" + user, err
+	return "User:" + user, err
 }
 
 // AnonymousClientTLSConfig returns the configuration for a connection to a TLS listener on the given

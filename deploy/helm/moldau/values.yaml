@@ -78,6 +78,11 @@ controller:
   affinity: {} # The default prefers a different machine for each node.
   topologySpreadConstraints: []
 
+# A schema registry on port 8081 of each node and of the Service. It has the TLS and the users of the
+# client listener.
+schemaRegistry:
+  enabled: false
+
 metrics:
   serviceMonitor:
     enabled: false # It needs the Prometheus operator.

@@ -19,15 +19,18 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/internal/service/registry"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // node is one machine of the cluster. It exists as long as the cluster.
 type node struct {
-	id      int
-	ports   []boundClientListener // One for each of Config.Listeners.
-	storage nodeStorage           // Guarded by Cluster.nodesLock.
-	admin   atomic.Pointer[http.Handler]
-	pause   pauseGate // Closed while the node is paused.
+	id       int
+	ports    []boundClientListener // One for each of Config.Listeners.
+	registry *boundClientListener  // The port of the schema registry; nil if it is off.
+	storage  nodeStorage           // Guarded by Cluster.nodesLock.
+	admin    atomic.Pointer[http.Handler]
+	pause    pauseGate // Closed while the node is paused.
 }
 
 // boundClientListener is a client listener of one node. Its ports are already chosen, so none of them is 0.
@@ -44,6 +47,9 @@ func (n *node) forEachClientListener(do func(clientNetwork)) {
 	for _, p := range n.ports {
 		do(p.clientNetwork)
 	}
+	if n.registry != nil {
+		do(n.registry.clientNetwork)
+	}
 }
 
 // createNodes creates the nodes and binds their ports.
@@ -57,6 +63,9 @@ func (c *Cluster) createNodes() error {
 				return fmt.Errorf("listener %s of node %d: %w", l.Name, n.id, err)
 			}
 			n.ports = append(n.ports, port)
+		}
+		if err := c.bindRegistry(n); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -133,6 +142,9 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 		host := nodeHostAddress(n.id)
 		listeners = append(listeners, fmt.Sprintf("%s://%s:%d,CONTROLLER://%s:%d", internal, host, brokerPort, host, controllerPort))
 	}
+	if n.registry != nil {
+		settings[config.RegistryListener] = n.registry.bindAddress()
+	}
 	settings["listeners"], settings["advertised.listeners"] = strings.Join(listeners, ","), strings.Join(advertised, ",")
 	return settings
 }
@@ -142,7 +154,8 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Services: c.cfg.Services,
-		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID},
+		Registry: registry.Start,
+		Harness:  broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.
@@ -157,6 +170,9 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		cfg.DialFunc = c.links.dialer(n.id, c.Dial)
 	}
 	cfg.ListenFunc = func(network, address string) (net.Listener, error) {
+		if n.registry != nil && address == n.registry.bindAddress() {
+			return n.registry.listen(network, address)
+		}
 		for _, p := range n.ports {
 			if address == p.bindAddress() {
 				return p.listen(network, address)

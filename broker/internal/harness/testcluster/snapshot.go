@@ -60,6 +60,7 @@ func StartFromSnapshot(s *Snapshot, fork SnapshotStartConfig) (*Cluster, error) 
 		cfg.Listeners = append(cfg.Listeners, l)
 	}
 	cfg.Listeners[0].Port = fork.Port
+	cfg.moveRegistryToFreePorts()
 	if fork.ReportDefect != nil {
 		cfg.ReportDefect = fork.ReportDefect
 	}

@@ -25,6 +25,9 @@ type Identity struct {
 	revoked func() bool
 }
 
+// IsRevoked reports whether the credential of the login has been deleted or replaced.
+func (id *Identity) IsRevoked() bool { return id.revoked != nil && id.revoked() }
+
 // AuthExchange is the broker's side of one authentication. It takes the client's next message and
 // returns the reply. After it has returned an identity or an error, it is not called again.
 type AuthExchange func(ctx context.Context, now time.Time, message string) (reply string, id *Identity, err error)
@@ -34,6 +37,9 @@ type Mechanism struct {
 	Name        string
 	MaxSession  time.Duration // 0 for no limit. Kafka's connections.max.reauth.ms.
 	NewExchange func() AuthExchange
+	// One of these checks the credentials of the mechanism without an exchange, for HTTP.
+	CheckPassword PasswordVerifier
+	CheckToken    TokenVerifier
 }
 
 // Config is the SASL configuration of a listener.

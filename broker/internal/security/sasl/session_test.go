@@ -25,10 +25,10 @@ func checkTestToken(_ context.Context, now time.Time, token string) (string, tim
 func newTestSession(users *UserAuthenticator, maxSession time.Duration) *Session {
 	passwords := NewStaticPasswordVerifier(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""}, nil)
 	return (&Config{Mechanisms: []Mechanism{
-		{"PLAIN", maxSession, func() AuthExchange { return NewPlainExchange(passwords) }},
-		{"OAUTHBEARER", maxSession, func() AuthExchange { return NewOAuthBearerExchange(checkTestToken) }},
-		{"SCRAM-SHA-256", maxSession, func() AuthExchange { return NewSCRAMExchange(scram.SHA256, users) }},
-		{"SCRAM-SHA-512", maxSession, func() AuthExchange { return NewSCRAMExchange(scram.SHA512, users) }},
+		{Name: "PLAIN", MaxSession: maxSession, NewExchange: func() AuthExchange { return NewPlainExchange(passwords) }},
+		{Name: "OAUTHBEARER", MaxSession: maxSession, NewExchange: func() AuthExchange { return NewOAuthBearerExchange(checkTestToken) }},
+		{Name: "SCRAM-SHA-256", MaxSession: maxSession, NewExchange: func() AuthExchange { return NewSCRAMExchange(scram.SHA256, users) }},
+		{Name: "SCRAM-SHA-512", MaxSession: maxSession, NewExchange: func() AuthExchange { return NewSCRAMExchange(scram.SHA512, users) }},
 	}}).NewSession()
 }
 

@@ -135,6 +135,17 @@ func (u *UserAuthenticator) CheckPassword(ctx context.Context, user, password st
 	if a.missing != nil && other.missing == nil {
 		m, a = scram.SHA256, other
 	}
+	return u.checkPasswordOf(ctx, m, a, password)
+}
+
+// PasswordVerifier returns a verifier that accepts the same passwords as an exchange of the mechanism.
+func (u *UserAuthenticator) PasswordVerifier(m scram.Mechanism) PasswordVerifier {
+	return func(ctx context.Context, user, password string) (*Identity, error) {
+		return u.checkPasswordOf(ctx, m, u.userAccount(m, user), password)
+	}
+}
+
+func (u *UserAuthenticator) checkPasswordOf(ctx context.Context, m scram.Mechanism, a scramAccount, password string) (*Identity, error) {
 	c, err := u.hashPassword(ctx, m, password, a.Salt, a.Iterations)
 	if err == nil {
 		err = a.verifyStoredKey(c.StoredKey)

@@ -87,7 +87,7 @@ func Commands() []*cobra.Command {
 		a.security.registerFlags(c)
 		acceptKafkaFlags(c)
 	}
-	return append(cmds, listSettingsCommand(a), dumpLogCommand(), testAPICommand())
+	return append(cmds, schemasCommand(), listSettingsCommand(a), dumpLogCommand(), testAPICommand())
 }
 
 // addFormatFlag adds the flag --format.

@@ -25,6 +25,9 @@ data:
     listener.security.protocol.map={{ include "moldau.protocolMap" . }}
     controller.listener.names=CONTROLLER
     inter.broker.listener.name=INTERNAL
+    {{- if .Values.schemaRegistry.enabled }}
+    moldau.registry.listener=:8081
+    {{- end }}
     moldau.admin.listener=:9464
     moldau.admin.hosts={{ $name }}-headless.{{ .Release.Namespace }},*.{{ $name }}-headless.{{ .Release.Namespace }},*.svc.{{ .Values.clusterDomain }}
     log.dirs=/var/lib/kafka/data/moldau

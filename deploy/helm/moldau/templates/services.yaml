@@ -8,6 +8,9 @@ spec:
   selector: {{- include "moldau.selector" . | nindent 4 }}
   ports:
     - {name: tcp-client, port: 9092, targetPort: client}
+    {{- if .Values.schemaRegistry.enabled }}
+    - {name: tcp-registry, port: 8081, targetPort: registry}
+    {{- end }}
 ---
 # This Service gives each pod a DNS name.
 apiVersion: v1

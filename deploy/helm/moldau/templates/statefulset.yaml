@@ -89,6 +89,9 @@ spec:
             - {name: controller, containerPort: 9093}
             - {name: interbroker, containerPort: 9094}
             - {name: admin, containerPort: 9464}
+            {{- if .Values.schemaRegistry.enabled }}
+            - {name: registry, containerPort: 8081}
+            {{- end }}
           # /livez also succeeds during a long log recovery, so no startup probe is needed.
           livenessProbe:
             httpGet: {path: /livez, port: admin}

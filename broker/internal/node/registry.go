@@ -1,0 +1,185 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+)
+
+// Registry is a running schema registry. Any goroutine may call it, also after Close.
+type Registry interface {
+	// Handler returns the REST API, or nil if the registry has no listener.
+	Handler() http.Handler
+	// CheckSchemaID reports whether a topic may take a key or a value with this id. It may block for a few
+	// seconds. An error means that it cannot tell now.
+	CheckSchemaID(schemaid.Use) (allowed bool, err error)
+	// Close closes the listener and ends all goroutines.
+	Close()
+}
+
+// NodeAccess is what a registry gets from its node. Any goroutine may call the functions.
+type NodeAccess struct {
+	Settings config.SettingValueGetter // The static settings, with defaults.
+	Logger   *slog.Logger
+	Metrics  prometheus.Registerer
+
+	// Request sends a Kafka request once, with the node's own identity, to a broker id or to AnyBroker. It
+	// may use another version than that of the request.
+	Request func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
+	// IsExternal means that the registry runs without a broker, so the cluster may be of any kind.
+	IsExternal bool
+	// Replicas is the replication factor for a new topic. FewerReplicas allows as many as there are brokers.
+	Replicas      int16
+	FewerReplicas bool
+
+	// Listen opens a listener for HTTP. If UsesTLS is true, it has the certificate of the listener for services.
+	Listen  func(address string) (net.Listener, error)
+	UsesTLS bool
+	// Authenticate returns the principal of a request, as the listener for services would. The text of an
+	// error is for the client.
+	Authenticate func(*http.Request) (principal string, err error)
+	// Authorize asks the ACLs. It is nil if the node has no authorizer.
+	Authorize func(Access) bool
+}
+
+// Access is an operation of an HTTP client on a topic or on the cluster.
+type Access struct {
+	Principal string
+	Address   string // The client's IP:PORT.
+	Operation kmsg.ACLOperation
+	Topic     string // Empty for the cluster.
+	LogDenial bool
+}
+
+// AnyBroker is broker.AnyBroker.
+const AnyBroker = -1
+
+// ErrTooManyLogins is broker.ErrTooManyLogins.
+var ErrTooManyLogins = security.ErrTooManyLogins
+
+// registryHost runs the schema registry of a broker.
+type registryHost struct {
+	node    *Node
+	peers   *peer.Brokers
+	running atomic.Pointer[Registry]
+
+	// calls is held for reading during each request, so that stop can wait for them. The handlers must not
+	// be called after they are closed.
+	calls sync.RWMutex
+	life  context.Context
+	end   context.CancelFunc
+}
+
+func (h *registryHost) start(context.Context) error {
+	n := h.node
+	if n.Registry == nil {
+		if address := n.Settings.Values(config.RegistryListener); address != "" {
+			return errors.New(config.RegistryListener + " is set, but this program was built without the schema registry; use the command moldau")
+		}
+		return nil
+	}
+	h.peers = n.broker.newBrokers()
+	h.life, h.end = context.WithCancel(context.Background())
+	l, offsets := n.Settings.ServiceListener, n.Settings.Groups.Topic
+	access := NodeAccess{
+		Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, Request: h.request,
+		Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
+		Listen: h.listen, UsesTLS: l.Protocol.UsesTLS(), Authenticate: n.security.NewHTTPLogin(l.Name).Authenticate,
+	}
+	if n.security.Authorizer != nil {
+		access.Authorize = h.authorize
+	}
+	r, err := n.Registry(access)
+	if err == nil {
+		h.running.Store(&r)
+	}
+	return err
+}
+
+func (h *registryHost) stop() {
+	if r := h.running.Load(); r != nil {
+		(*r).Close()
+		h.end()
+		h.peers.Close()
+		h.calls.Lock()
+		defer h.calls.Unlock()
+	}
+}
+
+// handler returns the REST API, or nil if the registry is off.
+func (h *registryHost) handler() http.Handler {
+	if r := h.running.Load(); r != nil {
+		return (*r).Handler()
+	}
+	return nil
+}
+
+// checker returns the function for replica.Options.CheckSchemaID.
+func (h *registryHost) checker() func(schemaid.Use) (bool, error) {
+	if h.node.Registry == nil {
+		return nil
+	}
+	return func(use schemaid.Use) (bool, error) {
+		if r := h.running.Load(); r != nil {
+			return (*r).CheckSchemaID(use)
+		}
+		return false, errors.New("the node is starting")
+	}
+}
+
+func (h *registryHost) listen(address string) (net.Listener, error) {
+	l, err := h.node.Listen("tcp", address)
+	if c := h.node.security.ServerTLSConfig(h.node.Settings.ServiceListener.Name); c != nil && err == nil {
+		l = tls.NewListener(l, c)
+	}
+	return l, err
+}
+
+func (h *registryHost) request(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+	h.calls.RLock()
+	defer h.calls.RUnlock()
+	if h.life.Err() != nil {
+		return nil, peer.ErrClosed
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(h.life, cancel)()
+	switch n := h.node; {
+	case req.Key() == int16(kmsg.CreateTopics):
+		return n.control.Controller.Send(ctx, req)
+	case to == AnyBroker || to == n.Settings.NodeID:
+		return n.broker.env.ServeOwnRequest(ctx, n.Settings.InterBrokerListener, req)
+	}
+	// Each kind of request has its own connection, so that a write that waits for its commit delays no read.
+	return h.peers.DoForShard(ctx, to, int32(req.Key()), req)
+}
+
+func (h *registryHost) authorize(a Access) bool {
+	address, _ := netip.ParseAddrPort(a.Address) // Only ACLs for all hosts apply to an invalid address.
+	action := acl.AccessRequest{Principal: a.Principal, Host: address.Addr().Unmap().WithZone(""), Operation: a.Operation, ResourceType: kmsg.ACLResourceTypeTopic}
+	name := a.Topic
+	if name == "" {
+		action.ResourceType, name = kmsg.ACLResourceTypeCluster, acl.ClusterName
+	}
+	authorizer := h.node.security.Authorizer
+	allowed := authorizer.Allows(action, name)
+	if !allowed && a.LogDenial {
+		authorizer.LogDenial(action, name)
+	}
+	return allowed
+}

@@ -1,0 +1,19 @@
+package broker
+
+import "github.com/moldau-broker/moldau/broker/internal/node"
+
+// Registry is the schema registry of a node; see Config.Registry. It lives outside the broker's packages, like a
+// Service. Unlike a Service, it has the node's own rights, and the broker calls it. These types are not stable.
+type Registry = node.Registry
+
+// NodeAccess is what a node gives to its Registry.
+type NodeAccess = node.NodeAccess
+
+// Access is a question to NodeAccess.Authorize.
+type Access = node.Access
+
+// AnyBroker lets NodeAccess.Request choose the broker.
+const AnyBroker = node.AnyBroker
+
+// ErrTooManyLogins is the error of NodeAccess.Authenticate after many failures of one client.
+var ErrTooManyLogins = node.ErrTooManyLogins

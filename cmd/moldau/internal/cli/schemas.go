@@ -1,0 +1,333 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/protocol/schema"
+	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+)
+
+// schemasApp holds the flags that the subcommands of `moldau schemas` share.
+type schemasApp struct {
+	app
+
+	url, user, caFile string
+}
+
+func schemasCommand() *cobra.Command {
+	a := &schemasApp{}
+	c := newParentCommand("schemas", "List, show, register and compare schemas, or copy them from another registry",
+		schemasListCommand(a), schemasShowCommand(a), schemasRegisterCommand(a), schemasCompareCommand(a), schemasCopyCommand(a))
+	flags := c.PersistentFlags()
+	flags.StringVar(&a.url, "registry", "http://localhost:8081", "the `URL` of the schema registry")
+	flags.StringVar(&a.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
+	flags.StringVar(&a.caFile, "ca-file", "", "for https, also trust the certificates in this `file`")
+	flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the registry does not answer for this time")
+	return c
+}
+
+// connect returns a client of the registry at a URL. variable names the password of the user.
+func (a *schemasApp) connect(url, user, variable string) (*schemas.Client, error) {
+	o := schemas.Options{URL: url, User: user, Password: os.Getenv(variable)}
+	if user != "" && o.Password == "" {
+		return nil, usageErrorf("the user %s needs its password in the environment variable %s", user, variable)
+	}
+	if a.caFile != "" {
+		pem, err := os.ReadFile(a.caFile)
+		if err != nil {
+			return nil, fmt.Errorf("--ca-file: %w", err)
+		}
+		system, _ := x509.SystemCertPool() // Without them, only the file counts.
+		o.TLS = &tls.Config{RootCAs: cmp.Or(system, x509.NewCertPool())}
+		if !o.TLS.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--ca-file: %s has no PEM certificate", a.caFile)
+		}
+	}
+	cl, err := schemas.New(o)
+	if err != nil {
+		return nil, &UsageError{err}
+	}
+	return cl, nil
+}
+
+// run calls f with a client of the registry, and a context that ends after the timeout.
+func (a *schemasApp) run(cmd *cobra.Command, f func(context.Context, *schemas.Client) error) error {
+	if a.format != "" && a.format != "table" && a.format != "json" {
+		return usageErrorf("--format %s: use table or json", a.format)
+	}
+	cl, err := a.connect(a.url, a.user, passwordVariable)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	switch err := f(ctx, cl); {
+	case schemas.StatusOf(err) == http.StatusNotFound:
+		return &NotFoundError{err.Error()}
+	case schemas.StatusOf(err) == http.StatusUnauthorized:
+		return fmt.Errorf("%w; check --user and $%s", err, passwordVariable)
+	case err != nil && strings.Contains(err.Error(), "connection refused"):
+		return fmt.Errorf("%w; a broker serves one with --set moldau.registry.listener=localhost:8081", err)
+	default:
+		return err
+	}
+}
+
+func schemasListCommand(a *schemasApp) *cobra.Command {
+	return a.addFormatFlag(&cobra.Command{
+		Use: "list [SUBJECT]", Short: "List the subjects with their newest version, or all versions of one subject", Args: requireArgsBetween(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+				list := listNewestVersions
+				if len(args) == 1 {
+					list = func(ctx context.Context, cl *schemas.Client) ([]schemas.Version, error) {
+						return readSubject(ctx, cl, args[0], a.timeout)
+					}
+				}
+				versions, err := list(ctx, cl)
+				if err != nil {
+					return err
+				}
+				t := newTable("SUBJECT", "VERSION", "ID", "TYPE", "DELETED")
+				for _, v := range versions {
+					t.addRow(v.Subject, v.Version, v.ID, string(v.Source().Type), v.Deleted)
+				}
+				return a.printTable(cmd, t)
+			})
+		},
+	})
+}
+
+func listNewestVersions(ctx context.Context, cl *schemas.Client) (all []schemas.Version, err error) {
+	const pageSize = 1000 // The most that Confluent's registry gives.
+	for {
+		page, err := cl.LatestVersions(ctx, ":*:", len(all), pageSize)
+		if all = append(all, page...); err != nil || len(page) != pageSize {
+			return all, err
+		}
+	}
+}
+
+// readSubject returns all versions of a subject, also those that are soft-deleted. Each request has the timeout.
+func readSubject(ctx context.Context, cl *schemas.Client, subject string, timeout time.Duration) (versions []schemas.Version, err error) {
+	var all, live []int
+	err = within(ctx, timeout, func(ctx context.Context) (err error) {
+		if all, err = cl.Versions(ctx, subject, true); err != nil {
+			return err
+		}
+		if live, err = cl.Versions(ctx, subject, false); schemas.StatusOf(err) == http.StatusNotFound {
+			return nil
+		}
+		return err
+	})
+	for _, number := range slices.Sorted(slices.Values(all)) {
+		if err != nil {
+			break
+		}
+		err = within(ctx, timeout, func(ctx context.Context) error {
+			v, err := cl.Version(ctx, subject, number)
+			v.Subject, v.Deleted = subject, !slices.Contains(live, number) // Older registries do not send the field.
+			versions = append(versions, v)
+			return err
+		})
+	}
+	return versions, err
+}
+
+func within(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return f(ctx)
+}
+
+func requireArgsBetween(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) < least || len(args) > most {
+			return usageErrorf("write %s; see %s --help", cmd.UseLine(), cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+func parseSchemaVersion(text string) (int, error) {
+	if text == "latest" {
+		return schemas.Latest, nil
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		return 0, usageErrorf("%q is not a version; give a number or latest", text)
+	}
+	return n, nil
+}
+
+func schemasShowCommand(a *schemasApp) *cobra.Command {
+	var id string
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "show [SUBJECT [VERSION]]", Short: "Print a schema", Args: requireArgsBetween(0, 2),
+		Long:    "Print a schema, by default the newest one of the subject. With --format json, print all that\nthe registry knows of it.",
+		Example: "  moldau schemas show orders-value > order.avsc\n  moldau schemas show --id 17",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+				v, err := findSchema(ctx, cl, id, args)
+				if err != nil {
+					return err
+				}
+				if a.format == "json" {
+					return writeJSON(cmd.OutOrStdout(), v)
+				}
+				var indented bytes.Buffer
+				if json.Indent(&indented, []byte(v.Schema), "", "  ") == nil {
+					v.Schema = indented.String()
+				}
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.TrimRight(v.Schema, "\n"))
+				return err
+			})
+		},
+	})
+	c.Flags().StringVar(&id, "id", "", "show the schema with this `id` or guid, instead of a subject")
+	return c
+}
+
+func findSchema(ctx context.Context, cl *schemas.Client, id string, args []string) (schemas.Version, error) {
+	if (id == "") == (len(args) == 0) {
+		return schemas.Version{}, usageErrorf("give either a subject or --id")
+	}
+	if id == "" {
+		number, err := parseSchemaVersion(append(args, "latest")[1])
+		if err != nil {
+			return schemas.Version{}, err
+		}
+		return cl.Version(ctx, args[0], number)
+	}
+	if n, err := strconv.ParseInt(id, 10, 32); err == nil {
+		return cl.ByID(ctx, schemaid.ID{Number: int32(n)}, "")
+	}
+	guid, err := schemaid.ParseGUID(id)
+	if err != nil {
+		return schemas.Version{}, usageErrorf("--id needs a number or a guid: %w", err)
+	}
+	return cl.ByID(ctx, schemaid.ID{GUID: guid, IsGUID: true}, "")
+}
+
+// schemaFileFlags describe the schema in a file.
+type schemaFileFlags struct {
+	language   string
+	references []string
+}
+
+func (f *schemaFileFlags) registerFlags(c *cobra.Command) {
+	c.Flags().StringVar(&f.language, "type", "", "avro, protobuf or json; by default the file's ending .avsc, .proto or .json says it")
+	c.Flags().StringArrayVar(&f.references, "reference", nil, "a schema that this one uses, as `NAME=SUBJECT[@VERSION]` (may be repeated)")
+}
+
+// read reads a file, or standard input for "-".
+func (f *schemaFileFlags) read(cmd *cobra.Command, path string) (v schemas.Version, err error) {
+	byEnding := map[string]schema.Type{".avsc": schema.Avro, ".proto": schema.Protobuf, ".json": schema.JSON}
+	v.Type = cmp.Or(schema.Type(strings.ToUpper(f.language)), byEnding[filepath.Ext(path)])
+	if !slices.Contains([]schema.Type{schema.Avro, schema.Protobuf, schema.JSON}, v.Type) {
+		return v, usageErrorf("give --type avro, protobuf or json")
+	}
+	for _, text := range f.references {
+		name, subject, ok := strings.Cut(text, "=")
+		if !ok {
+			return v, usageErrorf("--reference %s: write it as NAME=SUBJECT or NAME=SUBJECT@VERSION", text)
+		}
+		r := schema.Reference{Name: name, Subject: subject, Version: schemas.Latest}
+		if i := strings.LastIndex(subject, "@"); i >= 0 {
+			r.Subject = subject[:i]
+			if r.Version, err = parseSchemaVersion(subject[i+1:]); err != nil {
+				return v, err
+			}
+		}
+		v.References = append(v.References, r)
+	}
+	var text []byte
+	if path == "-" {
+		text, err = io.ReadAll(cmd.InOrStdin())
+	} else {
+		text, err = os.ReadFile(path)
+	}
+	if v.Schema = string(text); err == nil && v.Schema == "" { // The registry would take the newest schema instead.
+		err = fmt.Errorf("%s is empty", path)
+	}
+	return v, err
+}
+
+func schemasRegisterCommand(a *schemasApp) *cobra.Command {
+	var file schemaFileFlags
+	var normalize bool
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "register SUBJECT FILE", Short: "Add a schema to a subject, unless the subject has it", Args: requireArgs("SUBJECT", "FILE"),
+		Example: "  moldau schemas register orders-value order.avsc\n" +
+			"  moldau schemas register orders-value order.proto --reference money.proto=money@2",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v, err := file.read(cmd, args[1])
+			if err != nil {
+				return err
+			}
+			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+				if v, err = cl.Register(ctx, args[0], v, normalize); err != nil {
+					return err
+				}
+				t := newTable("SUBJECT", "VERSION", "ID")
+				t.addRow(args[0], v.Version, v.ID)
+				return a.printTable(cmd, t)
+			})
+		},
+	})
+	file.registerFlags(c)
+	c.Flags().BoolVar(&normalize, "normalize", false, "store the schema in its normal form")
+	return c
+}
+
+func schemasCompareCommand(a *schemasApp) *cobra.Command {
+	var file schemaFileFlags
+	var version string
+	c := &cobra.Command{
+		Use: "compare SUBJECT FILE", Short: "Tell whether a subject would accept a schema, and why not", Args: requireArgs("SUBJECT", "FILE"),
+		Long: "Tell whether a subject would accept a schema, and why not. Nothing is changed. The exit code\nis 1 if the schema is not compatible.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v, err := file.read(cmd, args[1])
+			number := 0
+			if err == nil && version != "" {
+				number, err = parseSchemaVersion(version)
+			}
+			if err != nil {
+				return err
+			}
+			return a.run(cmd, func(ctx context.Context, cl *schemas.Client) error {
+				compatible, reasons, err := cl.Check(ctx, args[0], number, v)
+				if err != nil {
+					return err
+				}
+				if !compatible {
+					return errors.New(strings.Join(append([]string{args[1] + " is not compatible with " + args[0] + ":"}, reasons...), "\n  "))
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is compatible with %s\n", args[1], args[0])
+				return err
+			})
+		},
+	}
+	file.registerFlags(c)
+	c.Flags().StringVar(&version, "version", "", "compare only with this `version`; by default the subject's level says with which")
+	return c
+}

@@ -1,0 +1,118 @@
+package registry_test
+
+import (
+	"encoding/base64"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+var users = brokertest.Users(map[string]string{"admin": "secret-1", "alice": "secret-2"})
+
+func TestLogins(t *testing.T) {
+	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256"} {
+		t.Run(mechanism, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+				a := connect(t, c, 1)
+				a.want("GET /", "", 401)
+				a.as("nobody", "secret-2").want("GET /subjects", "", 401, "not correct")
+				a.with("Authorization", "Bearer x").want("GET /subjects", "", 401)
+				alice := a.as("alice", "secret-2")
+				alice.register("s", bodyOf(`"int"`), 1)
+				for range 10 {
+					a.as("alice", "secret-1").want("GET /subjects", "", 401, "not correct")
+				}
+				alice.want("GET /subjects", "", 429)
+				a.as("admin", "secret-1").want("GET /subjects", "", 200)
+				time.Sleep(10 * time.Second)
+				synctest.Wait()
+				alice.want("GET /subjects", "", 200)
+				for _, m := range []int8{1, 2} {
+					c.Do(t.Context(), &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: m}}})
+				}
+				alice.want("GET /subjects", "", 401)
+			}, users, brokertest.TLS(), brokertest.Config("sasl.enabled.mechanisms="+mechanism))
+		})
+	}
+	t.Run("OAUTHBEARER", func(t *testing.T) {
+		inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+			encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
+			token := encode(`{"alg":"none"}`) + "." + encode(fmt.Sprintf(`{"sub":"carol","exp":%d}`, time.Now().Unix()+5)) + "."
+			a := connect(t, c, 1).with("Authorization", "Bearer "+token)
+			a.want("DELETE /subjects/s", "", 40301, "User:carol")
+			a.as("alice", "secret-2").want("GET /subjects", "", 401)
+			time.Sleep(6 * time.Second)
+			a.want("GET /subjects", "", 401)
+		}, users, brokertest.ACLs(), brokertest.Config(
+			"sasl.enabled.mechanisms=OAUTHBEARER", "moldau.oauthbearer.unsafe=true", "sasl.oauthbearer.clock.skew.seconds=0"))
+	})
+}
+
+func TestACLs(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		allow := func(op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) {
+			t.Helper()
+			resp, err := c.Do(t.Context(), &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
+				ResourceType: kind, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+				Principal: "User:alice", Host: "*", Operation: op, PermissionType: kmsg.ACLPermissionTypeAllow,
+			}}})
+			if err != nil || resp.(*kmsg.CreateACLsResponse).Results[0].ErrorCode != 0 {
+				t.Fatal(resp, err)
+			}
+		}
+		admin, alice := connect(t, c, 1).as("admin", "secret-1"), connect(t, c, 1).as("alice", "secret-2")
+		admin.register("secret-value", recordOf(fieldA), 1)
+		admin.register("secret-key", bodyOf(`"int"`), 2)
+		admin.register("orders-key", bodyOf(`"int"`), 2)
+		admin.register(":.other:orders-key", bodyOf(`"long"`), 1)
+
+		for _, request := range []string{
+			"GET /schemas/ids/2", "GET /schemas/ids/2/schema", "GET /schemas/ids/2/versions", "GET /schemas/guids/e4d94c3f-c345-bad6-d759-ac6f42ea94f7",
+			"GET /subjects/orders-key/versions", "GET /subjects/orders-key/versions/1", "GET /subjects/orders-key/versions/1/schema",
+			"GET /subjects/orders-key/versions/1/referencedby", "GET /subjects/orders-key/metadata", "GET /subjects/none/versions",
+			"POST /subjects/orders-key", "POST /subjects/orders-key/versions", "POST /compatibility/subjects/orders-key/versions",
+			"GET /config/orders-key", "GET /mode/orders-key",
+		} {
+			alice.want(request, bodyOf(`"int"`), 40301)
+		}
+		for _, list := range []string{"/subjects", "/schemas", "/schemas/guids/e4d94c3f-c345-bad6-d759-ac6f42ea94f7/ids"} {
+			alice.want("GET "+list, "", 200, "=[]")
+		}
+		alice.want("GET /contexts", "", 200, `=["."]`)
+		alice.want("GET /config", "", 200)
+
+		allow(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, "orders")
+		alice.want("GET /subjects", "", 200, `=["orders-key"]`)
+		alice.want("GET /schemas/ids/2", "", 200, `"subject":"orders-key"`)
+		alice.want("GET /schemas/ids/2/subjects", "", 200, `=["orders-key"]`)
+		alice.want("GET /schemas/ids/1?subject=orders-key", "", 40301)
+		alice.want("POST /subjects/orders-value/versions", bodyOf(`"int"`), 40301, "WRITE on the topic orders")
+
+		allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "orders")
+		alice.want("POST /subjects/orders-value/versions", bodyOf(usesR, references("R", "secret-value", 1)), 40301, "topic secret")
+		alice.register("orders-value", bodyOf(`"int"`), 2)
+		for _, request := range []string{
+			"DELETE /subjects/orders-value", "DELETE /subjects/orders-value/versions/1", "DELETE /contexts/.other",
+			"PUT /config/orders-key", "DELETE /config/orders-key", "PUT /mode/orders-key", "DELETE /mode/orders-key",
+		} {
+			alice.want(request, "{}", 40301)
+		}
+
+		allow(kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic, "orders")
+		allow(kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic, "orders")
+		alice.want("DELETE /subjects/orders-value", "", 200)
+		alice.want("PUT /config/orders", `{"alias":"secret-value"}`, 200)
+		alice.want("GET /subjects/orders/versions/1", "", 40301, "topic secret")
+		alice.want("PUT /mode/orders-value", `{"mode":"IMPORT"}`, 40301, "cluster")
+		alice.want("PUT /config", `{"compatibility":"NONE"}`, 40301, "cluster")
+		alice.want("PUT /config/:.other:", `{"compatibility":"NONE"}`, 40301, "cluster")
+
+		allow(kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+		alice.want("PUT /config", `{"compatibility":"NONE"}`, 200)
+	}, users, brokertest.ACLs("admin"))
+}

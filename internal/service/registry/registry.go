@@ -1,0 +1,87 @@
+// Package registry is a schema registry with the REST API of Confluent's, and with the topic _schemas as its only
+// storage. docs/guide/schemas.md describes it for users, and docs/internals/adr/0007-schema-registry.md says why
+// it is built as it is.
+//
+// There is no elected registry. Each node follows the topic into an immutable image (follow.go). For a write it
+// catches up, lets package state decide, and appends the records on the condition that the log still ends where
+// it has stopped reading (write.go). topic.go has the Kafka requests for both.
+//
+// An HTTP request passes http.go, which finds its function in routes.go. request.go has what these functions
+// share: parameters, ACLs, and the choice of an image that is new enough. check.go serves the broker's check of
+// the schema ids in records.
+//
+// The registry does not run the rules of data contracts, and has no keys for field encryption and no exporters.
+package registry
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"runtime"
+	"strings"
+	"sync"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/internal/service/registry/state"
+	"github.com/moldau-broker/moldau/internal/slots"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// maxUploads limits the requests that hold a body in memory. One client gets half of them.
+const maxUploads = 128
+
+// registry is the registry of one node. Any goroutine may use it.
+type registry struct {
+	node     broker.NodeAccess
+	life     context.Context // Ends in Close.
+	end      context.CancelFunc
+	metrics  *metrics
+	follower *follower
+	writer   *writer
+	parsed   parseCache
+
+	server           *http.Server // Nil without a listener.
+	serving          sync.WaitGroup
+	uploads, parsers *slots.Pool
+}
+
+// Start starts the registry of a node; see broker.Config.Registry. Without the setting moldau.registry.listener
+// it starts no goroutine and sends no request, until the broker asks it to check a schema id.
+func Start(node broker.NodeAccess) (broker.Registry, error) {
+	r := &registry{node: node, metrics: newMetrics(), uploads: slots.NewPool(maxUploads), parsers: slots.NewPool(max(runtime.GOMAXPROCS(0), 2))}
+	r.life, r.end = context.WithCancel(context.Background())
+	t := &topic{name: node.Settings(config.RegistryTopic), node: node}
+	r.follower = newFollower(r.life, t, state.NewImage(strings.ToUpper(node.Settings(config.RegistryCompatibility))), r.metrics)
+	r.writer = &writer{topic: t, follower: r.follower, metrics: r.metrics, turn: make(chan struct{}, 1)}
+	address := node.Settings(config.RegistryListener)
+	if address == "" {
+		return r, nil
+	}
+	l, err := node.Listen(address)
+	if err != nil {
+		r.end()
+		return nil, fmt.Errorf("the schema registry cannot have %s: %w; set another address by %s", address, err, config.RegistryListener)
+	}
+	r.follower.start()
+	r.serve(l)
+	node.Logger.Info("schema registry started", slog.String("address", l.Addr().String()), slog.Bool("tls", node.UsesTLS), slog.String("topic", t.name))
+	return r, nil
+}
+
+// Handler implements broker.Registry.
+func (r *registry) Handler() http.Handler {
+	if r.server == nil {
+		return nil
+	}
+	return r
+}
+
+// Close implements broker.Registry.
+func (r *registry) Close() {
+	if r.server != nil {
+		r.stopServing()
+	}
+	r.end()
+	r.follower.wait()
+}

@@ -1,0 +1,108 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/moldau-broker/moldau/internal/service/registry/record"
+)
+
+// DeleteVersion soft-deletes a version, or removes one that is soft-deleted. It returns the version's number.
+func (im *Image) DeleteVersion(subject string, number int, permanent bool) (int, []record.Record, error) {
+	f := LiveAndDeleted
+	if number == Latest && !permanent {
+		f = Live
+	}
+	v, err := im.Find(subject, number, f)
+	switch {
+	case err != nil:
+		return 0, nil, err
+	case permanent && !v.Deleted:
+		return 0, nil, Errorf(VersionNotDeleted, "Version %d of the subject '%s' must be deleted without permanent=true first.", v.Number, subject)
+	case !permanent && v.Deleted:
+		return 0, nil, Errorf(VersionSoftDeleted, "Version %d of the subject '%s' was soft deleted. Use permanent=true to remove it.", v.Number, subject)
+	}
+	if err := im.checkDeletable(subject, []*Version{v}); err != nil {
+		return 0, nil, err
+	}
+	if permanent {
+		return v.Number, im.removeForGood([]*Version{v}), nil
+	}
+	deleted := *v
+	deleted.Deleted = true
+	return v.Number, []record.Record{deleted.record()}, nil
+}
+
+// DeleteSubject soft-deletes the versions of a subject, or removes a soft-deleted subject with its config and
+// mode. It returns the numbers of the versions.
+func (im *Image) DeleteSubject(subject string, permanent bool) (numbers []int, out []record.Record, err error) {
+	live, versions := slices.Collect(im.Versions(subject, Live)), slices.Collect(im.Versions(subject, LiveAndDeleted))
+	switch {
+	case len(versions) == 0:
+		return nil, nil, NewSubjectNotFound(subject)
+	case permanent && len(live) > 0:
+		return nil, nil, Errorf(SubjectNotDeleted, "The subject '%s' must be deleted without permanent=true first.", subject)
+	case !permanent && len(live) == 0:
+		return nil, nil, Errorf(SubjectSoftDeleted, "The subject '%s' was soft deleted. Use permanent=true to remove it.", subject)
+	case !permanent:
+		// Name the highest of all versions. Compaction keeps only the last such record of a subject, and the
+		// versions that an earlier one has deleted must not return.
+		last := record.Subject{Subject: subject, Version: versions[len(versions)-1].Number}
+		versions, out = live, []record.Record{record.New(record.Key{Type: record.TypeDeleteSubject, Subject: subject}, last)}
+	default:
+		out = im.removeForGood(versions)
+		if _, ok := im.configs.Get(subject); ok {
+			out = append(out, im.tombstones(record.Key{Type: record.TypeConfig, Subject: subject})...)
+		}
+		if _, ok := im.modes.Get(subject); ok {
+			out = append(out, im.tombstones(record.Key{Type: record.TypeMode, Subject: subject})...)
+		}
+	}
+	for _, v := range versions {
+		numbers = append(numbers, v.Number)
+	}
+	return numbers, out, im.checkDeletable(subject, versions)
+}
+
+// checkDeletable refuses to delete versions, sorted by number, to which another live version refers.
+func (im *Image) checkDeletable(subject string, versions []*Version) error {
+	for _, v := range versions {
+		for from := range im.Referrers(v, Live) {
+			_, goesToo := slices.BinarySearchFunc(versions, from.Number, func(v *Version, number int) int { return v.Number - number })
+			if from.Subject != subject || !goesToo {
+				return Errorf(StillReferenced, "The schema with the id %d refers to version %d of the subject '%s'. Delete it first.", from.ID, v.Number, subject)
+			}
+		}
+	}
+	return im.checkWritable(subject)
+}
+
+// removeForGood returns the tombstones of versions. If one has the highest id of its context, a further record
+// keeps that id, because compaction will remove every other trace of it.
+func (im *Image) removeForGood(versions []*Version) (out []record.Record) {
+	for _, v := range slices.Backward(versions) {
+		if v.ID == im.MaxID(v.Context) {
+			out = append(out, record.New(record.Key{Type: record.TypeNoop, MaxIDOf: v.Context}, record.MaxID{ID: v.ID}))
+		}
+		out = append(out, im.tombstones(record.SchemaKey(v.Subject, v.Number))...)
+	}
+	return out
+}
+
+// DeleteContext removes a context that has no versions from the list. Its ids are not given again.
+func (im *Image) DeleteContext(context string) ([]record.Record, error) {
+	if First(im.inScope(Qualify(context, ""), LiveAndDeleted)) != nil {
+		return nil, Errorf(ContextNotEmpty, "The context '%s' has subjects. Delete them with permanent=true first.", context)
+	}
+	if _, ok := im.contexts.Get(context); !ok {
+		return nil, nil
+	}
+	return im.tombstones(contextKey(context)), nil
+}
+
+func contextKey(context string) record.Key {
+	return record.Key{Type: record.TypeContext, Tenant: record.Tenant, Context: context}
+}
+
+func (v *Version) record() record.Record {
+	return record.New(record.SchemaKey(v.Subject, v.Number), record.Schema{Subject: v.Subject, Version: v.Number, ID: v.ID, Content: v.Content, Deleted: v.Deleted})
+}
