@@ -67,7 +67,8 @@ func TestRegistryFaults(t *testing.T) {
 			deck = r.random.Perm(len(registryFaultKinds))
 		}
 		kind, nodes := registryFaultKinds[deck[0]], r.drawNodes(r.Members()) // The only topic is that of the schemas.
-		if r.random.IntN(3) == 0 {
+		// The other faults need the leader, because two followers may send each other nothing.
+		if r.random.IntN(3) == 0 && slices.Contains([]string{"kill", "pause", "isolate"}, kind) {
 			slices.Reverse(nodes) // A follower first.
 		}
 		drawn[kind]++
