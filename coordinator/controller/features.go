@@ -135,7 +135,11 @@ const (
 	unsafeDowngrade int8 = 3
 )
 
-// updateFeatures handles UpdateFeatures. All updates of a request are applied, or none.
+// FeatureUpdateFailed begins the error message of an UpdateFeatures response. These are Kafka's words.
+const FeatureUpdateFailed = "The update failed for all features since the following feature had an error: "
+
+// updateFeatures handles UpdateFeatures. All updates of a request are applied, or none. A rise of
+// kraft.version is only validated, because the quorum stores that level. The caller asks the quorum.
 func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	proposed := maps.Collect(s.features.Scan)
@@ -148,7 +152,7 @@ func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesReques
 		r, refusal := s.updateFeature(u, req.Version, proposed)
 		if refusal != nil {
 			resp.ErrorCode = refusal.code()
-			resp.ErrorMessage = new("The update failed for all features since the following feature had an error: " + refusal.Message)
+			resp.ErrorMessage = new(FeatureUpdateFailed + refusal.Message)
 			return nil, resp
 		}
 		recs = append(recs, r)
@@ -215,10 +219,8 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 		return nil, refusal("Can't downgrade to a newer version.")
 	case u.Feature == metadata.FeatureMetadataVersion:
 		return s.updateMetadataVersion(metadata.VersionLevel(u.MaxVersionLevel), kind)
-	case u.Feature == metadata.FeatureKRaftVersion && u.MaxVersionLevel != current:
-		// kraft.version cannot be changed here, because it is stored in a control record,
-		// which only the Raft quorum writes.
-		return nil, refusal("Can't change the version of this feature here.")
+	case u.Feature == metadata.FeatureKRaftVersion && u.MaxVersionLevel < current:
+		return nil, refusal("Can't downgrade the version of this feature.")
 	case u.Feature == metadata.FeatureKRaftVersion:
 		return &metadata.NoOpRecord{}, nil
 	}
@@ -263,6 +265,9 @@ func (s *Shard) unsupportedFeatureReason(name string, level int16) string {
 		if why := reason(fmt.Sprintf("Broker %d", b.ID), b.Features[name]); why != "" {
 			return why
 		}
+	}
+	if s.level < metadata.Level37IV0 {
+		return "" // Controllers cannot register yet, so the operator must know that they support the level.
 	}
 	for c := range btreeValues(s.controllers) {
 		if why := reason(fmt.Sprintf("Controller %d", c.ID), c.Features[name]); c.ID != s.cfg.NodeID && why != "" {

@@ -55,9 +55,8 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How long the active controller collects records before it writes them; here it does not wait.",
 		},
 		{
-			Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: "false", Class: Ignored,
-			Doc:     "Whether a new controller makes itself a voter.",
-			Instead: "add the controller with kafka-metadata-quorum add-controller",
+			Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a controller makes itself a voter when it starts, also in place of its lost disk. It needs kraft.version 1.",
 		},
 		{
 			Name: "controller.quorum.bootstrap.servers", Type: List, Class: Works,

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // endpointType says whether DescribeCluster asks for brokers or for controllers (KIP-919).
@@ -94,6 +95,11 @@ func (e *HandlerEnv) describeControllers(ctx context.Context, call *rpc.Request,
 		return err
 	}
 	resp.ClusterID, resp.ControllerID = e.ClusterID, q.LeaderID
+	// Controllers do not register at older levels. The other fields stay, because an empty node reads them.
+	if e.Image().MetadataVersion() < metadata.Level37IV0 {
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
+		resp.ErrorMessage = new("Direct-to-controller communication is not supported with the current MetadataVersion.")
+	}
 	for c := range e.Image().Controllers() {
 		for _, at := range c.Endpoints {
 			if at.Listener == call.Conn.Listener {
@@ -448,20 +454,4 @@ func controllerErrorCode(err error) int16 {
 		return kerr.NotController.Code
 	}
 	return kerr.RequestTimedOut.Code
-}
-
-// serveUpdateFeatures serves UpdateFeatures (57), versions 0 to 2. It changes the finalized
-// levels of features. From version 2 on, there is only one error for all features.
-func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
-	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
-	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
-		return resp, nil
-	}
-	out, err := env.Controller.CallAndApply(ctx, controller.ClientRequest{Body: req})
-	if err != nil {
-		resp.ErrorCode = controllerErrorCode(err)
-		return resp, ctx.Err()
-	}
-	return out.(*kmsg.UpdateFeaturesResponse), nil
 }

@@ -113,6 +113,9 @@ type Quorum interface {
 	// HandleRequest serves the Raft requests of other nodes (Fetch, FetchSnapshot, Vote,
 	// BeginQuorumEpoch and EndQuorumEpoch), and the requests that change voters.
 	HandleRequest(context.Context, kmsg.Request) (kmsg.Response, error)
+	// RaiseKRaftVersion raises kraft.version to 1 and waits for the commit. If a voter is not ready for that,
+	// the error wraps kerr.InvalidUpdateVersion.
+	RaiseKRaftVersion(ctx context.Context, validateOnly bool) error
 }
 
 // Advertiser knows how this node's listeners are advertised.

@@ -56,6 +56,11 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 	if !p.settings.Roles.Controller {
 		return nil
 	}
+	if st.KRaftVersion == 0 && len(st.Voters) == 0 {
+		p.log.Warn("this controller cannot become a voter yet, because the cluster has the fixed voters of controller.quorum.voters: " +
+			"run kafka-features upgrade --feature kraft.version=1")
+		return nil
+	}
 	if st.KRaftVersion == 0 {
 		return p.checkStaticVoters(ctx)
 	}
@@ -63,9 +68,12 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 		p.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: "+
 			"set controller.quorum.bootstrap.servers instead, and add the others with kafka-metadata-quorum add-controller",
 			slog.Any("voters", p.voterIDs()))
+	} else if len(static) > 1 {
+		p.log.Warn("controller.quorum.voters has no effect, because the metadata log names the voters: set controller.quorum.bootstrap.servers instead",
+			slog.Any("voters", p.voterIDs()))
 	}
 	for _, v := range st.Voters {
-		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID {
+		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID && !p.settings.Quorum.AutoJoin {
 			p.log.Error("this controller has a new disk and does not vote: run kafka-metadata-quorum remove-controller "+
 				"with the old directory id, then add-controller",
 				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])))
@@ -85,7 +93,8 @@ func (p *Plane) checkStaticVoters(ctx context.Context) error {
 		resp, err := p.Controller.remote.DoWithoutRetry(try, req)
 		cancel()
 		if err == nil {
-			if leader, theirs := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, p.voterIDs()) {
+			// If the leader's voters are not static, this node has only not read the rise of kraft.version yet.
+			if leader, theirs, dynamic := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); dynamic || slices.Equal(theirs, p.voterIDs()) {
 				return nil
 			} else if theirs != nil {
 				return &settings.Error{
@@ -104,17 +113,17 @@ func (p *Plane) checkStaticVoters(ctx context.Context) error {
 }
 
 // leaderAndVotersFromResponse returns the leader and the sorted voter ids. The ids are nil if the
-// response has an error.
-func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
+// response has an error. dynamic is true if the voters have directory ids, as with kraft.version 1.
+func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32, dynamic bool) {
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
-		return -1, nil
+		return -1, nil, false
 	}
 	p := resp.Topics[0].Partitions[0]
 	for _, v := range p.CurrentVoters {
-		ids = append(ids, v.ReplicaID)
+		ids, dynamic = append(ids, v.ReplicaID), v.ReplicaDirectoryID != [16]byte{}
 	}
 	slices.Sort(ids)
-	return p.LeaderID, ids
+	return p.LeaderID, ids, dynamic
 }
 
 // secondClusterInterval is how often the only voter asks the other controllers for their cluster.

@@ -3,13 +3,11 @@ package control
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -89,43 +87,4 @@ func (p *Plane) controllerRegistrationRequest() *kmsg.ControllerRegistrationRequ
 		req.Features = append(req.Features, f)
 	}
 	return req
-}
-
-// updateVoterEndpointsLoop keeps this controller's endpoints in the voter set up to date (KIP-853).
-// They become outdated if, for example, the controller moves to another host. The loop then sends the
-// current endpoints to the quorum leader. It sends nothing while this node is the leader, because a
-// leader updates its own entry when it is elected. It returns when ctx is done.
-func (p *Plane) updateVoterEndpointsLoop(ctx context.Context) {
-	own := p.settings.KRaft(p.dir.Meta.DirectoryID).Endpoints
-	req := kmsg.NewPtrUpdateRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID = &p.dir.Meta.ClusterID, p.dir.Meta.NodeID, p.dir.Meta.DirectoryID
-	req.KRaftVersionFeature.MaxSupportedVersion = controller.SupportedFeatures()[metadata.FeatureKRaftVersion].Max
-	for _, ep := range own {
-		req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: ep.Name, Host: ep.Host, Port: ep.Port})
-	}
-	isOutdated := func(v metadata.VoterNode) bool {
-		isMissing := func(ep metadata.VoterEndpoint) bool { return !slices.Contains(v.Endpoints, ep) }
-		return v.ID == req.VoterID && v.DirectoryID == req.VoterDirectoryID && slices.ContainsFunc(own, isMissing)
-	}
-	for backoff := (peer.Backoff{Min: time.Second, Max: time.Minute}); ; {
-		st, err := p.Quorum.WaitForStatus(ctx, func(st quorum.Status) bool {
-			return st.LeaderID >= 0 && st.LeaderID != req.VoterID && slices.ContainsFunc(st.Voters, isOutdated)
-		})
-		if err != nil {
-			return
-		}
-		req.CurrentLeaderEpoch = st.Epoch
-		resp, err := p.Controller.remote.DoWithoutRetry(ctx, req)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.(*kmsg.UpdateRaftVoterResponse).ErrorCode)
-		}
-		if err != nil && ctx.Err() == nil {
-			p.log.Warn("the quorum's leader did not store the new address of this controller, it is sent again", slog.Any("err", err))
-		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
-			return
-		}
-	}
 }

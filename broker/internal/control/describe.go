@@ -26,6 +26,11 @@ func (p *Plane) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respo
 	return p.Quorum.HandleRequest(ctx, req)
 }
 
+// RaiseKRaftVersion implements api.Quorum.
+func (p *Plane) RaiseKRaftVersion(ctx context.Context, validateOnly bool) error {
+	return p.Quorum.RaiseKRaftVersion(ctx, validateOnly)
+}
+
 // Features returns the supported and finalized feature levels for an ApiVersions
 // response.
 func (p *Plane) Features() api.Features {

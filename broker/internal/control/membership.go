@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,6 +33,8 @@ type Membership struct {
 	log        *slog.Logger
 	events     chan lifecycle.Event
 	ended      chan struct{} // Closed when Run has returned.
+	// registration is what the controller should know about this broker.
+	registration atomic.Pointer[kmsg.BrokerRegistrationRequest]
 
 	mu struct {
 		sync.Mutex
@@ -54,9 +58,10 @@ func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
 	if !clean {
 		previous = -1
 	}
+	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir.Meta, listeners))
 	m.mu.changed = make(chan struct{})
 	m.mu.machine = lifecycle.New(lifecycle.Config{
-		Registration:        brokerRegistrationRequest(p.settings, p.dir.Meta, listeners),
+		Registration:        m.registration.Load(),
 		PreviousEpoch:       previous,
 		HeartbeatInterval:   s.HeartbeatInterval,
 		RegistrationTimeout: s.RegistrationTimeout,
@@ -77,17 +82,44 @@ func brokerRegistrationRequest(s *settings.Settings, meta logstore.MetaPropertie
 	if s.Rack != "" {
 		req.Rack = &s.Rack
 	}
-	for _, ep := range listeners {
-		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.AdvertisedHost, uint16(ep.AdvertisedPort), ep.Protocol.ID()
-		req.Listeners = append(req.Listeners, l)
-	}
+	req.Listeners = registrationListeners(listeners)
 	for name, levels := range controller.SupportedFeatures() {
 		f := kmsg.NewBrokerRegistrationRequestFeature()
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)
 	}
 	return req
+}
+
+func registrationListeners(listeners []settings.Listener) (out []kmsg.BrokerRegistrationRequestListener) {
+	for _, ep := range listeners {
+		l := kmsg.NewBrokerRegistrationRequestListener()
+		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.AdvertisedHost, uint16(ep.AdvertisedPort), ep.Protocol.ID()
+		out = append(out, l)
+	}
+	return out
+}
+
+// SetListeners replaces the listeners of NewMembership. The broker registers them when it has applied the
+// next image. Only one goroutine at a time may call it.
+func (m *Membership) SetListeners(listeners []settings.Listener) {
+	req := *m.registration.Load()
+	req.Listeners = registrationListeners(listeners)
+	m.registration.Store(&req)
+}
+
+// isRegistrationOutdated reports whether the image has a registration of this process that lacks a part of
+// want. The listeners may have changed, or metadata.version may have risen to a level that stores directories.
+func isRegistrationOutdated(im *controller.Image, want *kmsg.BrokerRegistrationRequest) bool {
+	b, ok := im.Broker(want.BrokerID)
+	if !ok || b.Incarnation != want.IncarnationID {
+		return false
+	}
+	isMissing := func(l kmsg.BrokerRegistrationRequestListener) bool {
+		return !slices.Contains(b.Endpoints, controller.Endpoint{Listener: l.Name, Host: l.Host, Port: l.Port, Protocol: l.SecurityProtocol})
+	}
+	return len(b.Endpoints) != len(want.Listeners) || slices.ContainsFunc(want.Listeners, isMissing) ||
+		len(b.Dirs) == 0 && im.MetadataVersion().SupportsReplicaLogDirs()
 }
 
 // Run drives the lifecycle state machine until the broker has left the cluster or ctx is done.
@@ -139,6 +171,9 @@ func (m *Membership) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApp
 	ev := lifecycle.MetadataApplied{Offset: offset}
 	if im := m.images.Newest(); im != nil {
 		ev.CanCordon, ev.Cordoned = im.MetadataVersion() >= metadata.Level43IV0, m.settings.IsDirCordoned(im)
+		if want := m.registration.Load(); isRegistrationOutdated(im, want) {
+			ev.Amend = want
+		}
 		for b := range im.Brokers() {
 			ev.Awaited = ev.Awaited || b.ShuttingDown && !b.Fenced
 		}

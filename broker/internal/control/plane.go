@@ -170,7 +170,8 @@ func (p *Plane) Join(ctx context.Context) error {
 	}
 	if err == nil && len(p.settings.ControllerListeners) > 0 {
 		p.loops.Go(func() { p.keepControllerRegistered(p.running) })
-		p.loops.Go(func() { p.updateVoterEndpointsLoop(p.running) })
+		tasks := &voterTasks{p.settings.KRaft(p.dir.Meta.DirectoryID).VoterEntry(), p.dir.Meta.ClusterID, p.Controller, p.log}
+		p.loops.Go(func() { tasks.run(p.running) })
 		p.loops.Go(func() { p.watchForSecondCluster(p.running) })
 	}
 	return err

@@ -117,6 +117,8 @@ type Quorum struct {
 	// Listener is the name of the listener on which this node reaches controllers. As in Kafka, it is
 	// the first entry of controller.listener.names.
 	Listener string
+	// AutoJoin is controller.quorum.auto.join.enable.
+	AutoJoin bool
 }
 
 // parseQuorum reads the settings of the quorum, and checks them against the node's id and
@@ -163,6 +165,10 @@ func (s parser) parseQuorumSettings() (err error) {
 	s.Quorum, err = parseQuorum(s.Values, s.NodeID, s.Roles)
 	name, _, _ := strings.Cut(s.Values("controller.listener.names"), ",")
 	s.Quorum.Listener = strings.ToUpper(strings.TrimSpace(name))
+	const autoJoin = "controller.quorum.auto.join.enable"
+	if s.Quorum.AutoJoin = s.Values.Bool(autoJoin); s.Quorum.AutoJoin && !s.Roles.Controller {
+		s.Warnings = append(s.Warnings, config.Finding{Name: autoJoin, Instead: "only a node with the role controller can become a voter"})
+	}
 	return err
 }
 
@@ -179,6 +185,7 @@ func (s *Settings) KRaft(directory [16]byte) kraft.Config {
 	c := kraft.Config{
 		Replica:         kraft.ReplicaKey{ID: s.NodeID, DirectoryID: directory},
 		Controller:      s.Roles.Controller,
+		AutoJoin:        s.Quorum.AutoJoin,
 		Listener:        listener,
 		ElectionTimeout: s.Values.DurationFromMillis("controller.quorum.election.timeout.ms"),
 		FetchTimeout:    s.Values.DurationFromMillis("controller.quorum.fetch.timeout.ms"),

@@ -77,6 +77,9 @@ type (
 		// (KIP-1066), which accept no new partitions. Cordoned is true if this broker is configured
 		// to cordon its log directories.
 		CanCordon, Cordoned bool
+		// Amend is not nil while the broker's registration in the metadata is out of date. It replaces
+		// Config.Registration and has the same incarnation id, so the broker keeps its epoch.
+		Amend *kmsg.BrokerRegistrationRequest
 	}
 	// ResponseReceived delivers the controller's response to the last request.
 	ResponseReceived struct{ Response kmsg.Response }

@@ -30,6 +30,8 @@ type StateMachine struct {
 	loaded   bool
 
 	canCordon, cordoned bool // From the last MetadataApplied.
+	outdated            bool // The last MetadataApplied had an Amend.
+	amending            bool // The last request was an amendment, so the next one is a heartbeat.
 
 	inFlight bool      // A request waits for its answer.
 	next     time.Time // When the next request is due.
@@ -71,6 +73,7 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 			m.scheduleRequestNow(now)
 		}
 		m.canCordon, m.cordoned = ev.CanCordon, ev.Cordoned
+		m.onAmendment(now, ev.Amend)
 	case LogsLoaded:
 		m.loaded = true
 		m.scheduleRequestNow(now)
@@ -92,11 +95,15 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 			m.onHeartbeatResponse(now, resp, &out)
 		}
 	}
+	if m.amending && !m.inFlight {
+		m.next = now // Even after a refusal, because the amendment took the turn of a heartbeat.
+	}
 	m.handleControllerTimeout(now, &out)
 	if m.state == Left || out.Failure != nil {
 		return out
 	}
 	if !m.inFlight && !now.Before(m.next) {
+		m.amending = m.outdated && !m.amending && m.epoch >= 0 && m.state < Leaving
 		out.Request = m.buildControllerRequest()
 		m.inFlight, m.urgent = true, false
 		m.next = now.Add(m.cfg.HeartbeatInterval)
@@ -143,10 +150,19 @@ func (m *StateMachine) onMetadataApplied(now time.Time, offset int64) {
 	}
 }
 
+// onAmendment takes MetadataApplied.Amend. While it is set, each heartbeat follows a registration request.
+func (m *StateMachine) onAmendment(now time.Time, amend *kmsg.BrokerRegistrationRequest) {
+	if amend != nil && (!m.outdated || amend != m.cfg.Registration) {
+		m.cfg.Registration = amend
+		m.scheduleRequestNow(now)
+	}
+	m.outdated = amend != nil
+}
+
 // buildControllerRequest builds a registration request, or a heartbeat request if the broker is already
-// registered.
+// registered and has nothing to amend.
 func (m *StateMachine) buildControllerRequest() kmsg.Request {
-	if m.epoch < 0 {
+	if m.epoch < 0 || m.amending {
 		req := *m.cfg.Registration
 		req.PreviousBrokerEpoch = m.previous
 		return &req

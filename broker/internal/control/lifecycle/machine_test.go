@@ -329,3 +329,28 @@ func TestAwaitedOffsetIsReportedAtOnce(t *testing.T) {
 		t.Errorf("the heartbeat has offset %d, want 60", got)
 	}
 }
+
+// TestAmendment checks that a refused amendment costs no heartbeat, and is repeated until the metadata has it.
+func TestAmendment(t *testing.T) {
+	l := newHarness(t)
+	l.startBroker()
+	l.step(MetadataApplied{Offset: 41, Amend: &kmsg.BrokerRegistrationRequest{BrokerID: 3, Rack: new("new")}})
+	for _, answer := range []Event{registrationRejected(kerr.InvalidRegistration), RequestFailed{}} {
+		if l.expectRegistration().Rack == nil {
+			t.Fatal("the old registration was sent")
+		}
+		l.step(answer)
+		l.expectHeartbeat()
+		if l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}}).Request != nil {
+			t.Fatal("the amendment was repeated without a pause")
+		}
+		l.tick()
+	}
+	l.expectRegistration()
+	l.step(registrationAccepted(40))
+	l.step(MetadataApplied{Offset: 42})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}})
+	l.tick()
+	l.expectHeartbeat()
+	l.expectState(Running)
+}

@@ -10,7 +10,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // maxRecords and maxBytes limit the size of one atomic append to the metadata log. Kafka's
@@ -68,7 +67,7 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 			return
 		}
 		base = n.log.EndPosition().Offset
-		err = n.appendAsLeader(build(base), nil)
+		err = n.appendAsLeader(build(base))
 	})
 	if derr != nil {
 		return 0, fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, derr)
@@ -76,16 +75,19 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 	return base, err
 }
 
-// appendAsLeader appends a batch that this node created as the leader. voters is the voter set in
-// the batch, or nil. It runs on the event loop.
-func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) error {
+// appendAsLeader appends a batch that this node created as the leader. It runs on the event loop.
+func (n *Node) appendAsLeader(b batch.Batch) error {
+	summary, err := kraft.SummarizeBatches([]batch.Batch{b})
+	if err != nil {
+		return err
+	}
 	// Reserve disk space first, so that a full disk only rejects this append. An error during the
 	// write itself stops the node.
 	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
 		return &coordinator.AppendRejectedError{Err: err}
 	}
 	n.failed = n.log.AppendAsFollower(time.Now(), b)
-	n.stepStateMachine(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, fetchResponsePayload{})
+	n.stepStateMachine(kraft.BatchesAppended{Batches: summary}, fetchResponsePayload{})
 	return n.failed
 }
 

@@ -121,6 +121,8 @@ type Status struct {
 	// CatchingUp is true if this node may have lost records and must copy them from a leader before it
 	// votes again (see kraft.ElectionState).
 	CatchingUp bool
+	// VoterTask is what this node must ask of the leader.
+	VoterTask kraft.VoterTask
 	// Leadership lets this node append to the metadata log. It is set only while this node is the
 	// leader and has committed a record in its epoch. Otherwise it is nil.
 	Leadership *LeaderHandle
@@ -420,7 +422,7 @@ func (n *Node) buildStatus() Status {
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
 		Role: n.state.Role(), VotedFor: n.state.ElectionState().Voted.ID,
 		Committed: n.state.HighWatermark(), End: n.state.LogEndOffset(), Voters: n.state.Voters().Voters,
-		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp,
+		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp, VoterTask: n.state.VoterTask(),
 	}
 	// The controller may start only when this epoch has a commit. Before that, the high watermark may
 	// be lower than what earlier leaders have committed.
@@ -440,7 +442,7 @@ func (n *Node) publishStatus() {
 		next.Leadership.committed.Store(next.Committed)
 	}
 	if next.Committed != last.Committed || next.Epoch != last.Epoch || next.LeaderID != last.LeaderID ||
-		next.Leadership != last.Leadership || next.CatchingUp != last.CatchingUp {
+		next.Role != last.Role || next.Leadership != last.Leadership || next.CatchingUp != last.CatchingUp || next.VoterTask != last.VoterTask {
 		close(n.mu.changed)
 		n.mu.changed = make(chan struct{})
 	}

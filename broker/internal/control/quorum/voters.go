@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,8 +24,8 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	defer cancel()
 	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself needs the response before the commit: it fetches only afterwards.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
-		return n.state.BuildAddVoterRecord(time.Now(), v)
+	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, wait, func() ([]metadata.ControlRecord, error) {
+		return asControlRecords(n.state.BuildAddVoterRecord(time.Now(), v))
 	}))
 	return resp
 }
@@ -32,8 +33,8 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
-		return n.state.BuildRemoveVoterRecord(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
+	resp.ErrorCode, resp.ErrorMessage = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, true, func() ([]metadata.ControlRecord, error) {
+		return asControlRecords(n.state.BuildRemoveVoterRecord(time.Now(), kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID}))
 	}))
 	return resp
 }
@@ -50,8 +51,8 @@ func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest
 		v.Endpoints = append(v.Endpoints, metadata.VoterEndpoint{Name: l.Name, Host: l.Host, Port: l.Port})
 	}
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	resp.ErrorCode, _ = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
-		return n.state.BuildUpdateVoterRecord(req.CurrentLeaderEpoch, v)
+	resp.ErrorCode, _ = toErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, false, func() ([]metadata.ControlRecord, error) {
+		return asControlRecords(n.state.UpdateVoter(req.CurrentLeaderEpoch, v))
 	}))
 	st := n.Status()
 	resp.CurrentLeader = kmsg.UpdateRaftVoterResponseCurrentLeader{
@@ -60,27 +61,50 @@ func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest
 	return resp
 }
 
-// changeVoters runs the decide callback on the event loop and appends the voter set that it returns
-// to the log. If wait is true, changeVoters blocks until the record is committed or this node loses
+// RaiseKRaftVersion raises kraft.version to 1 and waits for the commit. With validateOnly, it only returns the
+// error that the change would get. See kraft.StateMachine.BuildUpgradeRecords for the errors.
+func (n *Node) RaiseKRaftVersion(ctx context.Context, validateOnly bool) error {
+	return n.changeVoters(ctx, nil, !validateOnly, func() ([]metadata.ControlRecord, error) {
+		records, err := n.state.BuildUpgradeRecords()
+		if validateOnly {
+			return nil, err
+		}
+		return records, err
+	})
+}
+
+func asControlRecords(voters *metadata.VotersRecord, err error) ([]metadata.ControlRecord, error) {
+	if voters == nil {
+		return nil, err
+	}
+	return []metadata.ControlRecord{voters}, err
+}
+
+// changeVoters runs the decide callback on the event loop and appends the records that it returns
+// to the log. If wait is true, changeVoters blocks until the whole log is committed or this node loses
 // leadership.
-func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.VotersRecord, error)) error {
+func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() ([]metadata.ControlRecord, error)) error {
 	if clusterID != nil && *clusterID != n.opts.ClusterID {
 		return kerr.InconsistentClusterID
 	}
-	var b kraft.BatchSummary
+	var end int64
+	var epoch int32
 	var refusal error
 	err := n.runOnEventLoop(ctx, func() {
-		b = kraft.BatchSummary{Base: n.state.LogEndOffset(), Next: n.state.LogEndOffset() + 1, Epoch: n.state.Epoch()}
-		if b.Voters, refusal = decide(); b.Voters != nil {
-			n.leadership.votersEnd = b.Next
-			refusal = n.appendAsLeader(buildControlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
+		var records []metadata.ControlRecord
+		records, refusal = decide()
+		base := n.state.LogEndOffset()
+		end, epoch = base+int64(len(records)), n.state.Epoch()
+		if len(records) > 0 {
+			n.leadership.votersEnd = end
+			refusal = n.appendAsLeader(buildControlBatch(time.Now().UnixMilli(), base, epoch, records...))
 		}
 	})
 	if err := cmp.Or(err, refusal); err != nil || !wait {
 		return err
 	}
-	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= b.Next || st.Leadership == nil })
-	if err == nil && (st.Committed < b.Next || n.log.EpochForOffset(b.Base) != b.Epoch) {
+	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= end || st.Role != kraft.Leader || st.Epoch != epoch })
+	if err == nil && (st.Committed < end || n.log.EpochForOffset(end-1) != epoch) {
 		return kerr.NotLeaderForPartition
 	}
 	return err
@@ -96,5 +120,5 @@ func toErrorCodeAndMessage(err error) (int16, *string) {
 	if !ok {
 		known = kerr.RequestTimedOut
 	}
-	return known.Code, new(err.Error())
+	return known.Code, new(strings.TrimSuffix(err.Error(), ": "+known.Error())) // The client knows the code.
 }

@@ -94,11 +94,11 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		value  any
 		fields int
 	}{
-		{StateMachine{}, 16},
+		{StateMachine{}, 17},
 		{LogSummary{}, 7},
 		{voteCounter{}, 2},
-		{followerState{}, 5},
-		{leaderState{}, 4},
+		{followerState{}, 6},
+		{leaderState{}, 5},
 		{resignedState{}, 2},
 		{ReplicaProgress{}, 6},
 		{peerRequestState{}, 3},

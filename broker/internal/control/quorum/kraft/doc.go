@@ -42,6 +42,9 @@
 //   - A voter that starts with an empty log votes only after it has caught up, unless the candidate's
 //     log is empty too. Kafka has no such check. It relies on the operator not to format a wiped disk
 //     too early.
+//   - A leader refuses to remove a voter if the other voters that answer are no majority.
+//   - A leader that has removed itself from two voters stands for election until that is committed.
+//   - A controller that is removed while it runs does not join again by itself until it restarts.
 //
 // Start reading at state.go. wire.go encodes and decodes the messages.
 package kraft

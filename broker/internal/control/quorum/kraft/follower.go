@@ -13,6 +13,8 @@ type followerState struct {
 	// fetched is true if the leader has answered a fetch and has not refused a connection since.
 	// While it is true, this node rejects pre-votes.
 	fetched bool
+	// upToDate is true if this node had all committed records after the last fetch.
+	upToDate bool
 	// catchUpTo is the offset that this node must reach before it may vote again. It is used only
 	// while ElectionState.CatchingUp is set. It holds the first high watermark that the leader sent,
 	// or 0 if none has arrived yet.
@@ -62,6 +64,7 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 		}
 		// A new leader reports -1 until its first commit, and this node may not have all committed records yet.
 		st.hw = max(st.hw, min(r.HighWatermark, st.log.End))
+		st.follower.upToDate = r.HighWatermark >= 0 && r.HighWatermark <= st.log.End
 		if st.election.CatchingUp && st.follower.catchUpTo == 0 {
 			st.follower.catchUpTo = max(r.HighWatermark, 0)
 		}

@@ -26,6 +26,8 @@ type leaderState struct {
 	committed int64
 	elected   time.Time
 	progress  []ReplicaProgress // One entry for each replica that has fetched.
+	// reports holds what the other static voters have told about themselves (see upgrade.go).
+	reports []metadata.VoterNode
 }
 
 // ReplicaProgress is what a leader knows of a replica that copies its log.

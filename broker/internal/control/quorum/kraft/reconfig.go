@@ -33,8 +33,8 @@ func (s *StateMachine) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) 
 
 // BuildRemoveVoterRecord returns the record that removes a voter (KIP-853). The caller must append
 // it before the next call to Step. A leader that removes itself resigns once the record is
-// committed.
-func (s *StateMachine) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, error) {
+// committed. Errors wrap a *kerr.Error.
+func (s *StateMachine) BuildRemoveVoterRecord(now time.Time, r ReplicaKey) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
@@ -42,13 +42,25 @@ func (s *StateMachine) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRec
 	if len(rest) == len(s.Voters().Voters) || len(rest) == 0 {
 		return nil, fmt.Errorf("node %d with this directory id is no voter, or the only one: %w", r.ID, kerr.VoterNotFound)
 	}
+	// The new set counts from its append on. Without a running majority, it could commit nothing, not even
+	// a change that undoes it.
+	var silent []int32
+	for i, v := range rest {
+		if !voterMatchesReplica(&v, s.cfg.Replica) && now.Sub(s.voterProgress(&rest[i]).heardAt) > s.cfg.FetchTimeout {
+			silent = append(silent, v.ID)
+		}
+	}
+	if 2*len(silent) >= len(rest) {
+		return nil, fmt.Errorf("without node %d the quorum would have no majority, because the voters %v do not answer; "+
+			"start them, or remove them first: %w", r.ID, silent, kerr.RequestTimedOut)
+	}
 	return &metadata.VotersRecord{Voters: rest}, nil
 }
 
-// BuildUpdateVoterRecord returns the record that stores a voter's new endpoints and supported
-// versions (KIP-853). epoch is the leader epoch that the voter knows. The caller must append the
-// record before the next call to Step. The record is nil if there is nothing to store.
-func (s *StateMachine) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (record *metadata.VotersRecord, err error) {
+// UpdateVoter takes a voter's endpoints and supported versions (KIP-853). epoch is the leader epoch that
+// the voter knows. If the record is not nil, the caller must append it before the next call to Step. With
+// kraft.version 0 there is never a record: the leader keeps the entry for BuildUpgradeRecords.
+func (s *StateMachine) UpdateVoter(epoch int32, v metadata.VoterNode) (record *metadata.VotersRecord, err error) {
 	set := s.Voters()
 	i := slices.IndexFunc(set.Voters, func(o metadata.VoterNode) bool { return voterMatchesReplica(&o, replicaKeyOf(&v)) })
 	switch {
@@ -63,7 +75,9 @@ func (s *StateMachine) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode)
 		err = kerr.InvalidRequest
 	case i < 0:
 		err = kerr.VoterNotFound
-	case set.KRaftVersion >= 1 && !haveSameEndpointsAndVersions(set.Voters[i], v):
+	case set.KRaftVersion < 1:
+		s.storeVoterReport(v)
+	case !haveSameEndpointsAndVersions(set.Voters[i], v):
 		if err = s.checkVoterChangeAllowed(); err == nil {
 			record = &metadata.VotersRecord{Voters: slices.Replace(slices.Clone(set.Voters), i, i+1, v)}
 		}
@@ -77,7 +91,7 @@ func (s *StateMachine) checkVoterChangeAllowed() error {
 	case s.role != Leader:
 		return kerr.NotLeaderForPartition
 	case set.KRaftVersion < 1:
-		return fmt.Errorf("the voters of controller.quorum.voters cannot change (kraft.version is 0): %w", kerr.UnsupportedVersion)
+		return fmt.Errorf("the voters of controller.quorum.voters cannot change; first run kafka-features upgrade --feature kraft.version=1: %w", kerr.UnsupportedVersion)
 	case s.leader.committed < 0 || set.Offset >= s.leader.committed:
 		// The leader must have committed a record of its epoch, and the previous change too. Only then do
 		// any two majorities overlap, even if nodes use different voter sets (KIP-853).
@@ -90,4 +104,13 @@ func (s *StateMachine) checkVoterChangeAllowed() error {
 // removal is committed.
 func (s *StateMachine) isLeaderRemovedFromVoters() bool {
 	return !s.isVoter() && s.Voters().Offset < s.leader.committed
+}
+
+// mustFinishOwnRemoval reports whether this node has to stand for election although it is no voter. That is
+// so if it was one of two voters, and its removal may not have reached the other one. The other voter then
+// still needs this node's vote, but cannot get it with its shorter log (Ongaro's thesis, section 4.2.2).
+func (s *StateMachine) mustFinishOwnRemoval() bool {
+	set := s.Voters()
+	return len(set.Voters) == 1 && set.Offset >= s.committedOffset() && !s.isVoter() &&
+		s.VotersAtOffset(set.Offset).findVoter(s.cfg.Replica) != nil
 }

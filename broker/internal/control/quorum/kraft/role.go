@@ -53,7 +53,7 @@ func (st *eventHandler) setEpochAndLeader(epoch, leaderID int32, at Endpoint) {
 func (st *eventHandler) becomeProspective() {
 	st.enterRole(Prospective)
 	st.setTimer(electionTimer, st.randomElectionTimeout())
-	st.votes.recordVote(st.cfg.Replica.ID, true)
+	st.voteForSelf()
 	st.countVotes()
 }
 
@@ -63,7 +63,7 @@ func (st *eventHandler) becomeCandidate() {
 	st.setEpochAndLeader(st.election.Epoch+1, -1, Endpoint{})
 	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
 	st.setTimer(electionTimer, st.randomElectionTimeout())
-	st.votes.recordVote(st.cfg.Replica.ID, true)
+	st.voteForSelf()
 	st.countVotes()
 }
 

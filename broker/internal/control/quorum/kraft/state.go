@@ -17,6 +17,9 @@ type Config struct {
 	// Controller is true if the node has the controller role and so may become a voter. Such a
 	// node syncs its log before it reports its log end offset to the leader.
 	Controller bool
+	// AutoJoin is Kafka's controller.quorum.auto.join.enable: a controller that is no voter asks the leader
+	// to add it (see VoterTask).
+	AutoJoin bool
 	// OthersHaveLog is true if another controller is known to have metadata records, which
 	// means that the quorum's first election is over.
 	OthersHaveLog bool
@@ -111,6 +114,9 @@ type StateMachine struct {
 	election       ElectionState
 	leaderEndpoint Endpoint // Address of election.LeaderID; zero if unknown.
 	stopping       bool
+	// wasVoter is true if this node has been a voter since its start. It does not join by itself then, so
+	// that an operator can remove a controller that still runs.
+	wasVoter bool
 
 	log LogSummary
 	// syncing is the offset up to which the running disk sync makes the log durable. It is -1 if no
@@ -252,6 +258,7 @@ func (st *eventHandler) finishStep(before *StateMachine) {
 		st.syncing = st.log.End
 		st.eff.Sync = true
 	}
+	st.rememberVoterRole()
 	st.eff.Persist = st.election != before.election
 	st.eff.Committed = st.hw > before.hw
 	st.eff.LeaderChanged = st.role != before.role || st.election.Epoch != before.election.Epoch ||
@@ -267,7 +274,9 @@ func (st *eventHandler) handleTimeouts() bool {
 		st.timers = [timerCount]time.Time{}
 		return false // A node that is shutting down must not be elected.
 	}
-	if st.isOnlyVoter() && st.role != Leader {
+	// A follower becomes the only voter when its leader removes itself. It lets that leader commit the removal
+	// and resign. An election in this step would also append its record before the fetched ones.
+	if st.isOnlyVoter() && st.role != Leader && !st.follower.fetched {
 		st.becomeProspective() // A sole voter goes straight on to Candidate and Leader.
 		return true
 	}
@@ -393,7 +402,7 @@ func (s *StateMachine) NextDeadline() time.Time {
 			due = t
 		}
 	}
-	if s.role == Leader || !s.stopping && (s.role == Resigned || s.isVoter()) {
+	if s.role == Leader || !s.stopping && (s.role == Resigned || s.isVoter() || s.mustFinishOwnRemoval()) {
 		for _, t := range s.timers {
 			earlier(t)
 		}

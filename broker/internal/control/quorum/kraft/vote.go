@@ -102,20 +102,28 @@ func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 	return upToDate && s.election.LeaderID < 0
 }
 
-// canStartElection reports whether this node may start an election. Only a voter may start one.
+// canStartElection reports whether this node may start an election. Only a voter may start one,
+// with the exception of mustFinishOwnRemoval.
 //
 // A voter that may have lost records (ElectionState.CatchingUp) must meet two more conditions: its
 // log is empty, and it knows of no other controller that has records. Such an election is safe,
 // because only nodes with empty logs would vote for this node.
 func (s *StateMachine) canStartElection() bool {
-	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
+	return (s.isVoter() || s.mustFinishOwnRemoval()) && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
 // restartPreVote discards the pre-votes that this node has collected from other voters. It is called
 // after this node votes for another node, as in Kafka.
 func (st *eventHandler) restartPreVote() {
 	st.votes = voteCounter{}
-	st.votes.recordVote(st.cfg.Replica.ID, true)
+	st.voteForSelf()
+}
+
+// voteForSelf counts this node's own vote, unless the node is no voter (see mustFinishOwnRemoval).
+func (st *eventHandler) voteForSelf() {
+	if st.isVoter() {
+		st.votes.recordVote(st.cfg.Replica.ID, true)
+	}
 }
 
 // onVoteResponse handles the response to a Vote request and counts the vote.

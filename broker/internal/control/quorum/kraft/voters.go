@@ -93,10 +93,7 @@ func (s *StateMachine) buildInitialVoterSetRecords() []metadata.ControlRecord {
 	if set.KRaftVersion < 1 {
 		return nil
 	}
-	own := metadata.VoterNode{
-		ID: s.cfg.Replica.ID, DirectoryID: s.cfg.Replica.DirectoryID,
-		Endpoints: s.cfg.Endpoints, MaxKRaftVersion: maxKRaftVersion,
-	}
+	own := s.cfg.VoterEntry()
 	i := slices.IndexFunc(set.Voters, func(v metadata.VoterNode) bool { return voterMatchesReplica(&v, s.cfg.Replica) })
 	if i < 0 {
 		return nil
