@@ -152,10 +152,7 @@ func unregisterBroker(ctx context.Context, e *Env, cl *client.Client, id int32) 
 
 // unregisterController removes the registration of a controller (KIP-1312).
 func unregisterController(ctx context.Context, e *Env, cl *client.Client, id int32) error {
-	resp, err := client.SendRequest[*kmsg.UnregisterControllerResponse](ctx, cl, &kmsg.UnregisterControllerRequest{ControllerID: id})
-	if err == nil {
-		err = client.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
-	}
+	err := cl.UnregisterController(ctx, id)
 	if err == nil {
 		fmt.Fprintf(e.Out, "Controller %d is no longer registered.\n", id)
 	}

@@ -89,8 +89,7 @@ func describeFeatures(ctx context.Context, e *Env, cl *client.Client) error {
 }
 
 // requestedFeatureLevels returns the feature levels that the command line asks for.
-// --release-version selects that release's default level of every feature except kraft.version,
-// which depends on how the quorum was formed.
+// --release-version selects that release's default level of every feature.
 func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	if p.command == "disable" {
 		levels := map[string]int16{}
@@ -106,7 +105,12 @@ func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	case p.has("--feature"):
 		return nil, errors.New("Can not specify `release-version` with other feature flags.") //nolint:staticcheck,revive // Kafka's exact error message.
 	}
-	for name, level := range metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]).DefaultFeatureLevels() {
+	release := metadata.VersionLevel(levels[metadata.FeatureMetadataVersion])
+	defaults := release.DefaultFeatureLevels()
+	if defaults[metadata.FeatureKRaftVersion] = 0; release >= metadata.Level39IV0 {
+		defaults[metadata.FeatureKRaftVersion] = 1
+	}
+	for name, level := range defaults {
 		if level > 0 || p.command == "downgrade" {
 			levels[name] = level
 		}

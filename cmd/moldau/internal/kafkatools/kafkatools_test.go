@@ -93,11 +93,13 @@ func newSessionDir(t *testing.T) string {
 	node := "process.roles=broker,controller\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
 		"controller.listener.names=CONTROLLER\nlog.dirs=" + filepath.ToSlash(dir) + "/node\n"
 	for name, content := range map[string]string{
-		"short.properties":     "default.api.timeout.ms=200\nrequest.timeout.ms=100\n",
-		"node.properties":      node + "node.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n",
-		"no-node.properties":   node + "controller.quorum.voters=1@127.0.0.1:9093\n",
-		"no-voters.properties": node + "node.id=1\n",
-		"delete.json":          `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2}], "version": 1}`,
+		"short.properties":      "default.api.timeout.ms=200\nrequest.timeout.ms=100\n",
+		"node.properties":       node + "node.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n",
+		"no-node.properties":    node + "controller.quorum.voters=1@127.0.0.1:9093\n",
+		"no-voters.properties":  node + "node.id=1\n",
+		"controller.properties": node + "node.id=2\nadvertised.listeners=CONTROLLER://[::1]:9093\nmetadata.log.dir=" + filepath.ToSlash(dir) + "\n",
+		"meta.properties":       "directory.id=4L6g3nShT-eMCtK--X86sw\n",
+		"delete.json":           `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2}], "version": 1}`,
 		"delete-twice.json": `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2},
 			{"topic": "emptied", "partition": 0, "offset": 3}]}`,
 	} {

@@ -11,12 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const useKafkasTool = "use Apache Kafka's kafka-metadata-quorum, which also works with Moldau"
-
 var quorumCommand = &commandSpec{
-	prog: "kafka-metadata-quorum", help: "Show the quorum of the metadata log.",
+	prog: "kafka-metadata-quorum", help: "Show or change the quorum of the metadata log.",
 	params: []argumentSpec{
-		{long: "--command-config", help: "a properties file for the admin client"},
+		{long: "--command-config", help: "a properties file for the admin client; for add-controller, the controller's settings"},
 		{long: "--bootstrap-server", required: true, help: "bootstrap brokers, HOST:PORT[,...]"},
 		{long: "--bootstrap-controller", refused: "use --bootstrap-server"},
 	},
@@ -29,29 +27,46 @@ var quorumCommand = &commandSpec{
 				{long: "--human-readable", flag: true, help: "with --replication: show how long ago each time was"},
 			},
 		},
-		{prog: "kafka-metadata-quorum add-controller", refused: useKafkasTool},
-		{prog: "kafka-metadata-quorum remove-controller", refused: useKafkasTool},
+		{
+			prog: "kafka-metadata-quorum add-controller", help: "Make a running controller a voter.",
+			params: []argumentSpec{{long: "--dry-run", flag: true, help: "only print the change"}},
+		},
+		{
+			prog: "kafka-metadata-quorum remove-controller", help: "Remove a controller from the voters.",
+			params: []argumentSpec{
+				{long: "--controller-id", short: "-i", required: true, help: "the controller's node.id"},
+				{long: "--controller-directory-id", short: "-d", required: true, help: "its directory id, as describe shows it"},
+				{long: "--dry-run", flag: true, help: "only print the change"},
+				{long: "--unregister", flag: true, help: "also remove its registration"},
+			},
+		},
 	},
 }
 
 // runKafkaMetadataQuorum implements kafka-metadata-quorum.
 func runKafkaMetadataQuorum(ctx context.Context, e *Env, args []string) error {
 	p, err := quorumCommand.parse(e, args)
-	if err == nil {
-		err = describeQuorum(ctx, e, p)
+	if err != nil {
+		return e.exitWithExceptionMessage(err)
+	}
+	c := connectionConfig{clientID: "adminclient-1"}
+	if c.settings, err = loadProperties(p.stringValue("--command-config")); err != nil {
+		return exitWithMessage(e, "Properties file %s does not exist.", p.stringValue("--command-config"))
+	}
+	switch c.seeds, err = e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server")); {
+	case err != nil:
+		err = newClientCreationException(noAdminClient)
+	case p.command == "add-controller":
+		err = addController(ctx, e, p, c)
+	case p.command == "remove-controller":
+		err = removeController(ctx, e, p, c)
+	default:
+		err = describeQuorum(ctx, e, p, c)
 	}
 	return e.exitWithExceptionMessage(err)
 }
 
-func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
-	settings, err := loadProperties(p.stringValue("--command-config"))
-	if err != nil {
-		return exitWithMessage(e, "Properties file %s does not exist.", p.stringValue("--command-config"))
-	}
-	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
-	if err != nil {
-		return newClientCreationException(noAdminClient)
-	}
+func describeQuorum(ctx context.Context, e *Env, p *parsedArgs, c connectionConfig) error {
 	switch {
 	case p.has("--status") && p.has("--replication"):
 		return exitWithMessage(e, "Only one of --status or --replication should be specified with describe sub-command")
@@ -64,7 +79,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	if p.has("--status") {
 		call = "describeCluster"
 	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, c.forCall(call))
 	if err != nil {
 		return wrapInExecutionException(err)
 	}
