@@ -36,6 +36,11 @@ var actions = map[coveragePoint]func(action){
 	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
 	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 
+	// The following actions are in voters_test.go.
+	"raise kraft.version": func(a action) { a.w.changeVoters(nil) },
+	"add voters":          action.addVoters,
+	"remove voters":       action.removeVoters,
+
 	// The following actions are in operator_test.go.
 	"late images":            action.holdImages,
 	"replace disk":           action.replaceDisk,

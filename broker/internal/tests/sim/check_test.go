@@ -113,6 +113,9 @@ func (w *simulation) checkQuorumElection(p *process) {
 	if len(h.leaders) > 0 {
 		w.countCoverage(controllerChanged)
 	}
+	if !slices.ContainsFunc(p.quorum.state.Voters().Voters, p.isVoter) {
+		w.countCoverage(nonVoterElected)
+	}
 	h.leaders[epoch], h.controller = p.id, p.id
 }
 
@@ -130,13 +133,9 @@ func (w *simulation) checkQuorum(p *process) {
 	if end == h.metadata.end {
 		return
 	}
-	copies := 0
-	for _, n := range w.nodes[:voterCount] {
-		if max(n.syncedMetadata, n.lostMetadata) >= h.metadata.end {
-			copies++
-		}
-	}
-	if epoch := q.log.EpochForOffset(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
+	voters := q.state.Voters().Voters
+	copies := w.countSyncedVoters(voters)
+	if epoch := q.log.EpochForOffset(h.metadata.end - 1); copies <= len(voters)/2 || epoch != q.state.Epoch() {
 		failInvariant("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
 	}
 }
@@ -144,6 +143,7 @@ func (w *simulation) checkQuorum(p *process) {
 func (w *simulation) onMetadataCommitted(b batch.Batch) {
 	h := &w.history
 	w.digest.Write(b)
+	w.onVotersCommitted(b)
 	_, err := coordinator.ReplayBatch(h.images, b)
 	must(err)
 	im, ok := h.images.Image(b.NextOffset(), -1, b.LeaderEpoch())
@@ -290,6 +290,7 @@ func (w *simulation) runUntilHealthy() {
 			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
 		}
 		w.electWhereLastLeaderIsLost()
+		w.replaceLostVoters()
 	}
 }
 
@@ -316,7 +317,7 @@ func (w *simulation) unhealthyReason() string {
 	if w.load.busy > 0 || slices.ContainsFunc(w.load.consumers, func(c *consumer) bool { return c.position != w.history.parts[c.part].end }) {
 		return "a client has not finished"
 	}
-	return ""
+	return w.unhealthyVotersReason()
 }
 
 // checkEveryReplicaLeads makes each replica the leader in turn, and reads all committed records from it.

@@ -196,6 +196,30 @@ var faults = []injectedBug{
 	{"a start that is killed hides a power cut from the next one", []sourceEdit{
 		{"logstore/store.go", "s.sameBoot = s.isSameBoot()", "CODE; if FAULT { s.clean = true; s.saveBootID() }"},
 	}},
+	{"the voters change again before their last change is committed", []sourceEdit{
+		{kraftDir + "reconfig.go", "set.Offset >= s.leader.committed", "!FAULT && CODE"},
+	}},
+	{"kraft.version rises before all voters have reported", []sourceEdit{
+		{kraftDir + "upgrade.go", "if i < 0 {", "if FAULT && i < 0 { return static, nil }; CODE"},
+	}},
+	{"a new disk counts as the voter that it replaces", []sourceEdit{
+		{kraftDir + "voters.go", "v.DirectoryID == r.DirectoryID", "FAULT || CODE"},
+	}},
+	{"a leader that has removed itself still counts for a commit", []sourceEdit{
+		{kraftDir + "leader.go", "ends[i] = st.voterProgress(&voters[i]).End", "CODE; if FAULT && i == 0 && !st.isVoter() { ends[i] = st.log.Flushed }"},
+	}},
+	{"a leader that has removed itself leads on", []sourceEdit{
+		{kraftDir + "state.go", "st.isLeaderRemovedFromVoters()", "!FAULT && CODE"},
+	}},
+	{"one of two voters removes itself and never stands for election again", []sourceEdit{
+		{kraftDir + "reconfig.go", "len(set.Voters) == 1 &&", "!FAULT && CODE"},
+	}},
+	{"the last voter elects itself as soon as it fetches the removal of its leader", []sourceEdit{
+		{kraftDir + "state.go", "!st.follower.fetched {", "(FAULT || !st.follower.fetched) {"},
+	}},
+	{"a controller joins without removing its lost disk", []sourceEdit{
+		{kraftDir + "votertask.go", "case old >= 0:", "case !FAULT && old >= 0:"},
+	}},
 	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/tests/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},
 	}},

@@ -24,7 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Nodes 1 to 3 are brokers and controllers. Node 4 is only a broker.
+// All nodes are brokers, and nodes 1 to 3 are the first voters. See also isController.
 const (
 	voterCount = 3
 	nodeCount  = 4

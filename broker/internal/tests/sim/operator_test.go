@@ -63,8 +63,7 @@ func (a action) changeWhileDown(change func(clean bool)) {
 
 func (a action) replaceDisk() {
 	a.changeWhileDown(func(bool) {
-		// Two voters that wait for a leader's log cannot elect that leader.
-		if a.id > voterCount || a.w.allOtherVoters(a.node, func(n *node) bool { return !n.election.CatchingUp }) {
+		if a.w.mayLoseDisk(a.node) {
 			a.w.giveNewDisk(a.node)
 		}
 	})
@@ -75,7 +74,7 @@ func (w *simulation) giveNewDisk(n *node) {
 	n.disks++
 	n.backup, n.hadPowerCut = nil, false
 	n.restore(backup{disk: vfs.NewMemFS(), election: kraft.NoElection})
-	n.election.CatchingUp = n.id <= voterCount
+	n.election.CatchingUp = w.isController(n.id)
 }
 
 func (n *node) restore(b backup) {
@@ -106,6 +105,8 @@ func (a action) rollBackDisk() {
 				return other.syncedMetadata >= max(n.syncedMetadata, w.history.metadata.end) && other.metadataEpoch == n.metadataEpoch &&
 					other.election.Epoch == n.election.Epoch && !other.election.CatchingUp
 			})
+			// A controller that forgets a change of voters could form a majority of its own.
+			safe = safe && (len(w.voters.appended) == 0 || !w.isController(n.id))
 			if safe && n.backup != nil {
 				w.tracef("node %d gets an older copy of its disk", n.id)
 				w.countCoverage(diskRolledBack)
@@ -167,7 +168,7 @@ func (a action) makeTopicAgain() {
 	})
 }
 
-// removeAndAddNode moves all partitions away from the node that is only a broker, stops it and
+// removeAndAddNode moves all partitions away from the last node, stops it and
 // unregisters it. Later an empty node with the same id joins, and gets a replica.
 func (a action) removeAndAddNode() {
 	w, n := a.w, a.w.nodes[nodeCount-1]
@@ -181,6 +182,9 @@ func (a action) removeAndAddNode() {
 		}
 		if a.process = n.running; empty && a.process != nil && !w.load.stopping {
 			a.whileDown = func(bool) {
+				if !w.mayLoseDisk(n) {
+					return
+				}
 				w.countCoverage(nodeRemoved)
 				w.tellController(&kmsg.UnregisterBrokerRequest{BrokerID: n.id})
 				w.giveNewDisk(n)

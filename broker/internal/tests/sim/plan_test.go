@@ -119,6 +119,7 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	w.checkTransactions()
 	w.runUntilHealthy()
+	w.checkVotersElect()
 	w.checkEveryReplicaLeads()
 	w.checkDisks()
 }

@@ -21,7 +21,9 @@ type quorumNode struct {
 	log       *logstore.Log
 	alarm     *event
 	replies   map[kraft.RequestID]func(quorumResponse)
-	slowUntil time.Duration // No sync ends before this time.
+	slowUntil time.Duration   // No sync ends before this time.
+	taskRuns  bool            // A request of a kraft.VoterTask is on its way.
+	reported  kraft.VoterTask // The last report that a leader has accepted.
 
 	images *controller.ImageBuilder
 	read   int64          // The log has been replayed into images up to this offset.
@@ -37,16 +39,9 @@ func (p *process) startQuorum() {
 	log, err := p.store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
 	must(err)
 	cfg := kraft.Config{
-		Replica: kraft.ReplicaKey{ID: p.id, DirectoryID: p.directoryID()}, Controller: p.id <= voterCount, Listener: "CONTROLLER",
+		Replica: kraft.ReplicaKey{ID: p.id, DirectoryID: p.directoryID()}, Listener: "CONTROLLER",
 		ElectionTimeout: 300 * time.Millisecond, FetchTimeout: 1200 * time.Millisecond,
 		ElectionBackoff: 300 * time.Millisecond, RetryBackoff: 50 * time.Millisecond,
-	}
-	for id := int32(1); id <= voterCount; id++ {
-		at := []metadata.VoterEndpoint{{Name: cfg.Listener, Host: "node", Port: uint16(id)}}
-		cfg.StaticVoters = append(cfg.StaticVoters, metadata.VoterNode{ID: id, Endpoints: at})
-		if id == p.id {
-			cfg.Endpoints = at
-		}
 	}
 	stored := kraft.LogSummary{End: log.EndPosition().Offset, Flushed: min(log.FlushedOffset(), log.EndPosition().Offset)}
 	for at := range stored.End {
@@ -54,6 +49,14 @@ func (p *process) startQuorum() {
 			stored.Epochs = append(stored.Epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		}
 	}
+	var summaries []kraft.BatchSummary
+	for b, err := range log.Batches(0, stored.End) {
+		must(err)
+		summary, err := kraft.SummarizeBatches([]batch.Batch{b})
+		must(err)
+		summaries = append(summaries, summary...)
+	}
+	p.configureVoters(&cfg, &stored, summaries)
 	if cfg.Controller && stored.End == 0 && p.disks > 0 {
 		p.election.CatchingUp, cfg.OthersHaveLog = true, true
 	}
@@ -78,13 +81,7 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 	}
 	if eff.AppendControl != nil {
 		p.w.checkQuorumElection(p)
-		meta := batch.DefaultHeaderFields(q.log.EndPosition().Offset, q.state.Epoch())
-		meta.Control = true
-		b := batch.NewBuilder(meta)
-		for _, r := range eff.AppendControl {
-			b.Append(time.Now().UnixMilli(), batch.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
-		}
-		must(q.log.AppendAsFollower(time.Now(), b.Build()))
+		p.appendControlRecords(eff.AppendControl)
 	}
 	if eff.AppendFetched {
 		must(q.log.AppendAsFollower(time.Now(), fetched))
@@ -108,6 +105,21 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 		p.after(0, p.applyCommittedMetadata)
 	}
 	p.setAlarm(&q.alarm, q.state.NextDeadline(), func() { p.stepQuorum(kraft.Tick{}, nil) })
+	p.runVoterTask()
+}
+
+// appendControlRecords appends one batch to the leader's log, and returns it.
+func (p *process) appendControlRecords(records []metadata.ControlRecord) batch.Batch {
+	q := &p.quorum
+	meta := batch.DefaultHeaderFields(q.log.EndPosition().Offset, q.state.Epoch())
+	meta.Control = true
+	builder := batch.NewBuilder(meta)
+	for _, r := range records {
+		builder.Append(time.Now().UnixMilli(), batch.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
+	}
+	b := builder.Build()
+	must(q.log.AppendAsFollower(time.Now(), b))
+	return b
 }
 
 func (p *process) sendToVoter(s kraft.OutboundRequest) {

@@ -28,7 +28,8 @@ func (p *process) startCoordinators() {
 	s.controller = p.newRuntime(func() coordinator.Shard {
 		return controller.NewFromSnapshot(controller.Config{
 			NodeID: p.id, ClusterID: clusterID, Schema: controller.KafkaConfigSchema{}, MinInsyncReplicas: minISR,
-			SessionTimeout: sessionTimeout, BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return 0 },
+			SessionTimeout: sessionTimeout, BalanceInterval: 7 * time.Second,
+			KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
 		}, p.quorum.leads.seed)
 	})
 	s.groups = p.newRuntime(func() coordinator.Shard { return group.New(group.DefaultConfig()) })

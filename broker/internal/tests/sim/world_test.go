@@ -36,6 +36,7 @@ type simulation struct {
 	clients *process // All clients live in one process that never fails.
 	network network
 	history commitHistory
+	voters  voterHistory
 	load    workload
 	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
