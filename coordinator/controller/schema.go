@@ -86,9 +86,9 @@ func checkBrokerConfigs(one bool, before, after map[string]string) error {
 			continue // Kafka keeps unknown settings, because a plugin may use them.
 		}
 		switch {
-		case d.Update == config.ReadOnly:
+		case d.UpdateModeOf(name) == config.ReadOnly:
 			fixed = append(fixed, name)
-		case d.Update == config.PerBroker && !one:
+		case d.UpdateModeOf(name) == config.PerBroker && !one:
 			perBroker = append(perBroker, name)
 		default:
 			if _, err := d.NormalizeValue(after[name]); err != nil {

@@ -71,23 +71,53 @@ func IsSecuritySetting(name string) bool {
 	return strings.HasPrefix(base, "ssl.") || strings.HasPrefix(base, "sasl.")
 }
 
+// IsKeystoreSetting reports whether a broker setting is about a keystore or a truststore. These can change
+// while their listener is open (KIP-226).
+func IsKeystoreSetting(name string) bool {
+	base := stripListenerPrefix(name)
+	return strings.HasPrefix(base, "ssl.keystore.") || strings.HasPrefix(base, "ssl.truststore.") || base == "ssl.key.password"
+}
+
+// ListenerOfSecuritySetting returns the listener, in upper case, that a name such as
+// listener.name.out.ssl.client.auth secures. ok is false for a name without the prefix, and for a setting
+// that is not about TLS or SASL.
+func ListenerOfSecuritySetting(name string) (listener string, ok bool) {
+	rest, prefixed := strings.CutPrefix(name, "listener.name.")
+	listener, _, _ = strings.Cut(rest, ".")
+	d, known := LookupBrokerSetting(name)
+	if !prefixed || !known || !IsSecuritySetting(name) && d.Name != "connections.max.reauth.ms" {
+		return "", false
+	}
+	return strings.ToUpper(listener), isPerListenerSetting(d.Name)
+}
+
+// UpdateModeOf returns how this setting may change under the given name. As in Kafka, a listener that is
+// added at run time can have all its security settings, also those that are read-only without the prefix.
+func (d *SettingDefinition) UpdateModeOf(name string) UpdateMode {
+	if _, ok := ListenerOfSecuritySetting(name); ok && d.Update == ReadOnly {
+		return PerBroker
+	}
+	return d.Update
+}
+
 // Names of Moldau's own broker settings.
 const (
-	ProduceValidation = "moldau.produce.validation"
-	AdminListener     = "moldau.admin.listener"
-	AutoCreateWait    = "moldau.auto.create.topics.wait"
-	FirstUsers        = "moldau.users"
-	GenerateTLS       = "moldau.tls"
-	JAASFile          = "moldau.jaas.file"
-	UnsignedTokens    = "moldau.oauthbearer.unsafe"
-	AllowedOAuthURLs  = "moldau.oauthbearer.allowed.urls"
-	AdminHosts        = "moldau.admin.hosts"
-	ConsoleMode       = "moldau.console"
-	ConsoleRecords    = "moldau.console.records"
-	ConsolePassword   = "moldau.console.password"
-	ConsoleRemote     = "moldau.console.remote"
-	ConsoleListener   = "moldau.console.listener"
-	AcceptUnsupported = "moldau.accept.unsupported"
+	AdvertisedListeners = "moldau.advertised.listeners"
+	ProduceValidation   = "moldau.produce.validation"
+	AdminListener       = "moldau.admin.listener"
+	AutoCreateWait      = "moldau.auto.create.topics.wait"
+	FirstUsers          = "moldau.users"
+	GenerateTLS         = "moldau.tls"
+	JAASFile            = "moldau.jaas.file"
+	UnsignedTokens      = "moldau.oauthbearer.unsafe"
+	AllowedOAuthURLs    = "moldau.oauthbearer.allowed.urls"
+	AdminHosts          = "moldau.admin.hosts"
+	ConsoleMode         = "moldau.console"
+	ConsoleRecords      = "moldau.console.records"
+	ConsolePassword     = "moldau.console.password"
+	ConsoleRemote       = "moldau.console.remote"
+	ConsoleListener     = "moldau.console.listener"
+	AcceptUnsupported   = "moldau.accept.unsupported"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
@@ -97,6 +127,10 @@ func moldauOnlySettings() []*SettingDefinition {
 			Name: AcceptUnsupported, Type: List, Class: Works,
 			Doc: "Names of settings, environment variables and JVM options that would stop the start. " +
 				"The broker starts without their effect, and logs a warning for each.",
+		},
+		{
+			Name: AdvertisedListeners, Type: List, Class: Works, FileOnly: true, Update: PerBroker,
+			Doc: "Like advertised.listeners, but for the listeners that are added while the broker runs. Its entries take precedence.",
 		},
 		{
 			Name: ProduceValidation, Type: String, Default: "full", Class: Works,

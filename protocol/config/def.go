@@ -89,6 +89,7 @@ type SettingDefinition struct {
 	// Update is Kafka's update mode.
 	Update UpdateMode
 	// FileOnly means that Kafka can change the setting at run time, but Moldau reads only its static value.
+	// A broker makes an exception for the client listeners that it can add and remove.
 	FileOnly bool
 	// Doc describes the setting in one sentence.
 	Doc string

@@ -71,7 +71,7 @@ func logListeners(log *slog.Logger, listeners []settings.Listener, bound func(na
 // advertiser tells the handlers how the listeners are advertised. Its methods may be called concurrently.
 type advertiser struct {
 	log       *slog.Logger
-	listeners []settings.Listener
+	listeners func() []settings.Listener
 
 	mu struct {
 		sync.Mutex
@@ -83,7 +83,7 @@ type advertiser struct {
 
 // UsesLocalAddress implements api.Advertiser.
 func (a *advertiser) UsesLocalAddress(name string) bool {
-	return slices.ContainsFunc(a.listeners, func(l settings.Listener) bool { return l.Name == name && l.AdvertisedHost == "" })
+	return slices.ContainsFunc(a.listeners(), func(l settings.Listener) bool { return l.Name == name && l.AdvertisedHost == "" })
 }
 
 // WarnLoopback logs, once per listener, that a remote client was told to connect to a loopback address. It
@@ -118,7 +118,7 @@ func (a *advertiser) WarnLoopback(c *rpc.Conn, host string) {
 // to.
 func (a *advertiser) suggestAdvertisedListeners(c *rpc.Conn) string {
 	var out []string
-	for _, l := range a.listeners {
+	for _, l := range a.listeners() {
 		told, _ := l.AdvertisedAddress()
 		if l.Name == c.Listener {
 			told = c.Local.String()

@@ -34,6 +34,9 @@ func (b *brokerRole) applyImages() {
 			n.fail(b.tiered)
 			return
 		}
+		if n.clients.update(im, b.server.Load()) {
+			b.onListenersChanged()
+		}
 		if changed, err := b.connLimits.Update(im); err != nil {
 			n.Logger.Error("the connection limits were not changed; correct the dynamic setting", slog.Any("err", err))
 		} else if changed {
@@ -53,6 +56,17 @@ func (b *brokerRole) applyImages() {
 		b.coordinators.AfterImage(im)
 		// Last, because heartbeats and the responses to admin requests take this offset as a promise.
 		n.images.SetApplied(im.Offset)
+	}
+}
+
+// onListenersChanged tells the components that depend on the client listeners.
+func (b *brokerRole) onListenersChanged() {
+	n := b.node
+	b.connLimits.SetListeners(n.clients.list())
+	n.certificates.Go(n.security.WatchCertificates) // The first listener with TLS may be new.
+	// An error means that the server has stopped, because all listeners with port 0 are bound by now.
+	if registered, err := listenersToRegister(n.clients.list(), b.server.Load()); err == nil {
+		b.member.SetListeners(registered)
 	}
 }
 

@@ -209,7 +209,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 			}
 		}
 		// Followers fetch as soon as this broker is unfenced.
-		if err := n.listeners.openClients(b.server.Load()); err != nil {
+		if err := n.clients.open(b.server.Load()); err != nil {
 			return err
 		}
 	}
@@ -242,7 +242,7 @@ func (b *brokerRole) openToClients(ctx context.Context) error {
 	b.createFirstTopics(ctx)
 	n.live.WarnIfMinISROverridden(n.Logger)
 	n.control.ApplyUserList(ctx)
-	return n.listeners.openClients(b.server.Load())
+	return n.clients.open(b.server.Load())
 }
 
 // leaveCluster runs the controlled shutdown. After a failure or an abort the broker does not wait for it.

@@ -74,31 +74,24 @@ func (ls *listeners) serverConfig(h server.Handler, buffers *protocol.BufferPool
 		served = s.ControllerListeners
 	}
 	for _, l := range served {
-		cfg.Listeners = append(cfg.Listeners, server.Listener{
-			Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: controller,
-			Upgrade: ls.security.TLSHandshakeFunc(l.Name), SASL: ls.security.SASLConfig(l.Name),
-			InterBroker: len(s.Listeners) > 1 && l.Name == s.InterBrokerListener,
-		})
+		cfg.Listeners = append(cfg.Listeners, ls.serverListener(l, controller))
 	}
 	return cfg
 }
 
-// newClientServer returns the server of the client listeners. It accepts no connection until openClients.
+func (ls *listeners) serverListener(l settings.Listener, controller bool) server.Listener {
+	return server.Listener{
+		Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: controller,
+		Upgrade: ls.security.TLSHandshakeFunc(l.Name), SASL: ls.security.SASLConfig(l.Name),
+		InterBroker: len(ls.settings.Listeners) > 1 && l.Name == ls.settings.InterBrokerListener,
+	}
+}
+
+// newClientServer returns the server of the client listeners. It accepts no connection until clientListeners.open.
 func (ls *listeners) newClientServer(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, quotas *quota.Manager) (*server.Server, error) {
 	cfg := ls.serverConfig(h, buffers, limits, false)
 	cfg.Quotas, cfg.Limits.Produce, cfg.QueuedBytes = quotas, ls.settings.Network.MaxRequestBytes, ls.settings.Network.QueuedBytes
 	return server.New(cfg)
-}
-
-// openClients starts accepting connections from clients and other brokers. A second call does nothing.
-func (ls *listeners) openClients(srv *server.Server) error {
-	ls.security.ReloadCertificates() // Dynamic settings may name other keystores.
-	for _, l := range ls.settings.Listeners {
-		if err := srv.Start(l.Name); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // serveControllers serves a handler on the controller listeners.

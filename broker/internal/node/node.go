@@ -77,6 +77,7 @@ type Node struct {
 	security  *security.Manager
 	authority atomic.Pointer[[]byte] // See CACertificate.
 	listeners *listeners
+	clients   *clientListeners
 	peers     peer.Options // For all connections to other nodes.
 	prober    *control.Prober
 	dir       *datadir.Dir
@@ -147,11 +148,12 @@ func (n *Node) setUpSecurity(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.live = &settings.Live{Settings: s, Image: n.images.Newest, CheckSecurity: n.security.ValidateDynamicSettings}
 	n.peers = s.Network.Peers
 	n.peers.Dial, n.peers.Credentials, n.peers.Logger = n.Dial, n.security.PeerCredentials, n.Logger
 	n.prober = control.NewProber(s, n.peers)
 	n.listeners = newListeners(s, n.security, n.Listen, n.Logger, n.Metrics)
+	n.clients = newClientListeners(n.listeners)
+	n.live = &settings.Live{Settings: s, Image: n.images.Newest, CheckListeners: n.clients.check}
 	return nil
 }
 
@@ -266,8 +268,14 @@ func (n *Node) joinQuorum(ctx context.Context) error {
 func (n *Node) checkStoredSettings(context.Context) error {
 	n.storedSettings = &dynamic.Watcher{
 		NodeID: n.Settings.NodeID, Static: n.Settings.Static, NoTelemetry: n.Settings.Roles.Broker && n.broker.telemetry == nil, Logger: n.Logger,
+		Applied: n.live.AppliedSettings,
 	}
-	return n.storedSettings.CheckAtStart(n.images.Newest())
+	im := n.images.Newest()
+	err := n.storedSettings.CheckAtStart(im)
+	if _, why := n.Settings.PlanListeners(n.live.Layers(im).Broker); err != nil && why != nil {
+		return fmt.Errorf("%w; so %w", why, err)
+	}
+	return err
 }
 
 // startControllerLoops finishes the start of a node that is only a controller.
@@ -288,7 +296,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol,
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
-		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: s.Listeners},
+		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
 		Quotas: n.quotas, Requests: n.listeners.metrics.Requests,
 	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
@@ -301,7 +309,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 // tools wait for them.
 func (n *Node) announce(context.Context) error {
 	n.set(admin.Running, "")
-	logListeners(n.Logger, n.Settings.Listeners, n.ListenerAddr)
+	logListeners(n.Logger, n.clients.list(), n.ListenerAddr)
 	id := n.Settings.NodeID
 	say := func(line, logger string) {
 		n.Logger.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.

@@ -118,7 +118,7 @@ func (n *Node) startAndWait(ctx context.Context) (started []step, err error) {
 }
 
 // A loopGroup runs goroutines that stop together. They outlive the context of Run, because they are still
-// needed during the stop. Only the goroutine of Run may call the methods.
+// needed during the stop. Only one goroutine at a time may call the methods.
 type loopGroup struct {
 	ctx    context.Context
 	cancel context.CancelFunc

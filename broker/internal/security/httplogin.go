@@ -68,7 +68,7 @@ func (n *Manager) NewHTTPLogin(listener string) *HTTPLogin {
 // ServerTLSConfig returns a configuration that always has the current certificate of a listener, or nil if the
 // listener does not use TLS.
 func (n *Manager) ServerTLSConfig(listener string) *tls.Config {
-	l := n.tls[listener]
+	l := n.listener(listener).tls
 	if l == nil {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (n *Manager) ServerTLSConfig(listener string) *tls.Config {
 func (l *HTTPLogin) Authenticate(r *http.Request) (principal string, err error) {
 	c := l.manager.SASLConfig(l.listener)
 	if c == nil {
-		if t := l.manager.tls[l.listener]; t != nil && r.TLS != nil {
+		if t := l.manager.listener(l.listener).tls; t != nil && r.TLS != nil {
 			return t.principalOf(r.TLS.PeerCertificates)
 		}
 		return protocol.AnonymousPrincipal, nil

@@ -115,7 +115,7 @@ func (n *Manager) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err err
 		c.OnRejected(err)
 		return c, err
 	}
-	if l := n.tls[at.Listener]; l != nil {
+	if l := n.listener(at.Listener).tls; l != nil {
 		c.TLS, err = l.current.Load().stores.ClientTLSConfig(l.settings.getOrDefault, at.Host)
 	}
 	return c, err

@@ -12,6 +12,8 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
@@ -75,53 +77,50 @@ type Manager struct {
 	users     *sasl.UserAuthenticator
 	generated generatedCertificate
 	reloading chan struct{} // Holds a value while ReloadCertificates runs.
+	watching  atomic.Bool   // WatchCertificates runs.
 
-	// The keys of these maps are listener names. The maps do not change after New returns.
-	tls    map[string]*listenerTLSConfig
-	sasl   map[string]*sasl.Config
-	logins map[string]interNodeCredentials
+	logins map[string]interNodeCredentials // By listener name. It does not change after New returns.
+
+	mu struct {
+		sync.Mutex
+
+		listeners map[string]listenerSecurity // By name.
+	}
 }
 
 // New checks the settings, and reads the keystores and the JAAS file that they name.
 func New(cfg Config) (*Manager, error) {
 	n := &Manager{
 		cfg: cfg, warnings: ratelog.New(cfg.Logger), reloading: make(chan struct{}, 1),
-		tls: map[string]*listenerTLSConfig{}, sasl: map[string]*sasl.Config{}, logins: map[string]interNodeCredentials{},
+		logins: map[string]interNodeCredentials{},
 	}
+	n.mu.listeners = map[string]listenerSecurity{}
 	n.users = sasl.NewUserAuthenticator(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
 	var err error
 	if n.Authorizer, err = newAuthorizer(cfg); err != nil {
 		return nil, err
 	}
 	for _, l := range cfg.Listeners {
-		if err := n.addListener(listenerSettings{Listener: l, static: cfg.Settings}); err != nil {
+		if err := n.AddListener(l, cfg.Settings, nil); err != nil {
+			return nil, err
+		}
+		if err := n.addLogin(listenerSettings{Listener: l, static: cfg.Settings}); err != nil {
 			return nil, fmt.Errorf("listener %s (%s): %w", l.Name, l.Protocol, err)
 		}
 	}
 	return n, nil
 }
 
-func (n *Manager) addListener(s listenerSettings) (err error) {
-	if s.Protocol.UsesTLS() {
-		if n.tls[s.Name], err = n.newListenerTLSConfig(s); err != nil {
-			return err
-		}
+// addLogin reads the credentials with which this node logs in to a listener of other nodes.
+func (n *Manager) addLogin(s listenerSettings) (err error) {
+	if !s.Protocol.UsesSASL() || !s.Dials {
+		return nil
 	}
-	if s.Protocol.UsesSASL() && s.Accepts {
-		if n.sasl[s.Name], err = n.newSASLConfig(s); err != nil {
-			return err
-		}
+	if n.logins[s.Name], err = newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
+		n.logins[s.Name], err = interNodeCredentials{err: err}, nil
 	}
-	if s.Protocol.UsesSASL() && s.Dials {
-		if n.logins[s.Name], err = newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
-			n.logins[s.Name], err = interNodeCredentials{err: err}, nil
-		}
-		if s.Accepts && !n.cfg.OnlyVoter {
-			n.sasl[s.Name].NodeUser = n.logins[s.Name].storedUser
-		}
+	if s.Accepts && !n.cfg.OnlyVoter {
+		n.SASLConfig(s.Name).NodeUser = n.logins[s.Name].storedUser
 	}
 	return err
 }
-
-// SASLConfig returns the SASL configuration of a listener, or nil if it has no SASL.
-func (n *Manager) SASLConfig(listener string) *sasl.Config { return n.sasl[listener] }

@@ -21,14 +21,10 @@ import (
 // notifications fail on network file systems and behind the symbolic links of Kubernetes secrets.
 const reloadInterval = time.Second
 
-// isReloadableSetting reports whether a security setting can change while the broker runs (KIP-226).
-func isReloadableSetting(name string) bool {
-	return strings.HasPrefix(name, "ssl.keystore.") || strings.HasPrefix(name, "ssl.truststore.") || name == "ssl.key.password"
-}
-
-// WatchCertificates calls ReloadCertificates until ctx ends. It returns at once if no listener has TLS.
+// WatchCertificates calls ReloadCertificates until ctx ends. It returns at once if no listener has TLS,
+// or if another call runs.
 func (n *Manager) WatchCertificates(ctx context.Context) {
-	if len(n.tls) == 0 {
+	if len(n.tlsListeners()) == 0 || n.watching.Swap(true) {
 		return
 	}
 	tick := time.NewTicker(reloadInterval)
@@ -49,7 +45,7 @@ func (n *Manager) WatchCertificates(ctx context.Context) {
 func (n *Manager) ReloadCertificates() {
 	n.reloading <- struct{}{}
 	defer func() { <-n.reloading }()
-	for name, l := range n.tls {
+	for name, l := range n.tlsListeners() {
 		switch changed, err := l.reload(n.dynamicSettings()); {
 		case err != nil && err.Error() != l.lastFailure:
 			l.lastFailure = err.Error()
@@ -89,9 +85,13 @@ func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err
 }
 
 // ValidateDynamicSettings returns an error if this node cannot apply a change of its dynamic settings.
-// The argument holds all dynamic settings of the node, including the change.
-func (n *Manager) ValidateDynamicSettings(after map[string]string) error {
-	before := n.dynamicSettings()
+// The argument holds all dynamic settings of the node, including the change. The change removes the
+// listeners in closing. CheckListener validates the listeners that it adds.
+func (n *Manager) ValidateDynamicSettings(after map[string]string, closing ...string) error {
+	before, open := n.dynamicSettings(), n.allListeners()
+	for _, name := range closing {
+		delete(open, name)
+	}
 	changes := func(setting string) bool {
 		old, wasSet := before[setting]
 		value, isSet := after[setting]
@@ -99,12 +99,20 @@ func (n *Manager) ValidateDynamicSettings(after map[string]string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		d, known := config.LookupBrokerSetting(name)
-		secures := known && (config.IsSecuritySetting(name) || d.Name == "principal.builder.class")
-		if secures && changes(name) && (!isReloadableSetting(d.Name) || d.Name == name) {
-			return fmt.Errorf("%s cannot change while the broker runs; only keystores and truststores can, with the prefix listener.name.NAME", name)
+		listener, ofListener := config.ListenerOfSecuritySetting(name)
+		if _, isOpen := open[listener]; ofListener && (!isOpen || config.IsKeystoreSetting(name)) {
+			continue
+		}
+		secures := ofListener || known && (config.IsSecuritySetting(name) || d.Name == "principal.builder.class")
+		if secures && changes(name) {
+			return fmt.Errorf("%s cannot change while the broker runs; with the prefix listener.name.NAME, "+
+				"keystores and truststores can, and all settings of a listener that is not open yet", name)
 		}
 	}
-	for name, l := range n.tls {
+	for name, l := range n.tlsListeners() {
+		if slices.Contains(closing, name) {
+			continue
+		}
 		differs := func(setting string) bool {
 			return strings.HasPrefix(setting, l.settings.listenerPrefix()) && changes(setting)
 		}

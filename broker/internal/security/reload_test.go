@@ -26,7 +26,7 @@ func TestReloadKeepsLastValidCertificate(t *testing.T) {
 		writeTestFile(t, path, step.content)
 		n.ReloadCertificates()
 		n.ReloadCertificates()
-		got := n.tls["IN"].current.Load().server.Certificates[0].Leaf.Subject.CommonName
+		got := n.listener("IN").tls.current.Load().server.Certificates[0].Leaf.Subject.CommonName
 		if got != step.want || strings.Count(log.String(), "level="+step.level) != 1 {
 			t.Errorf("the certificate is %s, want %s and one %s line in:\n%s", got, step.want, step.level, &log)
 		}

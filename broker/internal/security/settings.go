@@ -34,7 +34,7 @@ func (s listenerSettings) mechanismPrefix() string {
 // lookup returns the value of a setting for this listener. A value for the SASL mechanism or the
 // listener takes precedence over the broker-wide value. ok is false if the setting is not set.
 func (s listenerSettings) lookup(name string) (value string, ok bool) {
-	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && isReloadableSetting(name) {
+	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && config.IsKeystoreSetting(name) {
 		return strings.TrimSpace(value), true
 	}
 	prefixes := []string{s.mechanismPrefix(), s.listenerPrefix(), ""}

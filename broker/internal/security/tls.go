@@ -39,6 +39,7 @@ func (n *Manager) newListenerTLSConfig(s listenerSettings) (*listenerTLSConfig, 
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
 	l := &listenerTLSConfig{settings: s, rules: rules, generated: &n.generated}
+	l.settings.dynamic = nil
 	if l.lastSource, err = keystore.ReadUnparsedStores(s.getOrDefault); err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func (l *listenerTLSConfig) parseKeyAndTrustStores(source keystore.UnparsedStore
 // TLSHandshakeFunc returns the function that runs the TLS handshake on a listener's connections. It
 // returns nil if the listener does not use TLS.
 func (n *Manager) TLSHandshakeFunc(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
-	if l := n.tls[listener]; l != nil {
+	if l := n.listener(listener).tls; l != nil {
 		return l.handshake
 	}
 	return nil
@@ -108,6 +109,6 @@ func (l *listenerTLSConfig) principalOf(chain []*x509.Certificate) (string, erro
 // host. It omits this node's certificate, so that the connection does not get this node's
 // permissions.
 func (n *Manager) AnonymousClientTLSConfig(listener, host string) (*tls.Config, error) {
-	l := n.tls[listener]
+	l := n.listener(listener).tls
 	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.getOrDefault, host)
 }

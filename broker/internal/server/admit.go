@@ -58,6 +58,14 @@ func newConnLimiter(c Config) *connLimiter {
 	return a
 }
 
+// addListener begins to count the connections of a listener. The count of a removed listener stays,
+// because its connections end later.
+func (a *connLimiter) addListener(name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.listeners[name] = cmp.Or(a.mu.listeners[name], new(connCounter))
+}
+
 // SetConnLimits replaces the limits on connections. It does not close existing connections. A
 // listener that is already blocked in Accept still accepts one more client, even if that exceeds the
 // new MaxConnections.

@@ -124,6 +124,8 @@ type Listener struct {
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
 	// SASL has the mechanisms of a SASL_PLAINTEXT or SASL_SSL listener.
 	SASL *sasl.Config
+
+	generation uint64 // Tells a listener from a removed one with the same name.
 }
 
 func (l Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,10 +47,11 @@ type Server struct {
 	mu struct {
 		sync.Mutex
 
-		bound   map[string]net.Listener // By listener name.
-		started map[string]bool
-		conns   map[*conn]struct{}
-		closed  bool
+		listeners []Listener              // Config.Listeners, as AddListener and RemoveListener have changed them.
+		bound     map[string]net.Listener // By listener name.
+		started   map[string]bool
+		conns     map[*conn]struct{}
+		closed    bool
 	}
 }
 
@@ -79,6 +81,7 @@ func New(cfg Config) (*Server, error) {
 	s.warner = ratelog.New(s.cfg.Logger)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.ctx)
+	s.mu.listeners = slices.Clone(cfg.Listeners)
 	s.mu.bound = make(map[string]net.Listener)
 	s.mu.started = make(map[string]bool)
 	s.mu.conns = make(map[*conn]struct{})
@@ -149,15 +152,6 @@ func (s *Server) ConnectionCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.mu.conns)
-}
-
-func (s *Server) findListener(name string) (Listener, error) {
-	for _, l := range s.cfg.Listeners {
-		if l.Name == name {
-			return l, nil
-		}
-	}
-	return Listener{}, fmt.Errorf("server: no listener is named %q", name)
 }
 
 // Shutdown stops accepting connections and closes idle connections. Requests in progress may
@@ -295,7 +289,7 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 		c.info.SASL = l.SASL.NewSession()
 	}
 	s.mu.Lock()
-	if s.mu.closed {
+	if s.mu.closed || !slices.ContainsFunc(s.mu.listeners, l.isSame) {
 		s.mu.Unlock()
 		nc.Close()
 		s.admission.removeConn(l, ip)

@@ -36,12 +36,15 @@ func NewConnLimits(s *Settings, listeners []Listener) (c *ConnLimits, err error)
 	return c, err
 }
 
+// SetListeners makes the next Update read the limits of other listeners.
+func (c *ConnLimits) SetListeners(listeners []Listener) { c.listeners, c.values = listeners, nil }
+
 // Update reads the dynamic settings of an image, and reports whether the limits have changed. It returns
 // the error of an invalid setting only once.
 func (c *ConnLimits) Update(im *controller.Image) (changed bool, err error) {
 	layers := c.settings.layers(im)
 	values := connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker)
-	if maps.Equal(values, c.values) {
+	if c.values != nil && maps.Equal(values, c.values) {
 		return false, nil
 	}
 	c.values = values

@@ -182,7 +182,11 @@ func parseListeners(v config.SettingValueGetter) (clients, controllers []Listene
 	for _, name := range config.SplitList(v("controller.listener.names")) {
 		controller[strings.ToUpper(name)] = true
 	}
-	advertised, err := parseAdvertisedListeners(v("advertised.listeners"))
+	advertised, err := parseAdvertisedListeners("advertised.listeners", v("advertised.listeners"))
+	if err != nil {
+		return nil, nil, err
+	}
+	late, err := parseAdvertisedListeners(config.AdvertisedListeners, v(config.AdvertisedListeners))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -206,6 +210,9 @@ func parseListeners(v config.SettingValueGetter) (clients, controllers []Listene
 		}
 		ports[e.port] = e.name
 		l := Listener{Name: e.name, Host: e.host, Port: e.port, Protocol: protocols[e.name]}
+		if a, ok := late[e.name]; ok {
+			advertised[e.name] = a
+		}
 		if a, ok := advertised[e.name]; ok {
 			l.AdvertisedHost, l.AdvertisedPort = a.host, a.port
 			delete(advertised, e.name)
@@ -238,16 +245,16 @@ func parseListeners(v config.SettingValueGetter) (clients, controllers []Listene
 
 // parseAdvertisedListeners parses advertised.listeners. Like Kafka it ignores empty items, for
 // example after a trailing comma.
-func parseAdvertisedListeners(text string) (map[string]endpoint, error) {
+func parseAdvertisedListeners(key, text string) (map[string]endpoint, error) {
 	out := map[string]endpoint{}
 	for _, item := range dropEmpty(config.SplitList(text)) {
-		e, err := parseEndpoint("advertised.listeners", item)
+		e, err := parseEndpoint(key, item)
 		if err != nil {
 			return nil, err
 		}
 		if IsWildcardHost(e.host) {
 			return nil, &Error{
-				"advertised.listeners", item,
+				key, item,
 				"clients cannot connect to " + e.host + "; name the host that they reach",
 			}
 		}

@@ -21,8 +21,9 @@ import (
 type Live struct {
 	Settings *Settings
 	Image    func() *controller.Image // Returns the newest metadata.
-	// CheckSecurity returns an error if this node cannot use the keystores that dynamic settings name.
-	CheckSecurity func(map[string]string) error
+	// CheckListeners returns an error if this node cannot go from one plan to the next, or cannot use the
+	// keystores that its dynamic settings name.
+	CheckListeners func(before, after ListenerPlan, dynamic map[string]string) error
 }
 
 // Layers returns the node's settings in an image, grouped by their source.
@@ -41,6 +42,7 @@ func (s *Settings) layers(im *controller.Image) config.LayeredSettings {
 func (l *Live) CheckDynamic(node string, after map[string]string) error {
 	layers := l.Layers(l.Image())
 	before := l.Image().ResourceConfig(controller.KindBroker, node)
+	applied := l.AppliedSettings(layers.Broker)
 	switch node {
 	case "":
 		layers.ClusterDefault = after
@@ -49,9 +51,12 @@ func (l *Live) CheckDynamic(node string, after map[string]string) error {
 		if err := l.Settings.checkCordonedDirs(after[config.CordonedLogDirs]); err != nil {
 			return err
 		}
-		if err := l.CheckSecurity(after); err != nil {
+		if err := l.checkListenerChange(before, after); err != nil {
 			return err
 		}
+		applied = l.AppliedSettings(after)
+	default:
+		applied = l.Settings.Static // Only a broker itself can check new listeners.
 	}
 	if !maps.Equal(connLimitSettings(before), connLimitSettings(after)) {
 		ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
@@ -60,7 +65,28 @@ func (l *Live) CheckDynamic(node string, after map[string]string) error {
 			return err
 		}
 	}
-	return dynamic.CheckChange(l.Settings.Static, before, after)
+	return dynamic.CheckChange(applied, before, after)
+}
+
+// checkListenerChange returns an error if this node's listeners cannot follow a change of its dynamic settings.
+func (l *Live) checkListenerChange(before, after map[string]string) error {
+	s := l.Settings
+	old, _ := s.PlanListeners(before) // Invalid settings in the metadata log must not block their correction.
+	plan, err := s.PlanListeners(after)
+	if err != nil && !maps.Equal(s.listenerSettings(before), s.listenerSettings(after)) {
+		return err
+	}
+	if err := plan.checkChangeFrom(old); err != nil {
+		return err
+	}
+	return l.CheckListeners(old, plan, after)
+}
+
+// AppliedSettings returns the static settings, overridden by those of the given dynamic settings that
+// add, remove or secure listeners.
+func (l *Live) AppliedSettings(own map[string]string) map[string]string {
+	plan, _ := l.Settings.PlanListeners(own) // After an error, none of them is applied.
+	return plan.Settings
 }
 
 // Cleaner returns the current settings of compaction.

@@ -21,6 +21,8 @@ type Security struct {
 	Listeners []security.Listener
 	// The windows over which the quotas of clients and of changes to topics are measured.
 	ClientQuotas, ControllerQuotas quota.SamplingWindow
+
+	addTLS, addSASL bool // moldau.tls or moldau.users secures every client listener.
 }
 
 // applyUsersAndTLSSettings applies the settings moldau.users and moldau.tls. On a single node,
@@ -47,24 +49,32 @@ func (s parser) applyUsersAndTLSSettings() (err error) {
 	case !addTLS && !addSASL:
 		return nil
 	}
-	for i := range s.Listeners {
-		l := &s.Listeners[i]
-		if addTLS {
-			l.Protocol = l.Protocol.WithTLS()
-		}
-		if addSASL {
-			// A SASL_SSL listener ignores ssl.client.auth without the listener prefix. Copy the
-			// value to the prefixed name, so that client certificates are still checked.
-			if auth, own := s.Static["ssl.client.auth"], l.perListenerSettingName("ssl.client.auth"); auth != "" && s.Static[own] == "" {
-				s.Static[own] = auth
-			}
-			l.Protocol = l.Protocol.WithSASL()
-		}
-	}
+	s.Security.addTLS, s.Security.addSASL = addTLS, addSASL
+	s.Listeners = s.Security.secureListeners(s.Listeners, s.Static)
 	// Remove the controller listeners without SASL, because any client could create users through
 	// them. A single node does not need a controller listener.
 	s.ControllerListeners = slices.DeleteFunc(s.ControllerListeners, func(l Listener) bool { return !l.Protocol.UsesSASL() })
 	return nil
+}
+
+// secureListeners gives client listeners the TLS and SASL that moldau.tls and moldau.users add. It changes
+// the listeners and the settings in place.
+func (s Security) secureListeners(listeners []Listener, settings map[string]string) []Listener {
+	for i := range listeners {
+		l := &listeners[i]
+		if s.addTLS {
+			l.Protocol = l.Protocol.WithTLS()
+		}
+		if s.addSASL {
+			// A SASL_SSL listener ignores ssl.client.auth without the listener prefix. Copy the
+			// value to the prefixed name, so that client certificates are still checked.
+			if auth, own := settings["ssl.client.auth"], l.perListenerSettingName("ssl.client.auth"); auth != "" && settings[own] == "" {
+				settings[own] = auth
+			}
+			l.Protocol = l.Protocol.WithSASL()
+		}
+	}
+	return listeners
 }
 
 // hasSecuredListener reports whether the settings ask for a listener with TLS or SASL. It also works

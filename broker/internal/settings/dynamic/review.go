@@ -26,7 +26,7 @@ func CheckChange(static, before, after map[string]string) error {
 			continue
 		}
 		d, known := config.LookupBrokerSetting(name)
-		if known && d.Update == config.ReadOnly {
+		if known && d.UpdateModeOf(name) == config.ReadOnly {
 			continue // The controller refuses it in Kafka's words.
 		}
 		if f, found := config.ReviewDynamicBrokerSetting(name, after[name], static); found && f.Severity != config.Harmless {
@@ -43,6 +43,8 @@ func CheckChange(static, before, after map[string]string) error {
 type Watcher struct {
 	NodeID int32
 	Static map[string]string
+	// Applied returns Static with those of the node's dynamic settings that it applies in their place. It may be nil.
+	Applied func(own map[string]string) map[string]string
 	// NoTelemetry means that the node is a broker that does not collect the metrics of clients.
 	NoTelemetry bool
 	Logger      *slog.Logger
@@ -114,13 +116,16 @@ func (w *Watcher) review(im *controller.Image, r controller.ConfigResource) (fin
 	if r.Kind == controller.KindBroker && r.Name != "" && r.Name != strconv.Itoa(int(w.NodeID)) {
 		return nil
 	}
-	set := im.ResourceConfig(r.Kind, r.Name)
+	set, static := im.ResourceConfig(r.Kind, r.Name), w.Static
+	if r.Kind == controller.KindBroker && w.Applied != nil {
+		static = w.Applied(im.ResourceConfig(r.Kind, strconv.Itoa(int(w.NodeID))))
+	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		var f config.Finding
 		var found bool
 		switch r.Kind {
 		case controller.KindBroker:
-			f, found = config.ReviewDynamicBrokerSetting(name, set[name], w.Static)
+			f, found = config.ReviewDynamicBrokerSetting(name, set[name], static)
 		case controller.KindTopic:
 			f, found = config.ReviewTopicSetting(name, set[name])
 		case controller.KindGroup:

@@ -54,6 +54,8 @@ func documentSetting(d *config.SettingDefinition) string {
 	switch {
 	case d.Instead != "":
 		return d.Doc + " In Moldau, " + d.Instead + "."
+	case d.FileOnly && d.Update == config.PerBroker && d.Name != "sasl.mechanism.inter.broker.protocol":
+		return d.Doc + " At run time it changes only for a client listener that is added or removed."
 	case d.FileOnly:
 		return d.Doc + " A change needs a restart."
 	case d.Variable() != "":
