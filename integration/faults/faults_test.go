@@ -30,6 +30,7 @@ var (
 	faultsOnly     = flag.String("faults.only", "", "the kinds of faults to draw, separated by commas, or operator; default: all")
 	faultsNodes    = flag.Int("faults.nodes", 3, "the number of nodes with which TestFaults begins: 3 or more")
 	faultsDynamic  = flag.Bool("faults.dynamic", false, "use controller.quorum.bootstrap.servers, so that the operator also changes the voters")
+	faultsJoin     = flag.Bool("faults.join", false, "begin with static voters and raise kraft.version; controllers then join by themselves")
 	faultsSecure   = flag.Bool("faults.secure", false, "use SASL_SSL on every listener, and ACLs")
 	faultsInterval = flag.Duration("faults.interval", 100*time.Millisecond, "the pause between two operations of a client of TestFaults")
 )
@@ -95,6 +96,8 @@ type faultRun struct {
 	target   cluster.PartitionState   // A partition that the first node of the current fault leads.
 	orphaned []cluster.PartitionState // The targets whose leader was killed since the last recovery.
 	quiet    *history.History         // The writes to quietTopic.
+
+	afterRise []string // With -faults.join, the arguments that the nodes get when kraft.version has risen.
 }
 
 func newFaultRun(t *testing.T) *faultRun {
@@ -109,9 +112,10 @@ func newFaultRun(t *testing.T) *faultRun {
 		addrs, controllers = append(addrs, fmt.Sprint(h.IP, ":", brokerPort)), append(controllers, fmt.Sprint(h.IP, ":", controllerPort))
 	}
 	settings := slices.Concat(cluster.HistorySettings, cluster.QuickSettings, []string{"--set", "leader.imbalance.check.interval.seconds=5"})
+	bootstrap := []string{"--set", "controller.quorum.voters=", "--set", "controller.quorum.bootstrap.servers=" + strings.Join(controllers[:spare], ",")}
+	spareController := controllers[spare]
 	if *faultsDynamic {
-		settings = append(settings, "--set", "controller.quorum.voters=",
-			"--set", "controller.quorum.bootstrap.servers="+strings.Join(controllers[:spare], ","))
+		settings = append(settings, bootstrap...)
 	} else {
 		controllers[spare] = ""
 	}
@@ -136,6 +140,9 @@ func newFaultRun(t *testing.T) *faultRun {
 	r.Start(t)
 	r.AwaitFullISR(t)
 	r.load = r.NewWorkload(t, *faultsSeed, *faultsInterval)
+	if *faultsJoin {
+		r.Controllers[spare], r.afterRise = spareController, append(bootstrap, "--set", "controller.quorum.auto.join.enable=true")
+	}
 	return r
 }
 
@@ -146,6 +153,9 @@ func (r *faultRun) injectRandomFaults(kinds []string) map[string]int {
 	r.createQuietTopic(r.BrokerIDs()[0], r.BrokerIDs()[:3])
 	r.fillQuietTopic()
 	r.awaitRecovery()
+	if *faultsJoin {
+		r.runOperatorTask("raise-kraft-version", (*faultRun).raiseKRaftVersion)
+	}
 	var deck []int
 	for end := time.Now().Add(*faultsTime); time.Now().Before(end); deck = deck[1:] {
 		if len(deck) == 0 {

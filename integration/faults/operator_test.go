@@ -204,7 +204,7 @@ func (r *faultRun) directoryID(i int) [16]byte {
 // updateVoters changes the voters of a dynamic quorum, one at a time, until they are the members with
 // their current disks.
 func (r *faultRun) updateVoters() {
-	if !*faultsDynamic {
+	if !*faultsDynamic && !*faultsJoin {
 		return
 	}
 	cluster.Retry(r.t, "the change of the voters", func(ctx context.Context) error {
@@ -215,7 +215,11 @@ func (r *faultRun) updateVoters() {
 		missing := r.Members()
 		for _, v := range q.CurrentVoters {
 			i := int(v.ReplicaID - 1)
-			if r.Outside[i] || v.ReplicaDirectoryID != r.directoryID(i) {
+			lost := !r.Outside[i] && v.ReplicaDirectoryID != r.directoryID(i)
+			if lost && *faultsJoin {
+				return fmt.Errorf("node %d has not removed its old disk", i+1)
+			}
+			if r.Outside[i] || lost {
 				req := &kmsg.RemoveRaftVoterRequest{VoterID: v.ReplicaID, VoterDirectoryID: v.ReplicaDirectoryID}
 				resp, err := req.RequestWith(ctx, r.Client.Broker(1))
 				return errors.Join(fmt.Errorf("node %d was still a voter; its removal got %+v", v.ReplicaID, resp), err)
@@ -225,10 +229,37 @@ func (r *faultRun) updateVoters() {
 		if len(missing) == 0 {
 			return nil
 		}
+		if *faultsJoin {
+			return fmt.Errorf("the nodes %v have not joined", nodeIDs(missing))
+		}
 		i, req := missing[0], kmsg.NewPtrAddRaftVoterRequest()
 		req.VoterID, req.VoterDirectoryID = int32(i+1), r.directoryID(i)
 		req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: r.hosts[i].IP, Port: controllerPort}}
 		resp, err := req.RequestWith(ctx, r.Client.Broker(1))
 		return errors.Join(fmt.Errorf("node %d was no voter; its addition got %+v", i+1, resp), err)
 	})
+}
+
+// raiseKRaftVersion makes static voters dynamic while a mishap hits the cluster. The nodes get their new
+// settings with their next start.
+func (r *faultRun) raiseKRaftVersion(nodes []int) {
+	raise := func(ctx context.Context) error {
+		req := kmsg.NewPtrUpdateFeaturesRequest()
+		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "kraft.version", MaxVersionLevel: 1, UpgradeType: 1}}
+		resp, err := req.RequestWith(ctx, r.Client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	}
+	first := make(chan error, 1)
+	go func() { first <- raise(r.t.Context()) }()
+	r.injectMishap(nodes[0])
+	r.logf("  the first request got %v", <-first)
+	cluster.Retry(r.t, "kraft.version 1", raise)
+	r.awaitRecovery()
+	for _, n := range r.Nodes {
+		n.Args = slices.Concat(n.Args, r.afterRise)
+	}
+	r.updateVoters()
 }

@@ -3,6 +3,7 @@ package procedures
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"maps"
 	"os"
@@ -20,13 +21,14 @@ import (
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
 
-var allProcedures = flag.Bool("procedures", false, "TestProcedures also plays the procedures that need Java or Linux namespaces")
+var allProcedures = flag.Bool("procedures", false, "TestProcedures also plays the procedures that are long, or need Java or Linux namespaces")
 
 // playKind says what a play needs. Only quick plays run by default.
 type playKind int
 
 const (
 	quick    playKind = iota
+	long              // It would make the default run too long.
 	withJava          // It runs Apache's tools.
 	isolated          // It uses fixed ports or paths, so it runs in its own Linux namespaces.
 )
@@ -57,14 +59,18 @@ var plays = map[string]struct {
 	"cluster.md: keep new replicas away from a broker":         {quick, playCordon},
 	"cluster.md: remove a broker":                              {withJava, playRemoveBroker},
 	"cluster.md: replace a disk":                               {quick, playReplaceDisks},
-	"cluster.md: add a controller":                             {withJava, playAddController},
-	"cluster.md: remove a controller":                          {withJava, playRemoveController},
+	"cluster.md: add a controller":                             {long, playAddController},
+	"cluster.md: remove a controller":                          {quick, playRemoveController},
+	"cluster.md: let fixed voters change":                      {long, playAllowVoterChanges},
+	"cluster.md: let controllers join by themselves":           {long, playAutoJoin},
 	"cluster.md: give a controller another address":            {quick, playNewControllerAddresses},
 
-	"operations.md: The admin listener": {isolated, playAdminListener},
-	"operations.md: Health checks":      {quick, playRestartWithReadyz},
-	"operations.md: Logs":               {isolated, playLogLevel},
-	"operations.md: systemd":            {isolated, playSystemd},
+	"operations.md: The admin listener":       {isolated, playAdminListener},
+	"operations.md: Health checks":            {quick, playRestartWithReadyz},
+	"operations.md: Logs":                     {isolated, playLogLevel},
+	"operations.md: Add or remove a listener": {long, playChangeListeners},
+	"operations.md: Upgrade, and go back":     {long, playUpgrade},
+	"operations.md: systemd":                  {isolated, playSystemd},
 
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
@@ -101,7 +107,7 @@ func TestProcedures(t *testing.T) {
 		t.Run(strings.ReplaceAll(name, ",", ""), func(t *testing.T) {
 			kind := plays[name].kind
 			if kind != quick && !*allProcedures {
-				t.Skip("a procedure that needs Java or Linux namespaces; run make check WHAT=procedures")
+				t.Skip("a procedure that is long, or needs Java or Linux namespaces; run make check WHAT=procedures")
 			}
 			t.Parallel()
 			if kind == isolated && !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
@@ -223,12 +229,26 @@ func (s *shell) wantOutput(out, pattern string) []string {
 	return match
 }
 
+// awaitOutput repeats a command until it succeeds and prints the text.
+func (s *shell) awaitOutput(command func() (string, error), text string) {
+	s.t.Helper()
+	cluster.Retry(s.t, "the output "+text, func(context.Context) error {
+		if out, err := command(); err != nil || !strings.Contains(out, text) {
+			return errors.Join(err, errors.New(out))
+		}
+		return nil
+	})
+}
+
+// loadInterval is the pause between two operations of a client.
+const loadInterval = 100 * time.Millisecond
+
 // underLoad calls work while the clients of TestHistory run. Then it checks the cluster's liveness and
 // all that the clients have seen.
 func (s *shell) underLoad(work func()) {
 	s.t.Helper()
 	s.AwaitFullISR(s.t)
-	load := s.NewWorkload(s.t, 1, 100*time.Millisecond)
+	load := s.NewWorkload(s.t, 1, loadInterval)
 	load.RunClientsDuring(func() {
 		load.AwaitProgress()
 		s.AwaitFullISR(s.t)
