@@ -21,7 +21,7 @@ import (
 // that serves PLAINTEXT on localhost:9092.
 type Config struct {
 	// Dir is the data directory. If it is missing or empty, it is created and formatted. It
-	// overrides Kafka's log.dirs.
+	// overrides Kafka's log.dirs. For several directories, leave it empty and set log.dirs in Settings.
 	Dir string
 	// Listen is the HOST:PORT of a single client listener; port 0 takes a free port. If
 	// set, it overrides Kafka's listeners and advertised.listeners.

@@ -25,7 +25,7 @@ type FeatureLevel struct {
 	Level int16
 }
 
-// Format formats the configured data directory and returns the initial feature levels. Broker.Run
+// Format formats those of the configured data directories that are not formatted, and returns the initial feature levels. Broker.Run
 // formats an empty directory automatically. Call Format only to choose the cluster id, the initial
 // voters or the initial SCRAM users (KIP-900). Package protocol/scram creates the users'
 // credentials.

@@ -126,13 +126,15 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	return nil
 }
 
-// ForgetEarlierLog removes the offsets of a deleted log with the same name from the checkpoints. Until then,
-// a start after a crash would think that this empty log has lost records.
-func (l *Log) ForgetEarlierLog() error { return l.store.rewriteCheckpointsIfAheadOfLog(l) }
+// ForgetEarlierLog removes the offsets of a deleted log with the name of l from the checkpoints. Until then,
+// a start after a crash would think that the empty log l has lost records. l may be in another store.
+func (s *Store) ForgetEarlierLog(l *Log) error { return s.rewriteCheckpointsIfAheadOfLog(l) }
 
 // writeCleanerCheckpoint writes the log cleaner's checkpoint. An offset that is too high is safe in this
 // file: it only makes compaction skip some records.
 func (s *Store) writeCleanerCheckpoint() error {
+	s.pointsFile.Lock()
+	defer s.pointsFile.Unlock()
 	return s.cleaned.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.everCompacted.Load() },
 		func(p checkpointOffsets) int64 { return p.cleaned }))
 }

@@ -64,6 +64,7 @@ func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compa
 
 // compactionRound is one round of compaction of one log. Only the cleaner's goroutine uses it.
 type compactionRound struct {
+	home *Store // The store whose cleaner runs the round.
 	ctx  context.Context
 	log  *Log
 	now  time.Time
@@ -97,12 +98,12 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	// Write the recovery point to disk before compacting, because compaction can leave an offset gap
 	// between segments. If the gap were above the stored recovery point and compaction were later
 	// turned off, crash recovery would mistake the gap for lost records (see checkOffsetGapAfterSegment).
-	if err := c.log.store.writeOffsetCheckpoints(); err != nil {
+	if err := c.log.Store().writeOffsetCheckpoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	// Gaps below the recovery point look like lost files, unless the cleaner's checkpoint names the log.
 	if !c.log.everCompacted.Swap(true) {
-		if err := c.log.store.writeCleanerCheckpoint(); err != nil {
+		if err := c.log.Store().writeCleanerCheckpoint(); err != nil {
 			c.log.everCompacted.Store(false)
 			return compact.Stats{}, 0, err
 		}
@@ -122,6 +123,9 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 func (c *compactionRound) errIfStopped() error {
 	l := c.log
 	if c.ctx.Err() != nil || l.closed.Load() || l.Err() != nil || l.state.Load().cuts != c.st.cuts || !l.config.Load().Compact {
+		return errCleaningStopped
+	}
+	if l.moving.Load() || l.Store() != c.home { // After a move, the log belongs to another cleaner.
 		return errCleaningStopped
 	}
 	return nil
@@ -421,7 +425,7 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	var gone []int64
 	for _, seg := range sources {
 		paths, err := seg.MarkDeleted()
-		l.store.scheduleFileDeletion(due, paths...)
+		l.Store().scheduleFileDeletion(due, paths...)
 		if err != nil {
 			return err
 		}

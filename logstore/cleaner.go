@@ -114,7 +114,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
-		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || except[l] {
+		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || l.moving.Load() || except[l] {
 			continue
 		}
 		st := l.state.Load()
@@ -130,10 +130,10 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		if !p.ShouldRun(logConfig.compactionRules()) || best != nil && p.DirtyRatio() <= bestRound.plan.DirtyRatio() {
 			continue
 		}
-		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
+		c := compactionRound{home: s, ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
 		best, bestRound = l, &plannedCompaction{c, p, list}
 	}
-	s.metrics.setCleanerGauges(ratio, damaged)
+	s.metrics.setCleanerGauges(s, ratio, damaged)
 	return best, bestRound, best != nil
 }
 

@@ -6,6 +6,17 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
 
+// CreateFiles gives a log without records its directory, so that people and tools see where it is.
+func (l *Log) CreateFiles() error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil || l.onDisk.Load() {
+		return err
+	}
+	l.writer.touched = true
+	return l.createFiles()
+}
+
 // createFiles creates the directory and files of a log before the first append. The topic id is
 // written before any data.
 func (l *Log) createFiles() error {
@@ -24,7 +35,7 @@ func (l *Log) createFiles() error {
 	l.sync.names.recordChange()
 	// Correct the checkpoint files, because they may still contain the offsets of a deleted log with
 	// the same name.
-	if err := l.store.rewriteCheckpointsIfAheadOfLog(l); err != nil {
+	if err := l.Store().rewriteCheckpointsIfAheadOfLog(l); err != nil {
 		return err
 	}
 	l.onDisk.Store(true)
@@ -38,18 +49,25 @@ func (l *Log) makeDir() error {
 	if l.sync.dirMade.Load() > 0 {
 		return nil // An earlier attempt created it.
 	}
-	if _, err := l.fs.Stat(l.Dir()); err == nil {
-		to := l.store.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
-		l.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", l.Dir()), slog.String("to", to))
-		if err := l.fs.Rename(l.Dir(), to); err != nil {
-			return err
-		}
+	if err := l.Store().strayIfExists(l); err != nil {
+		return err
 	}
 	if err := l.fs.MkdirAll(l.Dir(), 0o755); err != nil {
 		return err
 	}
-	l.sync.dirMade.Store(l.store.dirs.recordChange())
+	l.sync.dirMade.Store(l.Store().dirs.recordChange())
 	return nil
+}
+
+// strayIfExists renames a directory of the store that has the name of l, but is not l's.
+func (s *Store) strayIfExists(l *Log) error {
+	from := s.pathInDataDir(l.name())
+	if _, err := s.fs.Stat(from); err != nil {
+		return nil
+	}
+	to := s.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
+	s.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", from), slog.String("to", to))
+	return s.fs.Rename(from, to)
 }
 
 // SetTopicID sets the topic id of a log whose directory has none.

@@ -234,7 +234,7 @@ func (l *Log) syncDirectories() error {
 	if err != nil {
 		return err
 	}
-	return l.store.dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.store.dir) })
+	return l.Store().dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.Store().dir) })
 }
 
 // syncFile syncs a file, if it exists.
@@ -284,7 +284,7 @@ func (l *Log) rewindFlushedOffset(offset int64) error {
 	l.mu.Lock()
 	l.mu.unflushed, l.mu.dirtySince = 0, time.Time{}
 	l.mu.Unlock()
-	return l.store.rewriteCheckpointsIfAheadOfLog(l)
+	return l.Store().rewriteCheckpointsIfAheadOfLog(l)
 }
 
 // isFlushIntervalExceeded reports whether the oldest record that is not synced is older than

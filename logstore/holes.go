@@ -252,6 +252,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			}
 			if err == nil {
 				l.writer.touched = true
+				l.rewrites.Add(1)
 				err = seg.SkipHole(h, markers)
 			}
 			if err != nil {

@@ -1,35 +1,60 @@
 package logstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// lastStartName is the file that names the last start of a broker on this directory. It has one line:
-// the broker epoch, a space, and the incarnation id in hexadecimal. Apache Kafka ignores the file.
+// lastStartName is the file that names the last start of a broker on this directory. Its first line has
+// the broker epoch, a space, and the incarnation id in hexadecimal. Each further line has a broker epoch
+// and a directory id in the same form. Apache Kafka ignores the file.
 const lastStartName = ".moldau_last_start"
 
-// LastStart returns the values of the last RecordStart on this directory. ok is false if they are unknown.
-func (s *Store) LastStart() (brokerEpoch int64, incarnation [16]byte, ok bool) {
-	text, err := vfs.ReadFile(s.fs, s.pathInDataDir(lastStartName))
-	if err != nil {
-		return 0, incarnation, false
+// Start describes a start of a broker.
+type Start struct {
+	BrokerEpoch int64
+	Incarnation [16]byte
+	// Dirs has, by directory id, the broker epoch of the last start in which each directory of the node
+	// took part. Only the directory of the metadata log has it, and only if there are others.
+	Dirs map[[16]byte]int64
+}
+
+// LastStart returns the value of the last RecordStart on this directory. ok is false if it is unknown.
+func (s *Store) LastStart() (last Start, ok bool) {
+	text, _ := vfs.ReadFile(s.fs, s.pathInDataDir(lastStartName))
+	for line := range strings.Lines(string(text)) {
+		var epoch int64
+		var id []byte
+		switch _, err := fmt.Sscanf(line, "%d %x\n", &epoch, &id); {
+		case err != nil || len(id) != len(last.Incarnation):
+			return Start{}, false
+		case ok:
+			last.Dirs[[16]byte(id)] = epoch
+		default:
+			last, ok = Start{epoch, [16]byte(id), map[[16]byte]int64{}}, true
+		}
 	}
-	var id []byte
-	_, err = fmt.Sscanf(string(text), "%d %x\n", &brokerEpoch, &id)
-	return brokerEpoch, incarnation, copy(incarnation[:], id) == len(incarnation) && err == nil
+	return last, ok
 }
 
 // RecordStart durably stores the registration of the running broker. With it, a later start can notice
 // that the directory was replaced by an older copy. A failure is only logged, because a broker must be
 // able to start on a full disk.
-func (s *Store) RecordStart(brokerEpoch int64, incarnation [16]byte) {
+func (s *Store) RecordStart(start Start) {
 	path := s.pathInDataDir(lastStartName)
-	err := vfs.WriteFileAtomic(s.fs, path, fmt.Appendf(nil, "%d %x\n", brokerEpoch, incarnation))
+	text := fmt.Appendf(nil, "%d %x\n", start.BrokerEpoch, start.Incarnation)
+	for _, id := range slices.SortedFunc(maps.Keys(start.Dirs), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }) {
+		text = fmt.Appendf(text, "%d %x\n", start.Dirs[id], id)
+	}
+	err := vfs.WriteFileAtomic(s.fs, path, text)
 	if err == nil {
 		return
 	}

@@ -28,7 +28,8 @@ type LogPosition struct {
 // AppendAsFollower, Truncate, TruncateFully, AssignEpoch, SetHighWatermark, AdvanceStartOffset,
 // SetTopicID and SetConfig, and never concurrently. Any goroutine may call the other methods.
 type Log struct {
-	store     *Store
+	store     *Store                // Opened the log. Use it only for what all stores of a node share.
+	home      atomic.Pointer[Store] // Has the log's files; see Store.
 	fs        vfs.FS
 	pool      *segment.FilePool
 	logger    *slog.Logger
@@ -47,6 +48,9 @@ type Log struct {
 	// everCompacted is true once compaction has begun. From then on a gap between segments proves no loss.
 	everCompacted atomic.Bool
 	damaged       atomic.Bool // Compaction found a damaged batch and skips this log.
+
+	moving   atomic.Bool  // A Move copies the files, so compaction must leave them alone.
+	rewrites atomic.Int64 // How often batches were changed in place or compacted; see rewriteCount.
 
 	doubtfulEnd *int64      // Set by the start if the last batch may have a damaged offset; see CheckEnd.
 	hasAside    atomic.Bool // writer.aside is not empty.
@@ -267,6 +271,9 @@ func (l *Log) Partition() int32 { return l.partition }
 
 // Dir returns the directory of the partition. The first append creates it.
 func (l *Log) Dir() string { return l.dir.Path() }
+
+// Store returns the store that has the log. A Move changes it.
+func (l *Log) Store() *Store { return l.home.Load() }
 
 // TopicID returns the topic id, or zero if it is unknown.
 func (l *Log) TopicID() [16]byte {

@@ -68,7 +68,9 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	})
 	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, s.writeHighWatermarks)
 	every(s.opt.PointsInterval, &s.upkeep.points, s.writeOffsetCheckpoints)
-	every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
+	if s.opt.Sibling == nil {
+		every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
+	}
 	errs = append(errs, s.runScheduledFileDeletions(now))
 	return errors.Join(errs...)
 }
@@ -97,7 +99,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	for _, l := range logs {
 		// Add the elapsed time to "now", because checking all logs may have taken long. Otherwise the
 		// files would be deleted before Config.FileDeleteDelay has passed.
-		errs = append(errs, ignoreClosedOrFailedLogError(l.deleteFilesOfRemovedSegments(now.Add(s.now().Sub(began)))))
+		errs = append(errs, ignoreClosedOrFailedLogError(l.deleteFilesOfRemovedSegments(s, now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
 }

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,6 +26,8 @@ type Metrics struct {
 	CompactedRecords  prometheus.Counter   // moldau_logstore_compacted_records_total
 	DirtyRatio        prometheus.Gauge     // moldau_logstore_max_dirty_ratio
 	UncompactableLogs prometheus.Gauge     // moldau_logstore_uncompactable_logs
+
+	cleaners sync.Map // The cleanerFindings of each *Store.
 }
 
 // NewMetrics registers the metrics with reg.
@@ -87,13 +90,26 @@ func (m *Metrics) initCompactionMetrics() {
 	})
 }
 
-// setCleanerGauges records the highest dirty ratio and the number of damaged logs that the
-// log cleaner found.
-func (m *Metrics) setCleanerGauges(ratio float64, damaged int) {
-	if m != nil {
-		m.DirtyRatio.Set(ratio)
-		m.UncompactableLogs.Set(float64(damaged))
+// cleanerFindings is what the cleaner of one store has found.
+type cleanerFindings struct {
+	ratio   float64
+	damaged int
+}
+
+// setCleanerGauges records the highest dirty ratio and the number of damaged logs that the cleaner of a
+// store found. The gauges cover all stores.
+func (m *Metrics) setCleanerGauges(s *Store, ratio float64, damaged int) {
+	if m == nil {
+		return
 	}
+	m.cleaners.Store(s, cleanerFindings{ratio, damaged})
+	var all cleanerFindings
+	for _, v := range m.cleaners.Range {
+		f := v.(cleanerFindings)
+		all = cleanerFindings{max(all.ratio, f.ratio), all.damaged + f.damaged}
+	}
+	m.DirtyRatio.Set(all.ratio)
+	m.UncompactableLogs.Set(float64(all.damaged))
 }
 
 func (m *Metrics) observeCompaction(s compact.Stats, took time.Duration) {

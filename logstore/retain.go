@@ -168,14 +168,14 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 }
 
 // deleteFilesOfRemovedSegments deletes the files of segments that retention has removed from the log.
-// The new log start offset must already be durable.
+// The new log start offset must already be durable in the store s.
 //
 // The metadata log does not store its start offset; it starts at its oldest segment file. Its
 // segments are therefore deleted one at a time, so that a crash cannot leave a gap.
-func (l *Log) deleteFilesOfRemovedSegments(now time.Time) error {
+func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.checkWritableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil || l.Store() != s {
 		return err
 	}
 	doomed := l.writer.retired

@@ -80,6 +80,7 @@ func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	defer l.list.Unlock()
 	l.list.changing--
+	l.rewrites.Add(1)
 	return err
 }
 

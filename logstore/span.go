@@ -3,6 +3,9 @@ package logstore
 import (
 	"io"
 	"net"
+	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/mmap"
@@ -19,7 +22,8 @@ type openSegmentByteRange struct {
 	seg      *segment.Segment
 	handle   *segment.FileHandle
 	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
-	bytes    []byte        // The span's bytes within the memory mapping.
+	bytes    []byte        // The span's bytes within the memory mapping, or within loaded.
+	loaded   *[]byte       // Set by BatchSpan.Load.
 	at       LogPosition   // First offset asked for, and position of the first batch.
 	n        int64
 	held     int64 // Size of the omitted partial batch; see OmittedPartialBatchBytes.
@@ -60,6 +64,24 @@ func (s BatchSpan) ShrinkToByteRange(from, to int) {
 	s.r.n, s.r.held = int64(to-from), 0
 }
 
+// loadedSpans holds the buffers of BatchSpan.Load.
+var loadedSpans = sync.Pool{New: func() any { return new([]byte) }}
+
+// Load reads the span into memory, so that sending it cannot wait for the disk. Call it before the span is
+// used, and after ShrinkToByteRange.
+func (s BatchSpan) Load() error {
+	if s.r == nil {
+		return nil
+	}
+	buf := loadedSpans.Get().(*[]byte)
+	*buf = slices.Grow((*buf)[:0], s.Len())[:s.Len()]
+	if err := s.CopyTo(*buf); err != nil {
+		return &StorageError{Op: "read", Dir: filepath.Dir(s.r.seg.DataFilePath()), Err: err}
+	}
+	s.r.loaded, s.r.bytes = buf, *buf
+	return nil
+}
+
 // AppendMmapBuffers appends this range of the segment file to dst, as read-only memory-mapped
 // slices. Pass the slices only to system calls such as writev, because Go code that reads them
 // crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
@@ -69,7 +91,7 @@ func (s BatchSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 		return dst, true
 	}
 	r := s.r
-	if r.mapping == nil {
+	if r.bytes == nil {
 		m, bytes, ok := r.handle.PinMemoryMapping(r.at.Position + r.n)
 		if !ok {
 			return dst, false
@@ -80,10 +102,10 @@ func (s BatchSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 }
 
 // File returns the descriptor of the segment file and the byte position at which the batches start,
-// for use with sendfile. ok is false if s is empty or the file system has no file descriptors. The
+// for use with sendfile. ok is false if s is empty or loaded, or the file system has no file descriptors. The
 // descriptor is valid until Release.
 func (s BatchSpan) File() (fd uintptr, offset int64, ok bool) {
-	if s.r == nil {
+	if s.r == nil || s.r.loaded != nil {
 		return 0, 0, false
 	}
 	fd, ok = s.r.handle.Fd()
@@ -99,7 +121,7 @@ func (s BatchSpan) ReadAt(p []byte, off int64) (int, error) {
 	if short {
 		p = p[:s.r.n-off]
 	}
-	n, err := s.r.handle.ReadAt(p, s.r.at.Position+off)
+	n, err := s.r.readAt(p, off)
 	if err == nil && short {
 		err = io.EOF
 	}
@@ -111,8 +133,15 @@ func (s BatchSpan) CopyTo(p []byte) error {
 	if s.r == nil {
 		return nil
 	}
-	_, err := s.r.handle.ReadAt(p[:s.r.n], s.r.at.Position)
+	_, err := s.r.readAt(p[:s.r.n], 0)
 	return err
+}
+
+func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
+	if r.loaded != nil {
+		return copy(p, r.bytes[off:]), nil
+	}
+	return r.handle.ReadAt(p, r.at.Position+off)
 }
 
 // Release ends this reader's use of the segment file and its memory mapping. It also drops the
@@ -126,6 +155,9 @@ func (s BatchSpan) Release() {
 	if r.mapping != nil {
 		_ = r.mapping.ReleasePages(r.at.Position, r.n) // If this fails, it only costs memory.
 		r.mapping.Unpin()
+	}
+	if r.loaded != nil {
+		loadedSpans.Put(r.loaded)
 	}
 	r.handle.Unpin()
 }

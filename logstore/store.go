@@ -39,6 +39,9 @@ type Options struct {
 	// MaxMaps is the maximum number of memory mappings. When the limit is reached, files are read with
 	// system calls instead. Default 16384, a quarter of Linux's default limit per process.
 	MaxMaps int
+	// Sibling is an open store of the same node, or nil. Both then share the limits of the sibling, and
+	// logs can move between them. FS must be the same.
+	Sibling *Store
 
 	// HighWatermarkInterval is how often the high watermarks are checkpointed. Default 5 s. It
 	// corresponds to Kafka's replica.high.watermark.checkpoint.interval.ms.
@@ -122,6 +125,7 @@ type Store struct {
 	// nil.
 	points   map[partitionKey]checkpointOffsets
 	manifest map[partitionKey]shutdownManifestEntry
+	futures  []Future // Set by Load.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -141,7 +145,7 @@ type Store struct {
 	dirs   dirSyncTracker // Tracks unsynced creations of partition directories; one sync covers many.
 
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
-	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; used only by the cleaner.
+	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; guarded by pointsFile.
 	highWatermarks offsetCheckpointFile // The high watermark checkpoint; guarded by pointsFile.
 	retentionRun   sync.Mutex           // Held by ApplyRetention.
 	cleanerTurn    chan struct{}        // Holds a token while logs are compacted.
@@ -177,6 +181,9 @@ func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
 	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
+	if o.Sibling != nil {
+		s.pool = o.Sibling.pool
+	}
 	s.random.Rand = o.Rand
 	binary.NativeEndian.PutUint64(s.cleanerSecret[:], o.Rand.Uint64())
 	binary.NativeEndian.PutUint64(s.cleanerSecret[8:], o.Rand.Uint64())
@@ -370,6 +377,21 @@ func (s *Store) Log(topic string, partition int32) (*Log, bool) {
 	return l, ok
 }
 
+// Has reports whether the store has a log of the partition, or one that Load could not open.
+func (s *Store) Has(topic string, partition int32) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := partitionKey{topic, partition}
+	return s.mu.logs[key] != nil || s.mu.failed[key] != nil
+}
+
+// LogCount returns the number of logs, without the metadata log.
+func (s *Store) LogCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.logs)
+}
+
 // Logs returns all logs except the metadata log, in no order.
 func (s *Store) Logs() []*Log {
 	s.mu.Lock()
@@ -411,6 +433,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	l := &Log{store: s, fs: s.fs, pool: s.pool, logger: s.logger, topic: topic, partition: partition}
+	l.home.Store(s)
 	l.dir = segment.NewSharedDirPath(s.pathInDataDir(partitionDirName(topic, partition)))
 	cfg = cfg.withDefaults()
 	l.config.Store(&cfg)
@@ -427,22 +450,18 @@ func (l *Log) initEmpty(now time.Time) {
 
 // DeleteLog closes a log and renames its directory immediately. The store deletes the directory after
 // Config.FileDeleteDelay, so reads that are in progress can finish.
-func (s *Store) DeleteLog(l *Log) error { return s.closeAndRenameLog(l, deleteSuffix) }
+func (s *Store) DeleteLog(l *Log) error { return l.closeAndRename(deleteSuffix) }
 
 // MarkLogAsStray closes a log and renames its directory to one that ends in -stray. Nothing is
 // deleted.
-func (s *Store) MarkLogAsStray(l *Log) error { return s.closeAndRenameLog(l, straySuffix) }
+func (s *Store) MarkLogAsStray(l *Log) error { return l.closeAndRename(straySuffix) }
 
-// closeAndRenameLog closes a log and gives its directory a name that ends in suffix.
-func (s *Store) closeAndRenameLog(l *Log, suffix string) error {
+// closeAndRename closes a log and gives its directory a name that ends in suffix.
+func (l *Log) closeAndRename(suffix string) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	s.mu.Lock()
-	key := partitionKey{l.topic, l.partition}
-	if s.mu.logs[key] == l {
-		delete(s.mu.logs, key)
-	}
-	s.mu.Unlock()
+	s := l.Store() // Only now, because the log may have been moving.
+	s.drop(l)
 	if l.closed.Load() {
 		return nil
 	}

@@ -97,7 +97,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		case kind == strayDir:
 			s.logger.Warn("directory of an unassigned partition found, delete it if you do not need its records", slog.String("path", path))
 		case kind == futureDir:
-			s.logger.Warn("directory of an unfinished partition move ignored", slog.String("path", path))
+			s.addFuture(partitionKey{topic, partition}, path)
 		case topic == metadataTopic && partition != 0:
 			s.logger.Warn("directory ignored: the metadata log has only partition 0", slog.String("path", path))
 		case topic == metadataTopic:

@@ -231,7 +231,7 @@ func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) 
 	for _, s := range doomed {
 		l.store.metrics.countRemovedBytes(s.Size())
 		paths, err := s.MarkDeleted()
-		l.store.scheduleFileDeletion(due, paths...)
+		l.Store().scheduleFileDeletion(due, paths...)
 		if err != nil {
 			return l.wrapIOError("remove a segment", err)
 		}

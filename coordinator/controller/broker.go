@@ -226,12 +226,17 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 	ses := s.sessionForBroker(b)
 	ses.contact = st.Now
 	current := s.currentBrokerState(b, ses)
-	next := s.nextBrokerState(current, b, ses, req)
-	recs, next := s.changeBrokerState(st, current, next, b)
-	ses.offset = req.CurrentMetadataOffset
+	var recs []metadata.Record
 	if s.level.SupportsReplicaLogDirs() {
-		recs = append(recs, s.shrinkISRsForOfflineDirs(b, req.OfflineLogDirs)...)
+		recs = s.shrinkISRsForOfflineDirs(b, req.OfflineLogDirs)
 	}
+	// A change of state waits for the next heartbeat. It would not see these records, and could elect a
+	// replica in an offline directory.
+	next := current
+	if len(recs) == 0 {
+		recs, next = s.changeBrokerState(st, current, s.nextBrokerState(current, b, ses, req), b)
+	}
+	ses.offset = req.CurrentMetadataOffset
 	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
 		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
 	}

@@ -75,19 +75,31 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have damaged records."
           description: They are copied again when another replica is in sync. Check the disk.
+      - alert: MoldauDiskOffline
+        expr: moldau_logstore_disk_offline > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The directory {{ $labels.dir }} of {{ $labels.instance }} is offline."
+          description: Mend, mount or replace its disk, and restart the node.
+      - alert: MoldauDiskFull
+        expr: moldau_logstore_disk_full > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The directory {{ $labels.dir }} of {{ $labels.instance }} is full and refuses producers."
+          description: Enlarge the volume, lower the retention, or move replicas.
       - alert: MoldauDiskAlmostFull
         expr: moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has less than 10% of its disk left."
+          summary: "{{ $labels.instance }} has less than 10% of {{ $labels.dir }} left."
           description: Enlarge the volume or lower the retention.
       - alert: MoldauDiskFillingUp
         expr: predict_linear(moldau_logstore_disk_free_bytes[6h], 24 * 3600) < 0 and moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.4
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} will be full within a day."
+          summary: "The disk {{ $labels.dir }} of {{ $labels.instance }} will be full within a day."
           description: Enlarge the volume or lower the retention.
       - alert: MoldauCompactionStopped
         expr: moldau_logstore_uncompactable_logs > 0

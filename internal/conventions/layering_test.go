@@ -152,6 +152,7 @@ var purePackages = []string{
 	"broker/internal/control/formation", "broker/internal/control/lifecycle", "broker/internal/replica/state", "broker/internal/replica/fetchsession",
 	"broker/internal/control/quorum/kraft",
 	"broker/internal/share/inflight",
+	"broker/internal/logdir/policy",
 	"broker/internal/observe/telemetry/clients",
 	"internal/service/registry/record", "internal/service/registry/state",
 	"logstore/compact",

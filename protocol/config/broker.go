@@ -118,6 +118,8 @@ const (
 	ConsoleRemote       = "moldau.console.remote"
 	ConsoleListener     = "moldau.console.listener"
 	AcceptUnsupported   = "moldau.accept.unsupported"
+	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
+	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
@@ -137,6 +139,14 @@ func moldauOnlySettings() []*SettingDefinition {
 			Doc: "How a produced batch is checked: full reads every record, as Kafka does; " +
 				"header trusts the client beyond header and checksum.",
 			check: enumValidator("full", "header"),
+		},
+		{
+			Name: DirHangTimeout, Type: Long, Default: "30000", Class: Works, check: minValidator(0),
+			Doc: "How long one of several directories may give no answer before it goes offline; 0 waits without a limit.",
+		},
+		{
+			Name: DirReserveBytes, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
+			Doc: "The free space of each data directory that producers cannot use. -1 means 5 % of its volume, at most 256 MiB; 0 means none.",
 		},
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,

@@ -9,14 +9,12 @@ func clusterSettings() []*SettingDefinition {
 			Instead: "every valid change of settings is allowed",
 		},
 		{
-			Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: "11", Class: Ignored,
-			Doc:     "Quota of moves between data directories, which are not served yet.",
-			Instead: noThrottle,
+			Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: "11", Class: Inert,
+			Doc: "Window of the throttle of moves between data directories. Moldau paces each step and needs none.",
 		},
 		{
-			Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
-			Doc:     "Quota of moves between data directories, which are not served yet.",
-			Instead: noThrottle,
+			Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Inert,
+			Doc: "Window of the throttle of moves between data directories. Moldau paces each step and needs none.",
 		},
 		{
 			Name: "auto.create.topics.enable", Type: Boolean, Default: "true", Class: Works,
@@ -149,7 +147,7 @@ func clusterSettings() []*SettingDefinition {
 		},
 		{
 			Name: "metadata.log.dir", Type: String, NoDefault: true, Class: Works,
-			Doc: "The directory of the metadata log. The start is refused unless it is the data directory.",
+			Doc: "The directory of the metadata log; by default the first of log.dirs.",
 		},
 		{
 			Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: "20971520", Class: Works,
@@ -198,9 +196,8 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "What this node is: broker, controller, or both.", check: listValidator(false, "broker", "controller"),
 		},
 		{
-			Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
+			Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, Internal: true,
 			Doc: "How many bytes a second a broker moves between its data directories.", check: minValidator(0),
-			Instead: noThrottle, Tolerated: true,
 		},
 		{
 			Name: "replica.fetch.backoff.ms", Type: Int, Default: "1000", Class: Works,

@@ -59,13 +59,12 @@ func logSettings() []*SettingDefinition {
 			Doc: "The data directory, when log.dirs is not set.",
 		},
 		{
-			Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000", Class: Ignored,
-			Doc:     "How long a broker waits to report a failed directory; with one directory the broker stops serving it.",
-			Instead: "a broker stops at once if a failed disk keeps it from leading a partition",
+			Name: "log.dir.failure.timeout.ms", Type: Long, Default: "30000", Class: Works, check: minValidator(1),
+			Doc: "A broker stops if it cannot tell the controller of a failed directory within this time.",
 		},
 		{
 			Name: "log.dirs", Type: List, NoDefault: true, Class: Works,
-			Doc: "The data directory; Moldau supports only one.",
+			Doc: "The data directories, usually one for each disk.",
 		},
 		{Name: "log.flush.interval.messages", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: minValidator(1)},
 		{Name: "log.flush.interval.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide, check: minValidator(0)},

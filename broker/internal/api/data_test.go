@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -39,7 +40,7 @@ func newNode(t *testing.T, brokers int) *testNode {
 		t.Fatal(err)
 	}
 	n := &testNode{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
-	n.manager = replica.New(replica.Options{Store: store, NodeID: 1})
+	n.manager = replica.New(replica.Options{Dirs: logdir.Single(store, nil), NodeID: 1})
 	t.Cleanup(func() {
 		if err := n.manager.CloseUncleanly(); err != nil {
 			t.Error(err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/observe/telemetry"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
@@ -88,8 +89,8 @@ type Settings interface {
 	// CheckDynamic returns an error if a node cannot use the given dynamic settings instead of its
 	// current ones. The node is a node id, or "" for all brokers.
 	CheckDynamic(node string, after map[string]string) error
-	// IsDirCordoned reports whether the data directory accepts no new replicas (KIP-1066).
-	IsDirCordoned() bool
+	// IsDirCordoned reports whether a data directory accepts no new replicas (KIP-1066).
+	IsDirCordoned(path string) bool
 }
 
 // Controller reaches the active controller.
@@ -154,7 +155,9 @@ type ControllerSender func(context.Context, kmsg.Request) (kmsg.Response, error)
 type ReplicaManager interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
 	Partitions() iter.Seq[*replica.Partition]
-	LogDir() replica.LogDir
+	Dirs() []*logdir.Dir
+	Moves() []replica.MoveProgress
+	MoveReplica(topic string, n int32, to *logdir.Dir) error
 }
 
 // brokerSettings returns the current settings of this broker.

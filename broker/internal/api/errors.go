@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/fetchsession"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
@@ -75,7 +76,7 @@ func replicaErrorCode(err error) (int16, bool) {
 	case isErrorOfType[*replica.NotLeaderError](err), isErrorOfType[*replica.UnknownReplicaError](err), isErrorOfType[*replica.StaleBrokerEpochError](err):
 		return kerr.NotLeaderForPartition.Code, true
 	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err),
-		isErrorOfType[*logstore.DamagedError](err):
+		isErrorOfType[*logstore.DamagedError](err), errors.Is(err, logdir.ErrFull), errors.Is(err, logdir.ErrStalled):
 		return kerr.KafkaStorageError.Code, true
 	case isErrorOfType[*logstore.OffsetOutOfRangeError](err), isErrorOfType[*replica.AppendConditionError](err):
 		return kerr.OffsetOutOfRange.Code, true

@@ -72,7 +72,7 @@ func (f *Fake) Features() Features                                 { return f.On
 func (f *Fake) Layers(im *controller.Image) config.LayeredSettings { return f.OnLayers(im) }
 func (f *Fake) CheckDynamic(string, map[string]string) error       { return nil }
 func (f *Fake) RaiseKRaftVersion(context.Context, bool) error      { return nil }
-func (f *Fake) IsDirCordoned() bool                                { return false }
+func (f *Fake) IsDirCordoned(string) bool                          { return false }
 func (f *Fake) IsActive() bool                                     { return f.OnIsActive() }
 func (f *Fake) Describe(ctx context.Context) (QuorumState, error)  { return f.OnDescribe(ctx) }
 func (f *Fake) UsesLocalAddress(listener string) bool              { return f.OnUsesLocalAddress(listener) }

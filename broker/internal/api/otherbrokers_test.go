@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
@@ -292,12 +293,16 @@ type brokenReplicas struct {
 
 func (b brokenReplicas) Partition(string, int32) (*replica.Partition, error) { return nil, b.err }
 
-func (b brokenReplicas) LogDir() replica.LogDir {
-	return replica.LogDir{Path: "/data", Err: b.err, TotalBytes: -1, UsableBytes: -1}
+func (b brokenReplicas) Dirs() []*logdir.Dir {
+	set := logdir.New(logdir.Options{Paths: []string{"/data"}, MetadataPath: "/data"})
+	set.Metadata.Fail(b.err)
+	return set.Dirs
 }
 
-func (b brokenReplicas) Partitions() iter.Seq[*replica.Partition] {
-	panic("a directory that cannot be read")
+func (brokenReplicas) Moves() []replica.MoveProgress { return nil }
+
+func (brokenReplicas) Partitions() iter.Seq[*replica.Partition] {
+	return func(func(*replica.Partition) bool) {}
 }
 
 // TestPartitionsThatAreNotHere checks each API's error code for a partition that is in the metadata

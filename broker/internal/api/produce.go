@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -316,7 +317,7 @@ func newRejectedBatchProduceResult(err error, r *replica.Partition) produceResul
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
 		res.logStart = r.LogStartOffset()
 	}
-	if isErrorOfType[*replica.SchemasUnavailableError](err) {
+	if isErrorOfType[*replica.SchemasUnavailableError](err) || errors.Is(err, logdir.ErrFull) { // The code alone would mislead.
 		res.message = new(err.Error())
 	}
 	e, ok := errors.AsType[*batch.InvalidRecordsError](err)

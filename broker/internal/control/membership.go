@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -13,10 +14,9 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
-	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -30,6 +30,7 @@ type Membership struct {
 	controller *Controller
 	images     *Images
 	settings   *settings.Settings
+	dirs       *logdir.Set
 	log        *slog.Logger
 	events     chan lifecycle.Event
 	ended      chan struct{} // Closed when Run has returned.
@@ -50,35 +51,31 @@ type Membership struct {
 func NewMembership(p *Plane, listeners []settings.Listener) *Membership {
 	s := p.settings.Membership
 	m := &Membership{
-		controller: p.Controller, images: p.images, settings: p.settings, log: p.log,
+		controller: p.Controller, images: p.images, settings: p.settings, dirs: p.dir.Set, log: p.log,
 		events: make(chan lifecycle.Event), ended: make(chan struct{}),
 	}
-	// Without the epoch of a clean shutdown, the controller assumes that records were lost (KIP-966).
-	previous, clean := p.dir.Store.WasCleanShutdown()
-	if !clean {
-		previous = -1
-	}
-	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir.Meta, listeners))
+	m.registration.Store(brokerRegistrationRequest(p.settings, p.dir, listeners))
 	m.mu.changed = make(chan struct{})
 	m.mu.machine = lifecycle.New(lifecycle.Config{
 		Registration:        m.registration.Load(),
-		PreviousEpoch:       previous,
+		PreviousEpoch:       m.dirs.CleanEpoch(),
 		HeartbeatInterval:   s.HeartbeatInterval,
 		RegistrationTimeout: s.RegistrationTimeout,
 		ShutdownTimeout:     shutdownTimeout,
+		DirFailureTimeout:   s.DirFailureTimeout,
 	})
 	return m
 }
 
 // brokerRegistrationRequest returns the request that registers this broker with the controller.
-func brokerRegistrationRequest(s *settings.Settings, meta logstore.MetaProperties, listeners []settings.Listener) *kmsg.BrokerRegistrationRequest {
+func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners []settings.Listener) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
-	req.BrokerID, req.ClusterID, req.IncarnationID = meta.NodeID, meta.ClusterID, datadir.NewID()
+	req.BrokerID, req.ClusterID, req.IncarnationID = dir.Meta.NodeID, dir.Meta.ClusterID, datadir.NewID()
 	if !s.IsSingleNode() {
-		req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, meta.DirectoryID)
+		req.IncarnationID = dir.Set.MarkIncarnation(req.IncarnationID)
 	}
-	req.LogDirs = [][16]byte{meta.DirectoryID}
+	req.LogDirs = dir.Set.IDs(true)
 	if s.Rack != "" {
 		req.Rack = &s.Rack
 	}
@@ -136,6 +133,10 @@ func (m *Membership) Run(ctx context.Context) error {
 	defer tick.Stop()
 	applied, moved := m.images.Applied()
 	ev := lifecycle.Event(m.newMetadataAppliedEvent(applied - 1))
+	failures := m.dirs.Failures()
+	if ids := m.dirs.IDs(false); len(ids) > 0 { // They may have failed since NewMembership.
+		ev, moved = lifecycle.DirsFailed{IDs: ids}, closedChan()
+	}
 	for {
 		eff := m.stepStateMachine(ev)
 		if eff.Warning != nil {
@@ -157,6 +158,11 @@ func (m *Membership) Run(ctx context.Context) error {
 		case <-moved:
 			applied, moved = m.images.Applied()
 			ev = m.newMetadataAppliedEvent(applied - 1)
+		case <-failures:
+			failures = m.dirs.Failures()
+			if ev = (lifecycle.DirsFailed{IDs: m.dirs.IDs(false)}); !m.images.Newest().MetadataVersion().SupportsReplicaLogDirs() {
+				return fmt.Errorf("a log directory is offline; %w", logdir.ErrNoDirsInMetadata)
+			}
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
@@ -165,12 +171,23 @@ func (m *Membership) Run(ctx context.Context) error {
 	}
 }
 
+func closedChan() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}
+
 // newMetadataAppliedEvent returns the event that tells the lifecycle state machine that the broker
 // has applied the metadata log up to the given offset.
 func (m *Membership) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApplied {
 	ev := lifecycle.MetadataApplied{Offset: offset}
 	if im := m.images.Newest(); im != nil {
-		ev.CanCordon, ev.Cordoned = im.MetadataVersion() >= metadata.Level43IV0, m.settings.IsDirCordoned(im)
+		ev.CanCordon = im.MetadataVersion() >= metadata.Level43IV0
+		for _, d := range m.dirs.Online() {
+			if m.settings.IsDirCordoned(im, d.Path) {
+				ev.Cordoned = append(ev.Cordoned, d.ID)
+			}
+		}
 		if want := m.registration.Load(); isRegistrationOutdated(im, want) {
 			ev.Amend = want
 		}

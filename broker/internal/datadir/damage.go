@@ -9,12 +9,22 @@ import (
 )
 
 // DamagedError means that the metadata log of the only voter has lost records.
-type DamagedError struct{ Dir, Reason string }
+type DamagedError struct {
+	Dir, Reason string
+
+	several bool // The node has several directories, and --data-dir would replace them by one.
+}
+
+func (d *Dir) damaged(reason string) error { return &DamagedError{d.Path, reason, len(d.Set.All) > 1} }
 
 func (e *DamagedError) Error() string {
+	command := "`moldau repair-metadata --data-dir " + e.Dir + "` (add the node's --config)"
+	if e.several {
+		command = "`moldau repair-metadata --config FILE`"
+	}
 	return fmt.Sprintf("metadata log %s is damaged: %s. The node does not start, because it might serve without some topics, ACLs or users. "+
-		"Restore the whole data directory from a backup, or see what can be saved with `moldau repair-metadata --data-dir %s` (add the node's --config)",
-		filepath.Join(e.Dir, MetadataDir), e.Reason, e.Dir)
+		"Restore the whole data directory from a backup, or see what can be saved with %s",
+		filepath.Join(e.Dir, MetadataDir), e.Reason, command)
 }
 
 // findLogDamage says why the metadata log has lost records. It returns "" if there is no sign of that.
@@ -28,7 +38,7 @@ func (d *directory) findLogDamage() string {
 		return ""
 	case len(d.partitions) > 0:
 		return "it has no records, but there are partitions such as " + d.partitions[0].Name +
-			" (Apache Kafka keeps it elsewhere with ZooKeeper, metadata.log.dir or several log.dirs)"
+			" (it is elsewhere if the node ran with ZooKeeper, another metadata.log.dir or other log.dirs)"
 	}
 	return ""
 }
@@ -42,6 +52,8 @@ func (d *directory) findDamage(thorough bool) string {
 	switch reason := d.findLogDamage(); {
 	case reason != "":
 		return reason
+	case l.End == 0 && len(d.Set.All) > 1 && len(d.partitions) > 0: // Its directory was formatted again.
+		return "it has no records, but there are partitions such as " + d.partitions[0].Name
 	case l.End == 0 && l.SyncedEnd < 0 && l.Epoch > 0:
 		return "it has no records, but quorum-state shows that the node has run"
 	case l.End == 0 && !l.HasSnapshot && !formattedByKafka:
@@ -59,10 +71,10 @@ func (d *directory) findDamage(thorough bool) string {
 }
 
 // findNewerPartition says why a partition's directory is newer than the metadata, or returns "".
-func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundDir, thorough bool) string {
+func (d *directory) findNewerPartition(im *controller.Image, dir foundDir, thorough bool) string {
 	// If the log ends where this node left it, a directory of an unknown topic was copied here from elsewhere.
 	if d.log.SyncedEnd < 0 {
-		id := d.reader.TopicID(dir)
+		id := dir.topicID()
 		if _, known := im.TopicByID(id); !known && id != [16]byte{} && !d.metadata.deleted[id] && !d.belongsToTopic(im, dir) {
 			return "it does not have the topic of " + dir.Name + " (if that is a copy, move it out of the data directory)"
 		}
@@ -72,12 +84,12 @@ func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundD
 		return ""
 	}
 	// No checksum covers the epochs, so a start needs both the epoch file and the batches as evidence.
-	epoch := d.reader.CheckpointedEpoch(dir)
+	epoch := dir.checkpointedEpoch()
 	switch {
 	case thorough:
-		epoch = max(epoch, d.reader.Summarize(dir).LastEpoch)
+		epoch = max(epoch, dir.summarize().LastEpoch)
 	case epoch > p.LeaderEpoch:
-		epoch = d.reader.Summarize(dir).LastEpoch
+		epoch = dir.summarize().LastEpoch
 	}
 	if epoch <= p.LeaderEpoch || !d.belongsToTopic(im, dir) {
 		return ""
@@ -86,22 +98,22 @@ func (d *directory) findNewerPartition(im *controller.Image, dir logstore.FoundD
 }
 
 // belongsToTopic reports whether a start would take the directory for a part of the topic of its name.
-func (d *directory) belongsToTopic(im *controller.Image, dir logstore.FoundDir) bool {
+func (d *directory) belongsToTopic(im *controller.Image, dir foundDir) bool {
 	t, ok := im.Topic(dir.Topic)
 	if !ok {
 		return false
 	}
-	id := d.reader.TopicID(dir)
+	id := dir.topicID()
 	return id == t.ID || logstore.IsCorruptedTopicID(id, t.ID)
 }
 
 // CheckLeaderEpochs returns a *DamagedError if an open log of the only voter has a higher leader epoch
 // than the metadata. Check can miss this after a crash, because the epoch file is written late. The node
 // must not append with the lower epoch, because recovery would drop those batches as damaged.
-func CheckLeaderEpochs(dir string, im *controller.Image, logs []*logstore.Log) error {
-	for _, l := range logs {
+func (d *Dir) CheckLeaderEpochs(im *controller.Image) error {
+	for _, l := range d.Set.Logs() {
 		if p, ok := im.Partition(l.Topic(), l.Partition()); ok && l.LastEpoch() > p.LeaderEpoch {
-			return &DamagedError{dir, describeNewerEpoch(filepath.Base(l.Dir()), l.LastEpoch(), p.LeaderEpoch)}
+			return d.damaged(describeNewerEpoch(filepath.Base(l.Dir()), l.LastEpoch(), p.LeaderEpoch))
 		}
 	}
 	return nil

@@ -1,5 +1,6 @@
-// Package datadir owns a node's data directory. It decides whether the node may start on it, formats it
-// (format.go), opens it (open.go), and repairs its metadata log. Begin with Dir.
+// Package datadir prepares a node's data directories. It decides whether the node may start on them, formats
+// them (format.go), opens them (open.go, logdirs.go), and repairs the metadata log. Package logdir holds them
+// while the node runs. Begin with Dir.
 //
 // Check only reads. It refuses a directory that uses a feature of Apache Kafka which this release
 // lacks (unsupported.go). It also refuses a damaged metadata log if no other voter has a copy
@@ -46,8 +47,12 @@ func (d *Dir) Check() (err error) {
 	}
 	d.Meta = meta
 	content, err := d.inspect(reader)
+	defer content.close()
 	if err != nil {
 		return err
+	}
+	if b, ok := content.metadata.image().Broker(meta.NodeID); ok {
+		d.Set.PreviousIDs, d.Set.PreviousEpoch = b.Dirs, b.Epoch
 	}
 	d.Findings, err = content.check()
 	return err
@@ -61,41 +66,43 @@ func (d *directory) check() (Findings, error) {
 		return Findings{HasRecords: d.log.Highest > 0, LostRecords: d.findLogDamage() != ""}, nil
 	}
 	if reason := d.findDamage(false); reason != "" {
-		return Findings{}, &DamagedError{d.Path, reason}
+		return Findings{}, d.damaged(reason)
 	}
 	return Findings{HasRecords: d.log.Highest > 0, OnlyVoter: true}, nil
 }
 
-// directory is the content of a data directory.
+// directory is the content of the data directories.
 type directory struct {
 	*Dir
 
-	reader     *logstore.DirReader
+	reader     *logstore.DirReader   // Of the directory of the metadata log.
+	readers    []*logstore.DirReader // Of the others.
+	ids        map[[16]byte]string   // The paths of the readable log.dirs, by their id.
 	log        quorum.LogScan
 	metadata   *salvagedMetadata
-	partitions []logstore.FoundDir // Without those in futures.
-	futures    []logstore.FoundDir
+	partitions []foundDir // Without those in futures.
+	futures    []foundDir
 }
 
+// inspect reads the directories. The caller must close the result, also after an error.
 func (d *Dir) inspect(reader *logstore.DirReader) (*directory, error) {
-	c := &directory{Dir: d, reader: reader, metadata: newSalvagedMetadata(d.Meta.ClusterID)}
+	c := &directory{Dir: d, reader: reader, ids: map[[16]byte]string{}, metadata: newSalvagedMetadata(d.Meta.ClusterID)}
 	var err error
 	if c.log, err = quorum.ScanLog(d.FS, c.metadataPath(), reader.WasCleanShutdown(), c.metadata.replayBatch); err != nil {
-		return nil, err
+		return c, err
 	}
 	c.metadata.endOpenTransaction(len(c.log.Lost) > 0)
-	dirs, err := reader.ListPartitionDirs()
-	slices.SortFunc(dirs, func(a, b logstore.FoundDir) int {
+	err = c.readLogDirs()
+	slices.SortFunc(c.partitions, func(a, b foundDir) int {
 		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name))
 	})
-	for _, p := range dirs {
-		if p.Future {
-			c.futures = append(c.futures, p)
-		} else {
-			c.partitions = append(c.partitions, p)
-		}
-	}
 	return c, err
+}
+
+func (d *directory) close() {
+	for _, r := range d.readers {
+		_ = r.Close() // Open reports a lock that stays.
+	}
 }
 
 // isOnlyVoter reports whether no other node has a vote. The voters in the log take precedence over the

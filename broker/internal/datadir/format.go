@@ -25,28 +25,50 @@ type Founding struct {
 	Users       []*metadata.UserScramCredentialRecord
 }
 
-// ErrFormatted means that the data directory is formatted already.
+// ErrFormatted means that all data directories are formatted already.
 var ErrFormatted = errors.New("the data directory is formatted already")
 
-// Format formats the directory and leaves it closed.
+// Format formats the directories that are not formatted yet, and leaves them closed.
 func (d *Dir) Format(f Founding) error {
-	if err := checkNoUnrelatedFiles(d.FS, d.Path); err != nil {
-		return err
+	var empty []string
+	var foreign error
+	for _, path := range slices.Concat([]string{d.Path}, slices.DeleteFunc(slices.Clone(d.Settings.LogDirs), func(p string) bool { return p == d.Path })) {
+		meta, err := d.readMeta(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			empty, err = append(empty, path), d.checkNoUnrelatedFiles(path)
+		} else if err == nil {
+			d.ClusterID = cmp.Or(d.ClusterID, meta.ClusterID)
+			d.Meta = logstore.MetaProperties{ClusterID: d.ClusterID, NodeID: d.Settings.NodeID}
+			foreign = errors.Join(foreign, checkSameNode(path, meta, d.Meta))
+		}
+		if err != nil {
+			return err
+		}
 	}
-	store, err := logstore.Open(logstore.Options{
-		Dir: d.Path, FS: d.FS, Logger: slog.New(slog.DiscardHandler),
-		Accept: func(_ logstore.MetaProperties, formatted bool) error {
-			if formatted {
-				return ErrFormatted
-			}
-			return nil
-		},
-	})
-	if err != nil {
-		return err
+	if len(empty) == 0 {
+		return ErrFormatted
 	}
-	_, err = d.format(f, store)
-	return errors.Join(err, store.CloseWithoutFlush())
+	if foreign != nil {
+		return foreign
+	}
+	for _, path := range empty {
+		store, err := logstore.Open(logstore.Options{Dir: path, FS: d.FS})
+		if err != nil {
+			return err
+		}
+		switch _, formatted := store.MetaProperties(); {
+		case formatted: // Another process was faster.
+			err = ErrFormatted
+		case path == d.Path:
+			d.Meta, err = d.format(f, store)
+		default:
+			err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: d.Meta.ClusterID, NodeID: d.Meta.NodeID, DirectoryID: NewID()})
+		}
+		if err := errors.Join(err, store.CloseWithoutFlush()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // format writes the files of a new node.
@@ -107,7 +129,7 @@ func (d *Dir) ReplaceMetadataLog(log *logstore.Log, lost *quorum.UnrecoverableLo
 	// Nobody has a copy of the only voter's log. That voter gets a new log only if it never had one, as
 	// after kafka-storage format of Apache Kafka.
 	if d.Findings.OnlyVoter && d.Findings.HasRecords {
-		return &DamagedError{Dir: d.Path, Reason: lost.Reason}
+		return d.damaged(lost.Reason)
 	}
 	if err := d.Store.MarkLogAsStray(log); err != nil {
 		return err

@@ -6,18 +6,20 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Options says where a node's data directory is, and whose it must be.
+// Options says where a node's data directories are, and whose they must be.
 type Options struct {
 	Settings *settings.Settings
 	FS       vfs.FS
@@ -27,12 +29,15 @@ type Options struct {
 	ClusterID     string
 	KeepClusterID bool
 	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
+	Fatal         func(error)      // See logdir.Options.
 }
 
-// Dir is the data directory of a node. Only one goroutine at a time may call its methods.
+// Dir is the data directories of a node. Path, Meta and Store are those of the directory of the metadata log,
+// which also gives the node its identity. Only one goroutine at a time may call the methods.
 type Dir struct {
 	Options
 
+	Set      *logdir.Set // Has their stores after Open.
 	Path     string
 	Findings Findings                // Set by Check.
 	Meta     logstore.MetaProperties // Set by Open, and by Check if the directory is formatted.
@@ -40,7 +45,16 @@ type Dir struct {
 }
 
 // New returns a Dir. It touches no file.
-func New(o Options) *Dir { return &Dir{Options: o, Path: o.Settings.Dir} }
+func New(o Options) *Dir {
+	dirs := o.Settings.Log.Dirs
+	dirs.FS, dirs.Logger, dirs.Fatal = o.FS, o.Logger, o.Fatal
+	if !o.Settings.Roles.Broker {
+		dirs.Paths = []string{dirs.MetadataPath} // A controller has no replicas.
+	}
+	set := logdir.New(dirs)
+	o.FS = set.FS
+	return &Dir{Options: o, Set: set, Path: o.Settings.Dir}
+}
 
 // A ForeignDirectoryError means that a data directory belongs to another node or cluster.
 type ForeignDirectoryError struct {
@@ -78,17 +92,21 @@ func (d *Dir) NeedsFormat() (bool, error) {
 	if _, err := d.FS.Stat(filepath.Join(d.Path, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
 		return false, nil // Open reports any other error.
 	}
-	err := checkNoUnrelatedFiles(d.FS, d.Path)
+	err := d.checkNoUnrelatedFiles(d.Path)
+	if err == nil {
+		err = d.checkAllEmpty()
+	}
 	return err == nil, err
 }
 
-// Open locks the directory. It formats an empty one with f. The caller has called Check before, because
+// Open locks the directories. If all are empty, it formats them with f. The caller has called Check before, because
 // opening a damaged log may shorten it.
 func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(time.Time) time.Duration) error {
-	if err := checkNoUnrelatedFiles(d.FS, d.Path); err != nil {
+	if _, err := d.NeedsFormat(); err != nil {
 		return err
 	}
 	opts := d.Settings.Log.Store
+	opts.Dir = d.Path
 	opts.FS, opts.Logger, opts.Metrics, opts.SkippedSince = d.FS, d.Logger, logstore.NewMetrics(metrics), skippedSince
 	// The store asks before it changes a file, so the directory of another node stays as it is.
 	opts.Accept = func(m logstore.MetaProperties, formatted bool) error {
@@ -112,23 +130,33 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(
 	if err != nil {
 		return errors.Join(err, store.CloseWithoutFlush())
 	}
-	if !d.Settings.IsSingleNode() {
-		store.ForgetBrokerEpochIfLogsChanged()
-	}
 	d.Store, d.Meta = store, meta
+	d.Set.Metadata.Attach(store)
+	if err := d.openOthers(opts, !formatted); err != nil {
+		_ = d.Close(-1) // The first error says more.
+		return err
+	}
+	if !d.Settings.IsSingleNode() {
+		for _, o := range d.Set.Online() {
+			o.GiveUpAfterTimeout(o.Store.ForgetBrokerEpochIfLogsChanged)
+		}
+	}
 	return nil
 }
 
-// Close closes a directory whose partitions were not loaded; otherwise replica.Manager closes the store.
+// Close closes directories whose partitions were not loaded; otherwise replica.Manager closes the stores.
 // The parameter brokerEpoch is that of the node's registration, or -1.
 func (d *Dir) Close(brokerEpoch int64) error {
 	// The logs are unchanged. If the previous shutdown was clean, record this one as clean too. The
 	// controller then knows that no records were lost (KIP-966).
-	epoch, _ := d.Store.WasCleanShutdown()
-	if epoch >= 0 {
-		epoch = max(epoch, brokerEpoch)
-	}
-	return d.Store.Close(epoch)
+	allClean := d.Set.CleanEpoch() >= 0
+	return d.Set.Close(func(o *logdir.Dir) int64 {
+		epoch, _ := o.Store.WasCleanShutdown()
+		if allClean {
+			epoch = max(epoch, brokerEpoch)
+		}
+		return epoch
+	})
 }
 
 // checkOwner checks that a formatted directory belongs to this node.
@@ -151,8 +179,8 @@ func (d *Dir) checkOwner(meta logstore.MetaProperties, log *slog.Logger) error {
 
 // checkNoUnrelatedFiles returns an error if dir has no meta.properties file but contains a metadata
 // log or unrelated files. Such a directory must not be formatted.
-func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
-	files, err := fsys.ReadDir(dir)
+func (d *Dir) checkNoUnrelatedFiles(dir string) error {
+	files, err := d.FS.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -165,10 +193,11 @@ func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 		case name == "meta.properties":
 			return nil
 		case strings.HasPrefix(name, "."), name == "lost+found", strings.HasSuffix(name, ".tmp"):
+		case d.leadsToOwnDir(filepath.Join(dir, name)):
 		case name == MetadataDir:
 			// Look for log segments. A metadata directory without segments is accepted, because an
 			// interrupted formatting leaves only a snapshot there.
-			inside, err := fsys.ReadDir(filepath.Join(dir, name))
+			inside, err := d.FS.ReadDir(filepath.Join(dir, name))
 			if err != nil {
 				return err
 			}
@@ -186,4 +215,11 @@ func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 		return &NotEmptyError{dir, other}
 	}
 	return nil
+}
+
+// leadsToOwnDir reports whether path is a directory of the settings, or has one below it.
+func (d *Dir) leadsToOwnDir(path string) bool {
+	return slices.ContainsFunc(append([]string{d.Path}, d.Settings.LogDirs...), func(own string) bool {
+		return own == path || strings.HasPrefix(own, path+string(filepath.Separator))
+	})
 }

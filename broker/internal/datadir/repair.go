@@ -36,6 +36,7 @@ func (d *Dir) Repair(apply bool, out io.Writer) (err error) {
 		return &MetaPropertiesError{d.Path, "is damaged, it has no node.id"}
 	}
 	content, err := d.inspect(reader)
+	defer content.close()
 	if err != nil {
 		return err
 	}
@@ -80,11 +81,14 @@ func (d *directory) checkRepairable() error {
 	if !d.isOnlyVoter() {
 		return errors.New("this node is not the only voter of its cluster, so it needs no repair: start it, and it copies the metadata log from the other controllers")
 	}
+	if err := d.offlineErrors(); err != nil {
+		return fmt.Errorf("the repair needs the partitions of all directories: %w", err)
+	}
 	if err := d.checkSupported(); err != nil {
 		return err
 	}
 	if d.log.Damage != "" || d.log.End == 0 { // The settings that show tiered storage may be lost.
-		if slices.ContainsFunc(d.partitions, func(p logstore.FoundDir) bool { return p.Topic == "__remote_log_metadata" }) {
+		if slices.ContainsFunc(d.partitions, func(p foundDir) bool { return p.Topic == "__remote_log_metadata" }) {
 			return fmt.Errorf("data directory %s has __remote_log_metadata, so its cluster uses tiered storage, which this release does not have; "+
 				"if no topic is tiered, move the directories of __remote_log_metadata away", d.Path)
 		}

@@ -83,14 +83,17 @@ func (d *directory) restoreTopics(internal []settings.InternalTopic, out io.Writ
 // findTopics fills f.topics. It returns a description of each directory that it leaves out.
 func (f *topicFinder) findTopics() (leftOut []string) {
 	served := f.reader.CheckpointedPartitions()
+	for _, r := range f.readers {
+		maps.Copy(served, r.CheckpointedPartitions())
+	}
 	// The first directory of a topic decides its name and id, so the most trustworthy ones come first.
 	// Among equals the shorter name comes first, because a copy usually gets a longer one.
-	var known, checkpointed, others, withoutID []logstore.FoundDir
+	var known, checkpointed, others, withoutID []foundDir
 	for _, dir := range f.partitions {
 		switch _, ok := f.im.Partition(dir.Topic, dir.Partition); {
 		case ok && f.belongsToTopic(f.im, dir):
 			known = append(known, dir)
-		case f.reader.TopicID(dir) == [16]byte{}:
+		case dir.topicID() == [16]byte{}:
 			withoutID = append(withoutID, dir)
 		case served[dir.Name]:
 			checkpointed = append(checkpointed, dir)
@@ -108,8 +111,8 @@ func (f *topicFinder) findTopics() (leftOut []string) {
 
 // addDirectory adds a directory to its topic, or says why it is no partition. served is true if
 // the node is known to have served a partition of that name.
-func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason string) {
-	id, t := f.reader.TopicID(dir), f.topics[dir.Topic]
+func (f *topicFinder) addDirectory(dir foundDir, served bool) (reason string) {
+	id, t := dir.topicID(), f.topics[dir.Topic]
 	if t != nil && logstore.IsCorruptedTopicID(id, t.id) {
 		id = t.id
 	} else if known, _ := f.im.Topic(dir.Topic); t == nil && f.belongsToTopic(f.im, dir) {
@@ -119,7 +122,7 @@ func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason s
 	if known, ok := f.im.TopicByID(id); ok {
 		owner = known.Name
 	}
-	sum := f.reader.Summarize(dir)
+	sum := dir.summarize()
 	switch {
 	case id == [16]byte{} || controller.CheckTopicName(dir.Topic) != "":
 		return "it has no topic id, or no valid name"
@@ -137,7 +140,7 @@ func (f *topicFinder) addDirectory(dir logstore.FoundDir, served bool) (reason s
 		t = &foundTopic{id: id, epochs: map[int32]int32{}, headers: map[string]string{}}
 		f.topics[dir.Topic], f.names[id] = t, dir.Topic
 	}
-	t.epochs[dir.Partition], t.headers[sum.FirstHeader] = max(sum.LastEpoch, f.reader.CheckpointedEpoch(dir)), dir.Name
+	t.epochs[dir.Partition], t.headers[sum.FirstHeader] = max(sum.LastEpoch, dir.checkpointedEpoch()), dir.Name
 	for _, producer := range sum.ProducerIDs {
 		if producer < maxPlausibleProducerID {
 			f.producerID = max(f.producerID, producer)
@@ -162,10 +165,13 @@ func (f *topicFinder) restoreTopic(name string, internal []settings.InternalTopi
 		f.metadata.apply(&metadata.TopicRecord{Name: name, TopicID: found.id})
 		partitions = max(partitions, f.restoreTopicConfigs(name, internal))
 	}
-	self := []int32{f.Meta.NodeID}
+	self, dir := []int32{f.Meta.NodeID}, f.Meta.DirectoryID
+	if len(f.Set.All) > 1 {
+		dir = [16]byte{} // The broker tells the controller where it finds the replica.
+	}
 	for n := range max(partitions, int32(len(have))) {
 		r := &metadata.PartitionRecord{
-			PartitionID: n, TopicID: found.id, Replicas: self, ISR: self, Leader: self[0], Directories: [][16]byte{f.Meta.DirectoryID},
+			PartitionID: n, TopicID: found.id, Replicas: self, ISR: self, Leader: self[0], Directories: [][16]byte{dir},
 		}
 		if int(n) < len(have) {
 			r = f.im.PartitionRecord(found.id, have[n])

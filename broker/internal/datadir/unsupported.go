@@ -82,10 +82,7 @@ func (d *directory) checkSupported() error {
 			return err
 		}
 	}
-	if err := d.checkNoFutureReplicas(im); err != nil {
-		return err
-	}
-	return d.checkNoOtherLogDirs(im)
+	return d.checkNoDirLeftOut(im)
 }
 
 // checkBootstrapRecords returns an error if the directory was formatted with feature levels that
@@ -99,41 +96,6 @@ func (d *directory) checkBootstrapRecords() error {
 		}
 		if err := trial.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
 			return fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Path, err)
-		}
-	}
-	return nil
-}
-
-// checkNoFutureReplicas returns an error if a -future directory is the only copy of a replica here.
-// The node would otherwise serve that partition as empty.
-func (d *directory) checkNoFutureReplicas(im *controller.Image) error {
-	for _, f := range d.futures {
-		p, ok := im.Partition(f.Topic, f.Partition)
-		if ok && slices.Contains(p.Replicas, d.Meta.NodeID) && d.belongsToTopic(im, f) && !d.reader.Has(fmt.Sprintf("%s-%d", f.Topic, f.Partition)) {
-			return fmt.Errorf("data directory %s has %s, an unfinished move between log.dirs, and this release cannot finish it; "+
-				"let Apache Kafka finish the move, or move the partition's current directory here", d.Path, f.Name)
-		}
-	}
-	return nil
-}
-
-// checkNoOtherLogDirs returns an error if the broker ran with several log.dirs, and a replica is in
-// one of the others. The node would otherwise serve that partition as empty.
-func (d *directory) checkNoOtherLogDirs(im *controller.Image) error {
-	b, ok := im.Broker(d.Meta.NodeID)
-	if !ok || len(b.Dirs) < 2 {
-		return nil
-	}
-	for t := range im.Topics() {
-		for _, p := range t.Partitions {
-			i := slices.Index(p.Replicas, b.ID)
-			if i < 0 || p.Directories[i] == d.Meta.DirectoryID {
-				continue
-			}
-			if !d.reader.Has(fmt.Sprintf("%s-%d", t.Name, p.ID)) {
-				return fmt.Errorf("this node ran with %d log.dirs, and %s lacks the partition %s-%d; this release keeps its data in one directory: "+
-					"move the directories of all partitions there, or run Apache Kafka on this node", len(b.Dirs), d.Path, t.Name, p.ID)
-			}
 		}
 	}
 	return nil

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 
@@ -85,17 +84,13 @@ func (b *brokerRole) createReplicas(context.Context) error {
 			return resp.(*kmsg.AlterPartitionResponse), nil
 		})
 	b.replicas = replica.New(replica.Options{
-		Store: n.dir.Store, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
+		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,
 		CheckSchemaID:   n.registry.checker(),
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
-		// Stop the broker if a disk failure prevents it from leading a partition. Kafka also stops
-		// when its only log directory fails.
-		CannotLead: func(err error) {
-			n.fail(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
-		},
+		IsCordoned:      s.IsDirCordoned,
 	})
 	b.coordinators = shards.New(shards.Options{
 		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas,
@@ -186,7 +181,7 @@ func (b *brokerRole) loadReplicas(ctx context.Context) error {
 	if err := b.replicas.LoadLogs(ctx, im, n.live.TopicConfigs(im)); err != nil || !n.dir.Findings.OnlyVoter {
 		return err
 	}
-	return datadir.CheckLeaderEpochs(n.dir.Path, im, n.dir.Store.Logs())
+	return n.dir.CheckLeaderEpochs(im)
 }
 
 // joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
@@ -226,7 +221,12 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	})
 	n.loops.Go(b.replicas.Run)
 	if log := n.Settings.Log; log.CleanerEnabled && log.CleanerThreads != 0 {
-		n.loops.Go(func(ctx context.Context) { n.dir.Store.RunCleaner(ctx, n.live.Cleaner) })
+		for _, d := range n.dir.Set.Online() {
+			n.loops.Go(func(ctx context.Context) { d.Store.RunCleaner(ctx, n.live.Cleaner) })
+		}
+	}
+	if len(n.Settings.LogDirs) > 1 {
+		n.loops.Go(func(ctx context.Context) { b.replicas.RunMoves(ctx, n.live.MoveRate) })
 	}
 	n.loops.Go(n.control.WriteSnapshots)
 	n.set(admin.Recovery, "groups and transactions")

@@ -92,7 +92,7 @@ type Node struct {
 	broker   *brokerRole // Stays empty on a node that is only a controller.
 	registry *registryHost
 
-	certificates, loops, services loopGroup
+	probes, certificates, loops, services loopGroup
 
 	failure   error // Why the node stops; nil if the caller asked for it.
 	stopErr   error // What went wrong while the node stopped.
@@ -101,7 +101,9 @@ type Node struct {
 
 // New returns a node that has opened no port and no file yet.
 func New(o Options) *Node {
-	n := &Node{Options: o, status: newStatus(), dir: datadir.New(o.Options)}
+	n := &Node{Options: o, status: newStatus()}
+	o.Fatal = n.fail
+	n.dir = datadir.New(o.Options)
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: n.checkHealth}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
@@ -132,9 +134,12 @@ func (n *Node) ApplySkippedTime(ctx context.Context) error {
 	}
 	n.broker.sharePartitions.ReleaseExpiredLocks()
 	c := n.broker.coordinators
-	err := errors.Join(c.Groups.Runtime.FireDueTimers(ctx), c.Transactions.Runtime.FireDueTimers(ctx), n.dir.Store.ApplyRetention(time.Now()))
-	if n.Settings.Log.CleanerEnabled {
-		n.dir.Store.CompactNow(ctx, n.live.Cleaner())
+	err := errors.Join(c.Groups.Runtime.FireDueTimers(ctx), c.Transactions.Runtime.FireDueTimers(ctx))
+	for _, d := range n.dir.Set.Online() {
+		err = errors.Join(err, d.Store.ApplyRetention(time.Now()))
+		if n.Settings.Log.CleanerEnabled {
+			d.Store.CompactNow(ctx, n.live.Cleaner())
+		}
 	}
 	return err
 }
@@ -181,12 +186,17 @@ func (n *Node) openDataDir(ctx context.Context) error {
 			return err
 		}
 	}
-	return n.dir.Open(founding, n.Metrics, n.Harness.SkippedSince)
+	if err := n.dir.Open(founding, n.Metrics, n.Harness.SkippedSince); err != nil {
+		return err
+	}
+	n.probes.Go(n.dir.Set.Watch)
+	return nil
 }
 
 // closeDataDir closes all logs. After any failure the loaded logs are not marked as cleanly shut down,
 // so that the next start checks them.
 func (n *Node) closeDataDir() {
+	defer n.probes.stop() // Last, because a disk may hang while it is closed.
 	var err error
 	switch b, clean := n.broker, n.failure == nil && n.stopErr == nil; {
 	case !b.loaded:

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -90,7 +92,9 @@ func (n *Node) checkHealth() admin.Health {
 	case admin.Starting, admin.Recovery:
 		health.NotReadyReason = "the node is starting and waits for: " + waiting
 		if state == admin.Recovery {
-			health.LogsToLoad = n.dir.Store.RemainingLogsToLoad()
+			for _, d := range n.dir.Set.Online() {
+				health.LogsToLoad += d.Store.RemainingLogsToLoad()
+			}
 		}
 	case admin.Running:
 		if n.Settings.Roles.Broker {
@@ -119,7 +123,7 @@ func (b *brokerRole) notReadyReason() string {
 	// The node is not ready until its replicas have caught up, because a rolling restart stops the
 	// next node as soon as this one is ready. If a replica falls behind later, the node stays ready.
 	if !b.caughtUp.Load() {
-		if count, example := countLaggingReplicas(im, s.NodeID); count > 0 {
+		if count, example := countLaggingReplicas(im, s.NodeID, b.canCatchUp); count > 0 {
 			return fmt.Sprintf("%d replicas of this broker are not in sync yet, for example %s", count, example)
 		}
 		b.caughtUp.Store(true)
@@ -127,13 +131,21 @@ func (b *brokerRole) notReadyReason() string {
 	return ""
 }
 
+// canCatchUp is false for a replica on an offline disk. A node that waited for it would never be ready, although
+// its other disks serve.
+func (b *brokerRole) canCatchUp(topic string, n int32) bool {
+	_, err := b.replicas.Partition(topic, n)
+	_, offline := errors.AsType[*replica.OfflineError](err)
+	return !offline || len(b.node.dir.Set.Online()) == len(b.node.Settings.LogDirs)
+}
+
 // countLaggingReplicas counts a broker's replicas that are not in the ISR. It skips partitions
 // without a leader and replicas that a reassignment is adding, because those are not out of sync as a
 // result of the broker's restart.
-func countLaggingReplicas(im *controller.Image, broker int32) (count int, example string) {
+func countLaggingReplicas(im *controller.Image, broker int32, canCatchUp func(topic string, n int32) bool) (count int, example string) {
 	for t := range im.Topics() {
 		for _, p := range t.Partitions {
-			if p.Leader >= 0 && slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker) && !slices.Contains(p.Adding, broker) {
+			if p.Leader >= 0 && slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker) && !slices.Contains(p.Adding, broker) && canCatchUp(t.Name, p.ID) {
 				if count++; count == 1 {
 					example = fmt.Sprintf("%s-%d", t.Name, p.ID)
 				}

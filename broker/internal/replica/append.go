@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -121,7 +122,9 @@ func (p *Partition) StartTxnVerification(now time.Time, v producer.TxnVerificati
 }
 
 func (p *Partition) checkAppendAllowed(acks Acks) error {
-	p.owner.Lock()
+	if !p.lockOwnerOrGiveUp() {
+		return logdir.ErrStalled
+	}
 	defer p.owner.Unlock()
 	return p.checkAppendAllowedLocked(acks)
 }
@@ -175,6 +178,11 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	if o.conditional && o.onlyAt != p.LogEndOffset() {
 		return logstore.AppendResult{}, &AppendConditionError{o.onlyAt, p.LogEndOffset()}
 	}
+	if o.Origin == producer.Client {
+		if err := p.admitLocked(now, len(b)); err != nil {
+			return logstore.AppendResult{}, err
+		}
+	}
 	var a logstore.AppendResult
 	var err error
 	if b.IsControl() {
@@ -188,7 +196,9 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
 	}
 	if err != nil {
-		if isDiskFailure(err) {
+		if logdir.IsNoSpace(err) { // A full disk is not a failed one.
+			p.setFullLocked(now, true)
+		} else if isDiskFailure(err) {
 			p.reportLeaderWriteFailure(err)
 		}
 		return logstore.AppendResult{}, p.handleLogErrorLocked(err)

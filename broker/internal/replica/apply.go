@@ -3,13 +3,13 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -34,7 +34,7 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	} else {
 		a.applyDelta(d)
 	}
-	m.apply.offset = im.Offset
+	m.apply.offset, m.start.replicas = im.Offset, nil
 	a.logLostRecords()
 	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
@@ -60,8 +60,8 @@ type metadataImageApplier struct {
 	unseen bool
 }
 
-// maxFlushes limits how many partition logs are synced concurrently after a change of role
-// (leader or follower).
+// maxFlushes limits how many logs of one directory are synced concurrently after a change
+// of role (leader or follower).
 const maxFlushes = 16
 
 // flushLogsInBackground starts syncing the logs of partitions that have just become leader or
@@ -72,15 +72,22 @@ func (a *metadataImageApplier) flushLogsInBackground() {
 	}
 	m, before, done := a.m, a.m.apply.flushed.Load(), make(chan struct{})
 	m.apply.flushed.Store(&done)
+	byDir := map[*logdir.Dir][]*Partition{}
+	for _, p := range a.unflushed {
+		d := p.Dir()
+		byDir[d] = append(byDir[d], p)
+	}
 	m.opt.background.Go(func() {
 		var all sync.WaitGroup
-		for _, p := range a.unflushed {
-			m.apply.flushes <- struct{}{}
-			all.Go(func() {
-				_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
-				<-m.apply.flushes
-			})
-		}
+		m.dirs.Each(m.dirs.Dirs, func(_ int, d *logdir.Dir) {
+			for _, p := range byDir[d] {
+				m.apply.flushes[d] <- struct{}{}
+				all.Go(func() {
+					_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
+					<-m.apply.flushes[d]
+				})
+			}
+		})
 		all.Wait()
 		if before != nil {
 			<-*before
@@ -245,27 +252,26 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 		if p := next.partitions[want.ID]; p != nil {
 			a.becomeLeaderOrFollower(p, want)
 		} else if offline := next.broken[want.ID]; offline != nil {
-			a.reportLogOpenFailureIfLeader(want, offline)
+			a.handleUnopenedReplica(want, offline)
 		}
-	}
-}
-
-// reportLogOpenFailureIfLeader handles a partition whose log could not be opened. It calls Options.CannotLead
-// if this broker is the partition's leader and another replica could take over.
-func (a *metadataImageApplier) reportLogOpenFailureIfLeader(p *controller.Partition, offline *OfflineError) {
-	if p.Leader == a.m.opt.NodeID && len(p.ISR)+len(p.ELR) > 1 && a.m.opt.CannotLead != nil {
-		a.m.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot open its log: %w", offline.Topic, p.ID, offline.Err))
 	}
 }
 
 // becomeLeaderOrFollower makes the replica a leader or a follower, as the metadata requires. It calls
 // Options.Leadership when this broker starts or stops leading in a leader epoch.
 func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *controller.Partition) {
-	dir := a.directoryOf(want)
+	dir := a.directoryOf(p, want)
 	if p.assigned == want && p.directory == dir {
 		return // This partition is unchanged.
 	}
 	p.assigned, p.directory = want, dir
+	if set := a.m.dirs; len(set.Dirs) > 1 {
+		var named *logdir.Dir
+		if dir == state.DirHere {
+			named = set.Dirs[set.IndexOf(a.m.namedDirID(a.im, want))]
+		}
+		p.setNamedDir(named)
+	}
 	before := p.LeaderAndISR()
 	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
@@ -297,36 +303,26 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	}
 	if err != nil {
 		off := &OfflineError{Topic: t.Name, Partition: n, Err: err, id: t.ID}
-		a.recordOfflineError("partition could not be opened, it is offline until restart", off)
+		if !errors.Is(err, errHeld) && !isErrorOfType[*logdir.OfflineError](err) { // The directory has its own message.
+			a.recordOfflineError("partition could not be opened, it is offline until restart", off)
+		}
 		into.broken[n] = off
 		return
 	}
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	p.stepStateMachine(a.now, a.m.apply.brokers)
-	if a.m.apply.offset < 0 && a.m.start.lost[logstore.PartitionDir{Topic: t.Name, Partition: n}] {
+	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
+	if found.lost {
 		p.MarkRecordsLost(a.now)
+	}
+	if found.trusted {
+		p.trustedDir = a.m.namedDirID(a.im, t.Partitions[n])
+	}
+	if found.moveTo != nil {
+		a.m.moves.request(p, found.moveTo, &found.earlier)
 	}
 	p.reportDamageOfStart(a.now)
 	into.partitions[n] = p
-}
-
-// getOrCreateLog returns a partition's log from the store, or creates it. It deletes the log of an
-// earlier topic with the same name.
-func (a *metadataImageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
-	if log, ok := a.m.store.Log(t.Name, n); ok {
-		if log.TopicID() == t.ID {
-			log.SetConfig(cfg)
-			return log, nil
-		}
-		if err := a.m.store.DeleteLog(log); err != nil {
-			return nil, err
-		}
-	}
-	log, err := a.m.store.CreateLog(t.Name, n, t.ID, cfg)
-	if err == nil && a.m.apply.offset >= 0 { // At the start, the checkpoints are the evidence of a lost log.
-		_ = log.ForgetEarlierLog() // If this fails, the first append tries again and reports it.
-	}
-	return log, err
 }
 
 // removeReplica stops serving p and removes it from the given set of replicas. The caller must store
@@ -340,16 +336,14 @@ func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) 
 // deleteLogs removes the logs of partitions that have already been removed from the Manager's
 // lookup table.
 func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
-	remove := a.m.store.DeleteLog
-	if a.unseen {
-		remove = a.m.store.MarkLogAsStray
-	}
 	for _, p := range gone {
+		remove := p.log.Store().DeleteLog
 		if a.unseen {
+			remove = p.log.Store().MarkLogAsStray
 			a.m.logger.Warn("partition set aside, the metadata does not have its topic any more",
 				slog.String("topic", p.topic), slog.Int("partition", int(p.number)), slog.String("dir", p.log.Dir()))
 		}
-		if err := remove(p.log); err != nil {
+		if err := remove(p.log); err != nil && p.Dir().Err() == nil { // On an offline disk, a later start sets it aside.
 			a.recordOfflineError("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
 		}
 	}
@@ -358,7 +352,7 @@ func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
 func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineError) {
 	a.errs = append(a.errs, off)
 	a.m.logger.Error(message, slog.String("topic", off.Topic), slog.Int("partition", int(off.Partition)), //nolint:sloglint // The callers' messages are literals.
-		slog.String("dir", a.m.store.Dir()), slog.Any("err", off.Err))
+		slog.Any("err", off.Err))
 }
 
 // cloneTopicReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it

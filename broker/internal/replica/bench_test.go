@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -19,7 +20,7 @@ func newDiskPartition(b *testing.B) *Partition {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{Store: s, NodeID: 1})
+	m := New(Options{Dirs: logdir.Single(s, nil), NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	a := &metadataImageApplier{m: m, im: new(controller.Image), now: time.Now(), cfg: func(string) TopicConfig { return defaultTopicConfig() }, configs: map[string]*TopicConfig{}}
 	a.reconcileTopicReplicas(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
@@ -132,7 +133,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{Store: s, NodeID: 1})
+	m := New(Options{Dirs: logdir.Single(s, nil), NodeID: 1})
 	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -144,7 +145,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	for b.Loop() {
-		m.refreshPartitionsAndMetrics(began)
+		m.Refresh(began, m.dirs.Metadata)
 	}
 	b.ReportMetric(float64(took.Microseconds())/count, "us/create")
 	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/count, "B/partition")

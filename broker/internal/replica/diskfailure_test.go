@@ -26,7 +26,7 @@ func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
 		time.Sleep(time.Until(retry))
 		replicateOnce(t, leader, follower)
 		if end := follower.partition().LogEndOffset(); end != 1 || follower.cannotLead != nil {
-			t.Errorf("the log ends at %d and CannotLead got %v; want 1 and no call", end, follower.cannotLead)
+			t.Errorf("the log ends at %d and the broker would stop for %v; want 1 and no call", end, follower.cannotLead)
 		}
 	})
 }
@@ -38,9 +38,10 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 		err    error
 		giveUp bool
 	}{
-		"the disk is full":            {[]int32{1, 2}, vfs.OpWrite, syscall.ENOSPC, true},
+		"the disk is full":            {[]int32{1, 2}, vfs.OpWrite, syscall.ENOSPC, false},
+		"a write fails":               {[]int32{1, 2}, vfs.OpWrite, syscall.EIO, true},
 		"a sync fails":                {[]int32{1, 2}, vfs.OpSync, syscall.EIO, true},
-		"no other replica is in sync": {[]int32{1}, vfs.OpWrite, syscall.ENOSPC, false},
+		"no other replica is in sync": {[]int32{1}, vfs.OpWrite, syscall.EIO, false},
 		"no file descriptor is left":  {[]int32{1, 2}, vfs.OpWrite, syscall.EMFILE, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -55,7 +56,7 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 				t.Fatalf("writing ended with %v, want %v", err, tc.err)
 			}
 			if errors.Is(h.cannotLead, tc.err) != tc.giveUp {
-				t.Errorf("CannotLead got %v; want a call: %v", h.cannotLead, tc.giveUp)
+				t.Errorf("the broker would stop for %v; want a call: %v", h.cannotLead, tc.giveUp)
 			}
 		})
 	}
@@ -69,10 +70,10 @@ func TestOfflineReplicaIsElected(t *testing.T) {
 	replicateOnce(t, leader, follower)
 	follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
 	if err := follower.partition().flush(time.Now()); err == nil || follower.cannotLead != nil {
-		t.Fatalf("the sync ended with %v and CannotLead got %v; want an error and no call", err, follower.cannotLead)
+		t.Fatalf("the sync ended with %v and the broker would stop for %v; want an error and no call", err, follower.cannotLead)
 	}
 	c.commitMetadata(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	if !errors.Is(follower.cannotLead, syscall.EIO) {
-		t.Errorf("CannotLead got %v, want the error of the sync", follower.cannotLead)
+		t.Errorf("the broker would stop for %v, want the error of the sync", follower.cannotLead)
 	}
 }

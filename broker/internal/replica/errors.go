@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
@@ -46,6 +47,8 @@ type OfflineError struct {
 	Err       error // The underlying error.
 
 	id [16]byte // Topic id.
+	// candidate is true while the controller could elect the replica although its log is not open.
+	candidate atomic.Bool
 }
 
 func (e *OfflineError) Error() string {

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -13,7 +14,9 @@ import (
 // nothing to send now, and retry is the time to call again. If retry is also zero, the caller must
 // wait until the partition's state changes.
 func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry time.Time, ok bool) {
-	p.owner.Lock()
+	if !p.lockOwnerOrGiveUp() {
+		return state.FetchRequest{}, now.Add(p.opt.Timing.Backoff), false
+	}
 	defer p.owner.Unlock()
 	if p.owner.closed || p.Err() != nil {
 		return state.FetchRequest{}, time.Time{}, false
@@ -29,6 +32,13 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
 // latest offsets, and pass them to OnLeaderOffsetsReceived.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
+	if p.Dir().MayStall() {
+		return p.handleFetchResponseOrGiveUp(now, f, records)
+	}
+	return p.handleFetchResponse(now, f, records)
+}
+
+func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
 	records = dropBatchesAfterEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
 	p.owner.Lock()
@@ -39,6 +49,7 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	if f.HighWatermark > 0 { // A failed fetch has no high watermark.
 		p.leaderHighWatermark.Store(f.HighWatermark)
 	}
+	f.NoRoom = f.Records && p.admitLocked(now, len(records)) != nil
 	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
@@ -75,7 +86,11 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush
 		p.logger.Error("records of the leader could not be appended; if they are corrupt, check the disk of the leader", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
 	}
-	return p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
+	flush = p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
+	if logdir.IsNoSpace(err) {
+		p.setFullLocked(now, true)
+	}
+	return flush
 }
 
 // dropBatchesAfterEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -51,7 +52,7 @@ type testBroker struct {
 	log        bytes.Buffer
 	led        []string // The calls of the Leadership callback.
 	asked      []state.ISRProposal
-	cannotLead error // The error of the last CannotLead call.
+	cannotLead error // Why the broker would stop.
 }
 
 // newCluster returns a cluster of n registered and unfenced brokers. Their ids begin at 1.
@@ -107,9 +108,8 @@ func (h *testBroker) tryOpenLogs() error {
 		t.Fatal(err)
 	}
 	h.m = New(Options{
-		Store: h.store, NodeID: h.node, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
-		Propose:    func(_ *Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
-		CannotLead: func(err error) { h.cannotLead = err },
+		Dirs: logdir.Single(h.store, func(err error) { h.cannotLead = err }), NodeID: h.node, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
+		Propose: func(_ *Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
 		Leadership: func(l LeadershipChange) {
 			gone := ""
 			if l.Gone {

@@ -1,25 +1,22 @@
 package replica
 
 import (
-	"context"
-	"errors"
 	"iter"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
 )
 
-// Options configure a Manager. Store and NodeID are required.
+// Options configure a Manager. Dirs and NodeID are required.
 type Options struct {
-	Store  *logstore.Store
+	Dirs   *logdir.Set
 	NodeID int32
 	Logger *slog.Logger // Default: none.
 	Timing ReplicationTimeouts
@@ -42,11 +39,8 @@ type Options struct {
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
 	Leadership func(LeadershipChange)
-	// CannotLead is an optional callback. It is called when this broker cannot write to a partition
-	// that it leads, and another in-sync replica could take over. The call does not change the
-	// leader: the controller elects a new leader only after this broker shuts down or is fenced. The
-	// callback runs under the partition's lock and must not block.
-	CannotLead func(error)
+	// IsCordoned reports whether a directory gets no new replicas (KIP-1066). Default: none is cordoned.
+	IsCordoned func(im *controller.Image, path string) bool
 	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If
 	// it is nil, topics that check schema ids take only null.
 	CheckSchemaID func(schemaid.Use) (allowed bool, err error)
@@ -77,17 +71,20 @@ func (o Options) withDefaults() Options {
 	if o.Leadership == nil {
 		o.Leadership = func(LeadershipChange) {}
 	}
+	if o.IsCordoned == nil {
+		o.IsCordoned = func(*controller.Image, string) bool { return false }
+	}
 	o.Timing = o.Timing.withDefaults()
 	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
 	return o
 }
 
-// Manager holds one broker's replicas in one data directory. Call LoadLogs first, then ApplyMetadataImage with
+// Manager holds one broker's replicas. Call LoadLogs first, then ApplyMetadataImage with
 // each metadata image. ApplyMetadataImage, LoadLogs and Close must not run concurrently; all other methods are
 // safe for concurrent use.
 type Manager struct {
 	opt    Options
-	store  *logstore.Store
+	dirs   *logdir.Set
 	logger *slog.Logger
 
 	// table maps a topic name to a *topicReplicas. Entries are replaced, never modified.
@@ -96,11 +93,12 @@ type Manager struct {
 	history atomic.Pointer[[]TrafficSample]
 
 	start startState
+	moves mover
 
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
 		offset  int64 // Offset of the last applied image; -1 before the first.
 		brokers state.RegisteredBrokers
-		flushes chan struct{} // Semaphore that limits concurrent log syncs after role changes.
+		flushes map[*logdir.Dir]chan struct{} // Semaphores that limit concurrent log syncs after role changes.
 		// flushed lets callers wait for the background log syncs that ApplyMetadataImage started. The
 		// channel is closed when all of them have finished. The pointer is nil before the first sync.
 		flushed atomic.Pointer[chan struct{}]
@@ -133,48 +131,14 @@ func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 // New returns a Manager without partitions.
 func New(o Options) *Manager {
 	o = o.withDefaults()
-	m := &Manager{opt: o, store: o.Store, logger: o.Logger}
+	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
 	m.apply.offset = -1
-	m.apply.flushes = make(chan struct{}, maxFlushes)
+	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
+	for _, d := range o.Dirs.Dirs {
+		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
+	}
+	m.moves.news, m.moves.mu.wishes = make(chan struct{}, 1), map[logstore.PartitionDir]*logdir.Dir{}
 	return m
-}
-
-// LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
-// directories of all other logs with the suffix "-stray". cfg returns a topic's configuration.
-//
-// If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
-// the same name.
-func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
-	expected := m.store.ExpectedLogEnds()
-	var strays sync.Map
-	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
-		t, ok := im.TopicByID(id)
-		if named, exists := im.Topic(topic); exists && logstore.IsCorruptedTopicID(id, named.ID) {
-			t, ok = named, true
-		}
-		if !ok || t.Name != topic {
-			strays.Store(logstore.PartitionDir{Topic: topic, Partition: n}, true)
-			return logstore.Config{}, logstore.KeepStray
-		}
-		if p, ok := t.Partition(n); !ok || !slices.Contains(p.Replicas, m.opt.NodeID) {
-			return logstore.Config{}, logstore.KeepStray
-		}
-		return cfg(topic).Log, logstore.KeepLog
-	})
-	if err != nil {
-		return err
-	}
-	// The checkpoints know partitions only by name, so they say nothing about a topic that was made again.
-	strays.Range(func(dir, _ any) bool { delete(expected, dir.(logstore.PartitionDir)); return true })
-	m.findLostRecords(im, expected)
-	for _, log := range m.store.Logs() {
-		if t, ok := im.Topic(log.Topic()); ok && log.TopicID() != t.ID {
-			if err := log.SetTopicID(t.ID); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // Partition returns this broker's replica of partition n of a topic. It returns
@@ -207,123 +171,27 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 	}
 }
 
-// LogDir describes a data directory.
-type LogDir struct {
-	Path string
-	// Err is the error from reading the volume sizes, if any.
-	Err error
-	// TotalBytes and UsableBytes are the sizes of the volume; -1 if unknown.
-	TotalBytes, UsableBytes int64
-}
-
-// LogDir describes the data directory.
-func (m *Manager) LogDir() LogDir {
-	d := LogDir{Path: m.store.Dir(), TotalBytes: -1, UsableBytes: -1}
-	total, usable, err := m.store.DiskUsage()
-	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-	case err != nil:
-		d.Err = err
-	default:
-		d.TotalBytes, d.UsableBytes = total, usable
-	}
-	return d
-}
-
-// refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
-// is needed only so that fetch sessions report the new offset.
-const refreshEvery = 5 * time.Second
-
-// Run performs the Manager's periodic tasks until ctx ends. It runs log store maintenance every
-// second, and checks for lagging followers at intervals of replica.lag.time.max.ms / 2.
-func (m *Manager) Run(ctx context.Context) {
-	every := time.NewTicker(time.Second)
-	defer every.Stop()
-	var refreshed, ticked time.Time
-	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-every.C:
-			failing = m.runLogStoreMaintenance(now, failing)
-			if now.Sub(refreshed) >= refreshEvery {
-				refreshed = now
-				m.refreshPartitionsAndMetrics(now)
-				m.sampleTraffic(now)
-			}
-			if now.Sub(ticked) >= m.opt.Timing.LagTime/2 {
-				ticked = now
-				m.ShrinkISRsIfLagging(now)
-			}
-		}
-	}
-}
-
-// runLogStoreMaintenance runs the store's periodic maintenance. It logs a persistent failure only once, not
-// every second.
-func (m *Manager) runLogStoreMaintenance(now time.Time, failing bool) bool {
-	err := m.store.RunMaintenance(now)
-	switch {
-	case err != nil && !failing:
-		m.logger.Error("maintenance of the data directory failed, it is tried again each second; check the disk and its free space",
-			slog.String("dir", m.store.Dir()), slog.String("err", firstLine(err.Error())))
-	case err == nil && failing:
-		m.logger.Info("maintenance of the data directory works again", slog.String("dir", m.store.Dir()))
-	}
-	return err != nil
-}
-
-func firstLine(s string) string {
-	line, _, _ := strings.Cut(s, "\n")
-	return line
-}
-
-func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
-	leaders, offline, damaged := 0, 0, 0
-	for p := range m.Partitions() {
-		p.handleBackgroundLogChanges(now)
-		if p.LeaderAndISR().Role == state.Leader {
-			leaders++
-		}
-		if p.Err() != nil {
-			offline++
-		}
-		if p.damaged.Load() || p.log.HasFilesAside() {
-			damaged++
-		}
-	}
-	m.table.Range(func(_, h any) bool { offline += len(h.(*topicReplicas).broken); return true })
-	m.opt.Metrics.Leaders.Set(float64(leaders))
-	m.opt.Metrics.Damaged.Set(float64(damaged))
-	m.opt.Metrics.Offline.Set(float64(offline))
-}
-
-// ShrinkISRsIfLagging asks the controller to remove followers from the ISR if they have lagged
-// for too long. Manager.Run calls it periodically.
-func (m *Manager) ShrinkISRsIfLagging(now time.Time) {
-	for p := range m.Partitions() {
-		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
-			p.stepStateMachine(now, state.ISRCheckTick{})
-		}
-	}
-}
-
-// Close stops serving all partitions and closes the log store cleanly. It writes brokerEpoch to the
-// file that marks a clean shutdown.
+// Close stops serving all partitions and closes the log stores cleanly. It writes brokerEpoch to the
+// files that mark a clean shutdown. Run and RunMoves must have returned.
 func (m *Manager) Close(brokerEpoch int64) error {
 	if m.hasUnreportedLoss() {
 		return m.CloseUncleanly() // New checkpoints would hide the loss from the next start.
 	}
 	m.stopAllReplicas()
-	return m.store.Close(brokerEpoch)
+	m.suspendMoves()
+	if len(m.dirs.Dirs) > 1 { // An operator who merges directories can move only the replicas that have files.
+		for _, log := range m.dirs.Logs() {
+			_ = log.CreateFiles() // Without them, the log is just as empty.
+		}
+	}
+	return m.dirs.Close(func(*logdir.Dir) int64 { return brokerEpoch })
 }
 
 // CloseUncleanly stops all partitions and closes the store without writing the clean-shutdown file.
 // The next start treats this as a crash.
 func (m *Manager) CloseUncleanly() error {
 	m.stopAllReplicas()
-	return m.store.CloseWithoutFlush()
+	return m.dirs.CloseWithoutFlush()
 }
 
 func (m *Manager) stopAllReplicas() {

@@ -190,7 +190,7 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if !strings.Contains(h.log.String(), "broken disk") || !strings.Contains(h.log.String(), "level=ERROR") {
 		t.Errorf("log: %s", h.log.String())
 	}
-	h.m.refreshPartitionsAndMetrics(time.Now())
+	h.m.updateGauges()
 	if got := gaugeValue(t, h.m.opt.Metrics.Offline); got != 1 {
 		t.Error("offline:", got)
 	}
@@ -266,7 +266,7 @@ func TestMetrics(t *testing.T) {
 	h := newSingleBroker(t)
 	h.m.opt.Metrics = m
 	h.c.createTopic()
-	h.m.refreshPartitionsAndMetrics(time.Now())
+	h.m.updateGauges()
 	if got := gaugeValue(t, m.Leaders); got != 1 {
 		t.Error("leaders:", got)
 	}

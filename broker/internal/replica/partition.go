@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -26,6 +27,11 @@ type Partition struct {
 	log    *logstore.Log
 	logger *slog.Logger
 	opt    *Options // The Manager's options.
+
+	dir        atomic.Pointer[logdir.Dir]
+	trustedDir [16]byte    // See foundReplica.trusted; zero if there is none.
+	internal   bool        // See isInternalTopic.
+	full       atomic.Bool // The replication state knows that the disk is full.
 
 	view     atomic.Pointer[state.LeaderAndISR]
 	config   atomic.Pointer[TopicConfig]
@@ -56,6 +62,9 @@ type Partition struct {
 		tickets state.WaiterID
 		marks   watchedOffsets // The offsets when watchers were last notified.
 		closed  bool
+		// named is the directory of this broker that the metadata names, and announced the one that it must
+		// name before a move can end. Both may be nil.
+		named, announced *logdir.Dir
 	}
 }
 
@@ -66,8 +75,9 @@ type watchedOffsets struct{ start, end, watermark, stable int64 }
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
-		logger: o.Logger, opt: o, traffic: traffic,
+		logger: o.Logger, opt: o, traffic: traffic, internal: isInternalTopic(log.Topic()),
 	}
+	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
 	p.started.Store(log.StartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
@@ -134,6 +144,9 @@ func (p *Partition) FollowerProgress() []state.FollowerProgress {
 func (p *Partition) Err() error {
 	if off := p.offline.Load(); off != nil {
 		return off
+	}
+	if err := p.Dir().Err(); err != nil {
+		return &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id}
 	}
 	return nil
 }
@@ -202,7 +215,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	if eff.Fetch && p.opt.Fetch != nil {
 		p.opt.Fetch(p)
 	}
-	if _, send := p.owner.state.DirectoryToAssign(); send && p.opt.AssignDirectory != nil {
+	if _, send := p.directoryToAssignLocked(); send && p.opt.AssignDirectory != nil {
 		p.opt.AssignDirectory()
 	}
 	p.notifyWatchersLocked(what)
@@ -299,13 +312,16 @@ func (p *Partition) handleLogError(err error) error {
 }
 
 func (p *Partition) handleLogErrorLocked(err error) error {
-	if p.log.Err() == nil {
+	dirErr := p.Dir().Err()
+	if p.log.Err() == nil && dirErr == nil {
 		return err // The operation failed, but the log still works.
 	}
 	off := &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id}
 	if p.offline.CompareAndSwap(nil, off) {
-		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
+		if dirErr == nil { // The directory has its own message.
+			p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
+				p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
+		}
 		for t := range p.owner.waits {
 			p.completeOffsetWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})
 		}
@@ -318,11 +334,11 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	return p.offline.Load()
 }
 
-// reportLeaderWriteFailure calls Options.CannotLead to report a failed write. It does so only if this
-// broker leads the partition and another in-sync replica could become the leader.
+// reportLeaderWriteFailure takes the directory offline after a failed write, so that the controller elects
+// other leaders. It does so only if this broker leads the partition and another replica is in sync.
 func (p *Partition) reportLeaderWriteFailure(err error) {
-	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
-		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
+	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 {
+		p.Dir().Fail(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
 	}
 }
 

@@ -61,12 +61,20 @@ type ReadResult struct {
 // Read returns records for a consumer or a follower. It does not wait for new records.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, *logstore.DamagedError, and *OffsetError if the offset is below the log start or above the log end.
+// *StaleBrokerEpochError, *logstore.DamagedError, logdir.ErrStalled,
+// and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
 // The reason is that a new leader's high watermark can be out of date. OFFSET_OUT_OF_RANGE would then
 // make the consumer reset a correct position.
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
+	if p.Dir().MayStall() {
+		return p.readOrGiveUp(now, q)
+	}
+	return p.read(now, q)
+}
+
+func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
 		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) && !p.handleDamage(now, err, q.Follower) {
 			p.countFailedRequest(FailedFetches, err)

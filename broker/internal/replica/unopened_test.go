@@ -28,7 +28,7 @@ func TestLeaderWithoutLog(t *testing.T) {
 				t.Fatal("the log was opened")
 			}
 			if (h.cannotLead != nil) != (replicas > 1) {
-				t.Errorf("CannotLead got %v", h.cannotLead)
+				t.Errorf("the broker would stop for %v", h.cannotLead)
 			}
 			if err := h.m.Close(8); err != nil {
 				t.Fatal(err)

@@ -84,11 +84,11 @@ func TestRetentionIsNoticed(t *testing.T) {
 	if err := p.log.AdvanceStartOffset(1); err != nil { // Retention moves the log start in this way.
 		t.Fatal(err)
 	}
-	h.m.refreshPartitionsAndMetrics(time.Now())
+	h.m.Refresh(time.Now(), h.m.dirs.Metadata)
 	if _, tags := drainWaiter(w); len(tags) != 1 {
 		t.Error("the log start moved unnoticed")
 	}
-	h.m.refreshPartitionsAndMetrics(time.Now())
+	h.m.Refresh(time.Now(), h.m.dirs.Metadata)
 	if _, tags := drainWaiter(w); len(tags) != 0 {
 		t.Error("nothing moved, and it was noticed")
 	}

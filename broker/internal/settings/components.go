@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
@@ -42,7 +43,8 @@ type Admin struct {
 
 // Log holds the static settings of the partitions' logs. Live has the others.
 type Log struct {
-	Store          logstore.Options
+	Dirs           logdir.Options
+	Store          logstore.Options // For each directory.
 	CleanerEnabled bool
 	CleanerThreads int
 }
@@ -62,6 +64,7 @@ type Metadata struct {
 // Membership holds the settings with which a broker joins and leaves its cluster.
 type Membership struct {
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
+	DirFailureTimeout                                      time.Duration
 	ControlledShutdown                                     bool
 }
 
@@ -104,8 +107,10 @@ func (s parser) parseComponents() {
 	s.Security.ClientQuotas, s.Security.ControllerQuotas = parseWindow(v, "quota.window."), parseWindow(v, "controller.quota.window.")
 	s.Log = Log{
 		CleanerEnabled: v.Bool("log.cleaner.enable"), CleanerThreads: int(v.Int("log.cleaner.threads")),
+		Dirs: logdir.Options{
+			Paths: s.LogDirs, MetadataPath: s.Dir, ReserveBytes: v.Int(config.DirReserveBytes), HangTimeout: v.DurationFromMillis(config.DirHangTimeout),
+		},
 		Store: logstore.Options{
-			Dir:                   s.Dir,
 			MaxFiles:              maxOpenFiles(),
 			LoadThreads:           int(v.Int("num.recovery.threads.per.data.dir")),
 			HighWatermarkInterval: v.NonZeroDuration("replica.high.watermark.checkpoint.interval.ms"),
@@ -118,6 +123,7 @@ func (s parser) parseComponents() {
 		HeartbeatInterval:   v.DurationFromMillis("broker.heartbeat.interval.ms"),
 		SessionTimeout:      v.DurationFromMillis("broker.session.timeout.ms"),
 		RegistrationTimeout: v.DurationFromMillis("initial.broker.registration.timeout.ms"),
+		DirFailureTimeout:   v.DurationFromMillis("log.dir.failure.timeout.ms"),
 		ControlledShutdown:  v.Bool("controlled.shutdown.enable"),
 	}
 	backoff := v.NonZeroDuration("replica.fetch.backoff.ms")

@@ -4,10 +4,11 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -89,13 +90,14 @@ func (l *Live) AppliedSettings(own map[string]string) map[string]string {
 	return plan.Settings
 }
 
-// Cleaner returns the current settings of compaction.
+// Cleaner returns the current settings of compaction for one directory. Each has a cleaner of its own, and
+// they share the limits, as Kafka's threads do.
 func (l *Live) Cleaner() logstore.CleanerConfig {
-	v := l.Layers(l.Image()).BrokerSettingGetter()
+	v, dirs := l.Layers(l.Image()).BrokerSettingGetter(), len(l.Settings.LogDirs)
 	return logstore.CleanerConfig{
-		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
+		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size") / int64(dirs),
 		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
-		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
+		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second") / float64(dirs),
 		Backoff:        v.NonZeroDuration("log.cleaner.backoff.ms"),
 	}
 }
@@ -128,26 +130,28 @@ func (l *Live) WarnIfMinISROverridden(log *slog.Logger) {
 			"moldau tool kafka-configs --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config min.insync.replicas="+own))
 }
 
+// MoveRate returns how many bytes a second may be copied between the directories of this broker.
+func (l *Live) MoveRate() int64 {
+	return l.Layers(l.Image()).BrokerSettingGetter().Int("replica.alter.log.dirs.io.max.bytes.per.second")
+}
+
 // IsDirCordoned is Settings.IsDirCordoned for the newest image.
-func (l *Live) IsDirCordoned() bool { return l.Settings.IsDirCordoned(l.Image()) }
+func (l *Live) IsDirCordoned(path string) bool { return l.Settings.IsDirCordoned(l.Image(), path) }
 
 // checkCordonedDirs validates a value of cordoned.log.dirs.
 func (s *Settings) checkCordonedDirs(value string) error {
-	if dirs := config.SplitList(value); len(dirs) > 1 || len(dirs) == 1 && !s.matchesDataDir(dirs[0]) {
-		return &Error{config.CordonedLogDirs, value, "the value must be empty, * or the data directory " + s.Dir}
+	items := config.SplitList(value)
+	for _, item := range items {
+		if (item != "*" || len(items) > 1) && !slices.ContainsFunc(s.LogDirs, func(d string) bool { return logdir.SamePath(item, d) }) {
+			return &Error{config.CordonedLogDirs, value, "the value must be empty, * or some of the data directories " + strings.Join(s.LogDirs, ",")}
+		}
 	}
 	return nil
 }
 
-// IsDirCordoned reports whether the data directory is cordoned, which means that it accepts no new
+// IsDirCordoned reports whether a data directory is cordoned, which means that it accepts no new
 // replicas (KIP-1066).
-func (s *Settings) IsDirCordoned(im *controller.Image) bool {
-	dirs := config.SplitList(s.layers(im).BrokerSettingGetter()(config.CordonedLogDirs))
-	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(dirs, s.matchesDataDir)
-}
-
-// matchesDataDir reports whether an item of cordoned.log.dirs means this node's data directory.
-func (s *Settings) matchesDataDir(item string) bool {
-	absolute, err := filepath.Abs(s.Dir)
-	return item == "*" || item == s.Dir || err == nil && item == absolute
+func (s *Settings) IsDirCordoned(im *controller.Image, path string) bool {
+	items := config.SplitList(s.layers(im).BrokerSettingGetter()(config.CordonedLogDirs))
+	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(items, func(item string) bool { return item == "*" || logdir.SamePath(item, path) })
 }

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -26,9 +27,12 @@ import (
 type Settings struct {
 	NodeID int32
 	Rack   string
-	Dir    string // The data directory.
-	Roles  Roles
-	Quorum Quorum
+	// Dir has the metadata log and the node's own files (metadata.log.dir). LogDirs have the replicas
+	// (log.dirs). By default Dir is the first of them. All paths are clean.
+	Dir     string
+	LogDirs []string
+	Roles   Roles
+	Quorum  Quorum
 
 	Listeners []Listener // For clients and other brokers.
 	// ControllerListeners serve other nodes. A single-node cluster may have none.
@@ -184,32 +188,30 @@ func (s parser) parseNodeSettings(dir string) error {
 	if err := s.parseQuorumSettings(); err != nil {
 		return err
 	}
-	s.Dir = dir
-	if s.Dir == "" {
-		dirs := config.SplitList(s.Values("log.dirs"))
-		if len(dirs) == 0 {
-			dirs = config.SplitList(s.Values("log.dir"))
-		}
-		if len(dirs) != 1 {
-			return &Error{"log.dirs", strings.Join(dirs, ","), "this release keeps its data in one directory; name one"}
-		}
-		s.Dir = dirs[0]
-	}
-	if err := s.checkMetadataLogDir(); err != nil {
-		return err
-	}
-	return s.checkCordonedDirs(s.Values(config.CordonedLogDirs))
+	return s.parseDirs(dir)
 }
 
-// checkMetadataLogDir refuses a metadata log outside the data directory. The node would not find that
-// log, and with it the ACLs and users.
-func (s parser) checkMetadataLogDir() error {
-	dir := s.Values("metadata.log.dir")
-	if dir == "" || filepath.Clean(dir) == filepath.Clean(s.Dir) {
-		return nil
+// parseDirs reads log.dirs and metadata.log.dir. If dir is not empty, it replaces log.dirs.
+func (s parser) parseDirs(dir string) error {
+	value := cmp.Or(s.Values("log.dirs"), s.Values("log.dir"))
+	dirs := config.SplitList(value)
+	if dir != "" {
+		dirs = []string{dir}
 	}
-	return &Error{"metadata.log.dir", dir, "this release keeps the metadata log in the data directory " + s.Dir +
-		"; take the line out for a new node, and keep Apache Kafka on a node that has its metadata log there"}
+	for _, d := range dirs {
+		if slices.ContainsFunc(s.LogDirs, func(other string) bool { return logdir.SamePath(d, other) }) {
+			return &Error{"log.dirs", value, "it names " + d + " twice"}
+		}
+		s.LogDirs = append(s.LogDirs, filepath.Clean(d))
+	}
+	if len(s.LogDirs) == 0 {
+		return &Error{"log.dirs", value, "name at least one directory"}
+	}
+	s.Dir = filepath.Clean(cmp.Or(s.Values("metadata.log.dir"), s.LogDirs[0]))
+	if i := slices.IndexFunc(s.LogDirs, func(d string) bool { return logdir.SamePath(d, s.Dir) }); i >= 0 {
+		s.Dir = s.LogDirs[i]
+	}
+	return s.checkCordonedDirs(s.Values(config.CordonedLogDirs))
 }
 
 func dropEmpty(items []string) []string {

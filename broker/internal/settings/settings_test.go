@@ -89,7 +89,7 @@ func TestParse(t *testing.T) {
 		"node 0":                       {map[string]string{"node.id": "0", "controller.quorum.voters": "0@h:9093"}, "", ""},
 		"encryption between brokers":   {map[string]string{"security.inter.broker.protocol": "SSL"}, "no listener has this name", ""},
 		"a broker alone":               {map[string]string{"process.roles": "broker"}, "needs the addresses of its controllers", ""},
-		"two directories":              {map[string]string{"log.dirs": "/a,/b"}, "name one", ""},
+		"one directory twice":          {map[string]string{"log.dirs": "/a,/b,/a/"}, "twice", ""},
 		"inert settings stay unspoken": {map[string]string{"num.io.threads": "4"}, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 )
 
@@ -44,7 +45,10 @@ func ParseFileName(name string) (base int64, suffix string, ok bool) {
 
 // SharedDirPath holds the path of a log's directory. All segments of the log share one Dir, so that they all
 // see the new path if the directory is renamed.
-type SharedDirPath struct{ path atomic.Pointer[string] }
+type SharedDirPath struct {
+	path  atomic.Pointer[string]
+	opens sync.RWMutex // Read-locked while a segment opens a file; see BlockOpens.
+}
 
 // NewSharedDirPath returns a Dir at path.
 func NewSharedDirPath(path string) *SharedDirPath {
@@ -58,6 +62,13 @@ func (d *SharedDirPath) Path() string { return *d.path.Load() }
 
 // SetPath sets the path after the directory was renamed.
 func (d *SharedDirPath) SetPath(path string) { d.path.Store(&path) }
+
+// BlockOpens makes segments wait with opening a file until the result is called. A reader then never looks
+// for a file between a rename of the directory and SetPath, and takes it for lost.
+func (d *SharedDirPath) BlockOpens() (allow func()) {
+	d.opens.Lock()
+	return d.opens.Unlock
+}
 
 // Join returns the path of a file in the directory.
 func (d *SharedDirPath) Join(name string) string { return filepath.Join(d.Path(), name) }

@@ -198,6 +198,8 @@ func (f *PooledFile) Pin(create bool) (*FileHandle, error) {
 		if create {
 			flag |= os.O_CREATE
 		}
+		f.seg.dir.opens.RLock()
+		defer f.seg.dir.opens.RUnlock()
 		file, err := f.seg.pool.fs.OpenFile(f.path(), flag, 0o644)
 		if errors.Is(err, syscall.EMFILE) {
 			f.seg.pool.closeUpToHalfOfFiles()

@@ -41,7 +41,7 @@ func (s BrokerState) String() string {
 // Config holds the registration request and the timing settings of a StateMachine.
 type Config struct {
 	// Registration is the request that the broker repeats until the controller accepts it. The state
-	// machine changes only its PreviousBrokerEpoch field.
+	// machine changes only its PreviousBrokerEpoch field, and leaves out the directories that have failed.
 	Registration *kmsg.BrokerRegistrationRequest
 	// PreviousEpoch is the broker epoch of the last clean shutdown, or -1.
 	PreviousEpoch int64
@@ -55,9 +55,14 @@ type Config struct {
 	// controller. After that, the broker stops even if it still leads partitions. Zero means
 	// no limit.
 	ShutdownTimeout time.Duration
+	// DirFailureTimeout is how long a running broker may take to tell the controller of a failed directory.
+	// It then stops, because only that moves its leaderships. Zero means no limit. Kafka's
+	// log.dir.failure.timeout.ms.
+	DirFailureTimeout time.Duration
 }
 
-// An Event is one of Tick, MetadataApplied, ResponseReceived, RequestFailed, LogsLoaded and StopRequested.
+// An Event is one of Tick, MetadataApplied, ResponseReceived, RequestFailed, LogsLoaded, DirsFailed
+// and StopRequested.
 type Event interface{ isEvent() }
 
 type (
@@ -74,9 +79,9 @@ type (
 		Offset  int64
 		Awaited bool
 		// CanCordon is true if the cluster's metadata.version supports cordoned log directories
-		// (KIP-1066), which accept no new partitions. Cordoned is true if this broker is configured
-		// to cordon its log directories.
-		CanCordon, Cordoned bool
+		// (KIP-1066), which accept no new partitions. Cordoned has the ids of those of this broker.
+		CanCordon bool
+		Cordoned  [][16]byte
 		// Amend is not nil while the broker's registration in the metadata is out of date. It replaces
 		// Config.Registration and has the same incarnation id, so the broker keeps its epoch.
 		Amend *kmsg.BrokerRegistrationRequest
@@ -92,6 +97,8 @@ type (
 	}
 	// LogsLoaded says that the broker has opened its logs and can lead partitions.
 	LogsLoaded struct{}
+	// DirsFailed has the ids of all log directories that have gone offline since the start (KIP-858).
+	DirsFailed struct{ IDs [][16]byte }
 	// StopRequested requests a controlled shutdown. Alone is true if the cluster has no other broker
 	// that could take over partition leaderships.
 	StopRequested struct{ Alone bool }
@@ -102,6 +109,7 @@ func (MetadataApplied) isEvent()  {}
 func (ResponseReceived) isEvent() {}
 func (RequestFailed) isEvent()    {}
 func (LogsLoaded) isEvent()       {}
+func (DirsFailed) isEvent()       {}
 func (StopRequested) isEvent()    {}
 
 // Effects lists the actions that the caller must perform after StateMachine.Step.

@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -29,9 +30,14 @@ type StateMachine struct {
 	applied  int64 // The last metadata log offset that this broker has applied.
 	loaded   bool
 
-	canCordon, cordoned bool // From the last MetadataApplied.
-	outdated            bool // The last MetadataApplied had an Amend.
-	amending            bool // The last request was an amendment, so the next one is a heartbeat.
+	canCordon bool // From the last MetadataApplied, as is cordoned.
+	cordoned  [][16]byte
+	outdated  bool // The last MetadataApplied had an Amend.
+	amending  bool // The last request was an amendment, so the next one is a heartbeat.
+
+	offline    [][16]byte // From the last DirsFailed.
+	sent, told [][16]byte // Those of them in the last request, and in the last heartbeat that was accepted.
+	tellBy     time.Time  // When the controller must know all of them; zero if it does.
 
 	inFlight bool      // A request waits for its answer.
 	next     time.Time // When the next request is due.
@@ -69,13 +75,18 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 	case Tick:
 	case MetadataApplied:
 		m.onMetadataApplied(now, ev.Offset)
-		if (ev.Awaited || ev.Cordoned != m.cordoned) && m.state == Running {
+		if (ev.Awaited || !slices.Equal(ev.Cordoned, m.cordoned)) && m.state == Running {
 			m.scheduleRequestNow(now)
 		}
 		m.canCordon, m.cordoned = ev.CanCordon, ev.Cordoned
 		m.onAmendment(now, ev.Amend)
 	case LogsLoaded:
 		m.loaded = true
+		m.scheduleRequestNow(now)
+	case DirsFailed:
+		if m.offline = ev.IDs; m.tellBy.IsZero() && m.state == Running {
+			m.tellBy = deadlineAfter(now, m.cfg.DirFailureTimeout)
+		}
 		m.scheduleRequestNow(now)
 	case StopRequested:
 		m.beginControlledShutdown(now, ev.Alone)
@@ -99,6 +110,10 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 		m.next = now // Even after a refusal, because the amendment took the turn of a heartbeat.
 	}
 	m.handleControllerTimeout(now, &out)
+	if !m.tellBy.IsZero() && !now.Before(m.tellBy) { // Requests end or begin in each heartbeat interval, so this needs no timer.
+		out.Failure = fmt.Errorf("no controller has heard within %v (log.dir.failure.timeout.ms) that a log directory is offline, "+
+			"so broker %d stops and other replicas take over", m.cfg.DirFailureTimeout, m.cfg.Registration.BrokerID)
+	}
 	if m.state == Left || out.Failure != nil {
 		return out
 	}
@@ -162,8 +177,11 @@ func (m *StateMachine) onAmendment(now time.Time, amend *kmsg.BrokerRegistration
 // buildControllerRequest builds a registration request, or a heartbeat request if the broker is already
 // registered and has nothing to amend.
 func (m *StateMachine) buildControllerRequest() kmsg.Request {
+	m.sent = m.offline
 	if m.epoch < 0 || m.amending {
 		req := *m.cfg.Registration
+		// The controller moves leaders only away from a directory that is still registered.
+		req.LogDirs = slices.DeleteFunc(slices.Clone(req.LogDirs), func(id [16]byte) bool { return slices.Contains(m.told, id) })
 		req.PreviousBrokerEpoch = m.previous
 		return &req
 	}
@@ -171,11 +189,11 @@ func (m *StateMachine) buildControllerRequest() kmsg.Request {
 	req.BrokerID, req.BrokerEpoch = m.cfg.Registration.BrokerID, m.epoch
 	req.CurrentMetadataOffset = m.applied
 	req.WantFence, req.WantShutdown = !m.loaded, m.state == Leaving
+	if len(m.offline) > 0 {
+		req.Version, req.OfflineLogDirs = 1, m.offline
+	}
 	if m.canCordon { // An older controller cannot read the field.
-		req.Version, req.CordonedLogDirs = 2, [][16]byte{}
-		if m.cordoned {
-			req.CordonedLogDirs = m.cfg.Registration.LogDirs
-		}
+		req.Version, req.CordonedLogDirs = 2, append([][16]byte{}, m.cordoned...)
 	}
 	return req
 }
@@ -232,6 +250,9 @@ func (m *StateMachine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeart
 		return
 	}
 	m.trouble, m.accepted = "", now
+	if m.told = m.sent; len(m.told) == len(m.offline) {
+		m.tellBy = time.Time{}
+	}
 	wait := m.cfg.HeartbeatInterval
 	switch {
 	case m.state == Starting && resp.IsCaughtUp:

@@ -104,11 +104,3 @@ func topicTrafficMetric(counter replica.TrafficCounterKind) metricSource {
 func brokerTrafficMetric(counter replica.TrafficCounterKind) metricSource {
 	return unlabeledBrokerMetric(func(s *scrapeState) int64 { return s.Broker.Replicas.BrokerTraffic()[counter].Load() })
 }
-
-func diskSpaceMetric(value func(replica.LogDir) int64) metricSource {
-	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
-		if bytes := value(s.Broker.Replicas.LogDir()); bytes >= 0 {
-			emit(float64(bytes), labelValues{})
-		}
-	})
-}

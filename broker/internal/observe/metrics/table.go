@@ -8,6 +8,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/observe/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/server"
@@ -162,18 +163,31 @@ func replicationMetrics() []*metricDefinition {
 			from: replicaFetcherMetric(func(s *scrapeState) float64 { return s.Broker.Fetchers.MinFetchRate(s.now) }),
 		},
 		{
-			jmx: "kafka_log_logmanager_offlinelogdirectorycount", help: "1 if a log in the data directory has failed.",
-			from: unlabeledBrokerMetric(func(s *scrapeState) float64 { return min(s.readValueFromRegistry("moldau_replica_offline", ""), 1) }),
+			jmx: "kafka_log_logmanager_offlinelogdirectorycount", help: "Data directories that are offline; at least 1 if a log has failed.",
+			from: unlabeledBrokerMetric(countOfflineDirs),
 		},
 		{own: "moldau_logstore_size_bytes", help: "Bytes in the logs of all replicas.", from: partitionSumMetric(hasLocalReplica, logSizeBytes)},
 		{
-			own: "moldau_logstore_disk_size_bytes", help: "Size of the volume of the data directory.",
-			from: diskSpaceMetric(func(d replica.LogDir) int64 { return d.TotalBytes }),
+			own: "moldau_logstore_disk_size_bytes", help: "Size of the volume of a data directory.",
+			from: dirMetric(func(d *logdir.Dir) int64 { return d.Usage().TotalBytes }),
 		},
 		{
-			own: "moldau_logstore_disk_free_bytes", help: "Usable space on the volume of the data directory.",
-			from: diskSpaceMetric(func(d replica.LogDir) int64 { return d.UsableBytes }),
+			own: "moldau_logstore_disk_free_bytes", help: "Usable space on the volume of a data directory.",
+			from: dirMetric(func(d *logdir.Dir) int64 { return d.Usage().UsableBytes }),
 		},
+		{
+			own: "moldau_logstore_disk_offline", help: "1 if a data directory has failed, hangs or was missing at the start.",
+			from: dirMetric(func(d *logdir.Dir) int { return boolToInt(d.Err() != nil) }),
+		},
+		{
+			own: "moldau_logstore_disk_full", help: "1 if only the reserve of a data directory is free, so that producers are refused.",
+			from: dirMetric(func(d *logdir.Dir) int { return boolToInt(d.Usage().Full) }),
+		},
+		{
+			own: "moldau_logstore_disk_until_full_seconds", help: "Time until a data directory is full, at the rate of the last hour; absent if it does not fill.",
+			from: dirMetric(func(d *logdir.Dir) float64 { return d.Usage().UntilFull.Seconds() }),
+		},
+		{own: "moldau_logstore_moves", help: "Replicas that are moving between data directories.", from: unlabeledBrokerMetric(countMoves)},
 	}
 }
 

@@ -14,7 +14,7 @@ import "slices"
 type Directory int8
 
 const (
-	// DirHere is this broker's data directory.
+	// DirHere is one of this broker's log directories.
 	DirHere Directory = iota
 	// DirLost is a directory that this broker does not have. The replica cannot be elected.
 	DirLost
@@ -66,7 +66,7 @@ func (s *ReplicaStateMachine) LacksRecords() bool { return s.loss != intact }
 // controller (AssignReplicasToDirs). The caller repeats the request until the metadata agrees, so a lost
 // or late request does no lasting harm.
 func (s *ReplicaStateMachine) DirectoryToAssign() (d Directory, send bool) {
-	if s.LacksRecords() || s.stepsAside() {
+	if s.LacksRecords() || s.stepsAside() || s.makesRoom() {
 		d = DirLost
 	}
 	return d, s.role != Idle && s.known.Directory != d && s.known.Directory != DirUnsupported

@@ -157,6 +157,9 @@ type FetchResponseReceived struct {
 	HighWatermark int64
 	LogStart      int64
 	Records       bool // Whether there are records. They begin at Request.Offset.
+	// NoRoom is true if the disk is too full for the records. The follower still follows the leader's log
+	// start offset, because that may make room.
+	NoRoom bool
 }
 
 // FetchErrorKind classifies the error of a leader's response.

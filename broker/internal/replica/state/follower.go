@@ -131,7 +131,9 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	}
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
-	if ev.Records {
+	if ev.NoRoom {
+		s.startFetchBackoff(now)
+	} else if ev.Records {
 		s.fetch.status = writing
 		eff.Append = true
 		return eff

@@ -84,6 +84,8 @@ type ReplicaStateMachine struct {
 	loss  lossState
 	// damaged is true if the log has a hole that is not skipped.
 	damaged bool
+	// full is true if the replica has refused records, and its disk has had no room since.
+	full bool
 	// forced is true while this broker leads after an unclean election.
 	forced bool
 }
@@ -135,6 +137,9 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		eff := newEmptyEffects()
 		s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged
 		return eff
+	case RoomChanged:
+		s.full = ev.Full
+		return newEmptyEffects()
 	case FollowerBlocked:
 		return s.onFollowerBlocked(now, ev)
 	case LogRefilled:

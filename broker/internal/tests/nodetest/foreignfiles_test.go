@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/control"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/coordinator"
@@ -99,9 +98,6 @@ func TestUnsupportedDirectories(t *testing.T) {
 			encodeNewest(&metadata.RegisterBrokerRecord{BrokerID: 1, LogDirs: [][16]byte{{9}, otherDir}}),
 			encodeNewest(&metadata.TopicRecord{Name: "elsewhere", TopicID: topic}),
 			encodeNewest(&metadata.PartitionRecord{TopicID: topic, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: [][16]byte{otherDir}})),
-		"an unfinished move": func(t *testing.T, disk *vfs.MemFS) {
-			mustSucceed(t, disk.Rename("/data/last-0", "/data/last-0."+strings.Repeat("ab", 16)+"-future"))
-		},
 		"was formatted for another release": func(t *testing.T, disk *vfs.MemFS) {
 			writeTree(t, disk, "/data", map[string]string{"meta.properties": readTree(t, disk, "/data")["meta.properties"]})
 			level := encodeNewest(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 999})
@@ -116,14 +112,6 @@ func TestUnsupportedDirectories(t *testing.T) {
 				expectRefusal(t, disk, nil, want)
 			})
 		})
-	}
-}
-
-func TestMetadataLogDir(t *testing.T) {
-	for dir, refused := range map[string]bool{"/metadata": true, "/data/metadata": true, "/data/": false} {
-		if _, err := broker.New(broker.Config{Dir: "/data", Settings: map[string]string{"metadata.log.dir": dir}}); (err != nil) != refused {
-			t.Errorf("metadata.log.dir=%s: %v", dir, err)
-		}
 	}
 }
 

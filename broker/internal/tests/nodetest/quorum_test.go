@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -27,8 +28,10 @@ type testCluster struct {
 	net   *memnet.Network
 	dial  func(ctx context.Context, network, address string) (net.Conn, error) // Used by the nodes that start later.
 	disks map[int]*vfs.MemFS
-	all   map[int]*testNode
-	extra map[string]string // Settings of every node.
+	// faults, if it has an entry for a node, wraps its disk.
+	faults map[int]vfs.FS
+	all    map[int]*testNode
+	extra  map[string]string // Settings of every node.
 	// cluster is the cluster id of the nodes that start later. It is empty if they get none.
 	cluster string
 	topics  []broker.Topic // Config.Topics of the nodes that start later.
@@ -68,7 +71,7 @@ func (n *testCluster) launch(id int, roles string) *testNode {
 	maps.Copy(settings, n.extra)
 	m := &testNode{}
 	m.testBroker = launchBroker(n.t, n.net, broker.Config{
-		ClusterID: n.cluster, Settings: settings, FS: n.disks[id], DialFunc: n.dial, Topics: n.topics, Harness: captureEnv(&m.env),
+		ClusterID: n.cluster, Settings: settings, FS: cmp.Or(n.faults[id], vfs.FS(n.disks[id])), DialFunc: n.dial, Topics: n.topics, Harness: captureEnv(&m.env),
 	})
 	n.all[id] = m
 	n.t.Cleanup(func() { n.stopNode(id) })

@@ -84,13 +84,16 @@ func startOnNetwork(t *testing.T, net *memnet.Network, c broker.Config) *testBro
 	return w
 }
 
-// launchBroker runs a node in /data and does not wait for it. The node listens on net, unless c has
-// a ListenFunc.
+// launchBroker runs a node and does not wait for it. The node uses /data and listens on net, unless c has
+// log.dirs or a ListenFunc.
 func launchBroker(t *testing.T, net *memnet.Network, c broker.Config) *testBroker {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	w := &testBroker{t: t, net: net, log: &logBuffer{}, stop: stop, done: make(chan error, 1)}
-	c.Dir, c.Logger = "/data", slog.New(slog.NewTextHandler(w.log, nil))
+	c.Logger = slog.New(slog.NewTextHandler(w.log, nil))
+	if c.Settings["log.dirs"] == "" {
+		c.Dir = "/data"
+	}
 	if c.ListenFunc == nil {
 		c.ListenFunc = net.Listen
 	}

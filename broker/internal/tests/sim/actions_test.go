@@ -65,7 +65,11 @@ func (w *simulation) runOperation(op operation) {
 	if p := w.nodes[id-1].running; p != nil {
 		w.tracef("node %d: %+v", id, op)
 		w.countCoverage(op.Action)
-		actions[op.Action](action{op, p, dice})
+		do, ok := actions[op.Action]
+		if !ok {
+			do = diskActions[op.Action]
+		}
+		do(action{op, p, dice})
 	}
 }
 
@@ -120,9 +124,9 @@ func (a action) stop() {
 
 // syncLogs syncs the logs of all partitions on the node to disk, as the config flush.ms does.
 func (a action) syncLogs() {
-	for _, topic := range parts {
-		if log, ok := a.store.Log(topic, 0); ok {
-			must(log.Flush())
+	for k := range partCount {
+		if log, ok := a.log(k); ok {
+			a.mustUnlessOffline(log.Flush())
 		}
 	}
 }

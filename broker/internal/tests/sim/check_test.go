@@ -232,7 +232,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if p == nil || p.replicas == nil {
 		return
 	}
-	log, ok := p.store.Log(parts[k], 0)
+	log, ok := p.log(k)
 	if !ok || log.TopicID() != w.history.topicIDs[k] {
 		return
 	}
@@ -380,7 +380,7 @@ func (w *simulation) checkDisks() {
 		p.whileDown = nil
 		p.checked, p.checkedMetadata = [partCount]verifyCursor{}, verifyCursor{}
 		w.checkInvariants(p)
-		logs := append(p.store.Logs(), p.quorum.log)
+		logs := append(p.dirs.Logs(), p.quorum.log)
 		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
 		p.stopAndScheduleRestart(true)
 		for _, log := range logs {

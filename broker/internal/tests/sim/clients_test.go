@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -105,6 +106,9 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 	a, err := r.Produce(time.Now(), slices.Clone(b), replica.ProduceOptions{Acks: replica.AcksAll, Guard: guard})
 	if isErrorType[*replica.NotEnoughReplicasError](err) {
 		p.w.countCoverage(tooFewReplicas)
+	}
+	if errors.Is(err, logdir.ErrFull) {
+		p.w.countCoverage(diskFull)
 	}
 	if err != nil {
 		reply(outcomeOf(err))

@@ -112,7 +112,7 @@ func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logs
 		if p.replica(k) == nil {
 			return
 		}
-		if log, ok := p.store.Log(parts[k], 0); !ok || log.EndPosition().Offset > hole.From || log.HasFilesAside() && !p.hadPowerCut {
+		if log, ok := p.replica(k).Dir().Store.Log(parts[k], 0); !ok || log.EndPosition().Offset > hole.From || log.HasFilesAside() && !p.hadPowerCut {
 			return
 		}
 	}

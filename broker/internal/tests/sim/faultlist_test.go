@@ -14,6 +14,7 @@ type sourceEdit struct{ file, code, replacement string }
 const (
 	replicaDir    = "broker/internal/replica/"
 	stateDir      = "broker/internal/replica/state/"
+	logdirDir     = "broker/internal/logdir/"
 	kraftDir      = "broker/internal/control/quorum/kraft/"
 	controllerDir = "coordinator/controller/"
 )
@@ -168,12 +169,13 @@ var faults = []injectedBug{
 	}},
 	{"a replica on a new disk claims its directory at once", []sourceEdit{
 		{stateDir + "directory.go", "s.known.PartitionEpoch < 0", "!FAULT && CODE"},
+		{logdirDir + "policy/locate.go", "Lost: !e.Unassigned ||", "Lost: !FAULT && !e.Unassigned ||"},
 	}},
 	{"an older copy of a disk is not noticed", []sourceEdit{
-		{replicaDir + "lostrecords.go", "last.Epoch > epoch", "!FAULT && CODE"},
+		{logdirDir + "starts.go", "last.BrokerEpoch > start.BrokerEpoch", "!FAULT && CODE"},
 	}},
 	{"a missing log is not noticed", []sourceEdit{
-		{replicaDir + "lostrecords.go", "rolledBack || end < expected[dir]", "rolledBack || !FAULT && end < expected[dir]"},
+		{replicaDir + "load.go", "rolledBack || end < expected", "rolledBack || !FAULT && end < expected"},
 	}},
 	{"a broker is unfenced before the controller knows of its lost records", []sourceEdit{
 		{replicaDir + "lostrecords.go", "if m.hasUnreportedLoss() {", "if !FAULT && m.hasUnreportedLoss() {"},
@@ -219,6 +221,15 @@ var faults = []injectedBug{
 	}},
 	{"a controller joins without removing its lost disk", []sourceEdit{
 		{kraftDir + "votertask.go", "case old >= 0:", "case !FAULT && old >= 0:"},
+	}},
+	{"a replica on an offline disk is made again empty", []sourceEdit{
+		{logdirDir + "policy/locate.go", "anyOffline := ", "CODE!FAULT && "},
+	}},
+	{"the controller is not told of a failed disk", []sourceEdit{
+		{"broker/internal/control/lifecycle/machine.go", "len(m.offline) > 0", "!FAULT && CODE"},
+	}},
+	{"a move does not copy what was appended since its last pass", []sourceEdit{
+		{"logstore/move.go", "!known || f.copied < f.source.sizeBytes ||", "!known || !FAULT && f.copied < f.source.sizeBytes ||"},
 	}},
 	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/tests/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},

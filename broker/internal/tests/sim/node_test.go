@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing/synctest"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -83,6 +83,7 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 type node struct {
 	id       int32
 	disk     *vfs.MemFS
+	second   secondDisk
 	election kraft.ElectionState // The content of the file quorum-state.
 	boots    int                 // How often the machine has lost its power.
 	running  *process            // Nil while the node is down.
@@ -112,7 +113,14 @@ type process struct {
 	pausedUntil time.Duration
 	downtime    time.Duration // From the end of this process to the start of the next.
 
-	store  *logstore.Store
+	dirs       *logdir.Set
+	faults     *vfs.FaultFS // Nil with one disk.
+	diskFailed time.Time    // When the process noticed that; zero before.
+	fullUntil  map[string]time.Duration
+	moving     bool   // A step of the moves is scheduled.
+	onEnd      func() // Runs when the process has ended; may be nil.
+
+	store  *logstore.Store // Of the first disk.
 	quorum quorumNode
 	shards coordinators
 
@@ -136,28 +144,16 @@ type process struct {
 func (w *simulation) startProcess(n *node) {
 	w.tracef("node %d starts", n.id)
 	before := &backup{vfs.CloneMemFileSystems(n.disk)[0], n.election, n.flipped}
-	store, err := logstore.Open(logstore.Options{
-		Dir: "/data", FS: bootedDisk{n.disk, n.boots}, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
-		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
-	})
-	must(err)
-	if _, formatted := store.MetaProperties(); !formatted {
-		must(store.WriteMetaProperties(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
-	}
-	if _, _, ok := store.LastStart(); ok {
+	p := &process{node: n, w: w}
+	p.openDirs()
+	if _, ok := p.store.LastStart(); ok {
 		n.backup = before
 	}
-	store.ForgetBrokerEpochIfLogsChanged()
-	p := &process{node: n, w: w, store: store}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.startCoordinators()
 	n.running = p
-	previous, clean := store.WasCleanShutdown()
-	if !clean {
-		previous = -1
-	}
 	p.life = lifecycle.New(lifecycle.Config{
-		Registration: p.registrationRequest(), PreviousEpoch: previous,
+		Registration: p.registrationRequest(), PreviousEpoch: p.dirs.CleanEpoch(),
 		HeartbeatInterval: heartbeatInterval, ShutdownTimeout: 2 * time.Second,
 	})
 	p.startQuorum()
@@ -167,11 +163,11 @@ func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} 
 
 func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := &kmsg.BrokerRegistrationRequest{
-		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: [][16]byte{p.directoryID()},
+		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: p.dirs.IDs(true),
 		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
 	}
 	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
-	req.IncarnationID = replica.MarkIncarnation(req.IncarnationID, p.directoryID())
+	req.IncarnationID = p.dirs.MarkIncarnation(req.IncarnationID)
 	features := controller.SupportedFeatures()
 	for _, name := range slices.Sorted(maps.Keys(features)) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
@@ -220,7 +216,7 @@ func (p *process) publishImage(im *controller.Image) {
 func (p *process) loadReplicas() {
 	p.w.tracef("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
 	p.replicas = replica.New(replica.Options{
-		Store: p.store, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
+		Dirs: p.dirs, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
 		Fetch: func(r *replica.Partition) {
 			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.sendFollowerFetch(partitionIndexOf(r)) })
 		},
@@ -235,23 +231,49 @@ func (p *process) loadReplicas() {
 	for len(p.unapplied) > 0 {
 		p.applyImage()
 	}
+	p.checkNotMadeAgain()
 }
 
 func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
-	must(p.replicas.ApplyMetadataImage(im, p.w.topicConfig))
+	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.w.topicConfig))
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 	if !p.confirmed && p.replicas.ConfirmStart() {
 		p.confirmed = true
 		p.stepLifecycle(lifecycle.LogsLoaded{})
 		p.runMaintenance()
+		if len(p.replicas.Moves()) > 0 {
+			p.w.countCoverage(moveResumed)
+			p.stepMoves()
+		}
+	}
+}
+
+// noticeFailedDisk does what a node does when a directory goes offline.
+func (p *process) noticeFailedDisk() {
+	if ids := p.dirs.IDs(false); len(ids) > 0 && p.diskFailed.IsZero() {
+		p.w.tracef("node %d has a failed disk", p.id)
+		p.w.countCoverage(diskFailed)
+		p.diskFailed = time.Now()
+		p.after(0, func() {
+			p.stepLifecycle(lifecycle.DirsFailed{IDs: ids})
+			if p.replicas != nil {
+				p.replicas.TakeReplicasOffline(p.dirs.Dirs[1])
+			}
+		})
 	}
 }
 
 func (p *process) runMaintenance() {
-	must(p.store.RunMaintenance(time.Now()))
+	for _, d := range p.dirs.Online() {
+		p.mustUnlessOffline(d.Store.RunMaintenance(time.Now()))
+		if hasTwoDisks(p.w.seed) {
+			d.Measure(time.Now())
+			p.replicas.Refresh(time.Now(), d)
+		}
+	}
 	p.replicas.ShrinkISRsIfLagging(time.Now())
 	p.after(lagTime/2, p.runMaintenance)
 }
@@ -287,10 +309,13 @@ func (p *process) stopGoroutines() {
 func (p *process) stopAndScheduleRestart(clean bool) {
 	p.w.tracef("node %d ends, clean: %v", p.id, clean)
 	p.stopGoroutines()
+	if p.faults != nil {
+		p.faults.ClearRules() // Logs are closed in no fixed order.
+	}
 	if clean && p.replicas != nil {
 		must(p.replicas.Close(p.life.BrokerEpoch()))
 	} else {
-		must(p.store.CloseWithoutFlush())
+		must(p.dirs.CloseWithoutFlush())
 	}
 	if clean && p.confirmed {
 		// Discard all unsynced writes, to check that the clean shutdown has synced everything.
@@ -299,6 +324,9 @@ func (p *process) stopAndScheduleRestart(clean bool) {
 	if change := p.whileDown; change != nil {
 		p.whileDown = nil
 		change(clean && p.confirmed)
+	}
+	if p.onEnd != nil {
+		p.onEnd()
 	}
 	p.w.schedule(nil, p.downtime, func() { p.w.startProcess(p.node) })
 }

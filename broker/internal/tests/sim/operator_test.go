@@ -206,6 +206,9 @@ func (w *simulation) hasDirectory(p *controller.Partition, id int32) bool {
 // electWhereLastLeaderIsLost runs an unclean election in the one case in which docs/guide/cluster.md asks for
 // it: all replicas run, none is eligible, and the last leader has lost records.
 func (w *simulation) electWhereLastLeaderIsLost() {
+	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.second.broken || n.running == nil }) {
+		return // The records may come back.
+	}
 	for k, at := range w.history.assigned {
 		if at == nil || at.Leader >= 0 || len(at.ELR) > 0 || len(at.LastKnownELR) == 0 || w.hasDirectory(at, at.LastKnownELR[0]) ||
 			slices.ContainsFunc(at.Replicas, func(id int32) bool { b, ok := w.history.image.Broker(id); return !ok || !b.IsActive() }) {

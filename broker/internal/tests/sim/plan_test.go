@@ -53,6 +53,12 @@ func randomPlan(seed uint64) faultPlan {
 	for range 3 + r.IntN(8) {
 		chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(actions))...))
 	}
+	if hasTwoDisks(seed) {
+		chosen = append(chosen[:3], "move replica")
+		for range 4 {
+			chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(diskActions))...))
+		}
+	}
 	p, focus, gap := faultPlan{Seed: seed}, partitionIndex(r.IntN(int(partCount))), pick(r, 1500, 3000, 5000)
 	for at := 1000; at < faultsMs; at += r.IntN(pick(r, 100, gap, gap)) {
 		p.Operations = append(p.Operations, operation{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -203,7 +204,7 @@ func (p *process) assignDirectories() {
 		return
 	}
 	p.w.tracef("node %d assigns %d partitions to the directory %x", p.id, len(req.Directories[0].Topics), req.Directories[0].ID)
-	if req.Directories[0].ID == p.directoryID() {
+	if req.Directories[0].ID != controller.LostDirID() {
 		p.w.countCoverage(directoryClaimed)
 	} else {
 		p.w.countCoverage(lossReported)

@@ -3,6 +3,7 @@ package sim
 import (
 	"log/slog"
 	"slices"
+	"strings"
 	"testing/synctest"
 	"time"
 
@@ -68,6 +69,9 @@ type failOnLogWriter struct{ p *process }
 
 func (l failOnLogWriter) Write(line []byte) (int, error) {
 	text := string(line)
+	if l.p.hasOfflineDisk() && strings.Contains(text, secondDir) {
+		return len(line), nil
+	}
 	l.p.postToEventLoop(0, func() { failInvariant("no failure", "node %d: %s", l.p.id, text) })
 	return len(line), nil
 }

@@ -48,6 +48,12 @@ var (
 	damageSetAside       = newCoveragePoint("a damaged log is copied again")
 	topicMadeAgain       = newCoveragePoint("a topic is made again")
 	nodeRemoved          = newCoveragePoint("a node is unregistered and returns empty")
+	diskFailed           = newCoveragePoint("one of two disks fails")
+	diskFull             = newCoveragePoint("a produce finds a full disk")
+	replicaHeld          = newCoveragePoint("a replica waits for a missing disk")
+	secondDiskReplaced   = newCoveragePoint("one of two disks is replaced")
+	replicaChangedDisk   = newCoveragePoint("a replica moves to another disk")
+	moveResumed          = newCoveragePoint("a start begins a move again")
 	operatorElected      = newCoveragePoint("the operator replaces a last leader that has lost records")
 )
 
@@ -57,7 +63,7 @@ func (w *simulation) countCoverage(s coveragePoint) { w.counts[s]++ }
 // the test.
 func reportCoverage(t *testing.T, counts map[coveragePoint]int, all bool) {
 	t.Helper()
-	for _, s := range slices.Concat(slices.Sorted(maps.Keys(actions)), situations) {
+	for _, s := range slices.Concat(slices.Sorted(maps.Keys(actions)), slices.Sorted(maps.Keys(diskActions)), situations) {
 		t.Logf("%8d %s", counts[s], s)
 		if all && counts[s] == 0 {
 			t.Errorf("never happened: %s", s)

@@ -133,6 +133,7 @@ func (w *simulation) runFor(period time.Duration) {
 		e.do()
 		synctest.Wait()
 		if p != nil && p != w.clients && !p.dead {
+			p.noticeFailedDisk()
 			w.checkInvariants(p)
 			p.answerWaitingFetches()
 		}

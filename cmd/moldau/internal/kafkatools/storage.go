@@ -94,8 +94,11 @@ func configuredDataDirs(settings properties) ([]string, error) {
 	}
 	usual, _ := config.LookupBrokerSetting("log.dir")
 	dirs := config.SplitList(cmp.Or(settings["log.dirs"], settings["log.dir"], usual.Default))
+	if dir := settings["metadata.log.dir"]; dir != "" {
+		dirs = append(dirs, dir)
+	}
 	slices.Sort(dirs)
-	return dirs, nil
+	return slices.Compact(dirs), nil
 }
 
 // readMetaProperties reads the file meta.properties of a data directory. It returns nil if there
@@ -194,14 +197,14 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 		users = append(users, user)
 	}
 	id := p.stringValue("--cluster-id")
-	unformatted := 0
+	var unformatted []string
 	for _, dir := range dirs {
 		meta, err := readMetaProperties(dir)
 		if err != nil {
 			return err
 		}
 		if meta == nil {
-			unformatted++
+			unformatted = append(unformatted, dir)
 			continue
 		}
 		if meta["cluster.id"] != id {
@@ -212,11 +215,11 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 			return exitWithMessage(e, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
 		}
 	}
-	if unformatted == 0 {
+	if len(unformatted) == 0 {
 		fmt.Fprintln(e.Out, "All of the log directories are already formatted.")
 		return nil
 	}
-	return formatStorageDir(e, p, broker.Config{Settings: settings, ClusterID: id}, dirs[0], first, users)
+	return formatEmptyDirs(e, p, broker.Config{Settings: settings, ClusterID: id}, unformatted, first, users)
 }
 
 // parseFeatureLevels returns the level of each Kafka feature, as selected by the options
@@ -241,7 +244,7 @@ func parseFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	return levels, nil
 }
 
-func formatStorageDir(e *Env, p *parsedArgs, cfg broker.Config, dir string, first broker.FirstVoters, users []*metadata.UserScramCredentialRecord) (err error) {
+func formatEmptyDirs(e *Env, p *parsedArgs, cfg broker.Config, dirs []string, first broker.FirstVoters, users []*metadata.UserScramCredentialRecord) (err error) {
 	if cfg.InitialFeatureLevels, err = parseFeatureLevels(p); err != nil {
 		return exitWithMessage(e, "%v", err)
 	}
@@ -255,8 +258,14 @@ func formatStorageDir(e *Env, p *parsedArgs, cfg broker.Config, dir string, firs
 	}
 	fmt.Fprintf(e.Out, "Bootstrap metadata: BootstrapMetadata(records=[%s], metadataVersionLevel=%d, source=format command)\n",
 		strings.Join(records, ", "), levels[0].Level)
-	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n",
-		dataDirDescription(first, cfg.Settings["node.id"]), dir, metadata.VersionLevel(levels[0].Level))
+	firstDir, _, _ := strings.Cut(cmp.Or(cfg.Settings["metadata.log.dir"], cfg.Settings["log.dirs"], cfg.Settings["log.dir"], dirs[0]), ",")
+	for _, dir := range dirs {
+		kind := "data directory"
+		if dir == strings.TrimSpace(firstDir) {
+			kind = dataDirDescription(first, cfg.Settings["node.id"])
+		}
+		fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n", kind, dir, metadata.VersionLevel(levels[0].Level))
+	}
 	return nil
 }
 

@@ -1,0 +1,75 @@
+package logdir
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+)
+
+// Usage describes the volume of a directory.
+type Usage struct {
+	// TotalBytes and UsableBytes are the size of the volume and its free space; -1 if unknown.
+	TotalBytes, UsableBytes int64
+	// ReserveBytes is the part of the free space that producers cannot use. Full is true if no more is left.
+	ReserveBytes int64
+	Full         bool
+	// UntilFull is when the disk will be full at the rate of the last hour; -1 if it does not fill.
+	UntilFull time.Duration
+}
+
+// Usage returns the last measurement. It does not ask the disk, which may hang.
+func (d *Dir) Usage() Usage {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s := &d.mu.space
+	u := Usage{TotalBytes: -1, UsableBytes: -1, UntilFull: -1}
+	if s.TotalBytes <= 0 || d.Err() != nil {
+		return u
+	}
+	u.TotalBytes, u.UsableBytes, u.ReserveBytes, u.Full = s.TotalBytes, s.UsableBytes, s.ReserveBytes(), s.IsFull()
+	if left, ok := s.TimeUntilFull(); ok {
+		u.UntilFull = left
+	}
+	return u
+}
+
+// Measure reads the free space of the disk. Call it about once a second.
+func (d *Dir) Measure(now time.Time) {
+	if d.Err() != nil {
+		return
+	}
+	total, usable, err := d.Store.DiskUsage()
+	if err != nil {
+		return // Writes find out whether the disk works.
+	}
+	d.mu.Lock()
+	s := &d.mu.space
+	was := s.IsFull()
+	s.Observe(now, total, usable, d.room.Load() < 0)
+	d.room.Store(s.RoomBytes())
+	full, reserve := s.IsFull(), s.ReserveBytes()
+	d.mu.Unlock()
+	switch log := d.set.opt.Logger; {
+	case full && !was:
+		log.Error("disk is full, so its replicas take no more records; shorten the retention of topics, delete or move some, or enlarge the disk",
+			slog.String("dir", d.Path), slog.Int64("free_bytes", usable), slog.Int64("reserve_bytes", reserve))
+	case was && !full:
+		log.Info("disk has room again", slog.String("dir", d.Path), slog.Int64("free_bytes", usable))
+	}
+}
+
+// ErrFull means that a write was refused because only the reserve of its disk is left.
+var ErrFull = errors.New("the disk is full")
+
+// plentyBytes is more than a disk takes between two measurements. With so much room, writers do not count.
+const plentyBytes = 16 << 30
+
+// Admit returns an error that wraps ErrFull if n more bytes of records would take from the reserve.
+func (d *Dir) Admit(n int) error {
+	if d.room.Load() > plentyBytes || d.room.Add(-int64(n)) >= 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: log directory %s keeps its last %d bytes for metadata and retention, and takes records again when there is room",
+		ErrFull, d.Path, d.Usage().ReserveBytes)
+}

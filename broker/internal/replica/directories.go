@@ -1,0 +1,246 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// This file places replicas in log directories, and keeps the metadata true about that (KIP-858).
+
+// Dirs returns the directories of log.dirs.
+func (m *Manager) Dirs() []*logdir.Dir { return m.dirs.Dirs }
+
+// Dir returns the directory that has the replica's log.
+func (p *Partition) Dir() *logdir.Dir { return p.dir.Load() }
+
+// namedDirID returns the directory that the metadata names for this broker's replica of p.
+func (m *Manager) namedDirID(im *controller.Image, p *controller.Partition) [16]byte {
+	if !im.MetadataVersion().SupportsReplicaLogDirs() {
+		return [16]byte{}
+	}
+	return p.Directories[slices.Index(p.Replicas, m.opt.NodeID)]
+}
+
+// errHeld is the reason why a replica is offline although no disk has said so.
+var errHeld = errors.New("its records may be in an offline log directory")
+
+// getOrCreateLog returns a partition's log, or creates it. It deletes the log of an earlier topic with the
+// same name.
+func (a *metadataImageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
+	m, key := a.m, logstore.PartitionDir{Topic: t.Name, Partition: n}
+	if a.found(key).held {
+		return nil, errHeld
+	}
+	var dir *logdir.Dir
+	for _, d := range m.dirs.Dirs {
+		// A disk that has failed since it was loaded must still be asked, or its replicas would be made again.
+		if d.Store == nil || d.Err() != nil && m.apply.offset >= 0 {
+			continue
+		}
+		log, ok := d.Store.Log(t.Name, n)
+		switch {
+		case ok && log.TopicID() == t.ID:
+			log.SetConfig(cfg)
+			return log, d.Err()
+		case ok:
+			if err := d.Store.DeleteLog(log); err != nil {
+				return nil, err
+			}
+		case d.Store.Has(t.Name, n):
+			dir = d // CreateLog returns why the log cannot be opened, unless it is of an earlier topic.
+		}
+	}
+	if dir = cmp.Or(dir, a.chooseDir(key, t.Partitions[n])); dir == nil {
+		return nil, errHeld
+	}
+	if err := dir.Err(); err != nil {
+		return nil, err
+	}
+	log, err := dir.Store.CreateLog(t.Name, n, t.ID, cfg)
+	if err == nil && m.apply.offset >= 0 { // At the start, the checkpoints are the evidence of a lost log.
+		for _, d := range m.dirs.Online() {
+			_ = d.Store.ForgetEarlierLog(log) // If this fails, the first append tries again and reports it.
+		}
+	}
+	return log, err
+}
+
+// chooseDir returns the directory for a new log, or nil if all are offline.
+func (a *metadataImageApplier) chooseDir(key logstore.PartitionDir, p *controller.Partition) *logdir.Dir {
+	set := a.m.dirs
+	if len(set.Dirs) == 1 {
+		return set.Dirs[0]
+	}
+	asked := a.m.moves.takeWish(key)
+	if i := set.IndexOf(a.m.namedDirID(a.im, p)); i != policy.None {
+		return set.Dirs[i]
+	}
+	if asked != nil && asked.Err() == nil && !a.m.opt.IsCordoned(a.im, asked.Path) {
+		return asked
+	}
+	return set.Place(func(path string) bool { return a.m.opt.IsCordoned(a.im, path) })
+}
+
+// found returns what the start has decided about a replica. It is zero after the first image.
+func (a *metadataImageApplier) found(key logstore.PartitionDir) foundReplica {
+	return a.m.start.replicas[key]
+}
+
+// directoryOf tells the replication state whether the metadata places the replica on this broker's disks. To
+// correct which of them it names is the task of directoryToAssign.
+func (a *metadataImageApplier) directoryOf(p *Partition, want *controller.Partition) state.Directory {
+	switch id := a.m.namedDirID(a.im, want); {
+	case !a.im.MetadataVersion().SupportsReplicaLogDirs() || p.Dir().ID == [16]byte{}:
+		return state.DirUnsupported
+	case a.m.dirs.IndexOf(id) != policy.None:
+		return state.DirHere
+	case controller.IsUnassignedDirID(id), id == p.trustedDir:
+		return state.DirUnassigned
+	}
+	return state.DirLost
+}
+
+// directoryToAssign returns the directory id that the metadata must name, and whether it names another.
+func (p *Partition) directoryToAssign() (id [16]byte, send bool) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.directoryToAssignLocked()
+}
+
+func (p *Partition) directoryToAssignLocked() (id [16]byte, send bool) {
+	d, send := p.owner.state.DirectoryToAssign()
+	if d == state.DirLost {
+		return controller.LostDirID(), send && !p.owner.closed
+	}
+	dir := cmp.Or(p.owner.announced, p.Dir())
+	return dir.ID, (send || p.owner.named != nil && p.owner.named != dir) && !p.owner.closed
+}
+
+// setNamedDir records which directory of this broker the metadata names, or nil for none.
+func (p *Partition) setNamedDir(d *logdir.Dir) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	p.owner.named = d
+}
+
+// assignment is one replica of an AssignReplicasToDirs request.
+type assignment struct {
+	dir, topicID [16]byte
+	topic        string
+	number       int32
+}
+
+// assignments lists the replicas whose directory in the metadata is wrong. Unless all is true, it skips those on
+// a disk that does not answer, because their lock may be held for a long time. Their next step asks again.
+func (m *Manager) assignments(all bool) (list []assignment) {
+	m.table.Range(func(_, h any) bool {
+		for _, p := range h.(*topicReplicas).partitions {
+			if !all && p.Dir().IsStalled() && p.Dir().Err() == nil {
+				continue
+			}
+			if id, send := p.directoryToAssign(); send {
+				list = append(list, assignment{id, p.id, p.topic, p.number})
+			}
+		}
+		for _, off := range h.(*topicReplicas).broken {
+			if off.candidate.Load() {
+				list = append(list, assignment{controller.LostDirID(), off.id, off.Topic, off.Partition})
+			}
+		}
+		return true
+	})
+	return list
+}
+
+// maxAssignments is the number of partitions that Kafka's controller accepts in one AssignReplicasToDirs
+// request.
+const maxAssignments = 2250
+
+// DirectoryAssignments returns the request that corrects the directories of this broker's replicas in
+// the metadata, or nil if they are correct.
+func (m *Manager) DirectoryAssignments(brokerEpoch int64) *kmsg.AssignReplicasToDirsRequest {
+	list := m.assignments(false)
+	if len(list) == 0 {
+		return nil
+	}
+	// Losses come first because they are more urgent. Their id is below that of every directory.
+	slices.SortFunc(list, func(a, b assignment) int {
+		return cmp.Or(bytes.Compare(a.dir[:], b.dir[:]), cmp.Compare(a.topic, b.topic), cmp.Compare(a.number, b.number))
+	})
+	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: m.opt.NodeID, BrokerEpoch: brokerEpoch}
+	for i, r := range list[:min(len(list), maxAssignments)] {
+		if i == 0 || r.dir != list[i-1].dir {
+			req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{ID: r.dir})
+		}
+		dir := &req.Directories[len(req.Directories)-1]
+		if len(dir.Topics) == 0 || r.topicID != list[i-1].topicID {
+			dir.Topics = append(dir.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{TopicID: r.topicID})
+		}
+		t := &dir.Topics[len(dir.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: r.number})
+	}
+	return req
+}
+
+// handleUnopenedReplica makes other replicas take over from one whose log is not open, if the controller
+// could elect them. With one directory the node stops for that. With several, only this replica steps aside.
+func (a *metadataImageApplier) handleUnopenedReplica(p *controller.Partition, off *OfflineError) {
+	m, self := a.m, a.m.opt.NodeID
+	others := len(p.ISR)+len(p.ELR) > 1
+	if len(m.dirs.Dirs) == 1 {
+		if p.Leader == self && others {
+			m.dirs.Dirs[0].Fail(off)
+		}
+		return
+	}
+	candidate := others && (slices.Contains(p.ISR, self) || slices.Contains(p.ELR, self)) && a.im.MetadataVersion().SupportsReplicaLogDirs()
+	if off.candidate.Store(candidate); candidate && m.opt.AssignDirectory != nil {
+		m.opt.AssignDirectory()
+	}
+}
+
+// TakeReplicasOffline fails the requests that wait for the replicas of an offline directory. Run calls it.
+func (m *Manager) TakeReplicasOffline(d *logdir.Dir) {
+	for p := range m.partitionsIn(d) {
+		_ = p.handleLogError(d.Err())
+	}
+	if m.opt.AssignDirectory != nil {
+		m.opt.AssignDirectory() // The controller may not know yet that some of them are there.
+	}
+}
+
+// isInternalTopic reports whether a coordinator keeps its state in the topic. Such topics may use the reserve
+// of a disk, because consumers must be able to commit and transactions to end.
+func isInternalTopic(topic string) bool {
+	return topic == "__consumer_offsets" || topic == "__transaction_state" || topic == "__share_group_state"
+}
+
+// admitLocked returns an error that wraps logdir.ErrFull if the disk has no room for n bytes of records.
+func (p *Partition) admitLocked(now time.Time, n int) error {
+	if p.internal {
+		return nil
+	}
+	err := p.Dir().Admit(n)
+	if err != nil {
+		p.setFullLocked(now, true)
+	}
+	return err
+}
+
+// setFullLocked tells the replication state whether the replica refuses records for lack of space.
+func (p *Partition) setFullLocked(now time.Time, full bool) {
+	if p.full.Swap(full) != full && !p.owner.closed {
+		p.stepStateMachineLocked(now, state.RoomChanged{Full: full})
+	}
+}

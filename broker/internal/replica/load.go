@@ -1,0 +1,229 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/logdir/policy"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// startState is what LoadLogs has found out about the directories.
+type startState struct {
+	registration controller.Registration // Of this process.
+	// replicas has the replicas of the first image that need more than an open log or an empty one.
+	replicas map[logstore.PartitionDir]foundReplica
+}
+
+// foundReplica is what the start has decided about one replica.
+type foundReplica struct {
+	held     bool // Its records may be on an offline disk.
+	lost     bool // Its log may lack records.
+	empty    bool // No directory has a log or a part of one.
+	trusted  bool // The directory in the metadata is gone, but the log was moved out of it by hand.
+	moveTo   *logdir.Dir
+	earlier  logstore.Future // Of the unfinished move to moveTo.
+	shortLog bool            // The log is missing or ends before its checkpoint, or its directory is an older copy.
+}
+
+// LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
+// directories of all other logs with the suffix "-stray". cfg returns a topic's configuration, and must be
+// safe for concurrent use.
+//
+// If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
+// the same name.
+func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
+	l := &loader{m: m, im: im, cfg: cfg, expected: make([]map[logstore.PartitionDir]int64, len(m.dirs.Dirs))}
+	errs := make([]error, len(m.dirs.Dirs))
+	m.dirs.Each(m.dirs.Dirs, func(i int, d *logdir.Dir) {
+		if d.Err() != nil {
+			return
+		}
+		d.Measure(time.Now())
+		if err := l.loadDir(ctx, i, d); d.Err() == nil { // A disk that has failed takes only its replicas along.
+			errs[i] = err
+		}
+	})
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	return l.locateReplicas()
+}
+
+// loader holds the temporary state of LoadLogs.
+type loader struct {
+	m   *Manager
+	im  *controller.Image
+	cfg func(topic string) TopicConfig
+	// expected has, for each directory, the offsets that its logs must reach.
+	expected []map[logstore.PartitionDir]int64
+	history  logdir.History
+}
+
+func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
+	expected := d.Store.ExpectedLogEnds()
+	var strays sync.Map
+	err := d.Store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+		t, ok := l.topicOf(topic, id)
+		if !ok {
+			strays.Store(logstore.PartitionDir{Topic: topic, Partition: n}, true)
+			return logstore.Config{}, logstore.KeepStray
+		}
+		if p, ok := t.Partition(n); !ok || !slices.Contains(p.Replicas, l.m.opt.NodeID) {
+			return logstore.Config{}, logstore.KeepStray
+		}
+		return l.cfg(topic).Log, logstore.KeepLog
+	})
+	if err != nil {
+		return err
+	}
+	// The checkpoints know partitions only by name, so they say nothing about a topic that was made again.
+	strays.Range(func(dir, _ any) bool { delete(expected, dir.(logstore.PartitionDir)); return true })
+	l.expected[i] = expected
+	for _, log := range d.Store.Logs() {
+		if t, ok := l.im.Topic(log.Topic()); ok && log.TopicID() != t.ID {
+			if err := log.SetTopicID(t.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// topicOf returns the topic to which a directory with this name and topic id belongs.
+func (l *loader) topicOf(name string, id [16]byte) (*controller.Topic, bool) {
+	t, ok := l.im.Topic(name)
+	return t, ok && (t.ID == id || logstore.IsCorruptedTopicID(id, t.ID))
+}
+
+// locateReplicas decides for each replica which log it uses, and whether that may lack records.
+func (l *loader) locateReplicas() error {
+	m := l.m
+	m.start.replicas = map[logstore.PartitionDir]foundReplica{}
+	var last controller.Registration
+	if b, ok := l.im.Broker(m.opt.NodeID); ok {
+		m.start.registration, last = controller.Registration{Epoch: b.Epoch, Incarnation: b.Incarnation}, b.LastActive()
+	}
+	l.history = m.dirs.ReadHistory(logstore.Start{BrokerEpoch: last.Epoch, Incarnation: last.Incarnation})
+	online := make([]bool, len(m.dirs.Dirs))
+	futures := map[logstore.PartitionDir]map[int]logstore.Future{}
+	for i, d := range m.dirs.Dirs {
+		if online[i] = d.Err() == nil; !online[i] {
+			if !l.im.MetadataVersion().SupportsReplicaLogDirs() {
+				return fmt.Errorf("%w; %w", d.Err(), logdir.ErrNoDirsInMetadata)
+			}
+			continue
+		}
+		if l.history.RolledBack[d] {
+			m.logger.Error("the data directory is older than the last run of this broker, so its replicas do not lead until they have copied the newer records",
+				slog.String("dir", d.Path))
+		}
+		for _, f := range d.Store.Futures() {
+			p, _ := l.im.Partition(f.Topic, f.Partition)
+			if _, ok := l.topicOf(f.Topic, f.TopicID); !ok || p == nil || !slices.Contains(p.Replicas, m.opt.NodeID) {
+				m.logger.Warn("directory of an unfinished move ignored: its partition is not assigned to this broker", slog.String("path", f.Path))
+				continue
+			}
+			if futures[f.PartitionDir] == nil {
+				futures[f.PartitionDir] = map[int]logstore.Future{}
+			}
+			futures[f.PartitionDir][i] = f
+		}
+	}
+	for t := range l.im.Topics() {
+		for _, p := range t.Partitions {
+			if !slices.Contains(p.Replicas, m.opt.NodeID) {
+				continue
+			}
+			key := logstore.PartitionDir{Topic: t.Name, Partition: p.ID}
+			found, err := l.locate(t, p, online, futures[key])
+			if err != nil {
+				return err
+			}
+			if found != (foundReplica{}) {
+				m.start.replicas[key] = found
+			}
+		}
+	}
+	return nil
+}
+
+// locate does what policy.Locate decides for one replica.
+func (l *loader) locate(t *controller.Topic, p *controller.Partition, online []bool, futures map[int]logstore.Future) (found foundReplica, err error) {
+	set, named := l.m.dirs, l.m.namedDirID(l.im, p)
+	e := policy.Evidence{
+		Online: online, Named: set.IndexOf(named), Unassigned: controller.IsUnassignedDirID(named), Reported: named == controller.LostDirID(),
+		Alone: len(p.Replicas) == 1, DirsChanged: l.history.Changed,
+		CleanlyLeft: set.PreviousEpoch >= 0 && set.CleanEpoch() == set.PreviousEpoch && slices.Contains(set.PreviousIDs, named),
+	}
+	for i, d := range set.Dirs {
+		if online[i] && d.Store.Has(t.Name, p.ID) {
+			e.Logs = append(e.Logs, i)
+		}
+		if _, ok := futures[i]; ok {
+			e.Futures = append(e.Futures, i)
+		}
+	}
+	v := policy.Locate(e)
+	switch v.Action {
+	case policy.Hold:
+		return foundReplica{held: true}, nil
+	case policy.Refuse:
+		return found, fmt.Errorf("the log directories %s and %s both have %s-%d, and the metadata names neither; move the older one away",
+			set.Dirs[e.Logs[0]].Path, set.Dirs[e.Logs[1]].Path, t.Name, p.ID)
+	case policy.Promote:
+		f := futures[v.Dir]
+		f.TopicID = t.ID
+		l.m.logger.Warn("an unfinished move is all that is left of a log, and is used instead", slog.String("path", f.Path))
+		err = set.Dirs[v.Dir].Store.PromoteFuture(f, l.cfg(t.Name).Log)
+	case policy.Open, policy.Create:
+	}
+	for _, i := range e.Logs {
+		if log, ok := set.Dirs[i].Store.Log(t.Name, p.ID); ok && i != v.Dir {
+			l.m.logger.Warn("second log of a partition set aside", slog.String("dir", log.Dir()), slog.String("used", set.Dirs[v.Dir].Path))
+			err = errors.Join(err, set.Dirs[i].Store.MarkLogAsStray(log))
+		}
+	}
+	for _, i := range e.Futures {
+		switch {
+		case i != v.Dir && found.moveTo == nil:
+			found.moveTo, found.earlier = set.Dirs[i], futures[i]
+		case i != v.Dir || v.Action != policy.Promote:
+			err = errors.Join(err, set.Dirs[i].Store.DeleteFuture(futures[i]))
+		}
+	}
+	found.shortLog = l.isShort(logstore.PartitionDir{Topic: t.Name, Partition: p.ID}, v.Dir, e.Named)
+	found.lost = v.Lost || found.shortLog
+	found.empty = found.lost && v.Action != policy.Open
+	found.trusted = e.CleanlyLeft && !found.lost && e.Named == policy.None
+	return found, err
+}
+
+// isShort compares a log in the directory "at" with what the checkpoints and the metadata say about earlier
+// runs. If there is no directory to ask, it asks all.
+func (l *loader) isShort(key logstore.PartitionDir, at, named int) bool {
+	var end, expected int64
+	rolledBack := false
+	for i, d := range l.m.dirs.Dirs {
+		rolledBack = rolledBack || l.history.RolledBack[d] && (i == at || i == named || at == policy.None)
+		if d.Err() != nil || i != at && at != policy.None {
+			continue
+		}
+		expected = max(expected, l.expected[i][key])
+		if log, ok := d.Store.Log(key.Topic, key.Partition); ok {
+			end = log.EndPosition().Offset
+		}
+	}
+	if end < expected {
+		l.m.logger.Warn("a log is missing or ends before its checkpoint", slog.String("topic", key.Topic), slog.Int("partition", int(key.Partition)),
+			slog.Int64("log_end", end), slog.Int64("checkpoint", expected))
+	}
+	return rolledBack || end < expected
+}

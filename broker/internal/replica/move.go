@@ -1,0 +1,265 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// This file moves replicas between the directories of this broker (AlterReplicaLogDirs, KIP-113).
+//
+// A move copies the log until it has caught up, then has the metadata name the new directory, and only
+// then switches. In the other order, a start without the new disk would find the old one empty.
+
+// mover holds the moves of a broker. Any goroutine may use it.
+type mover struct {
+	news chan struct{} // There may be work for RunMoves.
+
+	mu struct {
+		sync.Mutex
+
+		moves  []*move                               // In the order of their requests.
+		wishes map[logstore.PartitionDir]*logdir.Dir // For replicas that do not exist yet.
+	}
+}
+
+// move is the move of one replica.
+type move struct {
+	p        *Partition
+	to       *logdir.Dir
+	files    *logstore.Move // Only StepMoves changes them.
+	canceled bool           // Guarded by mover.mu.
+
+	// Only StepMoves uses these.
+	announced bool      // The metadata may name the directory "to".
+	stopped   time.Time // When the move was given up; zero before.
+}
+
+// maxWishes bounds the memory of requests for replicas that never come.
+const maxWishes = 100_000
+
+func (v *mover) takeWish(key logstore.PartitionDir) *logdir.Dir {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	defer delete(v.mu.wishes, key)
+	return v.mu.wishes[key]
+}
+
+// MoveReplica begins to move a replica to a directory, and cancels its move to another one. If this broker has
+// no such replica, it returns an *UnknownPartitionError, and creates the replica there if it gets one later.
+// Other errors are *OfflineError and logdir.ErrFull.
+func (m *Manager) MoveReplica(topic string, n int32, to *logdir.Dir) error {
+	p, err := m.Partition(topic, n)
+	if err == nil {
+		err = p.Err()
+	}
+	if err == nil && to != p.Dir() && to.Usage().Full {
+		err = logdir.ErrFull
+	}
+	if err == nil {
+		m.moves.request(p, to, nil)
+	}
+	if isErrorOfType[*UnknownPartitionError](err) {
+		m.moves.mu.Lock()
+		defer m.moves.mu.Unlock()
+		if len(m.moves.mu.wishes) >= maxWishes {
+			clear(m.moves.mu.wishes)
+		}
+		m.moves.mu.wishes[logstore.PartitionDir{Topic: topic, Partition: n}] = to
+	}
+	return err
+}
+
+func (v *mover) request(p *Partition, to *logdir.Dir, earlier *logstore.Future) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	known, others := false, false
+	for _, mv := range v.mu.moves {
+		if mv.p == p && !mv.canceled {
+			mv.canceled = mv.to != to
+			known, others = known || !mv.canceled, true
+		}
+	}
+	// A move that is canceled now may end all the same, so the way back must be in the list.
+	if !known && (others || to != p.Dir()) {
+		v.mu.moves = append(v.mu.moves, &move{p: p, to: to, files: logstore.NewMove(p.log, to.Store, earlier)})
+	}
+	select {
+	case v.news <- struct{}{}:
+	default:
+	}
+}
+
+// MoveProgress describes a replica that is being copied to another directory.
+type MoveProgress struct {
+	Replica *Partition
+	To      *logdir.Dir
+	// SizeBytes is the size of the copy. OffsetLag estimates how many offsets it lacks.
+	SizeBytes, OffsetLag int64
+}
+
+// Moves lists the moves that are not finished.
+func (m *Manager) Moves() (list []MoveProgress) {
+	m.moves.mu.Lock()
+	defer m.moves.mu.Unlock()
+	for _, mv := range m.moves.mu.moves {
+		if !mv.canceled && mv.to != mv.p.Dir() {
+			size, lag := mv.files.Progress()
+			list = append(list, MoveProgress{mv.p, mv.to, size, lag})
+		}
+	}
+	return list
+}
+
+// movePoll is how often a move that has caught up looks whether the metadata names its directory. A throttled
+// copy also takes its steps at this interval.
+const movePoll = 100 * time.Millisecond
+
+// maxMoveStepBytes bounds a step, so that a request to cancel or a new throttle soon takes effect.
+const maxMoveStepBytes = 8 << 20
+
+// RunMoves does the moves, one after the other, until ctx ends. rate returns how many bytes a second they may
+// copy (replica.alter.log.dirs.io.max.bytes.per.second).
+func (m *Manager) RunMoves(ctx context.Context, rate func() int64) {
+	for ctx.Err() == nil {
+		perSecond, began := rate(), time.Now()
+		copied, pending := m.StepMoves(min(perSecond, max(perSecond/int64(time.Second/movePoll), 1), maxMoveStepBytes))
+		var due <-chan time.Time
+		news := m.moves.news
+		switch {
+		case copied > 0:
+			due, news = time.After(time.Duration(float64(copied)/float64(perSecond)*float64(time.Second))-time.Since(began)), nil
+		case pending:
+			due = time.After(movePoll)
+		}
+		select {
+		case <-due:
+		case <-news:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// StepMoves copies at most maxBytes for the oldest moves, and ends those that are done or canceled. It returns
+// the bytes that it has copied, and whether moves are left. Only one goroutine may call it.
+func (m *Manager) StepMoves(maxBytes int64) (copied int64, pending bool) {
+	v := &m.moves
+	v.mu.Lock()
+	list := slices.Clone(v.mu.moves)
+	var canceled []*move
+	for _, mv := range list {
+		if mv.canceled {
+			canceled = append(canceled, mv)
+		}
+	}
+	v.mu.Unlock()
+	for _, mv := range list {
+		if mv.stopped.IsZero() {
+			ended, err := slices.Contains(canceled, mv) || mv.to == mv.p.Dir(), error(nil)
+			if !ended && copied < maxBytes {
+				var n int64
+				n, ended, err = m.stepMove(mv, maxBytes-copied)
+				copied += n
+			}
+			if ended || err != nil {
+				m.stopMove(mv, err)
+			}
+		}
+		pending = mv.stopped.IsZero() || !m.removeMove(mv) || pending
+	}
+	return copied, pending
+}
+
+func (m *Manager) stepMove(mv *move, maxBytes int64) (n int64, done bool, err error) {
+	if err := errors.Join(mv.p.Err(), mv.p.Dir().Err(), mv.to.Err()); err != nil {
+		return 0, false, err
+	}
+	n, caughtUp, err := mv.files.Copy(maxBytes)
+	if err == nil && n > 0 {
+		err = mv.to.Admit(int(n))
+	}
+	if err != nil || !caughtUp {
+		return n, false, err
+	}
+	if mv.announced = true; !mv.p.announce(mv.to) {
+		return n, false, nil
+	}
+	done, err = mv.files.Finish()
+	return n, done, err
+}
+
+// announce asks that the metadata name the directory "to", or with nil the one that has the log. It reports
+// whether the metadata names "to", or cannot name directories.
+func (p *Partition) announce(to *logdir.Dir) bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	p.owner.announced = to
+	id, send := p.directoryToAssignLocked()
+	if send && p.opt.AssignDirectory != nil {
+		p.opt.AssignDirectory()
+	}
+	return to != nil && id == to.ID && !send
+}
+
+// stopMove ends the work on a move that is done, canceled or has failed.
+func (m *Manager) stopMove(mv *move, err error) {
+	p := mv.p
+	mv.stopped = time.Now()
+	m.moves.mu.Lock()
+	mv.canceled = true
+	m.moves.mu.Unlock()
+	p.dir.Store(m.dirs.Of(p.log))
+	p.announce(nil)
+	if p.log.Err() != nil {
+		_ = p.handleLogError(p.log.Err())
+	}
+	if err != nil && !isErrorOfType[*logstore.ClosedError](err) { // Otherwise the replica was removed.
+		m.logger.LogAttrs(context.Background(), slog.LevelError, "move to another log directory failed; correct the cause and ask for it again",
+			p.logAttrs(slog.String("to", mv.to.Path), slog.Any("err", err))...)
+	}
+}
+
+// announceTime is how long a request that has announced a move may still reach the metadata.
+const announceTime = 10 * time.Second
+
+// removeMove deletes what is left of a stopped move. It returns false while the metadata may name the new
+// directory. Only the future directory then tells a start without the old disk that the replica is not empty.
+func (m *Manager) removeMove(mv *move) bool {
+	p := mv.p
+	p.owner.Lock()
+	named := !p.owner.closed && (p.owner.named == mv.to || mv.announced && time.Since(mv.stopped) < announceTime)
+	p.owner.Unlock()
+	if named && p.Dir() != mv.to {
+		return false
+	}
+	if err := mv.files.Cancel(); err != nil && mv.to.Err() == nil {
+		m.logger.Warn("directory of a stopped move not deleted, so the next start begins it again", slog.String("dir", mv.to.Path), slog.Any("err", err))
+	}
+	m.moves.mu.Lock()
+	defer m.moves.mu.Unlock()
+	m.moves.mu.moves = slices.DeleteFunc(m.moves.mu.moves, func(other *move) bool { return other == mv })
+	return true
+}
+
+// suspendMoves leaves the moves so that the next start, also one of Apache Kafka, begins them again.
+func (m *Manager) suspendMoves() {
+	for _, mv := range m.moves.mu.moves {
+		suspend, named := mv.files.Empty, mv.p.owner.named == mv.to
+		if named && mv.announced && mv.stopped.IsZero() {
+			_, _ = mv.files.Finish() // If this fails, the log is where it was, or the shutdown is not clean.
+		}
+		// Apache Kafka replaces the log by a future directory that the metadata names, whatever that lacks.
+		if mv.canceled || mv.announced || named {
+			suspend = mv.files.Cancel
+		}
+		if err := suspend(); err != nil {
+			mv.to.Fail(err) // So that the shutdown does not count as clean.
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package state
+
+import "slices"
+
+// This file decides what a replica does when its disk is full.
+//
+// A full leader refuses producers, and a full follower would delay them until it has lagged out of the ISR.
+// So such a replica steps aside as a damaged one does: it reports its directory as lost. Disks often fill
+// together, and a replica that has stepped aside cannot be elected. So it stays if the ISR would become too
+// small, and producers then get the error of the full disk.
+
+// RoomChanged reports that the replica has refused records because its disk is full, or that there is room
+// again.
+type RoomChanged struct{ Full bool }
+
+func (RoomChanged) isEvent() {}
+
+// makesRoom reports whether the replica must be no candidate for leadership because its disk is full.
+func (s *ReplicaStateMachine) makesRoom() bool {
+	a := &s.known
+	if !s.full || a.Leader < 0 || s.role == Leader && !a.Substitute {
+		return false
+	}
+	others := len(a.ISR)
+	if slices.Contains(a.ISR, s.node) {
+		others--
+	}
+	return others >= max(s.cfg.MinISR, 1)
+}

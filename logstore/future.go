@@ -1,0 +1,59 @@
+package logstore
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+)
+
+// Future is the directory of an unfinished move to this store, by Apache Kafka or by a Move. It may lack
+// records.
+type Future struct {
+	PartitionDir
+
+	Path    string
+	TopicID [16]byte // Zero if unknown.
+	points  checkpointOffsets
+}
+
+func (s *Store) addFuture(key partitionKey, path string) {
+	id, _ := checkpoint.ReadTopicID(s.fs, filepath.Join(path, checkpoint.PartitionMetadata))
+	s.futures = append(s.futures, Future{PartitionDir{key.topic, key.partition}, path, id, s.points[key]})
+}
+
+// Futures returns the unfinished moves that Load has found.
+func (s *Store) Futures() []Future { return s.futures }
+
+// DeleteFuture renames the directory at once, and deletes it with the next RunMaintenance.
+func (s *Store) DeleteFuture(f Future) error {
+	to := s.pathInDataDir(uniqueDirNameWithSuffix(f.Topic, f.Partition, deleteSuffix))
+	err := renameDurably(s.fs, f.Path, to)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	s.scheduleFileDeletion(s.now(), to)
+	return err
+}
+
+// PromoteFuture makes a future directory the partition's log, because no other log is left. It checks all
+// batches, as after a crash.
+func (s *Store) PromoteFuture(f Future, cfg Config) error {
+	l := s.newLog(f.Topic, f.Partition, cfg)
+	l.mu.topicID = f.TopicID
+	l.everCompacted.Store(cfg.Compact)
+	l.initEmpty(s.now())
+	// Recover first, because a start after a crash trusts a log up to its recovery point.
+	live := l.Dir()
+	l.dir.SetPath(f.Path)
+	if err := l.load(s.now(), false, checkpointOffsets{start: f.points.start}, nil); err != nil {
+		return err
+	}
+	if err := s.adopt(l); err != nil {
+		return err
+	}
+	l.closeIdleFiles() // Windows cannot rename a directory with open files.
+	l.dir.SetPath(live)
+	return renameDurably(s.fs, f.Path, live)
+}

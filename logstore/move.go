@@ -1,0 +1,400 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// A Move takes a log to another store while the log is in use (KIP-113). It copies the files byte for
+// byte into a directory that ends in -future. So all positions stay valid, and the Log stays the same
+// value. The log is not compacted meanwhile.
+//
+// The old directory has all records until Finish renames it, and the new one has them from before that
+// rename. A start therefore prefers a log to a future directory.
+//
+// Only one goroutine at a time may call the methods, except Progress.
+type Move struct {
+	log *Log
+	to  *Store
+	dir string // The future directory.
+
+	begun   bool
+	version int64 // Log.rewriteCount when the copy began.
+	files   map[string]*movedFile
+	todo    []string // The files that this pass still has to copy, in order.
+	behind  int64    // The bytes of batches that were missing when this pass began.
+	buf     []byte
+	copied  atomic.Int64 // The bytes of batches in the future directory.
+}
+
+// movedFile is the state of one file of a Move.
+type movedFile struct {
+	source fileSizeAndModTime // As the current pass found it.
+	copied int64
+}
+
+const (
+	moveChunkBytes = 1 << 20
+	// moveCloseBytes is how far a copy may lag and still count as caught up. Appends wait while Finish
+	// copies about that much.
+	moveCloseBytes = 16 << 20
+)
+
+// ErrNameTooLong means that the name of a future directory would be too long for a file system.
+var ErrNameTooLong = errors.New("the topic's name is too long for a move between directories")
+
+// CheckMovable returns ErrNameTooLong if a partition cannot have a future directory.
+func CheckMovable(topic string, partition int32) error {
+	if !strings.HasPrefix(uniqueDirNameWithSuffix(topic, partition, futureSuffix), partitionDirName(topic, partition)+".") {
+		return ErrNameTooLong
+	}
+	return nil
+}
+
+// NewMove returns a move of l to the store "to", which shares the files of l's store (Options.Sibling). It
+// touches no file. earlier is the future directory of an unfinished move to that store, or nil.
+func NewMove(l *Log, to *Store, earlier *Future) *Move {
+	m := &Move{log: l, to: to, dir: to.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, futureSuffix))}
+	if earlier != nil {
+		m.dir = earlier.Path
+	}
+	return m
+}
+
+// Progress returns the bytes of batches that are copied, and an estimate of the offsets that are not.
+func (m *Move) Progress() (sizeBytes, offsetLag int64) {
+	size, copied := m.log.Size(), m.copied.Load()
+	if copied >= size {
+		return copied, 0
+	}
+	offsets := m.log.EndPosition().Offset - m.log.StartOffset()
+	return copied, max(1, int64(float64(offsets)*float64(size-copied)/float64(size)))
+}
+
+// Copy copies at most maxBytes, and returns how many bytes it has copied. caughtUp is true if so little is
+// left that the caller may call Finish. After an error the caller must call Cancel.
+func (m *Move) Copy(maxBytes int64) (n int64, caughtUp bool, err error) {
+	l := m.log
+	l.moving.Store(true)
+	version, stable := l.rewriteCount()
+	switch {
+	case l.closed.Load():
+		return 0, false, &ClosedError{l.Dir()}
+	case !stable:
+		return 0, false, nil // A compaction is being interrupted.
+	case !m.begun || version != m.version:
+		err = m.begin(version)
+	}
+	if err == nil && len(m.todo) == 0 {
+		err = m.planPass()
+	}
+	if err == nil {
+		n, err = m.copyPass(maxBytes)
+	}
+	if m.begun && errors.Is(err, errFileChanged) {
+		m.todo = nil
+		return n, false, nil
+	}
+	return n, err == nil && len(m.todo) == 0 && m.behind <= moveCloseBytes, err
+}
+
+// rewriteCount returns a number that grows when batches in the log's files change, other than by an
+// append. stable is false while they may be changing.
+func (l *Log) rewriteCount() (count int64, stable bool) {
+	l.writer.Lock() // A truncation counts before it has cut the files.
+	defer l.writer.Unlock()
+	l.list.Lock()
+	defer l.list.Unlock()
+	return l.rewriteCountLocked()
+}
+
+func (l *Log) rewriteCountLocked() (count int64, stable bool) {
+	return l.state.Load().cuts + l.rewrites.Load(), l.list.changing == 0
+}
+
+// begin makes the future directory an empty log.
+func (m *Move) begin(version int64) error {
+	if err := m.log.CreateFiles(); err != nil { // A start takes a future directory without a log for a loss.
+		return err
+	}
+	if err := m.to.fs.MkdirAll(m.dir, 0o755); err != nil {
+		return err
+	}
+	if err := errors.Join(m.Empty(), m.to.fs.SyncDir(m.to.dir)); err != nil {
+		return err
+	}
+	m.begun, m.version = true, version
+	return nil
+}
+
+// Empty deletes what is copied, but keeps the future directory, so that the next start continues the move.
+// Call it before a clean shutdown: Apache Kafka would trust a segment whose indexes are not copied yet.
+func (m *Move) Empty() error {
+	m.begun, m.files, m.todo = false, map[string]*movedFile{}, nil
+	m.copied.Store(0)
+	entries, err := m.to.fs.ReadDir(m.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range slices.Backward(entries) {
+		if e.Name() != checkpoint.PartitionMetadata {
+			err = errors.Join(err, m.to.fs.RemoveAll(filepath.Join(m.dir, e.Name())))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return checkpoint.WriteTopicID(m.to.fs, filepath.Join(m.dir, checkpoint.PartitionMetadata), m.log.TopicID())
+}
+
+// errFileChanged means that a file of the log went away or got shorter during a pass.
+var errFileChanged = errors.New("a file of the log has changed")
+
+// planPass compares the log's files with their copies.
+func (m *Move) planPass() error {
+	l := m.log
+	files, _, err := listFiles(l.fs, l.Dir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return errFileChanged
+	}
+	if err != nil {
+		return err
+	}
+	// The files of the newest segments may have bytes of an append that will fail.
+	segs := l.state.Load().segments
+	for _, seg := range segs {
+		name := segment.FileName(seg.BaseOffset(), segment.LogSuffix)
+		if f, ok := files[name]; ok {
+			files[name] = fileSizeAndModTime{sizeBytes: min(f.sizeBytes, seg.Size())}
+		}
+	}
+	newest := segment.FileName(segs[len(segs)-1].BaseOffset(), segment.LogSuffix)
+	maps.DeleteFunc(files, func(name string, _ fileSizeAndModTime) bool {
+		return name == checkpoint.PartitionMetadata || strings.HasSuffix(name, ".tmp") || isDataFile(name) && name > newest
+	})
+	for _, name := range slices.Sorted(maps.Keys(m.files)) {
+		if _, ok := files[name]; ok {
+			continue
+		}
+		if err := m.to.fs.RemoveAll(filepath.Join(m.dir, name)); err != nil {
+			return err
+		}
+		if isDataFile(name) {
+			m.copied.Add(-m.files[name].copied)
+		}
+		delete(m.files, name)
+	}
+	m.todo, m.behind = nil, 0
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		f, known := m.files[name]
+		if !known {
+			f = new(movedFile)
+			m.files[name] = f
+		}
+		// Only data files are known to change by appends alone.
+		if !isDataFile(name) && f.source != files[name] {
+			f.copied, known = 0, false
+		}
+		f.source = files[name]
+		if isDataFile(name) {
+			m.behind += f.source.sizeBytes - f.copied
+		}
+		if !known || f.copied < f.source.sizeBytes || f.copied == 0 {
+			m.todo = append(m.todo, name)
+		}
+	}
+	return nil
+}
+
+func isDataFile(name string) bool { return strings.HasSuffix(name, segment.LogSuffix) }
+
+// copyPass goes on with the pass until it ends, or until maxBytes are copied.
+func (m *Move) copyPass(maxBytes int64) (total int64, err error) {
+	for len(m.todo) > 0 && total < maxBytes {
+		name := m.todo[0]
+		f := m.files[name]
+		n := min(f.source.sizeBytes-f.copied, maxBytes-total, moveChunkBytes)
+		if err := m.copyChunk(name, f, n); err != nil {
+			return total, err
+		}
+		f.copied, total = f.copied+n, total+n
+		if isDataFile(name) {
+			m.copied.Add(n)
+		}
+		if f.copied == f.source.sizeBytes {
+			m.todo = m.todo[1:]
+		}
+	}
+	return total, nil
+}
+
+// copyChunk copies the next n bytes of a file. It syncs the copy at its end, and also in between, because
+// one long sync would delay the other writers of the disk.
+func (m *Move) copyChunk(name string, f *movedFile, n int64) (err error) {
+	m.buf = slices.Grow(m.buf[:0], int(n))[:n]
+	from, err := m.log.fs.OpenFile(m.log.filePath(name), os.O_RDONLY, 0)
+	if err == nil {
+		if n > 0 {
+			_, err = from.ReadAt(m.buf, f.copied)
+		}
+		_ = from.Close() // It was only read.
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) {
+		return errFileChanged
+	}
+	if err != nil {
+		return err
+	}
+	flag := os.O_CREATE | os.O_WRONLY
+	if f.copied == 0 {
+		flag |= os.O_TRUNC
+	}
+	to, err := m.to.fs.OpenFile(filepath.Join(m.dir, name), flag, 0o644)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	if _, err := to.WriteAt(m.buf, f.copied); err != nil {
+		return err
+	}
+	if end := f.copied + n; end == f.source.sizeBytes || end/moveCloseBytes != f.copied/moveCloseBytes {
+		return to.Sync()
+	}
+	return nil
+}
+
+// Finish stops all changes of the log, copies the rest, and makes the copy the log. It returns false if the
+// caller must go on with Copy. After an error, Log.Store tells where the log is, and the caller must call
+// Cancel.
+func (m *Move) Finish() (done bool, err error) {
+	l := m.log
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return false, err
+	}
+	defer l.excludeSyncs()()
+	l.list.Lock()
+	defer l.list.Unlock()
+	if version, stable := l.rewriteCountLocked(); !stable || !m.begun || version != m.version {
+		return false, nil
+	}
+	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName} {
+		if f := m.files[name]; f != nil {
+			f.source = fileSizeAndModTime{} // A new content may have the same size and time.
+		}
+	}
+	if err := m.planPass(); err != nil {
+		return false, err
+	}
+	if _, err := m.copyPass(1<<63 - 1); err != nil {
+		return false, err
+	}
+	if err := m.to.fs.SyncDir(m.dir); err != nil {
+		return false, err
+	}
+	if err := m.to.adopt(l); err != nil {
+		m.to.drop(l)
+		return false, err
+	}
+	err = m.switchDirs()
+	return err == nil, err
+}
+
+// excludeSyncs waits for a running sync, and keeps others from starting until the result is called.
+func (l *Log) excludeSyncs() (allow func()) {
+	l.sync.mu.Lock()
+	defer l.sync.mu.Unlock()
+	for l.sync.mu.running {
+		done := l.sync.mu.done
+		l.sync.mu.Unlock()
+		<-done
+		l.sync.mu.Lock()
+	}
+	l.sync.mu.running, l.sync.mu.done = true, make(chan struct{})
+	return func() {
+		l.sync.mu.Lock()
+		defer l.sync.mu.Unlock()
+		l.sync.mu.running = false
+		close(l.sync.mu.done)
+	}
+}
+
+// adopt adds l to the store and its checkpoints. Without the log start offset, a crash would bring deleted
+// records back.
+func (s *Store) adopt(l *Log) error {
+	if err := s.strayIfExists(l); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.mu.logs[partitionKey{l.topic, l.partition}] = l
+	delete(s.mu.failed, partitionKey{l.topic, l.partition})
+	s.mu.Unlock()
+	return errors.Join(s.writeOffsetCheckpoints(), s.writeHighWatermarks(), s.writeCleanerCheckpoint())
+}
+
+// drop removes l from the store's logs.
+func (s *Store) drop(l *Log) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if key := (partitionKey{l.topic, l.partition}); s.mu.logs[key] == l {
+		delete(s.mu.logs, key)
+	}
+}
+
+// switchDirs renames both directories. The old one goes first, so that no crash leaves two logs of which one
+// could become stale. If a step fails, the log takes no more writes, because a start may find either state.
+func (m *Move) switchDirs() error {
+	l, from := m.log, m.log.Store()
+	old := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, deleteSuffix))
+	defer l.closeIdleFiles() // Open files are still those of the old directory.
+	defer l.dir.BlockOpens()()
+	if err := renameDurably(l.fs, l.Dir(), old); err != nil {
+		m.to.drop(l)
+		m.dir = "" // Cancel must keep the copy, because it may be the only one.
+		return l.markFailed(fmt.Errorf("move to %s: %w", m.to.dir, err))
+	}
+	from.drop(l)
+	l.home.Store(m.to)
+	l.dir.SetPath(m.to.pathInDataDir(l.name()))
+	l.sync.dirMade.Store(0)
+	l.moving.Store(false)
+	future := m.dir
+	m.dir = ""
+	if err := renameDurably(l.fs, future, l.Dir()); err != nil {
+		kept := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
+		return l.markFailed(errors.Join(fmt.Errorf("%w; the old files are kept in %s", err, kept), renameDurably(l.fs, old, kept)))
+	}
+	from.scheduleFileDeletion(from.now().Add(l.config.Load().FileDeleteDelay), old)
+	l.logger.Info("log moved", slog.String("from", from.dir), slog.String("to", l.Dir()), slog.Int64("bytes", l.Size()))
+	return nil
+}
+
+func renameDurably(fsys vfs.FS, from, to string) error {
+	if err := fsys.Rename(from, to); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(to))
+}
+
+// Cancel ends the move. It deletes the future directory, if there still is one.
+func (m *Move) Cancel() error {
+	m.log.moving.Store(false)
+	if m.dir == "" {
+		return nil
+	}
+	return m.to.DeleteFuture(Future{PartitionDir: PartitionDir{m.log.topic, m.log.partition}, Path: m.dir})
+}

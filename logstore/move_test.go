@@ -1,0 +1,136 @@
+package logstore
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+func openSibling(t *testing.T, fsys vfs.FS, of *Store, cfg Config) *Store {
+	t.Helper()
+	s := mustOpen(t, Options{Dir: "/other", FS: fsys, Sibling: of})
+	if err := s.Load(t.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// TestMoveKeepsEveryChange changes a log in all ways while it moves back and forth. After a power cut, exactly
+// one store must have the log, with the same batches and aborted transactions.
+func TestMoveKeepsEveryChange(t *testing.T) {
+	moved := 0
+	rapid.Check(t, func(rt *rapid.T) {
+		check := func(err error) {
+			if err != nil {
+				rt.Fatal(err)
+			}
+		}
+		cfg := Config{SegmentBytes: 400, IndexIntervalBytes: 100, Compact: rapid.Bool().Draw(rt, "compact"), Delete: true, RetentionAge: -1, RetentionBytes: -1}
+		disk := vfs.NewMemFS()
+		first, l := openLog(t, disk, cfg)
+		other := map[*Store]*Store{first: openSibling(t, disk, first, cfg)}
+		other[other[first]] = first
+		m, id := NewMove(l, other[first], nil), int64(0)
+		appendOne := func(rt *rapid.T) { mustAppend(t, l, plainBatch(1, t0, rapid.StringN(3, 3, 3).Draw(rt, "value"))) }
+		rt.Repeat(map[string]func(*rapid.T){
+			"append": appendOne, "append more": appendOne,
+			"abort": func(*rapid.T) {
+				id++
+				mustAppend(t, l, producerBatch(id, 0, 0, 1, true, t0))
+				mustAppend(t, l, markerBatch(id, 0, false, t0))
+			},
+			"replace the end": func(rt *rapid.T) {
+				check(l.Truncate(max(l.HighWatermark().Offset, l.EndPosition().Offset-2)))
+				appendOne(rt)
+				appendOne(rt)
+			},
+			"delete records": func(rt *rapid.T) {
+				commitAll(l)
+				check(l.AdvanceStartOffset(min(l.StartOffset()+3, l.EndPosition().Offset)))
+				check(l.Store().ApplyRetention(t0))
+			},
+			"compact": func(*rapid.T) { commitAll(l); compactNow(l.Store()) },
+			"copy": func(rt *rapid.T) {
+				_, _, err := m.Copy(rapid.Int64Range(1, 3000).Draw(rt, "bytes"))
+				check(err)
+			},
+			"finish": func(*rapid.T) {
+				done, err := m.Finish()
+				if check(err); done {
+					m, moved = NewMove(l, other[l.Store()], nil), moved+1
+				}
+			},
+		})
+		appendOne(rt)
+		check(l.Flush())
+		start, want := l.StartOffset(), readToEnd(t, l, l.StartOffset(), 1000)
+		aborted, err := l.state.Load().abortedTxns(start, l.EndPosition().Offset)
+		check(err)
+
+		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
+		s := openStore(t, after, cfg)
+		logs := slices.Concat(s.Logs(), openSibling(t, after, s, cfg).Logs())
+		if len(logs) != 1 || logs[0].Dir() != l.Dir() || logs[0].StartOffset() != start || !bytes.Equal(readToEnd(t, logs[0], start, 1000), want) {
+			rt.Fatalf("found %d logs, or not the records of %s from %d", len(logs), l.Dir(), start)
+		}
+		if got, err := logs[0].state.Load().abortedTxns(start, l.EndPosition().Offset); err != nil || !slices.Equal(got, aborted) {
+			rt.Fatalf("aborted are %v, want %v: %v", got, aborted, err)
+		}
+	})
+	if moved == 0 {
+		t.Error("no move was finished")
+	}
+}
+
+// TestMoveDisturbsNobody moves a log of real files back and forth while others append, sync and read.
+func TestMoveDisturbsNobody(t *testing.T) {
+	var stores [2]*Store
+	for i := range stores {
+		stores[i] = mustOpen(t, Options{Dir: t.TempDir(), Sibling: stores[0], MaxFiles: 1})
+		defer closeWithoutFlush(t, stores[i])
+	}
+	l := createLog(t, stores[0], "t", 0, testID, Config{})
+	var stop atomic.Bool
+	var users sync.WaitGroup
+	for _, use := range []func() error{
+		func() error {
+			_, err := l.Append(t0, plainBatch(1, t0, "value"), 1, producer.Client)
+			return errors.Join(err, l.Flush())
+		},
+		func() error {
+			l.closeIdleFiles()
+			span, err := l.ReadChecked(0, 200, l.EndPosition(), true)
+			span.Release()
+			return err
+		},
+	} {
+		users.Go(func() {
+			for !stop.Load() {
+				if err := use(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	for i := 1; i <= 4 && !t.Failed(); i++ {
+		m := NewMove(l, stores[i%2], nil)
+		_, _, copyErr := m.Copy(1 << 30)
+		if done, err := m.Finish(); !done || copyErr != nil {
+			t.Errorf("move %d: %v, %v", i, copyErr, err)
+		}
+	}
+	stop.Store(true)
+	users.Wait()
+	if got, want := len(readToEnd(t, l, 0, 1<<20)), int(l.EndPosition().Offset)*len(plainBatch(1, t0, "value")); got != want {
+		t.Errorf("the log has %d bytes, want %d", got, want)
+	}
+}
