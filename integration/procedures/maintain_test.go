@@ -274,6 +274,7 @@ func (s *shell) awaitVoters(want ...int32) {
 
 func (p *player) addFourthController() {
 	p.join(3)
+	p.awaitOutput(func() (string, error) { return p.Nodes[3].LogOutput(), nil }, "Kafka Server started")
 	p.follow("cluster.md: add a controller").runStep("add-controller", "FILE="+p.Configs[3])
 	p.awaitVoters(1, 2, 3, 4)
 }
