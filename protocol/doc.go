@@ -6,6 +6,8 @@
 //   - codec: compresses and decompresses the records of a batch as streams.
 //   - wire: the flexible encoding of the records in Kafka's internal logs.
 //   - metadata: the records of the cluster metadata log.
+//   - grouprecord: shows the records of __consumer_offsets as JSON.
+//   - traffic: the field with which the web console asks a broker for its throughput.
 //   - config: the settings of topics, brokers and groups.
 //   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
 //   - pattern: compiles the regular expressions in requests.

@@ -158,6 +158,7 @@ type ReplicaManager interface {
 	Dirs() []*logdir.Dir
 	Moves() []replica.MoveProgress
 	MoveReplica(topic string, n int32, to *logdir.Dir) error
+	TrafficHistory() []replica.TrafficSample
 }
 
 // brokerSettings returns the current settings of this broker.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/protocol/traffic"
 )
 
 // TrafficCounterKind selects one counter of TrafficCounters.
@@ -80,10 +81,7 @@ func (m *Manager) TrafficByTopic() iter.Seq2[string, *TrafficCounters] {
 }
 
 // TrafficSample is a snapshot of the broker's total byte and record counters.
-type TrafficSample struct {
-	At                           time.Time
-	BytesIn, RecordsIn, BytesOut int64
-}
+type TrafficSample = traffic.Sample
 
 const maxTrafficSamples = int(10 * time.Minute / refreshEvery)
 
@@ -100,7 +98,7 @@ func (m *Manager) TrafficHistory() []TrafficSample {
 // never overwrites existing samples, so readers need no lock.
 func (m *Manager) sampleTraffic(now time.Time) {
 	t := m.opt.traffic
-	samples := append(m.TrafficHistory(), TrafficSample{now, t[BytesIn].Load(), t[RecordsIn].Load(), t[BytesOut].Load()})
+	samples := append(m.TrafficHistory(), TrafficSample{At: now, BytesIn: t[BytesIn].Load(), RecordsIn: t[RecordsIn].Load(), BytesOut: t[BytesOut].Load()})
 	samples = samples[max(len(samples)-maxTrafficSamples, 0):]
 	m.history.Store(&samples)
 }
