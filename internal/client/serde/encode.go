@@ -1,0 +1,53 @@
+package serde
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/internal/client/schemas"
+	"github.com/moldau-broker/moldau/protocol/schema"
+	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
+)
+
+// Encoder turns JSON into keys or values by one schema. It writes the id in front of the payload, because all
+// deserializers read it there. Any goroutine may use it.
+type Encoder struct {
+	schema  *schema.Schema
+	id      schemaid.ID
+	message string
+}
+
+// NewEncoder fetches a version of a subject, or the newest one for [schemas.Latest]. message names a Protobuf
+// message; empty means the first one.
+func NewEncoder(ctx context.Context, registry *schemas.Client, subject string, version int, message string) (*Encoder, error) {
+	v, err := registry.Version(ctx, subject, version)
+	if err != nil {
+		return nil, fmt.Errorf("subject %q: %w", subject, err)
+	}
+	// Clients run the rules, and one may encrypt a field. A record without them could give a secret away.
+	var rules struct{ DomainRules, EncodingRules []json.RawMessage }
+	if json.Unmarshal(v.RuleSet, &rules) == nil && len(rules.DomainRules)+len(rules.EncodingRules) > 0 {
+		return nil, fmt.Errorf("subject %q has rules for its records, which only Confluent's serializers run", subject)
+	}
+	parsed, err := registry.Parse(ctx, v)
+	if err != nil {
+		return nil, fmt.Errorf("subject %q, version %d: %w", subject, v.Version, err)
+	}
+	isNamed := func(full string) bool { return full == message || strings.HasSuffix(full, "."+message) }
+	if message != "" && !slices.ContainsFunc(parsed.Messages(), isNamed) {
+		return nil, fmt.Errorf("subject %q has no Protobuf message %q; it has %q", subject, message, parsed.Messages())
+	}
+	return &Encoder{parsed, schemaid.ID{Number: v.ID}, message}, nil
+}
+
+// Encode returns the key or the value for one JSON value. The error names the field that does not fit.
+func (e *Encoder) Encode(text []byte) ([]byte, error) {
+	path, payload, err := e.schema.Encode(text, e.message)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(e.id.Append(nil), path, payload), nil
+}
