@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
 type consumeFlags struct {
@@ -25,6 +26,9 @@ type consumeFlags struct {
 	follow     bool
 	format     string
 	committed  bool
+	decode     bool
+	where      string
+	registry   registryFlags
 }
 
 func consumeCommand(a *app) *cobra.Command {
@@ -37,7 +41,15 @@ func consumeCommand(a *app) *cobra.Command {
 The output format is that of franz-go and kcl. It may contain
   %v value   %k key   %t topic   %p partition   %o offset   %h{%k=%v,} headers
   %d timestamp in milliseconds   %d{go#RFC3339#} the same as a date
-  %v{hex} and %v{base64}   %% a percent sign   \n \t \\   and any other text.`,
+  %v{hex} and %v{base64}   %% a percent sign   \n \t \\   and any other text.
+On a terminal, control characters are printed as \xNN. A pipe or a file gets the exact bytes.
+
+With --decode or --registry, keys and values that name a schema (Avro, Protobuf or JSON Schema) are printed as
+JSON, and so are the records of __consumer_offsets. What cannot be decoded is printed as it is, with a warning.
+
+--where selects records by fields of their JSON:
+  moldau consume orders --decode --where 'customer.city = Prague and total >= 100'
+The operators are = != < <= > >= and ~ (contains). A path that begins with key: is one in the key.`,
 		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.consume(cmd, args[0], f) },
 	}
@@ -51,6 +63,9 @@ The output format is that of franz-go and kcl. It may contain
 	flags.BoolVarP(&f.follow, "follow", "F", false, "wait for more records at the end")
 	flags.StringVar(&f.format, "output", `%v\n`, "the `format` of each record")
 	flags.BoolVar(&f.committed, "read-committed", false, "skip records of open and aborted transactions")
+	flags.BoolVar(&f.decode, "decode", false, "print keys and values that have a schema as JSON")
+	flags.StringVar(&f.where, "where", "", "print only records whose JSON meets these `conditions`")
+	f.registry.registerFlags(c)
 	return c
 }
 
@@ -73,6 +88,18 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	}
 	r := newTopicReader(topic, layout, f, cmd.OutOrStdout())
 	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
+	if r.decoding.filter, err = serde.ParseFieldFilter(f.where); err != nil {
+		return usageErrorf("--where: %w", err)
+	}
+	if f.decode || cmd.Flags().Changed("registry") {
+		registry, err := a.connectToRegistry(f.registry)
+		if err != nil {
+			return err
+		}
+		defer registry.Close()
+		r.decoding.decoder, r.decoding.warnings = serde.NewDecoder(topic, registry, a.timeout), cmd.ErrOrStderr()
+		defer r.decoding.reportFailures()
+	}
 	if f.group != "" {
 		reset, err := parseGroupStartOffset(f.from)
 		if err != nil {

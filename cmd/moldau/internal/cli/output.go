@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 )
@@ -78,4 +80,22 @@ func writeJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
+}
+
+// appendForTerminal appends untrusted text, and escapes what could control a terminal or reorder its text: control
+// characters other than tab and line feed, and invalid UTF-8.
+func appendForTerminal(dst, text []byte) []byte {
+	for len(text) > 0 {
+		r, n := utf8.DecodeRune(text)
+		switch {
+		case n == 1 && (r == utf8.RuneError || unicode.IsControl(r) && r != '\n' && r != '\t'):
+			dst = fmt.Appendf(dst, `\x%02x`, text[0])
+		case n > 1 && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)):
+			dst = fmt.Appendf(dst, `\u%04x`, r)
+		default:
+			dst = append(dst, text[:n]...)
+		}
+		text = text[n:]
+	}
+	return dst
 }

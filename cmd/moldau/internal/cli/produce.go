@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
 // maxLineBytes is the maximum length of an input line for `moldau produce`. It is far larger than a
@@ -29,6 +30,8 @@ type produceFlags struct {
 	acks        string
 	partition   int32
 	quiet       bool
+	subjects    [2]subjectFlags // By serde.Part.
+	registry    registryFlags
 }
 
 func produceCommand(a *app) *cobra.Command {
@@ -37,7 +40,11 @@ func produceCommand(a *app) *cobra.Command {
 		Use:   "produce TOPIC",
 		Short: "Send each line of a file, or of standard input, as a record",
 		Long: "Send each line of a file, or of standard input, as a record.\n\n" +
-			"With --key-separator the part of a line before the first separator is the key.",
+			"With --key-separator the part of a line before the first separator is the key.\n\n" +
+			"With --value-subject, each value is JSON and is encoded by that subject's schema:\n" +
+			"  echo '{\"id\": 7}' | moldau produce orders --value-subject orders-value\n" +
+			"An empty value after a key is then a tombstone. At the first line that does not fit, the\n" +
+			"command fails; the lines before it are sent.",
 		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.produce(cmd, args[0], f) },
 	}
@@ -49,6 +56,9 @@ func produceCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.acks, "acks", "all", "how many replicas must acknowledge: `all`, 1 or 0")
 	flags.Int32VarP(&f.partition, "partition", "p", -1, "the `partition` for all records; -1 chooses by key")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print no progress and no summary")
+	f.subjects[serde.Key].registerFlags(c, serde.Key)
+	f.subjects[serde.Value].registerFlags(c, serde.Value)
+	f.registry.registerFlags(c)
 	return c
 }
 
@@ -84,6 +94,10 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		}
 		headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 	}
+	encoders, err := a.newEncoders(cmd.Context(), f, headers)
+	if err != nil {
+		return err
+	}
 	in, closeIn, err := openInput(cmd, f.file)
 	if err != nil {
 		return err
@@ -95,7 +109,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	defer cl.Close()
 
-	s := &lineProducer{cl: cl.Raw, f: f, headers: headers, began: time.Now()}
+	s := &lineProducer{cl: cl.Raw, f: f, headers: headers, encoders: encoders, began: time.Now()}
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	s.fail = cancel
@@ -122,6 +136,7 @@ type lineProducer struct {
 	cl          *kgo.Client
 	f           produceFlags
 	headers     []kgo.RecordHeader
+	encoders    [2]*serde.Encoder
 	fail        context.CancelCauseFunc // Called with the error of the first record that fails.
 	began       time.Time
 	sent, acked atomic.Int64
@@ -144,6 +159,9 @@ func (s *lineProducer) produceLines(ctx context.Context, in io.Reader) error {
 				return fmt.Errorf("line %d has no separator %q", s.sent.Load()+1, s.f.separator)
 			}
 			r.Key, r.Value = []byte(key), []byte(value)
+		}
+		if err := encodeRecord(r, s.encoders); err != nil {
+			return fmt.Errorf("line %d: %w", s.sent.Load()+1, err)
 		}
 		s.sent.Add(1)
 		s.cl.Produce(ctx, r, func(_ *kgo.Record, err error) {

@@ -21,7 +21,9 @@ type topicReader struct {
 	topic     string
 	layout    *kgo.RecordFormatter
 	committed bool // Skip records of open and aborted transactions.
+	decoding  recordDecoding
 	out       *bufio.Writer
+	escapes   bool // The output is a terminal, which a record must not control.
 	max       int64
 	seen      int64
 	last      map[int32]*kgo.Record // The last record read of each partition.
@@ -42,7 +44,7 @@ type topicReader struct {
 func newTopicReader(topic string, layout *kgo.RecordFormatter, f consumeFlags, out io.Writer) *topicReader {
 	return &topicReader{
 		topic: topic, layout: layout, committed: f.committed, max: f.max,
-		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10),
+		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10), escapes: isTerminal(out),
 	}
 }
 
@@ -157,7 +159,7 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 		if ctx.Err() != nil {
 			return nil // Interrupted. The records read so far are printed.
 		}
-		if err := r.printRecords(fs); err != nil {
+		if err := r.printRecords(ctx, fs); err != nil {
 			return err
 		}
 		next, assigned := r.nextOffsetsToRead()
@@ -176,7 +178,7 @@ func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, p
 }
 
 // printRecords prints the records that one poll of the Kafka client returned.
-func (r *topicReader) printRecords(fs kgo.Fetches) error {
+func (r *topicReader) printRecords(ctx context.Context, fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
 			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, e.Err)
@@ -190,7 +192,7 @@ func (r *topicReader) printRecords(fs kgo.Fetches) error {
 		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {
 			continue // The record is past the end offset captured at startup.
 		}
-		if err := r.printRecord(rec); err != nil {
+		if err := r.printRecord(ctx, rec); err != nil {
 			return err
 		}
 		r.last[rec.Partition] = rec
@@ -199,12 +201,20 @@ func (r *topicReader) printRecords(fs kgo.Fetches) error {
 	return r.out.Flush()
 }
 
-func (r *topicReader) printRecord(rec *kgo.Record) error {
+func (r *topicReader) printRecord(ctx context.Context, rec *kgo.Record) error {
 	if rec.Attrs.IsControl() {
 		return nil
 	}
+	rec, err := r.decoding.apply(ctx, rec)
+	if rec == nil {
+		return err
+	}
 	r.seen++
-	_, err := r.out.Write(r.layout.AppendRecord(r.out.AvailableBuffer(), rec))
+	text := r.layout.AppendRecord(r.out.AvailableBuffer(), rec)
+	if r.escapes {
+		text = appendForTerminal(nil, text)
+	}
+	_, err = r.out.Write(text)
 	return err
 }
 
