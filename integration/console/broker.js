@@ -24,7 +24,9 @@ export async function startBroker(test) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "moldau-console-"));
   const portFile = path.join(directory, "port");
   const adminAddress = `127.0.0.1:${await findFreePort()}`;
+  const registryAddress = `127.0.0.1:${await findFreePort()}`;
   const settings = [
+    `moldau.registry.listener=${registryAddress}`,
     `moldau.admin.listener=${adminAddress}`, "moldau.console=read-write", "moldau.users=admin:secret", "super.users=User:admin",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "message.max.bytes=60000000", "group.initial.rebalance.delay.ms=0",
   ];

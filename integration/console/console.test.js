@@ -53,7 +53,7 @@ async function inspect(page, name) {
   const problems = [];
   await page.evaluate(axe.source);
   // Do not let the page refresh itself while axe-core reads it.
-  await page.evaluate(() => Object.defineProperty(document, "hidden", { value: true }) && null);
+  await page.evaluate(() => Object.defineProperty(document, "hidden", { value: true, configurable: true }) && null);
   for (const [appearance, colorScheme, size] of appearances) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize(size);
@@ -162,6 +162,119 @@ test("actions without a script", async (t) => {
   await submitDialog(page, "Delete", {}, "was deleted");
   await submit(page, "Log out");
   await waitForText(page, "Log in");
+});
+
+const orderSchema = (...moreFields) => JSON.stringify({
+  type: "record", name: "Order", namespace: "shop",
+  fields: [{ name: "id", type: "long" }, { name: "customer", type: { type: "record", name: "Customer", fields: [{ name: "city", type: "string" }] } }, ...moreFields],
+}, null, 1);
+
+test("schemas", async (t) => {
+  const broker = await startBroker(t);
+  await broker.runCommand("topics", "create", "orders", "archive");
+  const page = await openBrowser(t, broker, { timezoneId: "Asia/Kolkata", permissions: ["clipboard-read", "clipboard-write"] });
+  await logIn(page);
+  await t.test("register", async () => {
+    for (const link of ["Schemas", "New subject"]) await click(page, "link", link);
+    await submit(page, "Register", { subject: "orders-value", schema: orderSchema() });
+    await click(page, "link", "New version");
+    await submit(page, "Register", { schema: orderSchema({ name: "total", type: "double" }) });
+    await waitForText(page, "not compatible under BACKWARD");
+    await page.locator("textarea[name=schema][aria-invalid]:focus").waitFor();
+    await inspect(page, "schema-refused");
+    await submit(page, "Check", { schema: orderSchema({ name: "note", type: "string", default: "" }) });
+    await waitForText(page, "would accept");
+    await submit(page, "Register");
+    await waitForText(page, "Version 2");
+    await inspect(page, "subject");
+  });
+  await t.test("encode, decode and filter", async () => {
+    await page.goto("topics/orders");
+    await submitDialog(page, "Produce", { key: "7", value: '{"id": "seven"}' }, "does not fit");
+    assert.equal(await page.inputValue("[name=key]"), "7");
+    await inspect(page, "form-refused");
+    await submit(page, "Produce", { value: '{"id": 7, "customer": {"city": "Prague"}, "note": "</code><img src=x onerror=alert(1)>"}' });
+    await submitDialog(page, "Produce", { value: '{"id": 8, "customer": {"city": "Brno"}, "note": ""}' }, '"city":"Brno"');
+    await submit(page, "Apply", { field: "customer.city = Prague" });
+    await waitForText(page, "Found 1 record in 2 of 2 offsets");
+    await inspect(page, "decoded-records");
+    await page.locator("#records td a").click();
+    await waitForText(page, "<img src=x");
+    await inspect(page, "decoded-record");
+  });
+  await t.test("local time", async () => {
+    const time = page.locator("time");
+    const at = new Date(await time.getAttribute("datetime"));
+    const format = (hours) => new Date(at.getTime() + hours * 3_600_000).toISOString().replace("T", " ").replace("Z", "");
+    assert.equal(await time.textContent(), format(5.5));
+    await click(page, "button", "Local");
+    assert.equal(await time.textContent(), format(0));
+    await click(page, "button", "UTC");
+    await page.goto("topics/orders");
+    await submit(page, "Apply", { from: format(5.5) });
+    await page.waitForURL(/%2B05%3A30/);
+    await page.locator("#records td a").first().click();
+    await waitForText(page, "Prague");
+  });
+  await t.test("copy and send", async () => {
+    await click(page, "button", "Copy value");
+    await waitForText(page, "Copied");
+    assert.equal(JSON.parse(await page.evaluate(() => navigator.clipboard.readText())).customer.city, "Prague");
+    await submitDialog(page, "Send again", { target: "archive" }, "was written");
+    await waitForText(page, '"city":"Prague"');
+    await page.goto("topics/orders/record?partition=0&offset=1");
+    await click(page, "link", "Edit and send");
+    await submit(page, "Produce", { value: (await page.inputValue("[name=value]")).replace("Brno", "Linz") });
+    await waitForText(page, '"city":"Linz"');
+  });
+  await t.test("units and clearing", async () => {
+    await page.goto("topics/archive/configuration?search=retention.ms");
+    await submitDialog(page, "Change", { value: "1d 12h" }, "129600000");
+    await inspect(page, "units");
+    await submitDialog(page, "Clear topic", { confirmation: "archive" }, "No records found");
+  });
+  await t.test("compare", async () => {
+    await page.goto("schemas/subject?subject=orders-value");
+    await click(page, "button", "Set compatibility");
+    await page.selectOption("[name=level]", "NONE");
+    await submit(page.getByRole("dialog"), "Set compatibility");
+    await click(page, "link", "New version");
+    await submit(page, "Register", { schema: orderSchema({ name: "total", type: "double" }) });
+    await click(page, "link", "Compare with version 2");
+    await waitForText(page, "not backward compatible");
+    await inspect(page, "compare");
+    await click(page, "link", "Schemas");
+    await waitForText(page, "NONE");
+    await inspect(page, "subjects");
+    await click(page, "link", "orders-value");
+    await submitDialog(page, "Delete subject", {}, "No subjects found");
+  });
+});
+
+test("a long search", async (t) => {
+  const broker = await startBroker(t);
+  const producer = await broker.connect("producer");
+  await producer.send({ topic: "orders", messages: [{ value: "oldest needle" }] });
+  const hay = Array.from({ length: 20 }, () => ({ value: Buffer.alloc(25_000, "hay ") }));
+  for (let i = 0; i < 200; i++) await producer.send({ topic: "orders", messages: hay });
+  await producer.send({ topic: "orders", messages: [{ value: "newest needle" }] });
+  const page = await openBrowser(t, broker);
+  await logIn(page);
+  // A user has two slots for exports and searches. Exports that nobody reads keep them, so the search must wait.
+  const headers = { authorization: `Basic ${btoa("admin:secret")}` };
+  const exports = await Promise.all([1, 2].map(() => fetch(broker.url + "topics/orders/export", { headers })));
+  await page.goto("topics/orders?value=needle", { waitUntil: "commit" });
+  await waitForText(page, "newest needle");
+  await waitForText(page, /^Found 1 record in [\d,]+ of 4,002 offsets/);
+  await inspect(page, "search");
+  await click(page, "button", "Stop");
+  await waitForText(page, "Stopped.");
+  for (const response of exports) await response.body.cancel();
+  await click(page, "link", "Continue");
+  await waitForText(page, "oldest needle");
+  await page.waitForLoadState();
+  assert.deepEqual(await page.locator("#records code").allTextContents(), ["oldest needle"]);
+  await page.locator("#stop").waitFor({ state: "hidden" });
 });
 
 const needsProc = { skip: process.platform !== "linux" && "reads the CPU time from /proc" };

@@ -26,6 +26,8 @@ type Client struct {
 	Raw *kgo.Client
 	// Timeout limits each request that SendRequest sends.
 	Timeout time.Duration
+	// QuorumTimeout is how long Health waits for the active controller. 0 means 5 seconds.
+	QuorumTimeout time.Duration
 }
 
 // NewClient returns a client. It connects when the first request is sent.

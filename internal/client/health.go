@@ -90,7 +90,7 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 
-	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(cl.QuorumTimeout, quorumSilence))
 	defer cancel()
 	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
 	case err == nil:

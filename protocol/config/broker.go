@@ -117,6 +117,7 @@ const (
 	ConsolePassword     = "moldau.console.password"
 	ConsoleRemote       = "moldau.console.remote"
 	ConsoleListener     = "moldau.console.listener"
+	ConsoleRegistry     = "moldau.console.registry"
 	AcceptUnsupported   = "moldau.accept.unsupported"
 	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
 	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
@@ -172,6 +173,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: ConsoleRemote, Type: Boolean, Default: "false", Class: Works,
 			Doc: "Whether SASL users may log in to the web console from other machines.",
+		},
+		{
+			Name: ConsoleRegistry, Type: Password, NoDefault: true, Class: Works,
+			Doc: "The URL of a schema registry for the web console, with USER:PASSWORD@ if needed; by default the registry of this node.",
 		},
 		{
 			Name: ConsoleListener, Type: String, Default: "", Class: Works,

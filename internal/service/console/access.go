@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -106,8 +107,11 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 		if !slices.Contains(s.node.SASLMechanisms, mechanism.Name()) {
 			continue
 		}
-		user := &session{name: name, mechanism: mechanism}
-		err := user.runWithClient(s.node, func(cl *client.Client) error { return cl.Raw.Ping(ctx) })
+		user := &session{name: name, password: password, mechanism: mechanism}
+		err := user.runWithClient(s.node, func(cl *client.Client) error {
+			_, err := cl.Raw.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest()) // Only this node surely answers.
+			return err
+		})
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			return user, err
 		}
@@ -160,9 +164,9 @@ func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token 
 }
 
 func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next string, reason error) {
-	_, failure := httpStatusAndNoticeForError(reason)
+	_, failure := explainError(reason)
 	page := ui.Page{Title: "Log in", Content: g.Group{
-		g.If(!errors.Is(reason, errNotLoggedIn), failure),
+		g.If(!errors.Is(reason, errNotLoggedIn), ui.NoticeBox(ui.Bad, failure)),
 		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
 			g.If(s.usesSASL(), g.Group{
 				ui.MutedText("Use your Kafka credentials. The console shows what your ACLs allow."),

@@ -54,7 +54,14 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 		table.AddRow(a.Principal, renderStateBadge(permission), operation, kind, ui.MonospaceText(name), pattern, a.Host,
 			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.TruncatedText(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
 	}
-	create := v.renderDialogUnlessReadOnly(ui.Neutral, "Create ACL", formActionURL("create-acl"),
+	return ui.Page{
+		Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newCreateACLForm()),
+		Content: g.Group{v.renderSearchBar("Principal or resource"), table, pageLinks},
+	}, nil
+}
+
+func newCreateACLForm() ui.Form {
+	return ui.Form{Tone: ui.Neutral, Label: "Create ACL", URL: formActionURL("create-acl"), Fields: g.Group{
 		ui.Input("Principal", "principal", "", h.Required(), h.Placeholder("User:alice")),
 		ui.Select("Permission", "permission", "", "allow", "deny"),
 		ui.Select("Operation", "operation", "", "read", "write", "create", "delete", "alter", "describe", "describe_configs", "alter_configs",
@@ -62,10 +69,11 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 		ui.Select("Resource", "type", "", "topic", "group", "cluster", "transactional_id", "delegation_token", "user"),
 		ui.Input("Name", "name", "", h.Required(), h.Placeholder("A name, * or kafka-cluster")),
 		ui.Select("Pattern", "pattern", "", "literal", "prefixed"),
-		ui.Input("Host", "host", "*", h.Required()))
-	return ui.Page{Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: create, Content: g.Group{v.renderSearchBar("Principal or resource"), table, pageLinks}}, nil
+		ui.Input("Host", "host", "*", h.Required()),
+	}}
 }
 
+// parseACL also checks that the controllers can change an ACL.
 func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 	a := kmsg.CreateACLsRequestCreation{Principal: v.formValue("principal"), ResourceName: v.formValue("name"), Host: v.formValue("host")}
 	if err := cmp.Or(
@@ -74,10 +82,17 @@ func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 	); err != nil {
 		return a, newHTTPError(http.StatusBadRequest, "The ACL is not valid: %v.", err)
 	}
-	return a, nil
+	return a, v.requireQuorum()
 }
 
 func createACL(v *userRequest) (string, error) {
+	v.keepFormOnError(newCreateACLForm(), ui.NavLink{Label: "ACLs", URL: aclsURL})
+	if !strings.Contains(v.formValue("principal"), ":") {
+		return "", newFieldError("principal", "Write a principal with its type, such as User:alice.")
+	}
+	if v.formValue("type") == "cluster" && v.formValue("name") != "kafka-cluster" {
+		return "", newFieldError("name", "The name of the cluster in an ACL is kafka-cluster.")
+	}
 	a, err := v.parseACL()
 	if err != nil {
 		return "", err

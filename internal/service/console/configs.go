@@ -6,12 +6,14 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // renderConfigTable shows the settings of a topic or a broker. Settings that are not defaults come first.
@@ -19,6 +21,7 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
+	req.IncludeDocumentation = true
 	resp, err := client.SendRequest[*kmsg.DescribeConfigsResponse](v.ctx, v.kafka, req)
 	if err != nil {
 		return nil, err
@@ -33,15 +36,20 @@ func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name strin
 	table := ui.NewTable("Settings", "No settings found.", columns...)
 	for _, s := range settings {
 		text := *cmp.Or(s.Value, new(string))
+		readable, editable := formatSettingValue(s.Name, text)
 		value, source := g.If(text != "", ui.MonospaceText(text)), ui.MutedText("default")
+		if readable != text {
+			value = g.Group{h.Code(h.Class("quantity"), g.Text(readable)), h.Small(g.Text(text))}
+		}
 		if s.IsSensitive {
 			value = ui.MutedText("hidden")
 		}
 		if s.Source != kmsg.ConfigSourceDefaultConfig {
 			source = ui.Badge(ui.Good, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(s.Source.String(), "_CONFIG"), "_", " ")))
 		}
-		table.AddRow(s.Name, value, source, v.renderDialogUnlessReadOnly(ui.Neutral, "Change", formActionURL("set-config", "topic", name, "setting", s.Name),
-			ui.Input(s.Name, "value", text), ui.MutedText("An empty value restores the default.")))
+		description := *cmp.Or(s.Documentation, new(string))
+		table.AddRow(g.Group{ui.TruncatedText(s.Name), g.If(description != "", h.Small(ui.TruncatedText(description)))}, value, source,
+			g.If(kind == kmsg.ConfigResourceTypeTopic, v.renderFormUnlessReadOnly(newSettingForm(name, s.Name, editable))))
 	}
 	return g.Group{v.renderSearchBar("Setting"), table}, client.ErrorFromCode(resource.ErrorCode, resource.ErrorMessage)
 }
@@ -52,19 +60,44 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeTopic, t.name)
-	return v.newTopicDetailPage(t, v.renderDialogUnlessReadOnly(ui.Bad, "Delete topic", formActionURL("delete-topic", "topic", t.name),
-		h.P(ui.TruncatedText("This deletes all records of "+t.name+". It cannot be undone.")),
-		ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))), settings), err
+	return v.newTopicDetailPage(t, g.Group{
+		g.If(!t.isInternal, v.renderFormUnlessReadOnly(newClearTopicForm(t.name))), v.renderFormUnlessReadOnly(newDeleteTopicForm(t.name)),
+	}, settings), err
+}
+
+func newSettingForm(topic, setting, value string) ui.Form {
+	hint := "An empty value restores the default."
+	switch settingUnit(setting) {
+	case "ms":
+		hint = "Write a duration such as 7d or 1h 30m, or milliseconds. " + hint
+	case "bytes":
+		hint = "Write a size such as 1 GiB, or bytes. " + hint
+	}
+	var description g.Node
+	if definition, ok := config.LookupTopicSetting(setting); ok {
+		description = h.P(g.Text(definition.Doc))
+	}
+	return ui.Form{Tone: ui.Neutral, Label: "Change", URL: formActionURL("set-config", "topic", topic, "setting", setting), Fields: g.Group{
+		description, ui.Input(setting, "value", value), ui.MutedText(hint),
+	}}
 }
 
 func setTopicConfig(v *userRequest) (string, error) {
-	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.formValue("setting")}
-	if value := v.formValue("value"); value != "" {
+	name, change := v.formValue("topic"), kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.formValue("setting")}
+	v.keepFormOnError(newSettingForm(name, change.Name, ""), topicParents(name, "/configuration")...)
+	if typed := strings.TrimSpace(v.formValue("value")); typed != "" {
+		value, err := parseTopicSettingValue(change.Name, typed)
+		if err != nil {
+			return "", newFieldError("value", "%v.", err)
+		}
 		change.Op, change.Value = kadm.SetConfig, &value
 	}
-	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, v.formValue("topic"))
+	if err := v.requireQuorum(); err != nil {
+		return "", err
+	}
+	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, name)
 	for _, r := range results {
 		err = cmp.Or(err, wrapWithBrokerMessage(r.Err, r.ErrMessage))
 	}
-	return topicURL(v.formValue("topic")) + "/configuration", err
+	return topicURL(name) + "/configuration", blameField(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
 }

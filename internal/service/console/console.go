@@ -3,19 +3,18 @@
 //
 // The console is a Kafka client. It sends ordinary Kafka requests to a client listener, with the
 // credentials of the logged-in user. Therefore ACLs and quotas apply, and the console of any node
-// shows the whole cluster. The only exception is the throughput on the overview page, which the
-// console reads directly from its own node.
+// shows the whole cluster. Its requests to the node's schema registry carry the same credentials.
 //
 // An HTTP request is handled in these steps:
 //
 //  1. ServeHTTP rejects requests from other machines, unless remote access is configured (access.go).
 //     It also rejects forms that other web sites submit.
 //  2. runAsAuthenticatedUser finds the session, waits until the concurrency limit admits the request,
-//     and gets a Kafka client (session.go).
+//     and gets a Kafka client (session.go) that avoids the brokers that do not answer (outage.go).
 //  3. A page function or a form action does the work; newRouter registers both kinds. A page function
 //     only reads, and returns a ui.Page. A form action changes the cluster, and returns the URL to
-//     show next.
-//  4. writePage renders and compresses the HTML document.
+//     show next. If an action fails, its form is shown again (forms.go).
+//  4. writePage renders and compresses the HTML document. A search goes on while it does (search.go).
 //
 // The console does no work before the first HTTP request, and it closes each Kafka client soon after
 // its last use. Package records reads topics, and package ui has the HTML components.
@@ -44,8 +43,8 @@ import (
 
 const (
 	// These constants limit the CPU time and memory that the console uses in the broker's process.
-	// Downloads have a separate concurrency limit, because a slow browser can keep a download running
-	// for a long time. One user gets half of each limit.
+	// Downloads and searches have a separate concurrency limit, because they can run for a long
+	// time. One user gets half of each limit.
 	maxConcurrentPages, maxConcurrentDownloads = 6, 4
 	pageTimeout, downloadTimeout               = 30 * time.Second, 10 * time.Minute
 	maxFormBytes                               = 4 << 20
@@ -58,27 +57,27 @@ const (
 type server struct {
 	node                     broker.ClientAccess
 	mayChange, showsRecords  bool
-	password                 string
+	password, version        string
 	router                   func() http.Handler
 	pages, downloads, logins *slots.Pool
 	anonymous                session // Used if there is no login.
 	sessions                 sessionStore
 }
 
-// Service returns the console as a service of a broker.
-func Service() broker.Service {
+// Service returns the console as a service of a broker. The pages show version as the release of the node.
+func Service(version string) broker.Service {
 	return broker.Service{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
 		if node.Settings(config.ConsoleMode) == "off" {
 			return nil, nil
 		}
-		return newServer(node), nil
+		return newServer(node, version), nil
 	}}
 }
 
 // newServer returns the handler for /console and all paths below it.
-func newServer(node broker.ClientAccess) http.Handler {
+func newServer(node broker.ClientAccess, version string) http.Handler {
 	s := &server{
-		node: node, password: node.Settings(config.ConsolePassword),
+		node: node, version: version, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
 		pages: slots.NewPool(maxConcurrentPages), downloads: slots.NewPool(maxConcurrentDownloads), logins: slots.NewPool(maxConcurrentLogins),
 	}
@@ -114,6 +113,11 @@ func formActionsByName() map[string]formAction {
 		"add-partitions": {addPartitions, "The partitions were added."},
 		"set-config":     {setTopicConfig, "The setting was changed."},
 		"produce":        {produceRecord, "The record was written."},
+		"send-again":     {sendRecordAgain, "The record was written."},
+		"clear-topic":    {clearTopic, "The records were deleted."},
+		"register":       {registerSchema, "The subject has this schema."},
+		"set-level":      {setCompatibilityLevel, "The level of compatibility was set."},
+		"delete-subject": {deleteSubject, "The subject was deleted."},
 		"reset-offsets":  {resetOffsets, "The offsets were reset."},
 		"delete-group":   {deleteGroup, "The group was deleted."},
 		"create-acl":     {createACL, "The ACL was created."},
@@ -137,6 +141,12 @@ func (s *server) newRouter() http.Handler {
 		"groups":                       groupsPage,
 		"groups/details":               groupPage, // The id is a query parameter, because it may be "..".
 		"groups/reset":                 resetOffsetsPage,
+		"topics/{topic}/edit":          editRecordPage,
+		"schemas":                      subjectsPage,
+		"schemas/subject":              subjectPage, // The name is a query parameter, like the id of a group.
+		"schemas/compare":              compareVersionsPage,
+		"schemas/new":                  newVersionPage,
+		"schemas/id":                   schemaByIDPage,
 		"transactions":                 transactionsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,
@@ -149,9 +159,10 @@ func (s *server) newRouter() http.Handler {
 	for name, a := range formActionsByName() {
 		mux.Handle("POST "+formActionURL(name), s.formActionHandler(name, a))
 	}
+	mux.Handle("POST /console/schemas/new", s.servePage(newVersionPage)) // It changes nothing, but a schema is too long for a URL.
 	mux.Handle("GET /console", s.servePage(overviewPage))
 	mux.Handle("GET /console/topics/{topic}/export", s.serveDownload(exportRecords))
-	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadRecordKeyOrValue))
+	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadRecordPart))
 	mux.HandleFunc("GET /console/assets/{name}", serveAsset)
 	mux.HandleFunc("POST /console/login", s.serveLogin)
 	mux.HandleFunc("POST /console/logout", s.serveLogout)
@@ -174,10 +185,7 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 		if err := r.ParseForm(); err != nil {
 			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
 		}
-		return user.runWithClient(s.node, func(cl *client.Client) error {
-			v.kafka = cl
-			return work(v)
-		})
+		return v.runWithKafka(limit == s.pages, func() error { return work(v) })
 	})
 	switch {
 	case err == nil:
@@ -185,8 +193,8 @@ func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, 
 	case s.usesSASL() && client.IsLoginError(err): // The password has changed since the login.
 		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
 	default:
-		status, notice := httpStatusAndNoticeForError(err)
-		v.page.Title, v.notices = cmp.Or(v.page.Title, http.StatusText(status)), append(v.notices, notice)
+		status := v.showError(err)
+		v.page.Title = cmp.Or(v.page.Title, http.StatusText(status))
 		v.writePage(w, status)
 	}
 	return nil
@@ -215,7 +223,7 @@ func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
 			}
 			next, err := a.run(v)
 			if err != nil {
-				return err
+				return explainUnknownOutcome(err)
 			}
 			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.formatActionParamsForLog()),
 				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
@@ -265,18 +273,46 @@ const htmlMediaType = "text/html; charset=utf-8"
 // writeCompressedResponse sends a response, with gzip if the client accepts it. It ignores write errors, which
 // mean that the client is gone.
 func writeCompressedResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string, body g.Node) {
+	out := beginResponse(w, r, status, mediaType)
+	_ = body.Render(out)
+	out.finish()
+}
+
+// responseBody buffers and compresses the body of a response.
+type responseBody struct {
+	*bufio.Writer
+
+	compressor *gzip.Writer // Nil if the client does not accept gzip.
+	control    *http.ResponseController
+}
+
+func beginResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string) *responseBody {
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("Vary", "Accept-Encoding")
-	out := bufio.NewWriter(w)
+	out := &responseBody{Writer: bufio.NewWriter(w), control: http.NewResponseController(w)}
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
-		compressor := gzip.NewWriter(w)
-		defer func() { _ = compressor.Close() }()
-		out.Reset(compressor)
+		out.compressor = gzip.NewWriter(w)
+		out.Reset(out.compressor)
 	}
 	w.WriteHeader(status)
-	_ = body.Render(out)
-	_ = out.Flush()
+	return out
+}
+
+// sendNow sends what was written so far. It fails if the client is gone, or reads nothing for downloadTimeout.
+func (out *responseBody) sendNow() error {
+	_ = out.control.SetWriteDeadline(time.Now().Add(downloadTimeout)) // If this fails, the HTTP server's write timeout applies.
+	err := out.Flush()
+	if err == nil && out.compressor != nil {
+		err = out.compressor.Flush()
+	}
+	return cmp.Or(err, out.control.Flush())
+}
+
+func (out *responseBody) finish() {
+	if _ = out.Flush(); out.compressor != nil {
+		_ = out.compressor.Close()
+	}
 }
 
 // runInSlot calls work as soon as the pool has a slot for the client.

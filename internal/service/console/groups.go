@@ -18,7 +18,7 @@ import (
 const (
 	groupsURL = ui.Root + "groups"
 	// maxSearchedGroups is the maximum number of groups that the console checks to find a topic's
-	// consumers. The limit is needed because each check loads the group's offsets.
+	// consumers, or to sort by lag. The limit is needed because each check loads the group's offsets.
 	maxSearchedGroups = 1000
 )
 
@@ -28,17 +28,37 @@ func groupID(gr *group) string  { return gr.id }
 func (gr *group) displayName() string { return cmp.Or(strings.TrimSpace(gr.id), strconv.Quote(gr.id)) }
 
 func groupsPage(v *userRequest) (ui.Page, error) {
-	all, err := v.loadGroups()
+	all, isComplete, err := v.loadGroups()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	all = filterAndSortByName(v, all, groupID)
+	count, byLag := len(all), v.formValue("sort") == "lag"
+	if byLag {
+		all = v.loadLagsOfAllGroups(all, "")
+	}
 	shown, pageLinks := paginate(v, all)
-	_, err = v.loadOffsetsAndLags(shown...)
-	v.warnIfLoadFailed("Some offsets", err)
-	return ui.Page{Title: "Groups", Badges: renderCountBadge(len(all)), Content: g.Group{
-		v.renderSearchBar("Group id"), ui.AutoRefreshRegion(renderGroupsTable(shown, "", "No groups found."), pageLinks),
+	if !byLag {
+		_, _, err = v.loadOffsetsAndLags(shown)
+		v.warnIfLoadFailed("Some offsets", err)
+	}
+	return ui.Page{Title: "Groups", Badges: g.If(isComplete, renderCountBadge(count)), Content: g.Group{
+		v.renderSearchBar("Group id"), ui.AutoRefreshRegion(v.renderGroupsTable(shown, "", describeEmptyList("groups", isComplete)), pageLinks),
 	}}, nil
+}
+
+// loadLagsOfAllGroups returns the groups with their lags, but at most maxSearchedGroups. If the user wants it,
+// they are sorted by their lag in one topic, or in all topics if topic is empty.
+func (v *userRequest) loadLagsOfAllGroups(groups []*group, topic string) []*group {
+	if len(groups) > maxSearchedGroups {
+		groups = groups[:maxSearchedGroups]
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "Only the first "+ui.FormatCountWithNoun(maxSearchedGroups, "group")+" were checked. Search to check others."))
+	}
+	_, _, err := v.loadOffsetsAndLags(groups)
+	if v.warnIfLoadFailed("Some offsets", err); v.formValue("sort") == "lag" {
+		sortLargestFirst(groups, func(gr *group) *int64 { return gr.totalLag(topic) })
+	}
+	return groups
 }
 
 func topicConsumersPage(v *userRequest) (ui.Page, error) {
@@ -46,22 +66,21 @@ func topicConsumersPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	groups, err := v.loadGroups()
+	groups, isComplete, err := v.loadGroups()
 	if err != nil {
 		return ui.Page{}, err
 	}
-	if groups = filterAndSortByName(v, groups, groupID); len(groups) > maxSearchedGroups {
-		groups = groups[:maxSearchedGroups]
-		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "Only the first "+ui.FormatCountWithNoun(maxSearchedGroups, "group")+" were checked. Search to check others."))
-	}
-	_, err = v.loadOffsetsAndLags(groups...)
-	v.warnIfLoadFailed("Some offsets", err)
-	shown, pageLinks := paginate(v, slices.DeleteFunc(groups, func(gr *group) bool { return !slices.Contains(gr.offsets.topicNames(), t.name) }))
-	return v.newTopicDetailPage(t, nil, v.renderSearchBar("Group id"), renderGroupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
+	groups = slices.DeleteFunc(v.loadLagsOfAllGroups(filterAndSortByName(v, groups, groupID), t.name), func(gr *group) bool {
+		isComplete = isComplete && gr.hasAllOffsets
+		return !slices.Contains(gr.offsets.topicNames(), t.name)
+	})
+	shown, pageLinks := paginate(v, groups)
+	table := v.renderGroupsTable(shown, t.name, describeEmptyList("groups with offsets in this topic", isComplete))
+	return v.newTopicDetailPage(t, nil, v.renderSearchBar("Group id"), table, pageLinks), nil
 }
 
 // renderGroupsTable shows groups with their lag in one topic, or in all topics if topic is empty.
-func renderGroupsTable(groups []*group, topic, emptyText string) g.Node {
+func (v *userRequest) renderGroupsTable(groups []*group, topic, emptyText string) g.Node {
 	var largest int64
 	for _, gr := range groups {
 		if lag := gr.totalLag(topic); lag != nil {
@@ -69,10 +88,22 @@ func renderGroupsTable(groups []*group, topic, emptyText string) g.Node {
 		}
 	}
 	table := ui.NewTable("Groups", emptyText, "Group", "State", "Lag", "Type", "Topics")
+	v.addSortLinks(table, "Group", "Lag")
 	for _, gr := range groups {
-		table.AddRow(ui.Link(gr.displayName(), groupURL(gr.id)), renderStateBadge(gr.state), renderLagBar(gr.totalLag(topic), largest), gr.kind, abbreviateNameList(gr.offsets.topicNames()))
+		var lag g.Node
+		if total := gr.totalLag(topic); total != nil {
+			lag = g.Group{renderLagBar(total, largest), renderUncommittedNote(gr.countUncommitted(topic))}
+		} else if gr.hasAllOffsets && len(gr.offsets) == 0 {
+			lag = ui.Badge(ui.Warning, "no offsets")
+		}
+		table.AddRow(ui.Link(gr.displayName(), groupURL(gr.id)), renderStateBadge(gr.state), lag, gr.kind, abbreviateNameList(gr.offsets.topicNames()))
 	}
 	return table
+}
+
+// renderUncommittedNote says that a lag leaves out partitions.
+func renderUncommittedNote(count int) g.Node {
+	return g.If(count > 0, h.Small(h.Class("caveat"), g.Text("and "+ui.FormatCountWithNoun(count, "partition")+" without an offset")))
 }
 
 func renderLagBar(lag *int64, largest int64) g.Node {
@@ -99,8 +130,15 @@ func groupPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	ends, err := v.loadOffsetsAndLags(gr)
+	assigned := int64ByPartition{}
+	for _, m := range described.Members {
+		for _, p := range m.Assigned {
+			assigned[p] = 0
+		}
+	}
+	topics, ends, err := v.loadOffsetsAndLags([]*group{gr}, assigned.topicNames()...)
 	v.warnIfLoadFailed("Offsets", err)
+	offsets, uncommitted := v.renderGroupOffsetsTable(gr, described.Members, topics, ends)
 	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
 	for _, m := range described.Members {
 		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.MonospaceText(m.ID), m.Instance, len(m.Assigned))
@@ -112,18 +150,23 @@ func groupPage(v *userRequest) (ui.Page, error) {
 			ui.Dialog(ui.Bad, "Delete group", formActionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
 		}),
 		Content: g.Group{ui.AutoRefreshRegion(
-			ui.StatCardRow(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag("")), ui.StatCard("Members", len(described.Members)),
+			ui.StatCardRow(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag(""), renderUncommittedNote(uncommitted)), ui.StatCard("Members", len(described.Members)),
 				ui.StatCard("Assignor", described.Assignor), ui.StatCard("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
-			ui.Section("Offsets", v.renderGroupOffsetsTable(gr, described.Members, ends)), ui.Section("Members", members),
+			ui.Section("Offsets", offsets), ui.Section("Members", members),
 		)},
 	}, nil
 }
 
-// renderGroupOffsetsTable renders a table with one row for each partition in which the group has an
-// offset, or which is assigned to one of the members.
-func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupMember, ends int64ByPartition) g.Node {
+// renderGroupOffsetsTable renders a table with one row for each partition of the group's topics. It also returns
+// how many of them have no offset.
+func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupMember, topics []topic, ends int64ByPartition) (_ g.Node, uncommitted int) {
 	var largestLag int64
 	clients := map[client.TopicPartition][]string{}
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			clients[t.topicPartition(p.Partition)] = nil
+		}
+	}
 	for p := range gr.offsets {
 		clients[p], largestLag = nil, max(largestLag, gr.lags[p])
 	}
@@ -136,16 +179,32 @@ func (v *userRequest) renderGroupOffsetsTable(gr *group, members []client.GroupM
 	if gr.isShare() {
 		offsetLabel = "Start offset"
 	}
-	table := ui.NewTable("Offsets", "This group has no offsets.", "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
-	shown, pageLinks := paginate(v, slices.SortedFunc(maps.Keys(clients), client.TopicPartition.Compare))
-	for _, p := range shown {
-		unread := setQueryParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
-		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.getOrNil(p), ends.getOrNil(p), renderLagBar(gr.lags.getOrNil(p), largestLag))
+	emptyText := "The offsets of this group are not known now."
+	if gr.hasAllOffsets {
+		emptyText, uncommitted = "This group has no offsets.", len(clients)-len(gr.offsets)
 	}
-	return g.Group{table, pageLinks}
+	table := ui.NewTable("Offsets", emptyText, "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
+	v.addSortLinks(table, "Topic", "Lag")
+	all := slices.SortedFunc(maps.Keys(clients), client.TopicPartition.Compare)
+	if v.formValue("sort") == "lag" {
+		sortLargestFirst(all, gr.lags.getOrNil)
+	}
+	shown, pageLinks := paginate(v, all)
+	for _, p := range shown {
+		lag := renderLagBar(gr.lags.getOrNil(p), largestLag)
+		if gr.hasAllOffsets && gr.offsets.getOrNil(p) == nil {
+			lag = ui.Badge(ui.Warning, "no offset")
+		}
+		unread := setQueryParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
+		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.getOrNil(p), ends.getOrNil(p), lag)
+	}
+	return g.Group{table, pageLinks}, uncommitted
 }
 
 func deleteGroup(v *userRequest) (string, error) {
+	if _, err := v.findGroupCoordinator(v.formValue("id")); err != nil {
+		return "", err
+	}
 	result, err := v.kafka.DeleteGroup(v.ctx, v.formValue("id"))
 	return groupsURL, cmp.Or(err, result.Err)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -36,9 +37,9 @@ func newBrowser(t *testing.T, console http.Handler) *browser {
 func openConsole(t *testing.T, c *brokertest.Cluster, settings ...string) *browser {
 	return newBrowser(t, newServer(broker.ClientAccess{
 		Settings: config.LayeredSettings{Static: parseSettings(settings)}.BrokerSettingGetter(), Logger: slog.New(slog.DiscardHandler), Dial: c.Dial,
-		Address: func() (string, error) { return c.Addrs()[0], nil }, Traffic: func() []broker.TrafficSample { return nil },
+		Address: func() (string, error) { return c.Addrs()[0], nil }, ID: 1, Registry: func() http.Handler { return nil },
 		IsLocalRequest: func(r *http.Request) bool { return r.RemoteAddr != otherMachine }, CredentialVersion: func(string) string { return "" },
-	}))
+	}, "1.2.3"))
 }
 
 func parseSettings(settings []string) map[string]string {
@@ -55,8 +56,9 @@ func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 	b, err := broker.New(broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), Topics: []broker.Topic{{Name: "orders"}},
 		Settings: parseSettings(append(settings, "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0")),
+		Registry: registry.Start,
 		Services: []broker.Service{{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
-			console, _ = Service().Start(node)
+			console, _ = Service("dev").Start(node)
 			return console, nil
 		}}},
 	})
@@ -83,8 +85,10 @@ func withSynctestCluster(t *testing.T, test func(*testing.T, *brokertest.Cluster
 }
 
 // expireIdleClients advances the bubble's clock until all sessions have closed their Kafka clients.
-func expireIdleClients() {
-	time.Sleep(clientLifetime)
+func expireIdleClients() { advanceClock(clientLifetime) }
+
+func advanceClock(d time.Duration) {
+	time.Sleep(d)
 	synctest.Wait()
 }
 
@@ -166,4 +170,19 @@ func (r response) attributeBetween(before, after string) string {
 func (r response) click(label string) response {
 	r.browser.t.Helper()
 	return r.browser.get(r.attributeBetween("href=", ">"+html.EscapeString(label)+"<"))
+}
+
+// expectMarked checks that the page marks the field with this name, and still has the values that were typed.
+func (r response) expectMarked(field string, typed ...string) response {
+	t := r.browser.t
+	t.Helper()
+	if got := r.attributeBetween("name=", " aria-invalid"); got != field {
+		t.Errorf("the field %s is marked, want %s", got, field)
+	}
+	for _, value := range typed {
+		if body, value := r.Body.String(), html.EscapeString(value); !strings.Contains(body, `value="`+value+`"`) && !strings.Contains(body, value+"</textarea>") {
+			t.Errorf("the form has lost %q", value)
+		}
+	}
+	return r
 }

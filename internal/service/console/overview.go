@@ -15,48 +15,47 @@ import (
 )
 
 func overviewPage(v *userRequest) (ui.Page, error) {
+	throughput := v.loadThroughput() // Before Health, which may leave a connection waiting for the controller.
 	health, err := v.kafka.Health(v.ctx)
 	if err != nil {
 		return ui.Page{}, err
 	}
-	// Only users with Describe permission on the cluster may see the throughput, because it includes
-	// all topics. If DescribeQuorum succeeded, the user has that permission and no further check is
-	// needed.
-	mayDescribeCluster := health.Quorum != nil || v.mayDescribeCluster()
+	mayDescribeCluster := len(throughput) > 0 || health.Quorum != nil
+	for i, n := range health.Nodes {
+		if n.Broker == "up" && v.brokers.isSilent(n.ID) {
+			health.Nodes[i].Broker = "no answer"
+			health.Brokers--
+		}
+	}
 	partitions := health.Offline
-	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas")
+	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas", "In", "Out")
 	for _, n := range health.Nodes {
 		partitions += n.Leads
 		name := g.Textf("Node %d", n.ID)
 		if n.Broker == "up" {
 			name = ui.Link(fmt.Sprintf("Node %d", n.ID), fmt.Sprintf("%snodes/%d", ui.Root, n.ID))
 		}
-		nodes.AddRow(name, renderStateBadge(n.Broker), renderStateBadge(n.Quorum), n.Address, n.Rack, n.Leads, n.Replicas)
+		var in, out any
+		if rates := throughput[n.ID]; len(rates) > 0 {
+			in, out = formatByteRate(rates[len(rates)-1].bytesIn), formatByteRate(rates[len(rates)-1].bytesOut)
+		}
+		nodes.AddRow(name, renderStateBadge(n.Broker), renderStateBadge(n.Quorum), n.Address, n.Rack, n.Leads, n.Replicas, in, out)
 	}
 	problems := ui.NewTable("Partitions that need attention", "", "Topic", "Partition", "State", "Replicas")
 	shown, pageLinks := paginate(v, health.Problems)
 	for _, p := range shown {
 		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
-			renderStateBadge(p.Problem), renderReplicaBadges(p.Replicas, p.ISR))
+			renderStateBadge(p.Problem), v.renderReplicaBadges(p.Replicas, p.ISR))
 	}
 	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
 		renderHealthNotices(health, mayDescribeCluster),
 		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
 			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
-		g.Iff(mayDescribeCluster, func() g.Node {
-			return ui.Section(fmt.Sprintf("Throughput of node %d", v.node.ID), renderThroughputCharts(v.node.Traffic()))
-		}),
+		v.renderThroughputSection(throughput),
 		ui.Section("Nodes", nodes),
 		g.If(len(shown) > 0, ui.Section("Partitions that need attention", g.Group{problems, pageLinks})),
 		renderQuorumSection(health.Quorum),
 	)}}, nil
-}
-
-func (v *userRequest) mayDescribeCluster() bool {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(v.ctx, v.kafka.Raw.SeedBrokers()[0])
-	return err == nil && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) != 0
 }
 
 // renderHealthNotices renders notices about the cluster's problems, with the most serious problem
@@ -68,10 +67,12 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 			notices = append(notices, ui.NoticeBox(tone, text))
 		}
 	}
-	addIf(health.QuorumError != "" && mayDescribeCluster, ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError)
+	addIf(health.NoQuorum || health.QuorumError != "" && mayDescribeCluster, ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError)
 	addIf(health.Offline > 0, ui.Bad, "Clients cannot use "+ui.FormatCountWithNoun(health.Offline, "partition")+" without a leader. Start the brokers that have the replicas.")
 	for _, n := range health.Nodes {
 		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.FormatCountWithNoun(n.Replicas, "replica")))
+		addIf(n.Broker == "no answer", ui.Bad, fmt.Sprintf("The metadata still lists broker %d as up, and as the leader of %s. The counts below do not show its failure yet.",
+			n.ID, ui.FormatCountWithNoun(n.Leads, "partition")))
 		addIf(n.Quorum == "silent voter", ui.Warning, fmt.Sprintf("Controller %d does not follow the metadata log.", n.ID))
 		addIf(n.Quorum == "lost disk", ui.Warning, fmt.Sprintf("Controller %d has a new disk and does not vote. Its log says what to do.", n.ID))
 	}
@@ -100,7 +101,7 @@ func renderStateBadge(state string) g.Node {
 		return nil
 	case "up", "leader", "in sync", "stable", "completecommit", "committed", "allow":
 		return ui.Badge(ui.Good, state)
-	case "down", "offline", "dead", "aborted", "deny":
+	case "down", "no answer", "offline", "dead", "aborted", "deny":
 		return ui.Badge(ui.Bad, state)
 	case "voter", "observer", "empty", "completeabort":
 		return ui.Badge(ui.Neutral, state)

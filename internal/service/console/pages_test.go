@@ -66,7 +66,7 @@ func TestBrowseRecords(t *testing.T) {
 		produceOrders(c)
 		b.get(tail.attributeBetween("data-tail=", "")).expectText("!fresh", "skipped 70 offsets")
 
-		b.get("topics/orders?from=soon").expect(http.StatusBadRequest, "Key contains")
+		b.get("topics/orders?from=soon").expect(http.StatusBadRequest, "Key contains").expectMarked("from", "soon")
 		for _, path := range []string{"topics/none", "topics/orders?partition=2", "topics/orders/record?partition=0&offset=999", "groups/details?id=x", "none"} {
 			b.get(path).expect(http.StatusNotFound)
 		}
@@ -98,7 +98,7 @@ func TestTopicActions(t *testing.T) {
 		b.post("actions/create-topic", "topic=t").expect(http.StatusBadRequest, "already exists")
 		b.submitAction("add-partitions", "topic=t&partitions=3").expectText("Partitions 3")
 		b.submitAction("produce", "topic=t&partition=2&value=hello&headers=a%3Db").expectText("Size 0 2 ", "null hello a: b")
-		b.submitAction("set-config", "topic=t&setting=cleanup.policy&value=compact").expectText("cleanup.policy compact", "retention.ms 12345")
+		b.submitAction("set-config", "topic=t&setting=cleanup.policy&value=compact").expectText("compact dynamic topic", "12s 345ms 12345")
 		b.submitAction("set-config", "topic=t&setting=retention.ms").expectText("!12345")
 		b.post("actions/set-config", "topic=t&setting=retention.ms&value=long").expect(http.StatusBadRequest)
 		b.post("actions/delete-topic", "topic=t&confirmation=u").expect(http.StatusBadRequest)
@@ -168,7 +168,7 @@ func TestClusterWithAFailedBroker(t *testing.T) {
 		b.submitAction("create-topic", "topic=single&partitions=3&replicas=1")
 		c.Settle()
 		produceOrders(c)
-		b.get("").expectText("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").expectText("node.id 2")
+		b.get("").expectText("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").expectText(":9093 static broker")
 		c.Stop(2)
 		c.Settle()
 		b.get("").expectText("Broker 2 is down", "1 partition without a leader", "2 out of sync")
@@ -209,7 +209,7 @@ func TestShareGroup(t *testing.T) {
 		_, err := kadm.NewClient(cl).AlterShareGroupOffsets(t.Context(), "queue", offsets)
 		must(t, err)
 		b := openConsole(t, c, readWrite)
-		b.get("groups").expectText("queue Empty 40 share orders")
+		b.get("groups").expectText("queue Empty 40 and 1 partition without an offset share orders")
 		b.get("groups/reset?id=queue&to=-5").expectText("orders 0 20 15").submitOffsetReset().expect(http.StatusSeeOther)
 		_, err = cl.Request(t.Context(), &kmsg.ShareGroupHeartbeatRequest{GroupID: "queue", MemberID: "worker", SubscribedTopicNames: []string{"orders"}})
 		must(t, err)

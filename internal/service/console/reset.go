@@ -38,10 +38,10 @@ func resetOffsetsPage(v *userRequest) (ui.Page, error) {
 	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.displayName(), URL: groupURL(gr.id)}}}
 	page.Content = g.Group{
 		g.If(!v.mayChange, ui.NoticeBox(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.NoticeBox(ui.Warning, activeGroupMessage)),
-		ui.Toolbar("Preview", ui.HiddenInput("id", gr.id),
+		v.renderToolbar("Preview", ui.HiddenInput("id", gr.id),
 			ui.Select("Topic", "topic", v.formValue("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
 			ui.Input("Partition", "partition", v.formValue("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
-			ui.Input("Reset to", "to", v.formValue("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), autocompleteAttrs("targets")),
+			ui.Input("Reset to", "to", v.formValue("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), timeInputAttrs("targets")),
 			renderOffsetDatalist("targets", "beginning", "end")),
 	}
 	if v.formValue("to") == "" {
@@ -95,7 +95,7 @@ func (v *userRequest) planOffsetReset(gr *group) ([]client.PartitionOffsetReset,
 	}
 	plan, err := v.kafka.PlanTopicsReset(v.ctx, topics, gr.offsets, target)
 	if errors.Is(err, client.ErrInvalidResetTarget) {
-		return nil, newHTTPError(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
+		return nil, newFieldError("to", "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
 	}
 	return slices.DeleteFunc(plan, func(c client.PartitionOffsetReset) bool {
 		return partition >= 0 && int64(c.Partition.Partition) != partition

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/internal/service/console/records"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -24,6 +25,8 @@ type topicRecordsQuery struct {
 	records.Query
 
 	fetch records.FetchFunc
+	// laterRanges are those of the partitions beyond maxBrowsedPartitions. applyPagingParams sets them.
+	laterRanges []records.OffsetRange
 	// unavailablePartitions counts the selected partitions whose offsets are unknown because no leader
 	// answers.
 	unavailablePartitions int
@@ -36,12 +39,16 @@ func (v *userRequest) buildTopicRecordsQuery(t topic) (sel topicRecordsQuery, _ 
 	if !v.showsRecords {
 		return sel, newHTTPError(http.StatusForbidden, hiddenRecordsMessage)
 	}
-	sel.fetch = records.NewLeaderFetchFunc(v.kafka.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
+	sel.fetch = t.newFetchFunc(v.kafka)
+	fields, err := serde.ParseFieldFilter(v.formValue("field"))
+	if err != nil {
+		return sel, newFieldError("field", "%v.", err)
+	}
 	switch number, err := v.parseIntParam("partition", 32); {
 	case err != nil:
 		return sel, err
 	case number >= int64(len(t.partitions)):
-		return sel, kerr.UnknownTopicOrPartition
+		return sel, &fieldError{kerr.UnknownTopicOrPartition, "partition"}
 	case number >= 0:
 		t.partitions = t.partitions[number : number+1]
 	}
@@ -61,10 +68,17 @@ func (v *userRequest) buildTopicRecordsQuery(t topic) (sel topicRecordsQuery, _ 
 	sel.unavailablePartitions = len(t.partitions) - len(sel.Ranges)
 	sel.NewestFirst, sel.BudgetBytes = from == "" || from == "newest", records.DefaultBudgetBytes
 	sel.Filter = records.Filter{
-		Key: v.formValue("key"), Value: v.formValue("value"), Header: v.formValue("header"),
+		Key: v.formValue("key"), Value: v.formValue("value"), Header: v.formValue("header"), Fields: fields,
 		KeyFormat: records.DisplayFormat(v.formValue("key-as")), ValueFormat: records.DisplayFormat(v.formValue("value-as")),
 	}
+	registry, err := v.registry()
+	v.warnIfLoadFailed("Schemas", err)
+	sel.Decoder = serde.NewDecoder(t.name, registry, v.registryTimeout())
 	return sel, nil
+}
+
+func (t topic) newFetchFunc(cl *client.Client) records.FetchFunc {
+	return records.NewLeaderFetchFunc(cl.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
 }
 
 // resolveStartOffsets converts the request parameter "from" to the offset at which the selected
@@ -75,7 +89,7 @@ func (v *userRequest) resolveStartOffsets(from string, partitions []client.Topic
 	}
 	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
 	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
-		return nil, newHTTPError(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
+		return nil, newFieldError("from", "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
 	}
 	offsets := int64ByPartition{}
 	for _, p := range partitions {
@@ -84,16 +98,16 @@ func (v *userRequest) resolveStartOffsets(from string, partitions []client.Topic
 	return offsets, nil
 }
 
-const timeExamples = `a time such as "2026-01-31 14:00" (UTC) or "15m ago"`
+const timeExamples = `a time such as "2026-01-31 14:00" or "7d ago"`
 
-// parseTime parses a point in time. It refuses times before 1970, because negative timestamps have special
-// meanings in ListOffsets.
+// parseTime parses a point in time, which is in UTC unless it has an offset. It refuses times before 1970,
+// because negative timestamps have special meanings in ListOffsets.
 func parseTime(text string, now time.Time) (time.Time, bool) {
 	if age, ok := strings.CutSuffix(text, " ago"); ok {
-		d, err := time.ParseDuration(age)
-		return now.Add(-d), err == nil && now.Add(-d).Unix() >= 0
+		ms, ok := parseDurationMs(age)
+		return time.UnixMilli(now.UnixMilli() - ms), ok && ms <= now.UnixMilli()
 	}
-	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
 		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
 			return at, at.Unix() >= 0
 		}
@@ -105,9 +119,9 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 // 15 in partition 0 and offset 7 in partition 1. The cursor "start" holds lower bounds, and the
 // cursor "end" holds upper bounds.
 
-// maxBrowsedPartitions is the maximum number of partitions that one list of records reads from. The
-// page's URL holds an offset for each partition, and the URL must stay below the 8 KiB that proxies
-// accept.
+// maxBrowsedPartitions is the maximum number of partitions that a list of records reads at one time. The
+// page's URL holds an offset for each of them, and the URL must stay below the 8 KiB that proxies
+// accept. The next partitions follow when these are read; the parameter "first" is the first of them.
 const maxBrowsedPartitions = 256
 
 func offsetRangeStart(r records.OffsetRange) int64 { return r.Start }
@@ -134,17 +148,23 @@ func parsePageCursor(text string) map[int32]int64 {
 	return offsets
 }
 
+func splitRanges(ranges []records.OffsetRange) (now, later []records.OffsetRange) {
+	n := min(len(ranges), maxBrowsedPartitions)
+	return ranges[:n], ranges[n:]
+}
+
 // applyPagingParams limits the selected offsets to the request's paging parameters "start" and "end". It
 // shows a warning if the page omits partitions.
 func (v *userRequest) applyPagingParams(sel *topicRecordsQuery) {
 	if sel.unavailablePartitions > 0 {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "This page leaves out "+ui.FormatCountWithNoun(sel.unavailablePartitions, "unavailable partition")+"."))
 	}
-	sel.Ranges = slices.DeleteFunc(sel.Ranges, func(r records.OffsetRange) bool { return r.End == 0 })
-	if len(sel.Ranges) > maxBrowsedPartitions {
-		sel.Ranges = sel.Ranges[:maxBrowsedPartitions]
-		v.notices = append(v.notices, ui.NoticeBox(ui.Warning,
-			fmt.Sprintf("This page reads partitions up to %d. Enter a partition to read another one.", sel.Ranges[len(sel.Ranges)-1].Partition)))
+	first, _ := strconv.Atoi(v.formValue("first")) // An invalid number means 0.
+	sel.Ranges = slices.DeleteFunc(sel.Ranges, func(r records.OffsetRange) bool { return r.End == 0 || int(r.Partition) < first })
+	sel.Ranges, sel.laterRanges = splitRanges(sel.Ranges)
+	if len(sel.laterRanges) > 0 && (!sel.Filter.HasConditions() || v.formValue("tail") != "") {
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, fmt.Sprintf("This page reads the partitions %d to %d. The others follow after their last page, or enter a partition.",
+			sel.Ranges[0].Partition, sel.Ranges[len(sel.Ranges)-1].Partition)))
 	}
 	starts, ends := parsePageCursor(v.formValue("start")), parsePageCursor(v.formValue("end"))
 	for i := range sel.Ranges {

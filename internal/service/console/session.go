@@ -32,6 +32,7 @@ const (
 // session holds the login of one console user. It is safe for concurrent use.
 type session struct {
 	name      string         // Empty without SASL.
+	password  string         // For the schema registry.
 	mechanism sasl.Mechanism // Holds the password. Nil without SASL.
 	expiresAt time.Time      // Zero unless the session is in a sessionStore.
 	idle      atomic.Pointer[cachedKafkaClient]
@@ -54,7 +55,7 @@ func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Clie
 		cl = nil
 	}
 	if cl == nil {
-		fresh, err := s.newClient(node)
+		fresh, err := s.newClient(node, nil)
 		if err != nil {
 			return err
 		}
@@ -77,12 +78,16 @@ func (s *session) runWithClient(node broker.ClientAccess, work func(*client.Clie
 	return err
 }
 
-func (s *session) newClient(node broker.ClientAccess, opts ...kgo.Opt) (*client.Client, error) {
+// newClient returns a client whose requests to the brokers at the silent addresses fail at once.
+func (s *session) newClient(node broker.ClientAccess, silent []string, opts ...kgo.Opt) (*client.Client, error) {
 	address, err := node.Address()
 	if err != nil {
 		return nil, err
 	}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if slices.Contains(silent, address) {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: errSilentBroker} // After this type of error, franz-go tries another broker.
+		}
 		ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
 		defer cancel()
 		return node.Dial(ctx, network, address)
@@ -92,7 +97,14 @@ func (s *session) newClient(node broker.ClientAccess, opts ...kgo.Opt) (*client.
 	if s.mechanism != nil {
 		opts = append(opts, kgo.SASL(s.mechanism))
 	}
-	return client.NewClient(kafkaTimeout, opts...)
+	if len(silent) > 0 {
+		opts = append(opts, kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	}
+	cl, err := client.NewClient(kafkaTimeout, opts...)
+	if err == nil {
+		cl.QuorumTimeout = quorumTimeout
+	}
+	return cl, err
 }
 
 // sessionStore holds the sessions of logged-in browsers in memory. Any goroutine may call it.

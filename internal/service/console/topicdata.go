@@ -1,7 +1,10 @@
 package console
 
 import (
+	"cmp"
+	"errors"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -18,6 +21,7 @@ type topic struct {
 	isInternal bool
 	partitions []kmsg.MetadataResponseTopicPartition
 	err        error
+	brokers    brokerStates
 }
 
 // loadTopics returns the metadata of the named topics. Without names, it returns all topics that the
@@ -35,29 +39,41 @@ func (v *userRequest) loadTopics(names ...string) ([]topic, error) {
 	topics := make([]topic, len(resp.Topics))
 	for i, t := range resp.Topics {
 		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
-		topics[i] = topic{*t.Topic, t.TopicID, t.IsInternal, t.Partitions, kerr.ErrorForCode(t.ErrorCode)}
+		topics[i] = topic{*t.Topic, t.TopicID, t.IsInternal, t.Partitions, kerr.ErrorForCode(t.ErrorCode), v.brokers}
 	}
 	return topics, nil
 }
 
-// loadTopic returns the metadata of the topic that is named in the request's URL path.
+// loadTopic returns the metadata of the topic that the request's URL path names, or else its parameter "topic".
 func (v *userRequest) loadTopic() (topic, error) {
-	topics, err := v.loadTopics(v.request.PathValue("topic"))
+	return v.loadNamedTopic(cmp.Or(v.request.PathValue("topic"), v.formValue("topic")))
+}
+
+func (v *userRequest) loadNamedTopic(name string) (topic, error) {
+	topics, err := v.loadTopics(name)
 	if err != nil {
 		return topic{}, err
 	}
+	if errors.Is(topics[0].err, kerr.UnknownTopicOrPartition) && len(v.brokers.silent) > 0 {
+		// It may be this node that is cut off from the others.
+		return topic{}, newHTTPError(http.StatusNotFound, "This node knows no topic %q. Its metadata may be out of date.", name)
+	}
 	return topics[0], topics[0].err
+}
+
+func (t topic) isOnline(p kmsg.MetadataResponseTopicPartition) bool {
+	return p.Leader >= 0 && !t.brokers.isSilent(p.Leader)
 }
 
 func (t topic) topicPartition(number int32) client.TopicPartition {
 	return client.TopicPartition{Topic: t.name, Partition: number}
 }
 
-// onlinePartitions returns the partitions that have a leader.
+// onlinePartitions returns the partitions that have a leader that answers.
 func onlinePartitions(topics ...topic) (online []client.TopicPartition) {
 	for _, t := range topics {
 		for _, p := range t.partitions {
-			if p.Leader >= 0 {
+			if t.isOnline(p) {
 				online = append(online, t.topicPartition(p.Partition))
 			}
 		}
@@ -139,7 +155,9 @@ func (v *userRequest) loadPartitionSizes(topics ...topic) int64ByPartition {
 			last.Partitions = append(last.Partitions, p.Partition)
 		}
 	}
-	delete(requests, -1)
+	maps.DeleteFunc(requests, func(leader int32, _ *kmsg.DescribeLogDirsRequest) bool {
+		return leader < 0 || v.brokers.isSilent(leader)
+	})
 	sizes := make(int64ByPartition, len(topics))
 	for leader, req := range requests {
 		resp, err := req.RequestWith(v.ctx, v.kafka.Raw.Broker(int(leader)))

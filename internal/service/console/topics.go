@@ -1,17 +1,14 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
 	g "maragu.dev/gomponents"
-	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
@@ -31,12 +28,11 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	}
 	all = slices.DeleteFunc(all, func(t topic) bool { return t.isInternal && v.formValue("internal") != "shown" })
 	all = filterAndSortByName(v, all, func(t topic) string { return t.name })
-	if v.formValue("sort") == "size" {
-		sizes := make(map[string]int64, len(all))
-		for p, size := range v.loadPartitionSizes(all...) {
-			sizes[p.Topic] += size
-		}
-		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
+	switch v.formValue("sort") {
+	case "size":
+		sortLargestFirst(all, v.loadPartitionSizes(all...).sum)
+	case "partitions":
+		sortLargestFirst(all, func(t topic) *int64 { return new(int64(len(t.partitions))) })
 	}
 	shown, pageLinks := paginate(v, all)
 	measured := limitTopicsByTotalPartitions(shown)
@@ -45,6 +41,7 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	counts := v.loadOffsetsAtTimestamp(partitions, client.Earliest).subtractFromEndOffsets(ends)
 	recent := v.loadOffsetsAtTimestamp(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).subtractFromEndOffsets(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
+	v.addSortLinks(table, "Topic", "Partitions", "Size")
 	for _, t := range shown {
 		var rate any
 		if n := recent.sum(t); n != nil {
@@ -53,14 +50,10 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 		table.AddRow(ui.Link(t.name, topicURL(t.name)), renderStateBadge(t.worstPartitionHealth()), len(t.partitions), len(t.partitions[0].Replicas),
 			counts.sum(t), formatSizeOrNil(sizes.sum(t)), rate)
 	}
-	positiveNumber := g.Group{h.Type("number"), h.Min("1"), h.Placeholder("The broker's default")}
 	return ui.Page{
-		Title: "Topics", Badges: renderCountBadge(len(all)),
-		Actions: v.renderDialogUnlessReadOnly(ui.Neutral, "Create topic", formActionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
-			ui.Input("Partitions", "partitions", "", positiveNumber), ui.Input("Replicas", "replicas", "", positiveNumber),
-			ui.TextArea("Settings, one per line", "settings", "cleanup.policy=compact")),
+		Title: "Topics", Badges: renderCountBadge(len(all)), Actions: v.renderFormUnlessReadOnly(newCreateTopicForm()),
 		Content: g.Group{
-			v.renderSearchBar("Name", ui.Select("Sort by", "sort", v.formValue("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.formValue("internal"), "hidden", "shown")),
+			v.renderSearchBar("Name", ui.Select("Internal topics", "internal", v.formValue("internal"), "hidden", "shown")),
 			table, pageLinks,
 		},
 	}, nil
@@ -92,34 +85,35 @@ func formatSizeOrNil(size *int64) any {
 	return ui.FormatBytes(*size)
 }
 
-func partitionHealth(leader int32, replicas, inSync []int32) string {
-	switch {
-	case leader < 0:
-		return "offline"
-	case len(inSync) < len(replicas):
-		return "under-replicated"
-	}
-	return "in sync"
-}
-
 // worstPartitionHealth returns the worst state of the topic's partitions.
 func (t topic) worstPartitionHealth() string {
-	worst := "in sync"
+	worst := 0
+	states := []string{"in sync", "replica silent", "under-replicated", "no answer", "offline"}
 	for _, p := range t.partitions {
-		if worst == "in sync" || p.Leader < 0 {
-			worst = partitionHealth(p.Leader, p.Replicas, p.ISR)
+		for i, applies := range []bool{true, slices.ContainsFunc(p.ISR, t.brokers.isSilent), len(p.ISR) < len(p.Replicas), !t.isOnline(p), p.Leader < 0} {
+			if applies {
+				worst = max(worst, i)
+			}
 		}
 	}
-	return worst
+	return states[worst]
 }
 
-func renderReplicaBadges(replicas, inSync []int32) g.Node {
+func (v *userRequest) renderReplicaBadges(replicas, inSync []int32) g.Node {
 	return g.Map(replicas, func(id int32) g.Node {
-		if !slices.Contains(inSync, id) {
+		switch {
+		case !slices.Contains(inSync, id):
 			return ui.Badge(ui.Bad, fmt.Sprintf("%d out of sync", id))
+		case v.brokers.isSilent(id):
+			return ui.Badge(ui.Bad, fmt.Sprintf("%d no answer", id))
 		}
 		return ui.Badge(ui.Neutral, strconv.Itoa(int(id)))
 	})
+}
+
+// topicParents returns the links above a page that belongs to the tab of a topic with this path.
+func topicParents(name, path string) []ui.NavLink {
+	return []ui.NavLink{{Label: "Topics", URL: topicsURL}, {Label: name, URL: topicURL(name) + path}}
 }
 
 // newTopicDetailPage returns a page with the tabs of a topic.
@@ -142,70 +136,27 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 	starts, ends := v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Earliest), v.loadOffsetsAtTimestamp(onlinePartitions(t), client.Latest)
 	counts, sizes := starts.subtractFromEndOffsets(ends), v.loadPartitionSizes(t)
 	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
-	shown, pageLinks := paginate(v, t.partitions)
+	v.addSortLinks(table, "Partition", "Records", "Size")
+	sorted := slices.Clone(t.partitions)
+	if numbers, ok := map[string]int64ByPartition{"records": counts, "size": sizes}[v.formValue("sort")]; ok {
+		sortLargestFirst(sorted, func(p kmsg.MetadataResponseTopicPartition) *int64 {
+			return numbers.getOrNil(t.topicPartition(p.Partition))
+		})
+	}
+	shown, pageLinks := paginate(v, sorted)
 	for _, p := range shown {
 		id, number, leader := t.topicPartition(p.Partition), strconv.Itoa(int(p.Partition)), g.Textf("Node %d", p.Leader)
 		if p.Leader < 0 {
 			leader = renderStateBadge("offline")
 		}
-		table.AddRow(ui.Link(number, setQueryParams(topicURL(t.name), "partition", number)), leader, renderReplicaBadges(p.Replicas, p.ISR),
+		table.AddRow(ui.Link(number, setQueryParams(topicURL(t.name), "partition", number)), leader, v.renderReplicaBadges(p.Replicas, p.ISR),
 			starts.getOrNil(id), ends.getOrNil(id), counts.getOrNil(id), formatSizeOrNil(sizes.getOrNil(id)))
 	}
 	var chart g.Node
 	if rates := v.loadRecordRateHistory(t, ends, time.Hour); rates != nil {
 		chart = ui.StatCardRow(ui.StatCard("Records in", ui.FormatRate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.FormatRate)))
 	}
-	add := v.renderDialogUnlessReadOnly(ui.Neutral, "Add partitions", formActionURL("add-partitions", "topic", t.name),
-		ui.MutedText("Keys then map to other partitions. Partitions cannot be removed."),
-		ui.Input("New total", "partitions", "", h.Type("number"), h.Min(strconv.Itoa(len(t.partitions)+1)), h.Required()))
-	return v.newTopicDetailPage(t, add,
+	return v.newTopicDetailPage(t, v.renderFormUnlessReadOnly(newAddPartitionsForm(t.name, len(t.partitions))),
 		ui.StatCardRow(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", formatSizeOrNil(sizes.sum(t)))),
 		chart, table, pageLinks), nil
-}
-
-// parseNameValueLines parses lines of the form NAME=VALUE.
-func parseNameValueLines(text string) (pairs [][2]string, _ error) {
-	for line := range strings.Lines(text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			pairs = append(pairs, [2]string{strings.TrimSpace(name), strings.TrimSpace(value)})
-		} else if name != "" {
-			return nil, newHTTPError(http.StatusBadRequest, "Write %q as name=value.", name)
-		}
-	}
-	return pairs, nil
-}
-
-func createTopic(v *userRequest) (string, error) {
-	partitions, partitionsErr := v.parseIntParam("partitions", 32)
-	replicas, replicasErr := v.parseIntParam("replicas", 16)
-	pairs, settingsErr := parseNameValueLines(v.formValue("settings"))
-	if err := cmp.Or(partitionsErr, replicasErr, settingsErr); err != nil {
-		return "", err
-	}
-	settings := map[string]*string{}
-	for _, pair := range pairs {
-		settings[pair[0]] = &pair[1]
-	}
-	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.formValue("topic"))
-	// Redirect to the topic list. The new topic's own page would fail until the partition leaders are
-	// ready.
-	return setQueryParams(topicsURL, "search", v.formValue("topic")), wrapWithBrokerMessage(err, result.ErrMessage)
-}
-
-func deleteTopic(v *userRequest) (string, error) {
-	if v.formValue("confirmation") != v.formValue("topic") {
-		return "", newHTTPError(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
-	}
-	result, err := v.kafka.DeleteTopic(v.ctx, v.formValue("topic"))
-	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
-}
-
-func addPartitions(v *userRequest) (string, error) {
-	total, err := v.parseIntParam("partitions", 32)
-	if err != nil {
-		return "", err
-	}
-	name := v.formValue("topic")
-	results, err := v.kafka.UpdatePartitions(v.ctx, max(int(total), 0), name)
-	return topicURL(name) + "/partitions", cmp.Or(err, wrapWithBrokerMessage(results[name].Err, results[name].ErrMessage))
 }

@@ -18,6 +18,7 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 		wantedStates = openStates
 	}
 	listed, err := v.kafka.ListTransactions(v.ctx, nil, wantedStates)
+	isComplete := v.hasAllCoordinators("__transaction_state", "transactions") && err == nil
 	if err := v.convertPartialFailureToWarning("Some transactions", err); err != nil {
 		return ui.Page{}, err
 	}
@@ -28,7 +29,7 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 		described, err = v.kafka.DescribeTransactions(v.ctx, shown...)
 		v.warnIfLoadFailed("Some transactions", err)
 	}
-	table := ui.NewTable("Transactions", "No transactional ids found.", "Transactional id", "State", "Open for", "Timeout", "Topics", "Producer id", "Epoch")
+	table := ui.NewTable("Transactions", describeEmptyList("transactional ids", isComplete), "Transactional id", "State", "Open for", "Timeout", "Topics", "Producer id", "Epoch")
 	for _, t := range described.Sorted() {
 		if t.Err != nil {
 			table.AddRow(t.TxnID, renderStateBadge(listed[t.TxnID].State), nil, nil, nil, nil, nil)
@@ -36,9 +37,9 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 		}
 		var age string
 		if slices.Contains(openStates, t.State) && t.StartTimestamp >= 0 {
-			age = time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).String()
+			age = formatDurationMs(time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).Milliseconds())
 		}
-		table.AddRow(t.TxnID, renderStateBadge(t.State), age, (time.Duration(t.TimeoutMillis) * time.Millisecond).String(),
+		table.AddRow(t.TxnID, renderStateBadge(t.State), age, formatDurationMs(int64(t.TimeoutMillis)),
 			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.FormattedNumber(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
 	}
 	return ui.Page{Title: "Transactions", Badges: renderCountBadge(len(all)), Content: g.Group{

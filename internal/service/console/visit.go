@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/client/schemas"
 	"github.com/moldau-broker/moldau/internal/service/console/ui"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -30,8 +32,12 @@ type userRequest struct {
 	request *http.Request
 	user    *session
 	kafka   *client.Client
-	page    ui.Page // After an error it may hold a form, so that the user can correct the input.
-	notices g.Group // Shown above the page.
+	page    ui.Page       // After an error it may hold a form, so that the user can correct the input.
+	notices g.Group       // Shown above the page.
+	fields  g.Group       // The fields of the page that an error may name.
+	body    *responseBody // Set when the page is being written.
+	brokers brokerStates
+	schemas *schemas.Client // Set by the first call of registry.
 	// offsetsFailed is set after an offset lookup has failed. Later lookups are skipped, because each
 	// would wait for the same unavailable broker.
 	offsetsFailed bool
@@ -48,7 +54,7 @@ func (v *userRequest) parseIntParam(name string, bits int) (int64, error) {
 	}
 	n, err := strconv.ParseInt(v.formValue(name), 10, bits)
 	if err != nil || n < 0 {
-		return 0, newHTTPError(http.StatusBadRequest, "%q is not a valid number for %s.", v.formValue(name), name)
+		return 0, newFieldError(name, "%q is not a valid number for %s.", v.formValue(name), name)
 	}
 	return n, nil
 }
@@ -57,7 +63,7 @@ func (v *userRequest) parseIntParam(name string, bits int) (int64, error) {
 // passwords, records and values of settings.
 func (v *userRequest) formatActionParamsForLog() string {
 	var parts []string
-	for _, name := range []string{"topic", "id", "user", "setting", "principal", "permission", "operation", "type", "name"} {
+	for _, name := range []string{"topic", "target", "subject", "id", "user", "setting", "principal", "permission", "operation", "type", "name"} {
 		if v.formValue(name) != "" {
 			parts = append(parts, fmt.Sprintf("%s=%.300q", name, v.formValue(name)))
 		}
@@ -66,9 +72,10 @@ func (v *userRequest) formatActionParamsForLog() string {
 }
 
 // warnIfLoadFailed adds a warning to the page if err is not nil. The warning says that the named part
-// of the page could not be loaded. Authorization errors cause no warning.
+// of the page could not be loaded. Authorization errors cause no warning. Neither do brokers that do not
+// answer, because the page already names them.
 func (v *userRequest) warnIfLoadFailed(part string, err error) {
-	if err != nil && !isAuthorizationError(err) {
+	if err != nil && !isAuthorizationError(err) && !errors.Is(err, errSilentBroker) {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, fmt.Sprintf("%s could not be loaded: %v", part, err)))
 	}
 }
@@ -110,7 +117,34 @@ func formActionURL(name string, pairs ...string) string {
 }
 
 func (v *userRequest) renderSearchBar(label string, moreFields ...g.Node) g.Node {
-	return ui.Toolbar("Search", ui.Input(label, "search", v.formValue("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
+	return ui.Toolbar("Search", ui.Input(label, "search", v.formValue("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields),
+		g.If(v.formValue("sort") != "", ui.HiddenInput("sort", v.formValue("sort"))))
+}
+
+// addSortLinks lets the user sort a table by its first column, or by one of the others. The parameter "sort" is
+// then empty, or the name of that column in lower case.
+func (v *userRequest) addSortLinks(table *ui.Table, first string, others ...string) {
+	table.SetSortLink(first, v.currentURL("sort", "", "page", ""), v.formValue("sort") == "")
+	for _, column := range others {
+		name := strings.ToLower(column)
+		table.SetSortLink(column, v.currentURL("sort", name, "page", ""), v.formValue("sort") == name)
+	}
+}
+
+// sortLargestFirst keeps the order of equal items. Items whose number is nil come last.
+func sortLargestFirst[T any](items []T, number func(T) *int64) {
+	type entry struct {
+		item   T
+		number int64
+	}
+	entries := make([]entry, len(items))
+	for i, item := range items {
+		entries[i] = entry{item, *cmp.Or(number(item), new(int64(-1)))}
+	}
+	client.SortBy(entries, func(e entry) int64 { return -e.number })
+	for i, e := range entries {
+		items[i] = e.item
+	}
 }
 
 // filterAndSortByName returns the items whose name contains the request parameter "search", sorted by name.
@@ -141,17 +175,26 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 		{Label: "Overview", URL: ui.Root, IconPath: "M3 12h4l3-8 4 16 3-8h4"},
 		{Label: "Topics", URL: topicsURL, IconPath: "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"},
 		{Label: "Groups", URL: groupsURL, IconPath: "M9 3h6v6H9zM3 16h6v5H3zM15 16h6v5h-6zM12 9v3M6 16v-4h12v4"},
+		{Label: "Schemas", URL: schemasURL, IconPath: "M9 4C5 4 8 11 4 12c4 1 1 8 5 8M15 4c4 0 1 7 5 8-4 1-1 8-5 8"},
 		{Label: "Transactions", URL: ui.Root + "transactions", IconPath: "M4 8h16l-4-4M20 16H4l4 4"},
 		{Label: "ACLs", URL: aclsURL, IconPath: "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"},
 		{Label: "Users", URL: usersURL, IconPath: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8M4 21c1-7 15-7 16 0"},
 	}
-	current := slices.IndexFunc(sections[1:], func(l ui.NavLink) bool { return strings.HasPrefix(v.request.URL.Path, l.URL) })
+	path := v.request.URL.Path
+	if len(v.page.Parents) > 0 { // A refused form has the URL of its action.
+		path = v.page.Parents[0].URL
+	}
+	current := slices.IndexFunc(sections[1:], func(l ui.NavLink) bool { return strings.HasPrefix(path, l.URL) })
 	sections[current+1].Current = true
-	v.page.Content = slices.Concat(v.notices, v.page.Content)
-	writeCompressedResponse(w, v.request, status, htmlMediaType, ui.HTMLDocument(v.page, sections, g.Group{
+	v.page.Notices = v.notices
+	w.Header().Set("X-Accel-Buffering", "no") // Otherwise nginx holds back the progress of a search.
+	v.body = beginResponse(w, v.request, status, htmlMediaType)
+	defer v.body.finish()
+	// An error means that the client is gone.
+	_ = ui.HTMLDocument(v.page, sections, g.Group{
 		g.If(v.needsLogin(), ui.PostForm(ui.Root+"logout", h.Strong(ui.TruncatedText(v.user.name)), h.Button(h.Class("quiet"), g.Text("Log out")))),
-		ui.Badge(ui.Neutral, v.node.Settings(config.ConsoleMode)),
-	}))
+		ui.Badge(ui.Neutral, v.node.Settings(config.ConsoleMode)), h.Small(g.Textf("Moldau %s, node %d", v.version, v.node.ID)),
+	}).Render(v.body)
 }
 
 // httpError is an error with an HTTP status and a message for the user.
@@ -189,15 +232,18 @@ func (v *userRequest) convertPartialFailureToWarning(part string, err error) err
 	if shards.AllFailed {
 		return shards.Errs[0].Err
 	}
-	v.warnIfLoadFailed(part, err)
+	for _, shard := range shards.Errs {
+		v.warnIfLoadFailed(part, shard.Err)
+	}
 	return nil
 }
 
-// httpStatusAndNoticeForError returns the HTTP status and the message for an error.
-func httpStatusAndNoticeForError(err error) (status int, notice g.Node) {
-	status, message := http.StatusServiceUnavailable, "The request to the cluster failed: "+err.Error()
+// explainError returns the HTTP status and the message for an error.
+func explainError(err error) (status int, message string) {
+	status, message = http.StatusServiceUnavailable, "The request to the cluster failed: "+err.Error()
 	own, isOwn := errors.AsType[*httpError](err)
 	fromKafka, isFromKafka := errors.AsType[*kerr.Error](err)
+	_, isRegistryFailure := errors.AsType[*registryFailure](err)
 	switch {
 	case isOwn:
 		status, message = own.status, own.message
@@ -209,10 +255,14 @@ func httpStatusAndNoticeForError(err error) (status int, notice g.Node) {
 		status, message = http.StatusNotFound, "This group does not exist."
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
 		status, message = http.StatusConflict, activeGroupMessage
+	case isRegistryFailure:
+		message = "The schema registry cannot be used now: " + err.Error()
+	case errors.Is(err, context.DeadlineExceeded):
+		message = "The cluster did not answer in time."
 	case client.IsTLSError(err):
 		message += ". The console has no client certificate. If the listener requires one, name a listener with SASL in " + config.ConsoleListener + "."
 	case isFromKafka && !fromKafka.Retriable:
 		status, message = http.StatusBadRequest, err.Error()
 	}
-	return status, ui.NoticeBox(ui.Bad, message)
+	return status, message
 }

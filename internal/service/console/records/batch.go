@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/moldau-broker/moldau/internal/client/serde"
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
@@ -18,9 +20,10 @@ const (
 	// that a broker accepts by default.
 	MaxBatchBytes = 128 << 20
 	// MaxSearchBytes is how much of each key, value or header a filter searches. The filter ignores
-	// all later bytes.
+	// all later bytes. A larger key or value is not decoded either.
 	MaxSearchBytes = 1 << 20
 	maxHeaders     = 1000
+	minHeaderBytes = 200 // Enough for the name and the value of a header with a schema id.
 )
 
 var (
@@ -32,6 +35,8 @@ var (
 type KeyOrValue struct {
 	Bytes []byte // The beginning of the field.
 	Size  int    // The size of the whole field, or -1 for null.
+	// Decoded is nil unless the field claims a format that Query.Decoder knows.
+	Decoded *Decoded
 }
 
 // IsTruncated reports whether Bytes is only a part of the field.
@@ -39,7 +44,12 @@ func (f KeyOrValue) IsTruncated() bool { return len(f.Bytes) < f.Size }
 
 // Truncate returns a copy of the field, truncated to at most maxBytes bytes.
 func (f KeyOrValue) Truncate(maxBytes int) KeyOrValue {
-	return KeyOrValue{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
+	f.Bytes = bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)])
+	if f.Decoded != nil {
+		f.Decoded = new(*f.Decoded)
+		f.Decoded.JSON = bytes.Clone(f.Decoded.JSON[:min(len(f.Decoded.JSON), maxBytes)])
+	}
+	return f
 }
 
 // Header is a record header.
@@ -58,27 +68,34 @@ type Record struct {
 	Problem string
 }
 
-func (r Record) truncateKeysAndValues(maxBytes int) Record {
-	r.Key, r.Value, r.Headers = r.Key.Truncate(maxBytes), r.Value.Truncate(maxBytes), slices.Clone(r.Headers)
-	for i, h := range r.Headers {
-		r.Headers[i] = Header{h.Key.Truncate(maxBytes), h.Value.Truncate(maxBytes)}
+// copyMatch copies a record out of the reader's memory. It keeps the whole of a key or a value that may be
+// decoded, because only the few matches that reach a page are decoded.
+func (s *Scanner) copyMatch(r *Record) Record {
+	keep := func(part serde.Part, f KeyOrValue) KeyOrValue {
+		if _, applies := s.decoderInput(r, part); applies {
+			return KeyOrValue{Bytes: bytes.Clone(f.Bytes), Size: f.Size}
+		}
+		return f.Truncate(s.query.KeepBytes)
 	}
-	return r
+	out := *r
+	out.Key, out.Value, out.Headers = keep(serde.Key, r.Key), keep(serde.Value, r.Value), slices.Clone(r.Headers)
+	for i, h := range out.Headers {
+		out.Headers[i] = Header{h.Key.Truncate(max(s.query.KeepBytes, minHeaderBytes)), h.Value.Truncate(max(s.query.KeepBytes, minHeaderBytes))}
+	}
+	return out
 }
 
 // matchingRecords returns the records of a batch that are in the range and match the filter. If the
-// rest of the batch cannot be read, it adds one placeholder record that describes the error.
-func (s *scanner) matchingRecords(b Batch, within OffsetRange) iter.Seq[Record] {
+// rest of the batch cannot be read, it adds one placeholder record that describes the error. It may end
+// early if ctx is done.
+func (s *Scanner) matchingRecords(ctx context.Context, b Batch, within OffsetRange) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		if b.IsControl() || b.RecordCount() == 0 || b.BaseOffset() >= within.End {
 			return
 		}
 		in := &s.reader
-		in.open(b, s.KeepBytes)
+		in.open(b, max(s.query.KeepBytes, MaxSearchBytes))
 		defer func() { s.spentBytes += in.close() }()
-		if s.Filter.HasConditions() {
-			in.keepBytes = max(s.KeepBytes, MaxSearchBytes)
-		}
 		r := Record{Partition: within.Partition, Offset: b.BaseOffset() - 1, Codec: b.Codec(), Outcome: b.Outcome}
 		for left := b.RecordCount(); left > 0 && r.Offset+1 < min(within.End, b.NextOffset()); left-- {
 			firstUnread := max(r.Offset+1, within.Start)
@@ -89,7 +106,11 @@ func (s *scanner) matchingRecords(b Batch, within OffsetRange) iter.Seq[Record] 
 				})
 				return
 			}
-			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.truncateKeysAndValues(s.KeepBytes)) {
+			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.matches(ctx, &r)) && !yield(s.copyMatch(&r)) {
+				return
+			}
+			// The size of a batch does not bound the time to decode it.
+			if (r.Key.Decoded != nil || r.Value.Decoded != nil) && ctx.Err() != nil {
 				return
 			}
 		}
@@ -114,6 +135,7 @@ func (in *batchReader) open(b Batch, keepBytes int) {
 		in.stream, in.err = codec.NewReader(b.Codec(), b.RawRecords())
 	}
 	in.buffered.Reset(in.stream)
+	in.fields = slices.Grow(in.fields, 1) // An empty field must not be nil, which means null.
 }
 
 func (in *batchReader) close() (costBytes int64) {
@@ -160,13 +182,20 @@ func (in *batchReader) readKeyOrValue() KeyOrValue {
 	in.fields = slices.Grow(in.fields, kept)[:start+kept]
 	_, in.err = io.ReadFull(&in.buffered, in.fields[start:])
 	in.skipBytes(size - kept)
-	return KeyOrValue{in.fields[start:], size}
+	return KeyOrValue{Bytes: in.fields[start:], Size: size}
 }
 
 func (in *batchReader) readVarint() (n int64) {
-	if in.err == nil {
-		n, in.err = binary.ReadVarint(&in.buffered)
+	if in.err != nil {
+		return 0
 	}
+	// Most varints have one byte. binary.ReadVarint is a sixth of a search through small records.
+	first, err := in.buffered.ReadByte()
+	if in.err = err; first < 0x80 {
+		return int64(first>>1) ^ -int64(first&1)
+	}
+	_ = in.buffered.UnreadByte() // It cannot fail after ReadByte.
+	n, in.err = binary.ReadVarint(&in.buffered)
 	return n
 }
 

@@ -7,9 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"math"
-	"slices"
 	"strconv"
-	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -20,7 +18,7 @@ type DisplayFormat string
 // These are the display formats. Integer and Float read the bytes as big-endian, because Kafka's
 // serializers write numbers that way.
 const (
-	Auto    DisplayFormat = "auto" // JSON, text or hex, depending on the content.
+	Auto    DisplayFormat = "auto" // Decoded by its schema. Otherwise JSON, text or hex, depending on the content.
 	Text    DisplayFormat = "text"
 	JSON    DisplayFormat = "json"
 	Integer DisplayFormat = "integer" // 1, 2, 4 or 8 bytes, signed.
@@ -29,11 +27,16 @@ const (
 	Base64  DisplayFormat = "base64"
 )
 
+// decodes reports whether the format shows a key or a value as its schema says.
+func (f DisplayFormat) decodes() bool { return f == "" || f == Auto || f == JSON }
+
 // Decode returns the field as text, and the format that it used. If the bytes are not valid in the
 // wanted format, Decode chooses JSON, text or hex based on the content.
 func (f KeyOrValue) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 	b := f.Bytes
 	switch {
+	case f.IsDecoded():
+		return string(f.Decoded.JSON), JSON
 	case wanted == Integer && (len(b) == 1 || len(b) == 2 || len(b) == 4 || len(b) == 8):
 		n := int64(int8(b[0]))
 		for _, next := range b[1:] {
@@ -64,37 +67,4 @@ func (f KeyOrValue) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 
 func isText(b []byte) bool {
 	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
-}
-
-// Filter selects records. A record matches if it meets all conditions that are not empty.
-type Filter struct {
-	// Key and Value are texts that the record's key and value must contain. With the format Integer or
-	// Float, the match must be exact.
-	Key, Value             string
-	KeyFormat, ValueFormat DisplayFormat
-	// Header is NAME or NAME=TEXT. A header must have that name, and its value must contain the text.
-	Header string
-}
-
-// HasConditions reports whether the filter has a condition.
-func (f Filter) HasConditions() bool { return f.Key != "" || f.Value != "" || f.Header != "" }
-
-func (f Filter) matches(r *Record) bool {
-	name, text, _ := strings.Cut(f.Header, "=")
-	return r.Key.matches(f.Key, f.KeyFormat) && r.Value.matches(f.Value, f.ValueFormat) &&
-		(f.Header == "" || slices.ContainsFunc(r.Headers, func(h Header) bool { return string(h.Key.Bytes) == name && h.Value.matches(text, Text) }))
-}
-
-func (f KeyOrValue) matches(wanted string, format DisplayFormat) bool {
-	switch {
-	case wanted == "":
-		return true
-	case format == Integer || format == Float:
-		text, used := f.Truncate(9).Decode(format) // No number has more than 8 bytes.
-		return used == format && text == wanted
-	case format == Hex || format == Base64:
-		text, _ := f.Decode(format)
-		return strings.Contains(text, wanted)
-	}
-	return bytes.Contains(f.Bytes, []byte(wanted))
 }

@@ -10,20 +10,25 @@ import (
 	"time"
 )
 
-// Export calls write for each record in ranges that matches the filter. It exports the partitions one
-// after another, each in offset order. To limit memory use, it holds the result of only one Scan call
-// at a time.
-func Export(ctx context.Context, fetch FetchFunc, ranges []OffsetRange, filter Filter, write func(ExportedRecord) error) error {
-	for _, rest := range ranges {
+// Export calls write for each record in the query's ranges that matches its filter. It exports the partitions
+// one after another, each in offset order. To limit memory use, it holds only one step of a scan at a time.
+// It fails if the registry fails, because the filter and the export would then depend on luck.
+func Export(ctx context.Context, fetch FetchFunc, q Query, write func(ExportedRecord) error) error {
+	for _, rest := range q.Ranges {
 		for rest.Len() > 0 {
-			page, err := Scan(ctx, fetch, Query{Ranges: []OffsetRange{rest}, Filter: filter, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20})
+			page, err := Scan(ctx, fetch, Query{
+				Ranges: []OffsetRange{rest}, Filter: q.Filter, Decoder: q.Decoder, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20,
+			})
 			if err != nil {
 				return err
 			}
 			for _, r := range page.Records {
-				if err := write(newExportedRecord(r, filter)); err != nil {
+				if err := write(NewExportedRecord(r, q.Filter)); err != nil {
 					return err
 				}
+			}
+			if q.Decoder != nil && q.Decoder.RegistryErr() != nil {
+				return q.Decoder.RegistryErr()
 			}
 			rest = page.Rest[0]
 		}
@@ -51,7 +56,8 @@ type exportedKeyValue struct {
 	ValueEncoding DisplayFormat `json:"value_encoding,omitempty"`
 }
 
-func newExportedRecord(r Record, formats Filter) ExportedRecord {
+// NewExportedRecord converts a record that is not truncated. It uses the formats of the filter.
+func NewExportedRecord(r Record, formats Filter) ExportedRecord {
 	out := ExportedRecord{
 		Partition: r.Partition, Offset: r.Offset, Timestamp: time.UnixMilli(r.TimestampMs).UTC().Format("2006-01-02T15:04:05.000Z"),
 		exportedKeyValue: newExportedKeyValue(r.Key, r.Value, formats), Headers: []exportedKeyValue{}, Transaction: r.Outcome, Problem: r.Problem,
@@ -70,10 +76,13 @@ func newExportedKeyValue(key, value KeyOrValue, formats Filter) (p exportedKeyVa
 
 // encodeForExport returns the field as a string, or nil if the field is null. It tries the given
 // format, then plain text, then Base64. It also returns the format used, which is empty for plain
-// text.
+// text, and "decoded" for the JSON of a decoded field.
 func (f KeyOrValue) encodeForExport(format DisplayFormat) (*string, DisplayFormat) {
 	if f.Size < 0 {
 		return nil, ""
+	}
+	if f.IsDecoded() {
+		return new(string(f.Decoded.JSON)), "decoded"
 	}
 	if format == Integer || format == Float || format == Hex || format == Base64 {
 		if text, used := f.Decode(format); used == format {

@@ -5,28 +5,30 @@
 // batches. Instead it sends individual Fetch requests (fetch.go). It decompresses each batch as a
 // stream, and keeps only the beginning of large keys, values and headers (batch.go).
 //
-// Start reading at Scan. Scan merges the records of several partitions by timestamp. It stops when it
-// has a full page of records, or when it has processed Query.BudgetBytes bytes. It also returns the
-// offset ranges that are still unread. If the caller keeps scanning those ranges, it gets each
-// matching record exactly once, and in offset order within a partition.
+// Start reading at Scanner.Next. It merges the records of several partitions by timestamp. It stops when
+// it has a full page of records, or when it has processed Query.BudgetBytes bytes. It also returns the
+// offset ranges that are still unread. If the caller calls it again, or scans those ranges later, it gets
+// each matching record exactly once, and in offset order within a partition.
 package records
 
 import (
 	"cmp"
 	"context"
 	"slices"
+
+	"github.com/moldau-broker/moldau/internal/client/serde"
 )
 
 const (
-	// DefaultBudgetBytes is the default limit on the bytes that one scan processes. Processing that
-	// much data takes about 30 ms.
+	// DefaultBudgetBytes is the default limit on the bytes that one step of a scan processes. Processing
+	// that much data takes about 30 ms.
 	DefaultBudgetBytes = 24 << 20
 	// A scan limits its work by counting the bytes that it processes. To account for CPU overhead, it
 	// adds fetchCostBytes to the count for each fetch, and fieldCostBytes for each key or value.
 	fetchCostBytes, fieldCostBytes = 64 << 10, 48
 	// The size of a partition's fetches grows from firstFetchBytes to maxFetchBytes. The first fetch
 	// is small because most pages need only a few records from each partition.
-	firstFetchBytes, maxFetchBytes = 16 << 10, 1 << 20
+	firstFetchBytes, fetchGrowth, maxFetchBytes = 16 << 10, 4, 1 << 20
 )
 
 // OffsetRange is the offsets of a partition from Start up to, but not including, End.
@@ -43,19 +45,21 @@ type Query struct {
 	Ranges      []OffsetRange
 	NewestFirst bool
 	Filter      Filter
-	Limit       int // The maximum number of records.
-	KeepBytes   int // Longer keys, values and headers are cut to this size.
-	// BudgetBytes limits the fetched and decompressed bytes. A scan always reads at least one batch.
+	Decoder     *serde.Decoder // Nil decodes nothing.
+	Limit       int            // The maximum number of records.
+	KeepBytes   int            // Longer keys, values and headers are cut to this size.
+	// BudgetBytes limits the fetched and decompressed bytes of a step. A step always reads at least one batch.
 	BudgetBytes int64
 }
 
-// Page is the result of a scan.
+// Page is the result of one step of a scan.
 type Page struct {
 	Records []Record
 	Rest    []OffsetRange // What remains of each range of the query.
 	// OutOfBudget is true if the scan stopped early because it reached Query.BudgetBytes. Records of
 	// different partitions may then be out of order.
 	OutOfBudget bool
+	Doubts      Doubts // Of all steps so far.
 }
 
 // CountRemainingOffsets returns the number of offsets that later pages would read.
@@ -66,12 +70,19 @@ func (p Page) CountRemainingOffsets() (n int64) {
 	return n
 }
 
-// scanner is the state of one call of Scan.
-type scanner struct {
-	Query
+// Scanner answers a query in steps. One goroutine at a time may use it.
+type Scanner struct {
+	query   Query
+	filter  compiledFilter
+	cursors []*partitionCursor
+	turn    int // The cursor that fetches next. It lasts across steps, so that all partitions advance.
+	found   int
+	doubts  Doubts
+	reader  batchReader
+	decoded [2]Decoded // By serde.Part.
 
+	// These fields belong to the current step.
 	fetch      FetchFunc
-	reader     batchReader
 	spentBytes int64
 }
 
@@ -85,67 +96,87 @@ type partitionCursor struct {
 
 func (c *partitionCursor) needsFetch() bool { return len(c.matches) == 0 && c.unread.Len() > 0 }
 
-// Scan returns one page of records.
-func Scan(ctx context.Context, fetch FetchFunc, q Query) (page Page, err error) {
-	s := &scanner{Query: q, fetch: fetch}
-	cursors := make([]*partitionCursor, len(q.Ranges))
-	for i, r := range q.Ranges {
-		cursors[i] = &partitionCursor{unread: r, fetchBytes: firstFetchBytes, stepOffsets: 1}
+// NewScanner returns a scanner at the beginning of a query.
+func NewScanner(q Query) *Scanner {
+	s := &Scanner{query: q, filter: q.Filter.compile()}
+	for _, r := range q.Ranges {
+		s.cursors = append(s.cursors, &partitionCursor{unread: r, fetchBytes: firstFetchBytes, stepOffsets: 1})
 	}
-	for len(page.Records) < q.Limit {
-		if page.OutOfBudget, err = s.bufferMatchForEachPartition(ctx, cursors); err != nil {
-			return Page{}, err
+	return s
+}
+
+// Scan returns the first step of a query.
+func Scan(ctx context.Context, fetch FetchFunc, q Query) (Page, error) {
+	return NewScanner(q).Next(ctx, fetch)
+}
+
+// Next takes one step. All steps together return at most Query.Limit records. The page is also valid after an
+// error: its Rest includes all that was not returned. The scanner cannot be used after an error.
+func (s *Scanner) Next(ctx context.Context, fetch FetchFunc) (page Page, err error) {
+	s.fetch, s.spentBytes = fetch, 0
+	for decodedBytes := 0; s.found < s.query.Limit; {
+		if page.OutOfBudget = decodedBytes > maxDecodedBytes; page.OutOfBudget {
+			break
 		}
-		next := s.partitionWithNextRecord(cursors)
+		if page.OutOfBudget, err = s.bufferMatchForEachPartition(ctx); err != nil {
+			break
+		}
+		next := s.partitionWithNextRecord()
 		if next == nil {
 			break
 		}
-		page.Records, next.matches = append(page.Records, next.matches[0]), next.matches[1:]
+		r := s.finishMatch(ctx, next.matches[0])
+		page.Records, decodedBytes = append(page.Records, r), decodedBytes+r.decodedSize()
+		next.matches[0], next.matches = Record{}, next.matches[1:]
+		s.found++
 	}
-	for _, c := range cursors {
-		if len(c.matches) > 0 && q.NewestFirst {
-			c.unread.End = c.matches[0].Offset + 1
+	for _, c := range s.cursors {
+		rest := c.unread
+		if len(c.matches) > 0 && s.query.NewestFirst {
+			rest.End = c.matches[0].Offset + 1
 		} else if len(c.matches) > 0 {
-			c.unread.Start = c.matches[0].Offset
+			rest.Start = c.matches[0].Offset
 		}
-		page.Rest = append(page.Rest, c.unread)
+		page.Rest = append(page.Rest, rest)
 	}
-	return page, nil
+	page.Doubts = s.doubts
+	return page, err
 }
 
 // bufferMatchForEachPartition fetches from the partitions in turn, until each partition has a matching
-// record buffered or has no unread offsets left. It stops early and returns true if the scan has
+// record buffered or has no unread offsets left. It stops early and returns true if the step has
 // exceeded Query.BudgetBytes.
-func (s *scanner) bufferMatchForEachPartition(ctx context.Context, cursors []*partitionCursor) (outOfBudget bool, err error) {
+func (s *Scanner) bufferMatchForEachPartition(ctx context.Context) (outOfBudget bool, err error) {
 	read := s.readForward
-	if s.NewestFirst {
+	if s.query.NewestFirst {
 		read = s.readBackward
 	}
-	for slices.ContainsFunc(cursors, (*partitionCursor).needsFetch) {
-		for _, c := range cursors {
-			if !c.needsFetch() {
-				continue
-			}
-			if s.spentBytes > s.BudgetBytes {
-				return true, nil
-			}
-			if err := read(ctx, c); err != nil {
-				return false, err
-			}
-			c.fetchBytes = min(4*c.fetchBytes, maxFetchBytes)
+	for ; slices.ContainsFunc(s.cursors, (*partitionCursor).needsFetch); s.turn = (s.turn + 1) % len(s.cursors) {
+		for !s.cursors[s.turn].needsFetch() {
+			s.turn = (s.turn + 1) % len(s.cursors)
 		}
+		if s.isOutOfBudget() {
+			return true, nil
+		}
+		c := s.cursors[s.turn]
+		if err := read(ctx, c); err != nil {
+			return false, err
+		}
+		c.fetchBytes = min(fetchGrowth*c.fetchBytes, maxFetchBytes)
 	}
 	return false, nil
 }
 
+func (s *Scanner) isOutOfBudget() bool { return s.spentBytes > s.query.BudgetBytes }
+
 // partitionWithNextRecord returns the partition whose next matching record is the oldest, or the newest
 // if NewestFirst is set. It returns nil if no partition has a matching record buffered.
-func (s *scanner) partitionWithNextRecord(cursors []*partitionCursor) (best *partitionCursor) {
+func (s *Scanner) partitionWithNextRecord() (best *partitionCursor) {
 	wantedOrder := -1
-	if s.NewestFirst {
+	if s.query.NewestFirst {
 		wantedOrder = 1
 	}
-	for _, c := range cursors {
+	for _, c := range s.cursors {
 		if len(c.matches) > 0 && (best == nil || cmp.Compare(c.matches[0].TimestampMs, best.matches[0].TimestampMs) == wantedOrder) {
 			best = c
 		}
@@ -153,32 +184,41 @@ func (s *scanner) partitionWithNextRecord(cursors []*partitionCursor) (best *par
 	return best
 }
 
-func (s *scanner) fetchBatches(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
-	batches, err = s.fetch(ctx, c.unread.Partition, offset, c.fetchBytes)
+func (s *Scanner) fetchBatches(ctx context.Context, c *partitionCursor, offset int64) ([]Batch, error) {
+	batches, err := s.fetch(ctx, c.unread.Partition, offset, c.fetchBytes)
+	s.spentBytes += fetchCostBytes + sumSizes(batches)
+	return batches, err
+}
+
+func sumSizes(batches []Batch) (sizeBytes int64) {
 	for _, b := range batches {
 		sizeBytes += int64(b.Size())
 	}
-	s.spentBytes += fetchCostBytes + sizeBytes
-	return batches, sizeBytes, err
+	return sizeBytes
 }
 
 // readForward fetches a partition's next unread batches and collects the matching records. Every
 // call advances the cursor.
-func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
-	batches, _, err := s.fetchBatches(ctx, c, c.unread.Start)
-	if len(batches) == 0 {
-		c.unread.Start = c.unread.End
+func (s *Scanner) readForward(ctx context.Context, c *partitionCursor) error {
+	batches, err := s.fetchBatches(ctx, c, c.unread.Start)
+	if err != nil {
 		return err
 	}
+	if len(batches) == 0 {
+		c.unread.Start = c.unread.End
+	}
 	for _, b := range batches {
-		for r := range s.matchingRecords(b, c.unread) {
-			if c.matches = append(c.matches, r); len(c.matches) == s.Limit {
+		for r := range s.matchingRecords(ctx, b, c.unread) {
+			if c.matches = append(c.matches, r); len(c.matches) == s.query.Limit {
 				c.unread.Start = r.Offset + 1
 				return nil
 			}
 		}
+		if err := ctx.Err(); err != nil { // The batch may not have been read to its end.
+			return err
+		}
 		c.unread.Start = min(max(b.NextOffset(), c.unread.Start), c.unread.End)
-		if s.spentBytes > s.BudgetBytes {
+		if s.isOutOfBudget() {
 			break
 		}
 	}
@@ -187,26 +227,29 @@ func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
 
 // readBackward collects matching records from the end of the partition's unread offsets, newest
 // first. Every successful call makes progress.
-func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
+func (s *Scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 	batches, from, err := s.fetchLastUnreadBatches(ctx, c)
 	if err != nil {
 		return err
 	}
 	for _, b := range slices.Backward(batches) {
 		var newest []Record
-		for r := range s.matchingRecords(b, c.unread) {
-			if len(newest) == 2*s.Limit { // Drop the older half, which cannot be on this page.
-				newest = slices.Delete(newest, 0, s.Limit)
+		for r := range s.matchingRecords(ctx, b, c.unread) {
+			if len(newest) == 2*s.query.Limit { // Drop the older half, which cannot be on this page.
+				newest = slices.Delete(newest, 0, s.query.Limit)
 			}
 			newest = append(newest, r)
 		}
+		if err := ctx.Err(); err != nil { // The batch may not have been read to its end.
+			return err
+		}
 		slices.Reverse(newest)
-		if c.matches = append(c.matches, newest...); len(c.matches) >= s.Limit {
+		if c.matches = append(c.matches, newest...); len(c.matches) >= s.query.Limit {
 			c.unread.End = c.matches[len(c.matches)-1].Offset
 			return nil
 		}
 		c.unread.End = max(b.BaseOffset(), c.unread.Start)
-		if s.spentBytes > s.BudgetBytes {
+		if s.isOutOfBudget() {
 			return nil
 		}
 	}
@@ -217,11 +260,11 @@ func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 // fetchLastUnreadBatches returns the last batches of the unread range, and the offset that it fetched
 // from. Kafka can only read forward, so the function guesses a start offset. If the response stops
 // before the end of the range, it retries with a later offset.
-func (s *scanner) fetchLastUnreadBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
+func (s *Scanner) fetchLastUnreadBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
 	end := c.unread.End
 	from = end - min(c.stepOffsets, c.unread.Len())
 	for {
-		batches, sizeBytes, err := s.fetchBatches(ctx, c, from)
+		batches, err := s.fetchBatches(ctx, c, from)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -232,10 +275,20 @@ func (s *scanner) fetchLastUnreadBatches(ctx context.Context, c *partitionCursor
 			}
 		}
 		batches = slices.DeleteFunc(batches, func(b Batch) bool { return b.BaseOffset() >= end })
-		c.stepOffsets = end - from
-		if len(batches) == 0 || sizeBytes <= int64(c.fetchBytes) {
-			c.stepOffsets *= 4
-		}
+		c.stepOffsets = guessStepOffsets(batches, end-from, min(fetchGrowth*int64(c.fetchBytes), maxFetchBytes))
 		return batches, from, nil
 	}
+}
+
+// guessStepOffsets returns how many offsets before the given batches fill most of a response of fetchBytes. It
+// aims low, because a response that does not reach the batches is fetched in vain.
+func guessStepOffsets(batches []Batch, lastStep, fetchBytes int64) int64 {
+	most := min(lastStep, 1<<56) * 16 // This crosses a gap of compaction in a few fetches.
+	if len(batches) == 0 {
+		return most
+	}
+	offsets := max(lastStep, batches[len(batches)-1].NextOffset()-batches[0].BaseOffset())
+	batchBytes := sumSizes(batches) / int64(len(batches)) // The response may begin up to a batch too early.
+	guess := float64(offsets) * 0.9 * float64(fetchBytes-batchBytes) / float64(sumSizes(batches))
+	return int64(max(min(guess, float64(most)), 1))
 }

@@ -70,9 +70,13 @@ func TestPagesReturnEachMatchOnce(t *testing.T) {
 		}
 		fetch := fetchFromMemory(rapid.IntRange(1, 5).Draw(t, "batches"), logs[:]...)
 		var all []Record
+		scanner, found, continues := NewScanner(q), 0, rapid.Bool().Draw(t, "continues")
 		for before := (Page{Rest: q.Ranges}).CountRemainingOffsets(); before > 0; {
-			page, err := Scan(t.Context(), fetch, q)
-			if err != nil || len(page.Records) > q.Limit || page.CountRemainingOffsets() >= before {
+			if !continues || found == q.Limit {
+				scanner, found = NewScanner(q), 0
+			}
+			page, err := scanner.Next(t.Context(), fetch)
+			if found += len(page.Records); err != nil || found > q.Limit || page.CountRemainingOffsets() >= before {
 				t.Fatalf("scanning %v returned %+v, %v", q.Ranges, page, err)
 			}
 			all, q.Ranges, before = append(all, page.Records...), page.Rest, page.CountRemainingOffsets()
@@ -105,7 +109,7 @@ func TestDecompressedBytesCountForTheBudget(t *testing.T) {
 	fetch := fetchFromMemory(9, []batch.Batch{buildBatch(0, codec.Snappy, value), buildBatch(1, codec.Snappy, value)})
 	for _, newestFirst := range []bool{false, true} {
 		page, err := Scan(t.Context(), fetch, Query{Ranges: []OffsetRange{{0, 0, 2}}, NewestFirst: newestFirst, Limit: 9, KeepBytes: 3, BudgetBytes: 1 << 20})
-		if err != nil || len(page.Records) != 1 || !page.OutOfBudget || !cmp.Equal(page.Records[0].Value, KeyOrValue{value[:3], len(value)}) {
+		if err != nil || len(page.Records) != 1 || !page.OutOfBudget || !cmp.Equal(page.Records[0].Value, KeyOrValue{Bytes: value[:3], Size: len(value)}) {
 			t.Errorf("got %+v, %v", page, err)
 		}
 	}
@@ -146,7 +150,7 @@ func TestDecode(t *testing.T) {
 		"a float has four bytes":             {"\x3f\xc0\x00\x00", 0, Float, "float 1.5"},
 		"a double has eight bytes":           {"\x40\x04\x00\x00\x00\x00\x00\x00", 0, Float, "float 2.5"},
 	} {
-		text, used := KeyOrValue{[]byte(tc.bytes), len(tc.bytes) + tc.cutBytes}.Decode(tc.format)
+		text, used := KeyOrValue{Bytes: []byte(tc.bytes), Size: len(tc.bytes) + tc.cutBytes}.Decode(tc.format)
 		if got := fmt.Sprint(used, " ", text); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
@@ -163,7 +167,7 @@ func TestExportKeepsBytesAndDisarmsFormulas(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		for wanted, write := range map[string]func(ExportedRecord) error{want.json: NewJSONLinesWriter(&out), want.csv: NewCSVWriter(&out)} {
-			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), []OffsetRange{{0, 0, 1}}, Filter{}, write)
+			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), Query{Ranges: []OffsetRange{{0, 0, 1}}}, write)
 			if err != nil || !strings.Contains(out.String(), wanted) {
 				t.Errorf("got %q, %v; want %q in it", &out, err, wanted)
 			}

@@ -1,5 +1,8 @@
-// The console works without this script. It adds the theme switch, the search shortcut, the live tail
-// and pages that refresh themselves.
+// The console works without this script. It adds the theme switch, local time, the search shortcut, the
+// progress of a search, copying, the live tail and pages that refresh themselves.
+//
+// A search keeps its page loading, and stopping it ends the page early. So nothing here waits for the end of
+// the document.
 "use strict";
 
 const refreshIntervalMs = 3000;
@@ -14,11 +17,96 @@ function switchTheme() {
   localStorage.theme = root.dataset.theme = isDark ? "light" : "dark";
 }
 
-// loadElement returns one element of another page. If that fails, it tells the user and returns null.
+const usesLocalTime = () => localStorage.zone !== "utc";
+
+// formatOffset returns the distance of local time from UTC at a date, such as +01:00.
+function formatOffset(date) {
+  const minutes = -date.getTimezoneOffset();
+  return (minutes < 0 ? "-" : "+") + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+}
+
+function setText(element, text) {
+  if (element?.firstChild && element.textContent !== text) element.textContent = text;
+}
+
+// showTimes writes all times in the chosen zone. It leaves empty elements alone, whose text has not arrived yet.
+function showTimes() {
+  for (const element of document.querySelectorAll("time")) {
+    const date = new Date(element.dateTime);
+    const shifted = new Date(date - (usesLocalTime() ? date.getTimezoneOffset() * 60_000 : 0));
+    if (!isNaN(shifted)) setText(element, shifted.toISOString().replace("T", " ").replace("Z", ""));
+  }
+  for (const element of document.querySelectorAll(".zone")) setText(element, usesLocalTime() ? "(local)" : "(UTC)");
+  setText(find("#zone"), usesLocalTime() ? "Local" : "UTC");
+}
+
+function switchZone() {
+  localStorage.zone = usesLocalTime() ? "utc" : "local";
+  showTimes();
+}
+
+// addOffsets makes typed times mean what the page shows. The broker reads a time without an offset as UTC.
+function addOffsets(form) {
+  for (const input of form.querySelectorAll("[data-time]")) {
+    const [, day, time = "00:00"] = input.value.trim().match(/^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?$/) ?? [];
+    const date = new Date(`${day}T${time}`);
+    if (day && !isNaN(date) && usesLocalTime()) input.value = `${day} ${time}${formatOffset(date)}`;
+  }
+}
+
+let wasStopped = false;
+
+// showProgress shows the newest update of a search. See progress.go.
+function showProgress() {
+  const update = [...document.querySelectorAll("template[data-done]")].at(-1)?.dataset;
+  const [bar, text, stop, next] = find("#progress")?.children ?? [];
+  if (!update || !next) return;
+  const hasEnded = Boolean(update.final) || wasStopped || document.readyState === "complete";
+  const wanted = (hasEnded && !update.final ? "Stopped. " : "") + update.text;
+  if (text.textContent !== wanted) text.textContent = wanted;
+  bar.value = update.done;
+  next.href = update.next;
+  stop.hidden = hasEnded;
+  next.hidden = !hasEnded || !update.next;
+}
+
+function stopSearch() {
+  wasStopped = true;
+  window.stop();
+  showProgress();
+}
+
+async function copy(button) {
+  const label = (button.dataset.label ??= button.textContent);
+  const text = fetch(button.dataset.copy).then((response) => (response.ok ? response.text() : Promise.reject(new Error(response.statusText))));
+  try {
+    if (navigator.clipboard) {
+      // Safari allows the write only during the click, so it gets a promise.
+      await navigator.clipboard.write([new ClipboardItem({ "text/plain": text.then((value) => new Blob([value], { type: "text/plain" })) })]);
+    } else {
+      // Without HTTPS, only localhost has the clipboard API.
+      const area = Object.assign(document.createElement("textarea"), { value: await text });
+      button.after(area);
+      area.select();
+      const isCopied = document.execCommand("copy");
+      area.remove();
+      if (!isCopied) throw new Error("refused");
+    }
+    button.textContent = "Copied";
+  } catch {
+    button.textContent = "Not copied";
+  }
+  setTimeout(() => (button.textContent = label), 2000);
+}
+
+// loadElement returns one element of another page, and shows the notices of that page. If that fails, it tells
+// the user and returns null.
 async function loadElement(url, selector) {
   const html = await fetch(url).then((response) => response.text()).catch(() => "");
-  const element = new DOMParser().parseFromString(html, "text/html").querySelector(selector);
-  find("#stale").textContent = element ? "" : "This page is out of date, because the last update failed. Reload it to see why.";
+  const page = new DOMParser().parseFromString(html, "text/html");
+  const [element, notices] = [page.querySelector(selector), page.querySelector("#notices")];
+  find("#stale").textContent = element ? "" : "This page is out of date, because the last update failed.";
+  if (notices && !notices.isEqualNode(find("#notices"))) find("#notices").replaceWith(notices);
   return element;
 }
 
@@ -53,15 +141,28 @@ async function prependNewRecords() {
   while (body.rows.length > maxTailRows) body.deleteRow(-1);
 }
 
-addEventListener("DOMContentLoaded", () => {
-  find("#theme")?.addEventListener("click", switchTheme);
-  if (find("#live")) repeat(refreshIntervalMs, refreshLiveContent);
-  const tail = find("#tail");
-  if (tail) {
-    tail.addEventListener("click", () => (tail.ariaPressed = String(tail.ariaPressed !== "true")));
-    repeat(tailIntervalMs, prependNewRecords);
-  }
+function toggleTail(button) {
+  button.ariaPressed = String(button.ariaPressed !== "true");
+  if (document.readyState === "loading") stopSearch(); // Old and new records would mix.
+  find("#progress")?.remove(); // It does not count the new records.
+}
+
+addEventListener("click", (event) => {
+  const button = event.target.closest("button");
+  const actions = { theme: switchTheme, zone: switchZone, stop: stopSearch, tail: toggleTail };
+  if (button) (button.dataset.copy ? copy : actions[button.id])?.(button);
 });
+
+addEventListener("submit", (event) => addOffsets(event.target));
+document.addEventListener("readystatechange", showProgress);
+
+new MutationObserver(() => {
+  showTimes();
+  showProgress();
+}).observe(root, { childList: true, subtree: true });
+
+repeat(refreshIntervalMs, () => find("#live") && refreshLiveContent());
+repeat(tailIntervalMs, () => find("#tail") && prependNewRecords());
 
 addEventListener("keydown", (event) => {
   const search = find("input[type=search]");

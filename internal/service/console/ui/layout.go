@@ -52,6 +52,7 @@ type Page struct {
 	Parents []NavLink // The pages above this one.
 	Badges  g.Node    // Shown beside the title.
 	Actions g.Node
+	Notices g.Group // The script refreshes them with an AutoRefreshRegion.
 	Content g.Group
 }
 
@@ -88,14 +89,16 @@ func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 				h.A(h.Class("brand"), h.Href(Root), h.Img(h.Src(assetURL("logo.svg")), h.Alt("")), g.Text("Moldau")),
 				g.If(sections != nil, g.Group{
 					h.Nav(h.Aria("label", "Sections"), g.Map(sections, NavLink.render)),
-					h.Div(h.Class("status"), status, h.Button(h.ID("theme"), h.Class("quiet needs-script"), h.Aria("label", "Switch between light and dark"),
-						svgIcon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
+					h.Div(h.Class("status"), status,
+						h.Button(h.ID("zone"), h.Class("quiet needs-script"), h.Title("Switch between local time and UTC"), g.Text("UTC")),
+						h.Button(h.ID("theme"), h.Class("quiet needs-script"), h.Aria("label", "Switch between light and dark"), svgIcon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
 				}),
 			),
 			h.Main(h.ID("main"),
 				g.If(p.Parents != nil, h.Nav(h.Class("parents"), h.Aria("label", "Parent pages"), g.Map(p.Parents, NavLink.render))),
 				h.Div(h.Class("heading"), h.H1(TruncatedText(p.Title)), p.Badges, h.Div(h.Class("actions"), p.Actions)),
 				h.P(h.ID("stale"), h.Class("notice warning"), h.Role("status")),
+				h.Div(h.ID("notices"), p.Notices),
 				p.Content,
 			),
 		),
@@ -137,6 +140,11 @@ func NoticeBox(tone StatusColor, text string) g.Node {
 	return h.P(h.Class("notice "+string(tone)), TruncatedText(text))
 }
 
+// NoticeWithList is a message in a box, with its reasons.
+func NoticeWithList(tone StatusColor, text string, items []string) g.Node {
+	return h.Div(h.Class("notice "+string(tone)), TruncatedText(text), h.Ul(g.Map(items, func(item string) g.Node { return h.Li(TruncatedText(item)) })))
+}
+
 // MutedText is text of less importance.
 func MutedText(text string) g.Node { return h.Span(h.Class("muted"), TruncatedText(text)) }
 
@@ -161,5 +169,5 @@ func StatCardRow(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group
 // accepts.
 func StatCard(label string, value any, extras ...g.Node) g.Node {
 	node, _ := renderCellValue(value)
-	return h.Div(h.Class("card"), h.Dt(g.Text(label)), h.Dd(node, g.Group(extras)))
+	return h.Div(h.Class("card"), h.Dt(renderLabel(label)), h.Dd(node, g.Group(extras)))
 }

@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
@@ -19,6 +20,9 @@ type Table struct {
 	isNumeric        []bool
 	rows             [][]g.Node
 	rowCount         int
+	sortLinks        map[string]NavLink // By column.
+	// LateRows follows the rows. It may render more of them with RenderRow, while the browser shows the page.
+	LateRows g.Node
 }
 
 // NewTable returns a table. Screen readers announce the label. A table without rows shows emptyText.
@@ -32,31 +36,54 @@ func (t *Table) AddRow(values ...any) {
 	if t.rowCount++; t.rowCount > maxTableRows {
 		return
 	}
-	row := make([]g.Node, len(t.columns))
-	for i := range row {
+	t.rows = append(t.rows, t.renderCells(values))
+}
+
+func (t *Table) renderCells(values []any) []g.Node {
+	cells := make([]g.Node, len(t.columns))
+	for i := range cells {
 		node, isNumeric := renderCellValue(values[i])
-		row[i], t.isNumeric[i] = node, t.isNumeric[i] || isNumeric
+		cells[i], t.isNumeric[i] = node, t.isNumeric[i] || isNumeric
 	}
-	t.rows = append(t.rows, row)
+	return cells
+}
+
+// RenderRow renders a row without adding it. It takes the same values as AddRow.
+func (t *Table) RenderRow(values ...any) g.Node { return t.renderRow("td", t.renderCells(values)) }
+
+func (t *Table) renderRow(element string, cells []g.Node) g.Node {
+	row := make(g.Group, len(cells))
+	for i, cell := range cells {
+		row[i] = g.El(element, g.If(t.isNumeric[i], h.Class("number")), cell)
+	}
+	return g.Group{h.Tr(row), g.Text("\n")} // One row per line helps people who use curl and grep.
+}
+
+// SetSortLink makes the heading of a column a link to the table in that order.
+func (t *Table) SetSortLink(column, url string, isCurrent bool) {
+	if t.sortLinks == nil {
+		t.sortLinks = map[string]NavLink{}
+	}
+	t.sortLinks[column] = NavLink{Label: column, URL: url, Current: isCurrent}
+}
+
+func (t *Table) renderHeading(column string) g.Node {
+	if link, ok := t.sortLinks[column]; ok {
+		return h.A(h.Title("Sort by "+strings.ToLower(column)), g.If(link.Current, h.Aria("current", "true")), h.Href(link.URL), g.Text(column))
+	}
+	return renderLabel(column)
 }
 
 // Render implements gomponents.Node.
 func (t *Table) Render(w io.Writer) error {
-	if len(t.rows) == 0 {
+	if len(t.rows) == 0 && t.LateRows == nil {
 		return EmptyState(t.emptyText).Render(w)
-	}
-	renderRow := func(element string, cells []g.Node) g.Node {
-		row := make(g.Group, len(cells))
-		for i, cell := range cells {
-			row[i] = g.El(element, g.If(t.isNumeric[i], h.Class("number")), cell)
-		}
-		return g.Group{h.Tr(row), g.Text("\n")} // One row per line helps people who use curl and grep.
 	}
 	return g.Group{
 		// Make the table's container focusable, so that users can scroll it with the keyboard.
 		h.Div(h.Class("card table"), h.TabIndex("0"), h.Role("group"), h.Aria("label", t.label), h.Table(
-			h.THead(renderRow("th", g.Map(t.columns, g.Text))),
-			h.TBody(g.Map(t.rows, func(cells []g.Node) g.Node { return renderRow("td", cells) })),
+			h.THead(t.renderRow("th", g.Map(t.columns, t.renderHeading))),
+			h.TBody(g.Map(t.rows, func(cells []g.Node) g.Node { return t.renderRow("td", cells) }), t.LateRows),
 		)),
 		g.If(t.rowCount > maxTableRows, Footer(fmt.Sprintf("The first %d of %s", maxTableRows, FormatCount(t.rowCount)))),
 	}.Render(w)

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"iter"
 	"strconv"
 	"strings"
 	"time"
@@ -80,47 +81,79 @@ func FormatRate(perSecond float64) FormattedNumber {
 	return FormatCount(int64(perSecond+0.5)) + "/s"
 }
 
-// Timestamp shows a Kafka timestamp in UTC. It returns nil if the timestamp is not set.
+// Timestamp shows a Kafka timestamp in UTC. It returns nil if the timestamp is not set. The script changes it to
+// local time. The label of its column or card must end with "(UTC)", which the script changes too.
 func Timestamp(unixMs int64) g.Node {
 	if unixMs < 0 {
 		return nil
 	}
-	return h.Time(g.Text(time.UnixMilli(unixMs).UTC().Format("2006-01-02 15:04:05.000")))
+	at := time.UnixMilli(unixMs).UTC()
+	return h.Time(h.DateTime(at.Format("2006-01-02T15:04:05.000Z")), g.Text(at.Format("2006-01-02 15:04:05.000")))
+}
+
+func renderLabel(text string) g.Node {
+	if name, ok := strings.CutSuffix(text, "(UTC)"); ok {
+		return g.Group{g.Text(name), h.Span(h.Class("zone"), g.Text("(UTC)"))}
+	}
+	return g.Text(text)
 }
 
 // HighlightedJSON renders JSON text with indentation and syntax colors. The text may be truncated.
 // Unlike json.Indent, it limits the indentation depth, so that deeply nested input cannot produce a
 // huge output.
 func HighlightedJSON(text string) g.Node {
-	const maxIndentLevels, whitespace = 16, " \t\r\n"
 	var out g.Group
-	depth := 0
-	newLine := func() string { return "\n" + strings.Repeat("  ", min(max(depth, 0), maxIndentLevels)) }
-	for text = strings.TrimLeft(text, whitespace); text != ""; {
-		token := text[:jsonTokenLen(text)]
-		text = strings.TrimLeft(text[len(token):], whitespace)
-		class := "literal"
-		switch token {
-		case "{", "[":
-			depth++
-			out = append(out, g.Text(token+newLine()))
-		case "}", "]":
-			depth--
-			out = append(out, g.Text(newLine()+token))
-		case ",":
-			out = append(out, g.Text(token+newLine()))
-		case ":":
-			out = append(out, g.Text(": "))
-		default:
-			if strings.HasPrefix(text, ":") {
-				class = "name"
-			} else if token[0] == '"' {
-				class = "string"
-			}
-			out = append(out, h.Span(h.Class(class), SanitizedText(token)))
+	for class, piece := range layOutJSON(text) {
+		if class == "" {
+			out = append(out, g.Text(piece))
+		} else {
+			out = append(out, h.Span(h.Class(class), SanitizedText(piece)))
 		}
 	}
 	return out
+}
+
+// IndentJSON returns the text that HighlightedJSON shows.
+func IndentJSON(text string) string {
+	var out strings.Builder
+	for _, piece := range layOutJSON(text) {
+		out.WriteString(piece)
+	}
+	return out.String()
+}
+
+// layOutJSON returns the pieces of indented JSON, each with its class in the style sheet. Punctuation has none.
+func layOutJSON(text string) iter.Seq2[string, string] {
+	const maxIndentLevels, whitespace = 16, " \t\r\n"
+	return func(yield func(class, piece string) bool) {
+		depth := 0
+		newLine := func() string { return "\n" + strings.Repeat("  ", min(max(depth, 0), maxIndentLevels)) }
+		for rest := strings.TrimLeft(text, whitespace); rest != ""; {
+			class, piece := "", rest[:jsonTokenLen(rest)]
+			rest = strings.TrimLeft(rest[len(piece):], whitespace)
+			switch {
+			case piece == "{" || piece == "[":
+				depth++
+				piece += newLine()
+			case piece == "}" || piece == "]":
+				depth--
+				piece = newLine() + piece
+			case piece == ",":
+				piece += newLine()
+			case piece == ":":
+				piece += " "
+			case strings.HasPrefix(rest, ":"):
+				class = "name"
+			case piece[0] == '"':
+				class = "string"
+			default:
+				class = "literal"
+			}
+			if !yield(class, piece) {
+				return
+			}
+		}
+	}
 }
 
 // jsonTokenLen returns the length of the first token. An empty object or array is one token.

@@ -1,0 +1,136 @@
+package console
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+func TestRefusedFormsKeepTheirInput(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		b := openConsole(t, c, readWrite)
+		for _, tc := range []struct{ action, form, field, typed string }{
+			{"create-topic", "topic=orders&partitions=7", "topic", "7"},
+			{"create-topic", "topic=%22%3E", "topic", `">`},
+			{"create-topic", "topic=invoices&replicas=0", "replicas", "invoices"},
+			{"create-topic", "topic=invoices&settings=retention.ms%3D7+days", "settings", "retention.ms=7 days"},
+			{"create-topic", "topic=invoices&settings=</textarea>%3D1", "settings", "</textarea>=1"},
+			{"add-partitions", "topic=orders&partitions=1", "partitions", "1"},
+			{"set-config", "topic=orders&setting=segment.bytes&value=4+GiB", "value", "4 GiB"},
+			{"delete-topic", "topic=orders&confirmation=order", "confirmation", "order"},
+			{"clear-topic", "topic=orders&confirmation=order", "confirmation", "order"},
+			{"produce", "topic=orders&value=long+text&headers=a", "headers", "long text"},
+			{"produce", "topic=orders&key=k&partition=2", "partition", "k"},
+			{"create-acl", "principal=bob&name=orders", "principal", "orders"},
+			{"set-user", "user=bob", "password", "bob"},
+		} {
+			t.Log(tc.action, tc.form)
+			b.post("actions/"+tc.action, tc.form).expect(http.StatusBadRequest).expectMarked(tc.field, tc.typed)
+		}
+		if page := b.post("actions/set-user", "password=hunter2"); page.Code < 400 || strings.Contains(page.Body.String(), "hunter2") {
+			t.Errorf("status %d, or the password is sent back: %s", page.Code, page.Body)
+		}
+	}, ordersTopic)
+}
+
+func TestSettingsHaveUnitsAndDescriptions(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		b := openConsole(t, c, readWrite)
+		b.submitAction("create-topic", "topic=t&settings=retention.ms%3D3d")
+		b.submitAction("set-config", "topic=t&setting=retention.bytes&value=1.5+GiB").
+			expectText("3d 259200000", "about 1.5 GiB 1610612736", "1 GiB 1073741824", "no limit 9223372036854775807")
+		b.get("nodes/1?search=moldau.console.records").expectText("Whether the web console shows and exports records.", "Moldau 1.2.3, node 1")
+	})
+}
+
+func TestParseSettingValues(t *testing.T) {
+	for setting, cases := range map[string]map[string]string{
+		"retention.ms": {
+			"7d": "604800000", "1w": "604800000", "1h30m": "5400000", "1.5 h": "5400000", "2 min 1ms": "120001", "-1": "-1",
+			"1M": "", "1h 30": "", "0.5ms": "", "d": "", "-1d": "", "1.2.3s": "", "999999999999999d": "", "1 GiB": "",
+		},
+		"retention.bytes": {"1 GiB": "1073741824", "1gb": "1000000000", "0.5 KiB": "512", "1G": "", "1b": "", "7d": ""},
+		"cleanup.policy":  {"7d": "7d"},
+	} {
+		for typed, want := range cases {
+			if got, err := parseTopicSettingValue(setting, typed); got != want || (err != nil) != (want == "") {
+				t.Errorf("%s=%s: got %q, %v; want %q", setting, typed, got, err, want)
+			}
+		}
+	}
+}
+
+func TestAnUnchangedFormChangesNoSetting(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		setting := rapid.SampledFrom([]string{"retention.ms", "retention.bytes"}).Draw(t, "setting")
+		value := strconv.FormatInt(rapid.Int64().Draw(t, "value")<<rapid.IntRange(0, 40).Draw(t, "shift"), 10)
+		_, editable := formatSettingValue(setting, value)
+		if got, err := parseTopicSettingValue(setting, editable); got != value {
+			t.Fatalf("%s is shown as %q, and read as %s, %v", value, editable, got, err)
+		}
+	})
+}
+
+func TestSendAgainKeepsEveryByte(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		sent := []brokertest.Record{
+			{Partition: 1, Key: []byte{}, Headers: []brokertest.Header{{Key: "null"}, {Key: "empty", Value: []byte{}}, {Key: "null", Value: []byte{0xff}}}},
+			{Partition: 1, Value: []byte(strings.Repeat("\xff\r\n", 500_000))},
+		}
+		c.Produce("orders", sent...)
+		b := openConsole(t, c, readWrite)
+		for _, offset := range []string{"0", "1"} {
+			action := b.get("topics/orders/record?partition=1&offset="+offset).expectText("!Edit and send").attributeBetween("action=", "")
+			b.post(action, "target=none").expect(http.StatusNotFound).expectMarked("target", "none")
+			b.post(action, "target=orders").expect(http.StatusSeeOther)
+			b.post(action, "target=copy&target-partition=1").expect(http.StatusSeeOther)
+		}
+		for _, got := range [][]brokertest.Record{c.Records("orders")[2:], c.Records("copy")} {
+			for i := range got {
+				got[i].Offset, got[i].Time = 0, time.Time{}
+			}
+			if !cmp.Equal(got, sent) {
+				t.Errorf("got %.20v", got)
+			}
+		}
+		openConsole(t, c, readWrite, "moldau.console.records=false").post("actions/send-again", "topic=orders&partition=1&offset=0&target=copy").expect(http.StatusForbidden)
+	}, ordersTopic, brokertest.Topic("copy", 2), brokertest.Config("message.max.bytes=2000000"))
+}
+
+func TestClearTopic(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		produceOrders(c)
+		b := openConsole(t, c, readWrite)
+		b.submitAction("set-config", "topic=orders&setting=cleanup.policy&value=compact")
+		b.post("actions/clear-topic", "topic=orders&confirmation=orders").expect(http.StatusBadRequest, "only compacted")
+		b.submitAction("set-config", "topic=orders&setting=cleanup.policy")
+		b.submitAction("clear-topic", "topic=orders&confirmation=orders").expectText("were deleted", "No records found")
+		b.get("topics/orders/partitions").expectText("60 60 0")
+	}, ordersTopic)
+}
+
+func TestLagsAreSortedAndMarked(t *testing.T) {
+	withSynctestCluster(t, func(t *testing.T, c *brokertest.Cluster) {
+		produceOrders(c)
+		commitOffsets(t, c, "ahead", 59)
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 1, 0, -1)
+		must(t, kadm.NewClient(newKafkaClient(t, c)).CommitAllOffsets(t.Context(), "half", offsets))
+		b := openConsole(t, c)
+		const ahead, half = "ahead Empty 2 classic orders", "half Empty 60 and 1 partition without an offset classic orders"
+		for _, path := range []string{"groups", "topics/orders/consumers"} {
+			b.get(path).expectText(ahead + " " + half).click("Lag").expectText(half + " " + ahead)
+		}
+		b.get("groups/details?id=half").expectText("Lag 60 and 1 partition without an offset", "orders 0 – – 60 no offset orders 1").
+			click("Lag").expectText("0 60 60 orders 0")
+		b.get("topics").expectText("Rate (5 min) empty").click("Size").expectText("Rate (5 min) orders")
+	}, ordersTopic, brokertest.Topic("empty", 1))
+}
