@@ -1,8 +1,15 @@
 package registry_test
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
+	"encoding/pem"
 	"fmt"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +37,6 @@ func TestLogins(t *testing.T) {
 				alice.want("GET /subjects", "", 429)
 				a.as("admin", "secret-1").want("GET /subjects", "", 200)
 				time.Sleep(10 * time.Second)
-				synctest.Wait()
 				alice.want("GET /subjects", "", 200)
 				for _, m := range []int8{1, 2} {
 					c.Do(t.Context(), &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: m}}})
@@ -50,6 +56,25 @@ func TestLogins(t *testing.T) {
 			a.want("GET /subjects", "", 401)
 		}, users, brokertest.ACLs(), brokertest.Config(
 			"sasl.enabled.mechanisms=OAUTHBEARER", "moldau.oauthbearer.unsafe=true", "sasl.oauthbearer.clock.skew.seconds=0"))
+	})
+}
+
+func TestClientCertificateGivesThePrincipal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		public, private, _ := ed25519.GenerateKey(nil)
+		template := &x509.Certificate{Subject: pkix.Name{CommonName: "dave"}, NotAfter: time.Now().Add(time.Hour)}
+		der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := brokertest.Start(t, brokertest.Registry(), brokertest.TLS(), brokertest.Config(
+			"ssl.client.auth=requested", "ssl.truststore.certificates="+string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
+		a, config := connect(t, c, 1), c.TLSConfig()
+		a.want("DELETE /subjects/s", "", 40401)
+		config.Certificates = []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}
+		a.send = (&http.Transport{DialContext: c.Dial, TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip
+		a.want("DELETE /subjects/s", "", 40301, "User:CN=dave")
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -52,6 +53,16 @@ func fillTopic(c *brokertest.Cluster) {
 	}
 }
 
+func awaitAllSchemas(a api) {
+	request := fmt.Sprint("GET /schemas/ids/", manySchemas)
+	for range 10 { // On a busy machine, the time of a request may end first.
+		if status, _, _ := a.do(request, ""); status == http.StatusOK {
+			return
+		}
+	}
+	a.want(request, "", http.StatusOK)
+}
+
 // BenchmarkLoad reads 100,000 schemas. The targets are 2 s and 100 MiB.
 func BenchmarkLoad(b *testing.B) {
 	c := brokertest.Start(b, quiet, brokertest.Disk(), schemasTopic)
@@ -59,7 +70,7 @@ func BenchmarkLoad(b *testing.B) {
 	heap, cpu := liveHeapMiB(), cpuTime()
 	for b.Loop() {
 		a, _ := startAlone(b, c, nil)
-		a.want(fmt.Sprint("GET /schemas/ids/", manySchemas), "", 200)
+		awaitAllSchemas(a)
 	}
 	b.ReportMetric(float64((cpuTime()-cpu).Milliseconds())/float64(b.N), "cpu-ms/op")
 	b.ReportMetric((liveHeapMiB()-heap)/float64(b.N), "live-MiB/op")
@@ -69,7 +80,7 @@ func BenchmarkLoad(b *testing.B) {
 func BenchmarkLookUp(b *testing.B) {
 	c := brokertest.Start(b, quiet, brokertest.Disk(), brokertest.Registry(), schemasTopic)
 	fillTopic(c)
-	connect(b, c, 1).want(fmt.Sprint("GET /schemas/ids/", manySchemas), "", 200)
+	awaitAllSchemas(connect(b, c, 1))
 	client, random := &http.Client{Transport: &http.Transport{}}, rand.New(rand.NewPCG(1, 2))
 	var took []time.Duration
 	cpu := cpuTime()
@@ -114,11 +125,15 @@ func BenchmarkCheckOfIDs(b *testing.B) {
 			}
 			defer cl.Close()
 			cpu := map[string]time.Duration{}
-			const turn = 100
+			const turn = 20
+			topics, requests := []string{"free", "checked"}, map[string]*kmsg.ProduceRequest{}
+			for _, topic := range topics {
+				requests[topic] = produceRequest(c, topic, newBatch(header, records...))
+			}
 			for b.Loop() {
-				for _, topic := range []string{"free", "checked"} {
-					req := produceRequest(c, topic, newBatch(header, records...))
-					began := cpuTime()
+				slices.Reverse(topics) // The second one finds warmer caches.
+				for _, topic := range topics {
+					req, began := requests[topic], cpuTime()
 					for range turn {
 						if resp, err := req.RequestWith(b.Context(), cl.SeedBrokers()[0]); err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 							b.Fatal(resp, err)

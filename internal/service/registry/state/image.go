@@ -10,6 +10,7 @@ package state
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"iter"
 	"math"
 	"strings"
@@ -47,6 +48,15 @@ type reference struct {
 	from    *Version
 }
 
+// guidEntry holds the start of a version's guid. Guids have no order in memory, so a search that followed the
+// pointer in each step would take a fifth of the time of a replay.
+type guidEntry struct {
+	start uint64
+	*Version
+}
+
+func newGUIDEntry(v *Version) guidEntry { return guidEntry{binary.BigEndian.Uint64(v.GUID[:]), v} }
+
 // Image is the state of the registry after some records. Any goroutine may read an image that [Image.Clone] has
 // returned, as long as nobody calls Apply on it.
 //
@@ -55,7 +65,7 @@ type reference struct {
 type Image struct {
 	versions   *btree.BTreeG[*Version]
 	byID       *btree.BTreeG[*Version]
-	byGUID     *btree.BTreeG[*Version]
+	byGUID     *btree.BTreeG[guidEntry]
 	references *btree.BTreeG[reference]
 	configs    *btree.Map[string, *record.Config] // By subject; "" is the global one.
 	modes      *btree.Map[string, string]
@@ -79,7 +89,10 @@ func NewImage(defaultLevel string) *Image {
 		byID: newTree(func(a, b *Version) bool {
 			return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Context, b.Context), cmp.Compare(a.sequence, b.sequence)) < 0
 		}),
-		byGUID: newTree(func(a, b *Version) bool {
+		byGUID: newTree(func(a, b guidEntry) bool {
+			if a.start != b.start {
+				return a.start < b.start
+			}
 			return cmp.Or(bytes.Compare(a.GUID[:], b.GUID[:]), cmp.Compare(a.sequence, b.sequence)) < 0
 		}),
 		references: newTree(func(a, b reference) bool {
@@ -194,7 +207,11 @@ func (im *Image) allWithID(context string, id int32) iter.Seq[*Version] {
 
 // WithGUID yields the versions of all contexts that have a guid, oldest first.
 func (im *Image) WithGUID(guid schemaid.GUID, f Filter) iter.Seq[*Version] {
-	return ascend(im.byGUID, &Version{Schema: &Schema{GUID: guid}}, f, func(v *Version) bool { return v.GUID == guid })
+	return func(yield func(*Version) bool) {
+		im.byGUID.Ascend(newGUIDEntry(&Version{Schema: &Schema{GUID: guid}}), func(e guidEntry) bool {
+			return e.GUID == guid && (!f.accepts(e.Version) || yield(e.Version))
+		})
+	}
 }
 
 // Referrers yields the versions that refer to a version.

@@ -122,7 +122,7 @@ func (im *Image) applySchema(key record.Key, value []byte, timestampMs int64) er
 func (im *Image) put(v *Version) {
 	im.versions.Set(v)
 	im.byID.Set(v)
-	im.byGUID.Set(v)
+	im.byGUID.Set(newGUIDEntry(v))
 	for _, r := range v.References {
 		im.references.Set(reference{Qualify(v.Context, r.Subject), r.Version, v})
 	}
@@ -132,7 +132,7 @@ func (im *Image) remove(v *Version) {
 	im.removals++
 	im.versions.Delete(v)
 	im.byID.Delete(v)
-	im.byGUID.Delete(v)
+	im.byGUID.Delete(newGUIDEntry(v))
 	for _, r := range v.References {
 		im.references.Delete(reference{Qualify(v.Context, r.Subject), r.Version, v})
 	}
