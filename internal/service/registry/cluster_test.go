@@ -170,6 +170,41 @@ func TestCutOffNode(t *testing.T) {
 	}
 }
 
+// TestReplacedLeaderThatSeemsAlone repeats what the live faults have found: a leader was cut off before its
+// metadata showed that the followers were in sync again.
+func TestReplacedLeaderThatSeemsAlone(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		connect(t, c, 1).register("s", bodyOf(`"int"`), 1)
+		old := c.Leader("_schemas", 0)
+		stale, _ := startAlone(t, c, func(next requestFunc) requestFunc {
+			return func(ctx context.Context, to int32, req kmsg.Request) (kmsg.Response, error) {
+				if req.Key() != int16(kmsg.Metadata) {
+					return next(ctx, to, req)
+				}
+				resp, err := next(ctx, int32(old), req)
+				if err == nil {
+					resp.(*kmsg.MetadataResponse).Topics[0].Partitions[0].ISR = []int32{int32(old)}
+				}
+				return resp, err
+			}
+		})
+		stale.want("GET /schemas/ids/2", "", 40403)
+		c.Cut(old)
+		time.Sleep(time.Minute)
+		connect(t, c, old%3+1).register("s", bodyOf(`"long"`), 2)
+		stale.want("GET /schemas/ids/2", "", 50001)
+	}, brokertest.Nodes(3))
+}
+
+func TestUnknownIDIsDeniedWhileAFollowerIsDown(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		connect(t, c, 1).register("s", bodyOf(`"int"`), 1)
+		leader := c.Leader("_schemas", 0)
+		c.Kill(leader%3 + 1)
+		connect(t, c, leader).want("GET /schemas/ids/2", "", 40403)
+	}, brokertest.Nodes(3))
+}
+
 func TestAcknowledgedSchemaSurvivesAPowerCut(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		a := connect(t, c, 1)

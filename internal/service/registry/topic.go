@@ -39,7 +39,7 @@ type partition struct {
 	topicID       [16]byte
 	exists        bool
 	leader, epoch int32
-	isr           []int32
+	replicas, isr []int32
 }
 
 func send[R kmsg.Response](ctx context.Context, t *topic, to int32, timeout time.Duration, req kmsg.Request) (R, error) {
@@ -93,7 +93,7 @@ func (t *topic) locate(ctx context.Context) (partition, error) {
 		return partition{}, errors.New("it has no leader")
 	}
 	p := found.Partitions[0]
-	return partition{found.TopicID, true, p.Leader, p.LeaderEpoch, p.ISR}, nil
+	return partition{found.TopicID, true, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR}, nil
 }
 
 // The timestamps and the replica ids of ListOffsets that have a special meaning.
@@ -117,15 +117,35 @@ func (t *topic) listOffset(ctx context.Context, p partition, to, replicaID int32
 	return found.Offset, t.errorOf(found.ErrorCode, nil)
 }
 
-// confirmLeader returns nil if no in-sync replica knows of a newer leader. A leader that is cut off does not
-// know that it was replaced, and gives an old high watermark.
+// confirmLeader returns nil if half of the replicas know of no newer leader. A leader that is cut off does not
+// know that it was replaced, and gives an old high watermark. With three replicas and min.insync.replicas=2, a
+// newer leader can commit only with both others, so one of them is proof.
+//
+// It is not enough to ask the in-sync replicas, because old metadata may list only the leader.
 func (t *topic) confirmLeader(ctx context.Context, p partition) error {
-	for _, id := range p.isr {
-		if id == p.leader {
-			continue
+	answers, asked := make(chan error, len(p.replicas)), 0
+	for _, id := range p.replicas {
+		if id != p.leader {
+			asked++
+			go func() {
+				// Let a slow answer arrive, because canceling the request would close the connection.
+				_, err := t.listOffset(context.WithoutCancel(ctx), p, id, asDebugger, latestOffset)
+				answers <- err
+			}()
 		}
-		if _, err := t.listOffset(ctx, p, id, asDebugger, latestOffset); err != nil && !errors.Is(err, kerr.UnknownLeaderEpoch) {
-			return fmt.Errorf("broker %d does not confirm that broker %d is its leader: %w", id, p.leader, err)
+	}
+	missing := max((len(p.replicas)+1)/2, min(len(p.isr), 2)) - 1 // The leader has confirmed itself.
+	for ; missing > 0; asked-- {
+		var err error
+		select {
+		case err = <-answers:
+		case <-ctx.Done():
+			err, asked = errors.New("they do not answer"), 0
+		}
+		if err == nil || errors.Is(err, kerr.UnknownLeaderEpoch) {
+			missing--
+		} else if asked <= missing || errors.Is(err, kerr.FencedLeaderEpoch) {
+			return fmt.Errorf("the other replicas do not confirm that broker %d is the leader: %w", p.leader, err)
 		}
 	}
 	return nil
