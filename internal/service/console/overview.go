@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	g "maragu.dev/gomponents"
@@ -15,7 +16,11 @@ import (
 )
 
 func overviewPage(v *userRequest) (ui.Page, error) {
+	var disks []client.LogDir
+	var loading sync.WaitGroup
+	loading.Go(func() { disks = v.loadDisks() }) // Beside the next call, so that a frozen broker costs one timeout.
 	throughput := v.loadThroughput() // Before Health, which may leave a connection waiting for the controller.
+	loading.Wait()
 	health, err := v.kafka.Health(v.ctx)
 	if err != nil {
 		return ui.Page{}, err
@@ -48,11 +53,13 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 			renderStateBadge(p.Problem), v.renderReplicaBadges(p.Replicas, p.ISR))
 	}
 	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
+		renderDiskNotices(disks),
 		renderHealthNotices(health, mayDescribeCluster),
 		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
 			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
 		v.renderThroughputSection(throughput),
 		ui.Section("Nodes", nodes),
+		renderDisksSection(disks),
 		g.If(len(shown) > 0, ui.Section("Partitions that need attention", g.Group{problems, pageLinks})),
 		renderQuorumSection(health.Quorum),
 	)}}, nil

@@ -41,6 +41,7 @@ func clusterCommand(a *app) *cobra.Command {
 			})
 		},
 	}
+	c.AddCommand(disksCommand(a))
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "keep running, and print the state again whenever it changes")
 	c.Flags().DurationVar(&interval, "interval", time.Second, "how often --watch asks the cluster")
 	return a.addFormatFlag(c)

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+)
+
+func disksCommand(a *app) *cobra.Command {
+	return a.addFormatFlag(&cobra.Command{
+		Use: "disks", Short: "Show the use and the state of each log directory", Args: requireArgs(),
+		Long: "Show each log directory of the running brokers. FULL-IN is the time until it refuses producers,\n" +
+			"at the rate of the last hour. The exit code is 1 if one is offline or full, or if a broker does\n" +
+			"not answer. See docs/guide/disks.md.",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				cluster, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, cl.Raw)
+				if err != nil {
+					return err
+				}
+				var brokers []int32
+				for _, b := range cluster.Brokers {
+					brokers = append(brokers, b.NodeID)
+				}
+				t, problems := tabulateDisks(cl.LogDirs(ctx, brokers))
+				return errors.Join(a.printTable(cmd, t), problems)
+			})
+		},
+	})
+}
+
+func tabulateDisks(dirs []client.LogDir) (t *table, problems error) {
+	t = newTable("BROKER", "DIRECTORY", "STATE", "REPLICAS", "ARRIVING", "USED-PERCENT", "FREE-MIB", "FULL-IN")
+	for _, d := range dirs {
+		var used, free any
+		if d.UsedPercent() >= 0 {
+			used, free = d.UsedPercent(), d.FreeBytes>>20
+		}
+		t.addRow(d.Broker, d.Path, d.State, d.Replicas, d.Arriving, used, free, d.FormatUntilFull())
+		switch d.State {
+		case "full":
+			problems = errors.Join(problems, fmt.Errorf("%s of broker %d is full and refuses producers", d.Path, d.Broker))
+		case "offline":
+			problems = errors.Join(problems, fmt.Errorf("%s of broker %d is offline: %s", d.Path, d.Broker, d.Problem))
+		case "unknown":
+			problems = errors.Join(problems, fmt.Errorf("broker %d has not described its disks: %s", d.Broker, d.Problem))
+		}
+	}
+	return t, problems
+}

@@ -1,0 +1,103 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/dirstate"
+)
+
+// LogDir describes one log directory of a broker.
+type LogDir struct {
+	Broker int32
+	Path   string // Empty if the broker has not answered.
+	// State is "online", "cordoned", "full", "offline" or "unknown". Problem explains the last two.
+	State, Problem string
+	// Replicas does not count the Arriving ones, which are being copied from another directory.
+	Replicas, Arriving int
+	// TotalBytes and FreeBytes are those of the volume; -1 if unknown.
+	TotalBytes, FreeBytes int64
+	// UntilFull is negative if the disk does not fill, or if the broker does not tell, as Apache Kafka.
+	UntilFull time.Duration
+}
+
+// UsedPercent returns how much of the volume is used, also by other programs; -1 if unknown.
+func (d LogDir) UsedPercent() int {
+	if d.TotalBytes <= 0 || d.FreeBytes < 0 {
+		return -1
+	}
+	return int(100 * (1 - float64(d.FreeBytes)/float64(d.TotalBytes)))
+}
+
+// LogDirs asks the brokers for their log directories. A broker that does not tell them gets one entry in the
+// state "unknown". It needs the right to describe the cluster.
+func (cl *Client) LogDirs(ctx context.Context, brokers []int32) []LogDir {
+	answers := make([][]LogDir, len(brokers))
+	var asking sync.WaitGroup
+	for i, id := range brokers {
+		asking.Go(func() {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			dirstate.Ask(req)
+			resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(id)))
+			if err == nil {
+				err = ErrorFromCode(resp.ErrorCode, nil)
+			}
+			if err != nil {
+				answers[i] = []LogDir{{Broker: id, State: "unknown", Problem: err.Error(), TotalBytes: -1, FreeBytes: -1, UntilFull: -1}}
+				return
+			}
+			for j := range resp.Dirs {
+				answers[i] = append(answers[i], toLogDir(id, &resp.Dirs[j]))
+			}
+		})
+	}
+	asking.Wait()
+	dirs := slices.Concat(answers...)
+	slices.SortFunc(dirs, func(a, b LogDir) int { return cmp.Or(cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Path, b.Path)) })
+	return dirs
+}
+
+func toLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) LogDir {
+	state, _ := dirstate.Get(d)
+	dir := LogDir{Broker: broker, Path: d.Dir, State: "online", TotalBytes: d.TotalBytes, FreeBytes: d.UsableBytes, UntilFull: state.UntilFull}
+	switch err := ErrorFromCode(d.ErrorCode, nil); {
+	case err != nil:
+		dir.State, dir.Problem = "offline", cmp.Or(state.Failure, err.Error())
+	case state.Full:
+		dir.State = "full"
+	case d.IsCordoned:
+		dir.State = "cordoned"
+	}
+	for _, t := range d.Topics {
+		for _, p := range t.Partitions {
+			if p.IsFuture {
+				dir.Arriving++
+			} else {
+				dir.Replicas++
+			}
+		}
+	}
+	return dir
+}
+
+// FormatUntilFull returns a forecast no more exactly than it is known, such as "5 hours"; "" if there is none.
+func (d LogDir) FormatUntilFull() string {
+	switch left := d.UntilFull; {
+	case left < 0:
+		return ""
+	case left < 2*time.Minute:
+		return "now"
+	case left < 2*time.Hour:
+		return strconv.Itoa(int(left.Minutes())) + " minutes"
+	case left < 48*time.Hour:
+		return strconv.Itoa(int(left.Hours())) + " hours"
+	default:
+		return strconv.Itoa(int(left.Hours()/24)) + " days"
+	}
+}
