@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -36,6 +37,9 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 		}
 		d, usage := kmsg.NewDescribeLogDirsResponseDir(), dir.Usage()
 		d.Dir, d.TotalBytes, d.UsableBytes = dir.Path, usage.TotalBytes, usage.UsableBytes
+		if absolute, err := filepath.Abs(dir.Path); err == nil { // kafka-reassign-partitions compares it with its plan.
+			d.Dir = absolute
+		}
 		state := dirstate.State{Full: usage.Full, ReserveBytes: usage.ReserveBytes, UntilFull: usage.UntilFull}
 		if err := dir.Err(); err != nil {
 			d.ErrorCode, state.Failure = kerr.KafkaStorageError.Code, errors.Unwrap(err).Error()
