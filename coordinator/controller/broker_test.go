@@ -301,7 +301,8 @@ func TestDirectoryFails(t *testing.T) {
 	if p := c.partition("t", 0); p.Directories[0] != d.ID || p.Leader != 2 {
 		t.Fatalf("%+v", p)
 	}
-	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.OfflineLogDirs = [][16]byte{d.ID} })
+	// The wish to be fenced must wait, because it would be decided without the changes for the directory.
+	c.heartbeat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.OfflineLogDirs, r.WantFence = [][16]byte{d.ID}, true })
 	if p := c.partition("t", 0); p.Leader != 1 || slices.Contains(p.ISR, 2) {
 		t.Errorf("%+v", p)
 	}

@@ -354,3 +354,25 @@ func TestAmendment(t *testing.T) {
 	l.expectHeartbeat()
 	l.expectState(Running)
 }
+
+func TestFailedDirectoryIsToldOrStopsTheBroker(t *testing.T) {
+	for _, heard := range []bool{true, false} {
+		l := newHarness(t)
+		l.m.cfg.DirFailureTimeout = 10 * time.Second
+		l.startBroker()
+		if l.step(DirsFailed{IDs: [][16]byte{{1}}}); len(l.expectHeartbeat().OfflineLogDirs) != 1 || l.expectHeartbeat().Version < 1 {
+			t.Fatalf("the broker sent %+v", l.out.Request)
+		}
+		if heard {
+			l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}})
+			l.tick()
+		}
+		for l.out.Failure == nil && l.now.Sub(start) < time.Minute {
+			l.step(RequestFailed{})
+			l.tick()
+		}
+		if stopped := l.out.Failure != nil; stopped == heard || stopped && l.now.Sub(start) != 10*time.Second {
+			t.Errorf("heard %v: after %v the failure is %v", heard, l.now.Sub(start), l.out.Failure)
+		}
+	}
+}
