@@ -44,6 +44,10 @@ var recordCases = map[string]struct {
 		schema: record("R", `{"name":"a","type":`+price+`,"default":"\u0001"}`, `b:["int","null"]`),
 		json:   `{}`, hex: "0201 02", decoded: `{"a":0.01,"b":null}`,
 	},
+	"a default made of defaults": {
+		schema: record("R", `{"name":"s","default":{},"type":`+record("S", `{"name":"a","type":"float","default":"-Infinity"}`)+`}`),
+		json:   `{}`, hex: "000080ff", decoded: `{"s":{"a":"-Infinity"}}`,
+	},
 	"a negative decimal":    {schema: record("R", "a:"+price), json: `{"a":"-1.29"}`, hex: "04ff7f", decoded: `{"a":-1.29}`},
 	"a decimal in a fixed":  {schema: logical("fixed", "decimal", `,"name":"F","size":3,"precision":4`), json: `-128`, hex: "ffff80"},
 	"a date":                {schema: logical("int", "date", ""), json: `"1969-12-31"`, hex: "01"},

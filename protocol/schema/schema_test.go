@@ -80,7 +80,7 @@ func TestRefusedSchemas(t *testing.T) {
 		"a built-in not imported": {Protobuf, "message M { google.type.Date a = 1; }", "google.type.Date is not defined", true},
 		"a message twice":         {Protobuf, "message M {} enum M {}", "M is defined twice", true},
 		"a wrong keyword":         {JSON, `{"properties":{"a":{"items":{"maxLength":"3"}}}}`, `a.items: "maxLength" must be a number`, true},
-		"an unused definition":    {JSON, `{"definitions":{"d":{"type":"nope"}}}`, `d: "nope" is not a type`, true},
+		"a wrong definition":      {JSON, `{"items":{"$ref":"#/$defs/d"},"$defs":{"d":{"type":"nope"}}}`, `items.$ref: "nope" is not a type`, true},
 		"a $ref to a URL":         {JSON, `{"$ref":"http://127.0.0.1:1/s.json"}`, "the registry fetches nothing", true},
 		"a $ref to a file":        {JSON, `{"$ref":"file:///etc/passwd"}`, "the registry fetches nothing", true},
 		"a $ref to itself":        {JSON, `{"$ref":"#"}`, "leads in a circle", true},
@@ -111,6 +111,13 @@ func TestAvroReferences(t *testing.T) {
 	}
 	if !mustParse(t, Avro, inline).Matches(stored) || stored.Matches(mustParse(t, Avro, inline)) {
 		t.Error("an inline schema must find the one with references, and not the other way round")
+	}
+	// The stored text repeats a type that lies inside a reference, and must still be readable.
+	r["N"] = Source{Text: record("N", "r:"+inner)}
+	repeated := r.parse(t, Source{Text: record("O", `r:"R"`, `n:"N"`), References: refs("N")}).Text()
+	if again := r.parse(t, Source{Text: repeated, References: refs("N")}); repeated != record("O", "r:"+inner, `n:"N"`) ||
+		again.Format("resolved") != record("O", "r:"+inner, "n:"+record("N", `r:"R"`)) {
+		t.Errorf("text %s\nresolved %s", repeated, again.Format("resolved"))
 	}
 	with := func(props string) *Schema { return mustParse(t, Avro, `{`+props+`,`+inner[1:]) }
 	if !with(`"x":1,"y":2`).Matches(with(`"y":2,"x":1`)) || with(`"doc":"a"`).Matches(with(`"doc":"b"`)) {
@@ -190,6 +197,10 @@ func TestReasons(t *testing.T) {
 	}{
 		{Avro, Backward, items(), items(`price:"int"`), "Order.items[].price: this field has no default in the new schema, and the old schema does not have the field"},
 		{Avro, Forward, items(`n:"int"`), items(`n:"long"`), "Order.items[].n: the old schema has the type int, which cannot read the type long of the new schema"},
+		{
+			Avro, Backward, record("R", `a:"int"`, `b:"int"`), record("R", `{"name":"a","type":"int","aliases":["a","b"]}`),
+			"R.a: by its aliases, this field of the new schema is both a and b of the old schema",
+		},
 		{Avro, Backward, `["null","string"]`, `["null","int"]`, "the union [null int] of the new schema has no branch for the type string of the old schema"},
 		{
 			Protobuf, Backward, "message M { message N { int32 a = 1; } }", "message M { message N { string b = 1; } }",

@@ -7,6 +7,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/schema/internal/jsontree"
 )
 
+func (f *field) hasFloatInString() bool {
+	return (f.typ.kind == kindFloat || f.typ.kind == kindDouble) && f.defaultValue.Is(jsontree.String)
+}
+
+func (p *Parser) hasValidDefault(f *field) bool {
+	if f.hasFloatInString() {
+		_, ok := f.defaultValue.Float(64) // Such as "NaN".
+		return ok && p.budget.Spend(1)
+	}
+	return p.isValidDefault(f.typ, f.defaultValue)
+}
+
 // isValidDefault is as tolerant as Java: any string fits an enum or a fixed, and any branch fits a union.
 func (p *Parser) isValidDefault(n *node, v *jsontree.Value) bool {
 	if v == nil || !p.budget.Enter() {
@@ -33,7 +45,7 @@ func (p *Parser) isValidDefault(n *node, v *jsontree.Value) bool {
 			if given := v.Get(f.name); given != nil {
 				return !p.isValidDefault(f.typ, given)
 			}
-			return !p.isValidDefault(f.typ, f.defaultValue)
+			return !p.hasValidDefault(f)
 		})
 	}
 	return v.Is(jsontree.String)
@@ -47,9 +59,9 @@ func (k kind) bits() int {
 }
 
 // sameDefinition reports whether two definitions are equal for Java, which ignores docs, aliases and the default
-// of an enum. The named types inside are the same nodes if their names are equal.
+// of an enum. For the named types inside, the names suffice, because their own definitions are compared too.
 func sameDefinition(a, b *node) bool {
-	sameUse := func(a, b *node) bool { return a == b || !a.kind.isNamed() && sameDefinition(a, b) }
+	sameUse := func(a, b *node) bool { return a.name == b.name && (a.kind.isNamed() || sameDefinition(a, b)) }
 	return a.kind == b.kind && a.size == b.size && sameJSON(a.props, b.props) && slices.Equal(a.symbols, b.symbols) &&
 		(a.element == nil || sameUse(a.element, b.element)) &&
 		slices.EqualFunc(a.branches, b.branches, sameUse) &&

@@ -86,12 +86,15 @@ func (p *Parser) parseText(text string, strict bool) (*node, error) {
 		}
 	}
 	for _, f := range p.withDefault {
-		if strict && !p.isValidDefault(f.typ, f.defaultValue) && !p.budget.Exhausted() {
+		if strict && !p.hasValidDefault(f) && !p.budget.Exhausted() {
 			return nil, walk.Errorf("the default of the field %s is %s, which does not fit its type %s", f.name, f.defaultValue, f.typ)
 		}
 	}
 	if p.budget.Exhausted() {
 		return nil, walk.Errorf("the defaults contain themselves, or are too large to be checked")
+	}
+	if root.kind.isNamed() {
+		root = p.types[root.name] // At the top, Java takes the first of two definitions. Inside, each stays in its place.
 	}
 	return root, nil
 }
@@ -173,7 +176,7 @@ func (p *Parser) parseType(place **node, v *jsontree.Value, space string) error 
 	case n.kind == kindMap:
 		err = walk.In("values", p.parseType(&n.element, v.Get("values"), space))
 	case n.kind.isNamed():
-		err = p.parseNamed(place, v, space)
+		err = p.parseNamed(n, v, space)
 	}
 	n.logical = findLogicalType(n)
 	return err
@@ -258,8 +261,7 @@ func (p *Parser) parseName(v *jsontree.Value, space string) (name, error) {
 	return n, p.checkName("name", n.simple)
 }
 
-func (p *Parser) parseNamed(place **node, v *jsontree.Value, space string) (err error) {
-	n := *place
+func (p *Parser) parseNamed(n *node, v *jsontree.Value, space string) (err error) {
 	if n.name, err = p.parseName(v, space); err != nil {
 		return err
 	}
@@ -283,7 +285,7 @@ func (p *Parser) parseNamed(place **node, v *jsontree.Value, space string) (err 
 	}
 	// As in Java, a record is known only after its fields, so a use of its name inside is a forward reference.
 	if first := p.types[n.name]; first != nil {
-		*place, p.redefined = first, append(p.redefined, [2]*node{first, n})
+		p.redefined = append(p.redefined, [2]*node{first, n})
 	} else {
 		p.types[n.name] = n
 	}
@@ -362,20 +364,16 @@ func (p *Parser) parseField(f *field, v *jsontree.Value, space string) (err erro
 			return walk.Errorf(`"order" must be ascending, descending or ignore, not %s`, order)
 		}
 	}
-	f.defaultValue = v.Get("default")
-	_, isFloat := f.defaultValue.Float(64)
-	switch {
-	case f.defaultValue == nil:
-	case f.typ.kind != kindFloat && f.typ.kind != kindDouble || !f.defaultValue.Is(jsontree.String):
+	if f.defaultValue = v.Get("default"); f.defaultValue != nil {
 		p.withDefault = append(p.withDefault, f)
-	case !isFloat: // It is not "NaN" or "Infinity". Java reads a number in a string, and stores the number.
+	}
+	if f.hasFloatInString() { // Java stores the number.
 		if number := strings.TrimSpace(f.defaultValue.Text); jsontree.ParseNumber(number) != nil {
 			if !strings.ContainsAny(number, ".eE") {
 				number += ".0"
 			}
 			f.defaultValue = jsontree.New(jsontree.Number, number)
 		}
-		p.withDefault = append(p.withDefault, f)
 	}
 	f.aliases, err = parseAliases(v)
 	return err

@@ -23,15 +23,15 @@ func (s *Schema) text(known []*node, normalize bool) string {
 type printer struct {
 	out     []byte
 	style   jsontree.Style
-	defined map[*node]bool
+	defined map[name]bool
 	depth   int // Of the JSON that is open in out.
 	tooDeep bool
 }
 
 func newPrinter(known []*node, normalize bool) *printer {
-	p := &printer{style: jsontree.Style{SortKeys: normalize, Fraction: jsontree.JavaDouble}, defined: map[*node]bool{}}
+	p := &printer{style: jsontree.Style{SortKeys: normalize, Fraction: jsontree.JavaDouble}, defined: map[name]bool{}}
 	for _, n := range known {
-		p.defined[n] = true
+		p.defined[n.name] = true
 	}
 	return p
 }
@@ -118,7 +118,7 @@ func (p *printer) typ(n *node, space string) {
 	case n.kind.isPrimitive() && n.props == nil:
 		p.out = jsontree.AppendString(p.out, kindNames[n.kind])
 		return
-	case n.kind.isNamed() && p.defined[n]:
+	case n.kind.isNamed() && p.defined[n.name]:
 		p.out = jsontree.AppendString(p.out, n.name.relativeTo(space))
 		return
 	case n.kind == kindUnion:
@@ -138,7 +138,7 @@ func (p *printer) typ(n *node, space string) {
 		p.string("type", kindNames[n.kind])
 	}
 	if n.kind.isNamed() {
-		p.defined[n] = true
+		p.defined[n.name] = true
 		p.string("name", n.name.simple)
 		if n.name.space != space {
 			p.string("namespace", n.name.space)

@@ -45,7 +45,7 @@ func (p *Parser) AddReference(text string, names []string) error {
 }
 
 // Parse parses the schema itself. Unless strict is set, it ignores a keyword with a wrong value, and keeps a $ref
-// that leads nowhere.
+// that leads nowhere. A definition that no $ref names is not read.
 func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	tree, err := jsontree.Parse(text)
 	if err != nil {
@@ -56,10 +56,9 @@ func (p *Parser) Parse(text string, strict bool) (*Schema, error) {
 	err = top.err
 	for i := 0; i < len(p.queue) && err == nil; i++ { // The queue grows.
 		r := p.queue[i]
-		if !p.budget.Spend(20) {
+		if *r.node = *r.read(); !p.budget.Spend(20) {
 			return nil, errors.New("the schema has too many parts")
 		}
-		*r.node = *r.read()
 		r.node.hasDefault = r.value.Get("default") != nil
 		if r.node.kind == kindRef {
 			p.refs = append(p.refs, r.node)
@@ -196,10 +195,6 @@ func (r *reader) strings(keyword string, list *jsontree.Value) (texts []string) 
 }
 
 func (r *reader) read() *node {
-	if r.in.strict { // So that a fault shows now, and not when a later schema uses the definition.
-		r.namedChildren("definitions", &namedNodes{})
-		r.namedChildren("$defs", &namedNodes{})
-	}
 	var parts []*node
 	for _, keyword := range [...]string{"$ref", "$dynamicRef", "$recursiveRef"} {
 		if ref := r.get(keyword, jsontree.String); ref != nil {
