@@ -1,6 +1,7 @@
 package registry_test
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"os"
 	"slices"
@@ -85,6 +86,9 @@ func applyDeviations(e *exchange) bool {
 	case e.Case == "json remote ref": // registry-remote-refs: Confluent has fetched the URL. TestBadInput sends one.
 		e.Body = bodyOf(`{"$comment":"instead"}`, `"schemaType":"JSON"`)
 		answer["schema"], answer["guid"] = `{"$comment":"instead"}`, "2bd57dcc-c793-2c99-2217-0f1061db2655"
+	case e.Case == "serialized": // registry-serialized: the map m gets its type, so it and its message grow by two bytes.
+		b, _ := base64.StdEncoding.DecodeString(answer["schema"].(string))
+		answer["schema"] = base64.StdEncoding.EncodeToString([]byte(strings.NewReplacer("\x22\xae\x01", "\x22\xb0\x01", "\x0f\x0a\x01m\x18\x04\x20\x03", "\x11\x0a\x01m\x18\x04\x20\x03\x28\x0b").Replace(string(b))))
 	default:
 		return false
 	}
@@ -113,8 +117,8 @@ func TestRecordedAnswers(t *testing.T) {
 				t.Errorf("line %d, %s: %s %s: status %d in %s, want %d in %s\n%.300s\n%s", i+1, e.Case, e.Method, e.Path, status, mediaType, e.Status, e.Type, answer, diff)
 			}
 		}
-		if deviations != 4 {
-			t.Errorf("%d answers deviate, want 4", deviations)
+		if deviations != 5 {
+			t.Errorf("%d answers deviate, want 5", deviations)
 		}
 		lines := func(records []brokertest.Record) (out []string) {
 			for _, r := range records {

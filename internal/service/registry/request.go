@@ -70,7 +70,8 @@ func (q *request) version() (int, error) {
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(q.args[1]), 10, 32)
 	if err != nil || n < 1 && n != state.Latest {
-		return 0, state.Errorf(state.InvalidVersion, "%.40q is not a valid version. Use 1 to %d, or latest.", q.args[1], math.MaxInt32)
+		// The tests of Confluent's Python client look for the words of the first sentence.
+		return 0, state.Errorf(state.InvalidVersion, "The specified version %.40q is not a valid version id. Use 1 to %d, or latest.", q.args[1], math.MaxInt32)
 	}
 	return int(n), nil
 }

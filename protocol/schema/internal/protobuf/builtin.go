@@ -1,12 +1,14 @@
 package protobuf
 
 import (
+	"bytes"
+	"compress/gzip"
 	_ "embed"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 
-	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
@@ -27,8 +29,11 @@ var (
 // builtins parses the files at the first call, so that a broker without schemas does not pay for them.
 func builtins() *builtinSet {
 	builtinOnce.Do(func() {
-		reader := descriptorReader{}
-		list := []*file{reader.file(protodesc.ToFileDescriptorProto(descriptorpb.File_google_protobuf_descriptor_proto))}
+		descriptors, err := readDescriptorProto()
+		if err != nil {
+			panic(fmt.Sprintf("BUG: the built-in file descriptor.proto: %v", err))
+		}
+		list := []*file{descriptors}
 		set := builtinSet{files: map[string]*file{"google/protobuf/descriptor.proto": list[0]}, messages: map[string]*message{}}
 		tokensLeft := maxTokens
 		for _, part := range strings.Split(builtinText, "\n# ")[1:] {
@@ -57,6 +62,22 @@ func builtins() *builtinSet {
 		builtinFiles = set
 	})
 	return &builtinFiles
+}
+
+// readDescriptorProto returns google/protobuf/descriptor.proto, from Google's library.
+func readDescriptorProto() (*file, error) {
+	//nolint:staticcheck // Its successor needs package protodesc, whose init allocates 170 kB at every start.
+	compressed, _ := new(descriptorpb.FileDescriptorProto).Descriptor()
+	r, err := gzip.NewReader(bytes.NewReader(compressed))
+	if err != nil {
+		return nil, err
+	}
+	b, err := io.ReadAll(r)
+	if err != nil {
+		return nil, err
+	}
+	f, _, err := readDescriptor(b)
+	return f, err
 }
 
 // findWellKnown returns the built-in definition of a message that has a special form in JSON, or nil. A client

@@ -138,7 +138,8 @@ func (l *linker) declare(d *declarations, in *scope, prefix string) {
 		if l.file.isBuiltin {
 			continue
 		}
-		e.fullName, e.byNumber, e.byName = l.join(prefix, e.name), map[int32]*enumValue{}, map[string]*enumValue{}
+		e.file, e.fullName = l.file, l.join(prefix, e.name)
+		e.byNumber, e.byName = map[int32]*enumValue{}, map[string]*enumValue{}
 		for _, v := range e.values {
 			if e.byName[v.name] == nil {
 				e.byName[v.name], e.byNumber[v.number] = v, cmp.Or(e.byNumber[v.number], v)

@@ -51,6 +51,15 @@ func TestTextSurvivesDescriptor(t *testing.T) {
 	}
 }
 
+func TestSerializedQualifiesImportedTypes(t *testing.T) {
+	s := mustParse(t, `syntax = "proto3"; package google.x; import "google/type/date.proto"; import "google/type/month.proto";
+		message M { type.Date a = 1; type.Month b = 2; google.type.Date c = 3; M d = 4; }`)
+	const want = "  .google.type.Date a = 1;\n  .google.type.Month b = 2;\n  google.type.Date c = 3;\n  M d = 4;\n"
+	if got := mustParse(t, s.Serialized()).Text(false); !strings.Contains(got, want) {
+		t.Error(got)
+	}
+}
+
 func TestNormalizedTextIgnoresOrder(t *testing.T) {
 	a := mustParse(t, `package p; import "b"; import "a"; option y = 1; option x = {b: 1, a: 2};
 		message M { reserved "r", 9, 7; optional E e = 2; optional M m = 1; oneof t { bool d = 6; } oneof s { bool c = 5; bool b = 4; } } enum E { B = 1; A = 0; }`)

@@ -14,9 +14,9 @@ import (
 )
 
 // Serialized returns the schema as a FileDescriptorProto in Base64. As at Confluent, the file has the name
-// "default", types keep the names that the text gives them, and what the text leaves out is left out.
+// "default", its own types keep the names that the text gives them, and what the text leaves out is left out.
 func (s *Schema) Serialized() string {
-	w := descriptorWriter{symbols: s.symbols, isProto3: s.file.syntax == "proto3", budget: walk.ForSchema()}
+	w := descriptorWriter{symbols: s.symbols, file: s.file, budget: walk.ForSchema()}
 	f, in := s.file, s.packageScope(s.file)
 	d := &descriptorpb.FileDescriptorProto{Name: new("default"), Options: encodeOptions[descriptorpb.FileOptions](&w, f.options, in)}
 	if f.pkg != "" {
@@ -62,8 +62,8 @@ func trueOrNil(b bool) *bool {
 
 type descriptorWriter struct {
 	*symbols
-	isProto3 bool
-	budget   walk.Budget
+	file   *file
+	budget walk.Budget
 }
 
 // declarations writes the types of d, and then the types of the maps and groups among its fields. So the position
@@ -156,17 +156,16 @@ func (w *descriptorWriter) field(f *field, in *scope) *descriptorpb.FieldDescrip
 	case f.label == "required":
 		d.Label = descriptorpb.FieldDescriptorProto_LABEL_REQUIRED.Enum()
 	case f.label == "optional":
-		d.Label, d.Proto3Optional = descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), trueOrNil(w.isProto3)
+		d.Label, d.Proto3Optional = descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), trueOrNil(w.file.syntax == "proto3")
+	}
+	// Confluent leaves out the type of a map. Its JavaScript client then reads the map as a list of doubles.
+	if f.kind != 0 {
+		d.Type = descriptorpb.FieldDescriptorProto_Type(f.kind).Enum()
 	}
 	if f.keyType != "" {
 		d.TypeName = &f.message.name
-	} else {
-		if f.kind != 0 {
-			d.Type = descriptorpb.FieldDescriptorProto_Type(f.kind).Enum()
-		}
-		if f.group != nil || scalarKind(f.typeName) == 0 {
-			d.TypeName = &f.typeName
-		}
+	} else if f.group != nil || scalarKind(f.typeName) == 0 {
+		d.TypeName = new(w.typeName(f))
 	}
 	var options []option
 	for _, o := range f.options {
@@ -181,6 +180,18 @@ func (w *descriptorWriter) field(f *field, in *scope) *descriptorpb.FieldDescrip
 	}
 	d.Options = encodeOptions[descriptorpb.FieldOptions](w, options, in)
 	return d
+}
+
+// typeName returns the name as it is written. Only a short name of an imported type becomes a full name, because
+// Confluent's JavaScript client cannot resolve it.
+func (w *descriptorWriter) typeName(f *field) string {
+	switch {
+	case f.message != nil && f.message.file != w.file && f.message.fullName != f.typeName:
+		return "." + f.message.fullName
+	case f.enum != nil && f.enum.file != w.file && f.enum.fullName != f.typeName:
+		return "." + f.enum.fullName
+	}
+	return f.typeName
 }
 
 // defaultText writes a default as a descriptor holds it: bytes with escapes, and whole numbers in decimal.

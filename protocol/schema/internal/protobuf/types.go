@@ -120,6 +120,7 @@ type enum struct {
 	values   []*enumValue
 
 	// The rest is set by linking.
+	file     *file
 	fullName string
 	byNumber map[int32]*enumValue
 	byName   map[string]*enumValue
