@@ -34,6 +34,7 @@ type clusterMeasurementGroup struct {
 // node, and that would disturb the idle measurement.
 var clusterParts = []clusterMeasurementGroup{
 	{"speed", "Speed", true, (*clusterBench).measureThroughputLatencyAndCPU},
+	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
@@ -47,7 +48,7 @@ func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
 	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
 	set := cmd.Flags()
-	set.StringSliceVar(&b.parts, "parts", []string{"speed", "failover", "restart"}, "some of speed, failover, idle and restart")
+	set.StringSliceVar(&b.parts, "parts", []string{"speed", "move", "failover", "restart"}, "some of speed, move, failover, idle and restart")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
 	return cmd
@@ -57,7 +58,7 @@ func newClusterBenchCommand() *cobra.Command {
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterMeasurementGroup) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
-		return fmt.Errorf("--parts %v: use speed, failover, idle or restart, each at most once", b.parts)
+		return fmt.Errorf("--parts %v: use speed, move, failover, idle or restart, each at most once", b.parts)
 	}
 	defer b.killClustersExceptFirstN(0)
 	if !parts[0].withApache {

@@ -26,6 +26,7 @@ var operatorTasks = map[string]func(r *faultRun, nodes []int){
 	"roll-back-disk": (*faultRun).rollBackDisk,
 	"flip-bits":      (*faultRun).flipBits,
 	"move-replicas":  (*faultRun).moveReplicas,
+	"throttled-move": (*faultRun).moveWithThrottle,
 	"readd-replica":  (*faultRun).readdReplicaDuringPause,
 	"recreate-topic": (*faultRun).recreateQuietTopic,
 	"add-or-remove":  (*faultRun).addOrRemoveNode,

@@ -13,11 +13,15 @@ import (
 	"github.com/moldau-broker/moldau/integration/testbed"
 )
 
-// moveReplicas takes all replicas away from a node and gives them back. If the cluster has enough
-// brokers, others hold them in between.
+// moveReplicas takes all replicas away from a node and gives them back.
 func (r *faultRun) moveReplicas(nodes []int) {
-	id := int32(nodes[0] + 1)
-	before := slices.DeleteFunc(r.Partitions(r.t), func(p cluster.PartitionState) bool { return !slices.Contains(p.Replicas, id) })
+	r.reassignDuringMishap(r.removeReplicasOf(int32(nodes[0]+1)), nodes[0])
+}
+
+// removeReplicasOf takes all replicas away from a broker, and returns the plan that gives them back. If the
+// cluster has enough brokers, others get them.
+func (r *faultRun) removeReplicasOf(id int32) (before []cluster.PartitionState) {
+	before = slices.DeleteFunc(r.Partitions(r.t), func(p cluster.PartitionState) bool { return !slices.Contains(p.Replicas, id) })
 	between := withoutReplica(before, id)
 	for n, p := range before {
 		if len(r.BrokerIDs()) > len(p.Replicas) {
@@ -28,7 +32,7 @@ func (r *faultRun) moveReplicas(nodes []int) {
 	for _, p := range before {
 		r.await(fmt.Sprintf("node %d to delete %s", id, p.Name()), func() bool { return r.hasDeleted(id, p) })
 	}
-	r.reassignDuringMishap(before, nodes[0])
+	return before
 }
 
 // withoutReplica returns a plan that removes a broker from the partitions.

@@ -43,7 +43,6 @@ func stripListenerPrefix(name string) string {
 // What the broker does instead, for families of settings.
 const (
 	noTiering    = "there is no tiered storage: all records stay in the data directory until retention.ms or retention.bytes deletes them"
-	noThrottle   = "replication is not throttled: a new replica copies at full speed"
 	noKerberos   = "there is no Kerberos: a SASL listener offers sasl.enabled.mechanisms, by default PLAIN and SCRAM"
 	noAssertions = "a node requests its bearer tokens with a client id and secret, or reads them from a file"
 	noReporters  = "metrics are served only at /metrics of " + AdminListener

@@ -1,5 +1,13 @@
 package config
 
+// The settings of replication throttles (KIP-73). The rates belong to brokers, and the lists to topics.
+const (
+	LeaderThrottledRate       = "leader.replication.throttled.rate"
+	FollowerThrottledRate     = "follower.replication.throttled.rate"
+	LeaderThrottledReplicas   = "leader.replication.throttled.replicas"
+	FollowerThrottledReplicas = "follower.replication.throttled.replicas"
+)
+
 // clusterSettings lists the settings of nodes, controllers and replication.
 func clusterSettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -124,9 +132,8 @@ func clusterSettings() []*SettingDefinition {
 			Instead: "only the controller listeners open before the node has read its metadata",
 		},
 		{
-			Name: "follower.replication.throttled.rate", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
-			Doc: "How many bytes a second the throttled followers of a broker fetch.", check: minValidator(0),
-			Instead: noThrottle, Tolerated: true,
+			Name: FollowerThrottledRate, Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, Internal: true,
+			Doc: "How many bytes a second a broker fetches for the replicas in " + FollowerThrottledReplicas + ".", check: minValidator(0),
 		},
 		{
 			Name: "initial.broker.registration.timeout.ms", Type: Int, Default: "60000", Class: Works,
@@ -141,9 +148,8 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How often the controller moves leaderships back to the preferred replicas.",
 		},
 		{
-			Name: "leader.replication.throttled.rate", Type: Long, Default: maxLong, Class: Ignored, Update: ClusterWide, Internal: true,
-			Doc: "How many bytes a second a broker sends to throttled followers.", check: minValidator(0),
-			Instead: noThrottle, Tolerated: true,
+			Name: LeaderThrottledRate, Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, Internal: true,
+			Doc: "How many bytes a second a broker sends to the followers of the replicas in " + LeaderThrottledReplicas + ".", check: minValidator(0),
 		},
 		{
 			Name: "metadata.log.dir", Type: String, NoDefault: true, Class: Works,
@@ -188,8 +194,8 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How many partitions a topic made without a count gets.", check: minValidator(1),
 		},
 		{
-			Name: "num.replica.fetchers", Type: Int, Default: "1", Class: Inert, Update: ClusterWide,
-			Doc: "Size of a thread pool that does not exist here.", check: minValidator(1),
+			Name: "num.replica.fetchers", Type: Int, Default: "1", Class: Works, Update: ClusterWide,
+			Doc: "Over how many connections a broker copies the partitions of one other broker.", check: minValidator(1),
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
@@ -241,14 +247,12 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How long a request of a follower may take.",
 		},
 		{
-			Name: "replication.quota.window.num", Type: Int, Default: "11", Class: Ignored,
-			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
-			Instead: noThrottle,
+			Name: "replication.quota.window.num", Type: Int, Default: "11", Class: Works,
+			Doc: "For how many windows a replication throttle remembers that in-sync replicas have exceeded its rate.", check: minValidator(1),
 		},
 		{
-			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Ignored,
-			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
-			Instead: noThrottle,
+			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1", Class: Works,
+			Doc: "The length of a window of the replication throttles.", check: minValidator(1),
 		},
 		{
 			Name: "unclean.leader.election.interval.ms", Type: Long, Default: "300000", Class: Works, Internal: true, check: minValidator(1),

@@ -83,8 +83,7 @@ type SettingDefinition struct {
 	// is always such a value.
 	Same []string
 	// Tolerated lets AlterConfigs store an Ignored setting, with a warning in the log. It is for settings
-	// that do nothing in Kafka either without a feature that Moldau refuses, and for replication
-	// throttles, without which Kafka's tools could not reassign partitions.
+	// that do nothing in Kafka either without a feature that Moldau refuses.
 	Tolerated bool
 	// Update is Kafka's update mode.
 	Update UpdateMode

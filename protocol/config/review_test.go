@@ -183,7 +183,7 @@ func TestReviewBrokerSettings(t *testing.T) {
 		"listener.name.in.scram-sha.sasl.jaas.config=x;":  {config.Harmless, config.Harmless},
 		"listener.name.in.sasl.jaas.config=x;":            {config.Harmless, config.Harmless},
 		"sasl.jaas.config=x;":                             {config.Harmless, config.Harmless},
-		"leader.replication.throttled.rate=1000":          {config.Harmless, config.Harmless},
+		"leader.replication.throttled.rate=1000":          {silent, silent},
 		"transaction.partition.verification.enable=FALSE": {silent, silent},
 	} {
 		name, value, _ := strings.Cut(line, "=")

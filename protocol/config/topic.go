@@ -200,14 +200,12 @@ func topicSettings() []*SettingDefinition {
 			Doc: "Whether share groups may use the topic as their dead-letter topic.",
 		},
 		{
-			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Ignored,
+			Name: FollowerThrottledReplicas, Type: List, Default: "", Class: Works,
 			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: throttledReplicasValidator(),
-			Instead: noThrottle, Tolerated: true,
 		},
 		{
-			Name: "leader.replication.throttled.replicas", Type: List, Default: "", Class: Ignored,
+			Name: LeaderThrottledReplicas, Type: List, Default: "", Class: Works,
 			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: throttledReplicasValidator(),
-			Instead: noThrottle, Tolerated: true,
 		},
 		{
 			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: logPrefixedSynonym(IndexIntervalBytes),

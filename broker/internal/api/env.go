@@ -159,6 +159,7 @@ type ReplicaManager interface {
 	Moves() []replica.MoveProgress
 	MoveReplica(topic string, n int32, to *logdir.Dir) error
 	TrafficHistory() []replica.TrafficSample
+	Throttles() replica.Throttles
 }
 
 // brokerSettings returns the current settings of this broker.

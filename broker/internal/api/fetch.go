@@ -68,6 +68,7 @@ type fetchOperation struct {
 	// hadRefusal is true if this fetch has rejected any partition before reading it, for example
 	// because the broker did not know the topic yet.
 	hadRefusal bool
+	throttle   leaderThrottle
 
 	reads []partitionFetchState
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
@@ -81,6 +82,7 @@ type partitionFetchState struct {
 	out       fetchPartitionResult
 	span      logstore.BatchSpan
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
+	slowed    bool // The leader throttle has limited the read.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
 }
@@ -171,6 +173,7 @@ func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-passed:
+		case <-f.throttle.released():
 		case <-timer.C:
 			last = true
 		case <-f.call.Conn.Draining:
@@ -211,7 +214,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	allowed := f.call.Meter.RemainingFetchBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
-	enough = f.req.MaxWaitMillis <= 0
+	enough, f.throttle = f.req.MaxWaitMillis <= 0, leaderThrottle{}
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
@@ -226,7 +229,8 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		minOne = minOne && size == 0
 		left = max(0, left-size)
 		bytes += size + r.span.OmittedPartialBatchBytes()
-		enough = enough || r.out.code != 0 || r.out.diverging != nil
+		// More waiting would not give a slowed follower its minimum of bytes.
+		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.slowed && size > 0
 	}
 	return enough || readable == 0 || bytes >= min(f.minBytes, allowed)
 }
@@ -292,6 +296,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	}
 	if f.isFromFollower() {
 		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
+		if r.slowed = r.partition.SlowsFollower(time.Now(), f.replicaID, q.Offset); r.slowed {
+			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
+		}
 	}
 	res, err := r.partition.Read(time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
@@ -316,6 +323,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	// first read of each fetch.
 	r.readAgain = res.HasReadableRecords || res.OutOfSync || f.isFromFollower() && f.hadRefusal
 	r.span = res.Span
+	if r.slowed {
+		f.throttle.left -= r.span.Len()
+	}
 	if r.span.Len() > 0 {
 		r.out.records = r.span
 	}
@@ -351,6 +361,9 @@ func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) rpc.Re
 			f.env.Requests.CountError(f.call.Key, r.out.code)
 			if r.partition != nil {
 				r.partition.CountFetchTraffic(r.span.Len(), f.isFromFollower())
+				if f.isFromFollower() {
+					r.partition.ChargeLeaderThrottle(time.Now(), r.span.Len(), r.slowed)
+				}
 			}
 		}
 	}

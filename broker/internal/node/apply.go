@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // applyImagesLoop applies each published metadata image, in order.
@@ -47,6 +49,7 @@ func (b *brokerRole) applyImages() {
 		if d := im.DeltaFromPreviousImage(); d.Full || len(d.Brokers) > 0 {
 			b.updateFetcherEndpoints(im)
 		}
+		b.updateReplicationSettings(im)
 		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
 		// logged and the partition goes offline.
 		if old, ok := errors.AsType[*replica.StaleMetadataImageError](b.replicas.ApplyMetadataImage(im, n.live.TopicConfigs(im))); ok {
@@ -68,6 +71,14 @@ func (b *brokerRole) onListenersChanged() {
 	if registered, err := listenersToRegister(n.clients.list(), b.server.Load()); err == nil {
 		b.member.SetListeners(registered)
 	}
+}
+
+// updateReplicationSettings applies the settings of replication that can change at run time.
+func (b *brokerRole) updateReplicationSettings(im *controller.Image) {
+	v, throttles := b.node.live.Layers(im).BrokerSettingGetter(), b.replicas.Throttles()
+	throttles.Leader.SetRate(time.Now(), v.Int(config.LeaderThrottledRate))
+	throttles.Follower.SetRate(time.Now(), v.Int(config.FollowerThrottledRate))
+	b.fetchers.SetFetchersPerLeader(int(v.Int("num.replica.fetchers")))
 }
 
 // updateFetcherEndpoints gives the replica fetchers the addresses of the other brokers in im.

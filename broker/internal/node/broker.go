@@ -68,8 +68,8 @@ func (b *brokerRole) newBrokers() *peer.Brokers {
 func (b *brokerRole) createReplicas(context.Context) error {
 	n, s, send := b.node, b.node.Settings, b.node.control.Controller.Send
 	n.set(admin.Starting, "the controller")
-	fetch := s.Replication.Fetcher
-	fetch.Peers, fetch.Logger, fetch.BrokerEpoch = n.peers, n.Logger, b.epoch
+	fetch, throttles := s.Replication.Fetcher, replica.NewThrottles(s.Replication.ThrottleWindow)
+	fetch.Peers, fetch.Logger, fetch.BrokerEpoch, fetch.Throttle = n.peers, n.Logger, b.epoch, throttles.Follower
 	fetch.Peers.Dial = dialWithReadBuffer(n.Dial, s.Replication.ReceiveBufferBytes)
 	fetch.Level = func() metadata.VersionLevel { return n.images.Newest().MetadataVersion() }
 	b.fetchers = replication.NewFetcherManager(fetch)
@@ -85,6 +85,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		})
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
+		Throttles:       throttles,
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,

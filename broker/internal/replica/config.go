@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
@@ -23,6 +24,9 @@ type TopicConfig struct {
 	Rules batch.ValidationRules
 	// SchemaIDs says whether produced records must name a registered schema.
 	SchemaIDs SchemaIDConfig
+	// ThrottledLeaders and ThrottledFollowers are this broker's part of leader.replication.throttled.replicas
+	// and follower.replication.throttled.replicas.
+	ThrottledLeaders, ThrottledFollowers throttle.Replicas
 }
 
 // commitRequiresFlush reports whether records must be synced to disk before they are committed
@@ -75,6 +79,12 @@ func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 	}
 	c.Rules.Recompress, c.Rules.Codec, c.Rules.Level = compressionCodecAndLevel(v)
 	return c
+}
+
+// SetThrottledReplicas reads from a topic's settings which of its replicas on the broker are throttled.
+func (c *TopicConfig) SetThrottledReplicas(topicSettings map[string]string, broker int32) {
+	c.ThrottledLeaders = throttle.ParseReplicas(topicSettings[config.LeaderThrottledReplicas], broker)
+	c.ThrottledFollowers = throttle.ParseReplicas(topicSettings[config.FollowerThrottledReplicas], broker)
 }
 
 // zeroLimitToOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one

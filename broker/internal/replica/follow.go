@@ -8,6 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // NextFetchRequest returns the next fetch request to send to the leader. If ok is false, there is
@@ -50,6 +51,9 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 		p.leaderHighWatermark.Store(f.HighWatermark)
 	}
 	f.NoRoom = f.Records && p.admitLocked(now, len(records)) != nil
+	if p.owner.followerThrottled {
+		p.chargeThrottle(now, p.opt.Throttles.Follower, config.FollowerThrottledRate, len(records), p.IsSlowed())
+	}
 	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {

@@ -23,14 +23,16 @@ type Options struct {
 	// Metrics holds the metrics that the Manager updates. If it is nil, the Manager creates metrics
 	// that are not exported to Prometheus.
 	Metrics *Metrics
+	// Throttles limits the replicas that TopicConfig names. Default: no limits.
+	Throttles Throttles
 
 	// Propose is a callback that sends an ISR change to the controller. The response must be passed
 	// to Partition.OnAlterPartitionResponse. Propose runs under the partition's lock, so it must not
 	// block or call the partition's methods. If it is nil, no ISR changes are sent.
 	Propose func(*Partition, state.ISRProposal)
 	// Fetch is called when a follower replica may have a new fetch request to send. It runs under the
-	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR.
-	// If it is nil, followers do not fetch.
+	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR
+	// and IsSlowed. If it is nil, followers do not fetch.
 	Fetch func(*Partition)
 	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
 	// request to send. It runs under a partition's lock and must not block.
@@ -73,6 +75,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.IsCordoned == nil {
 		o.IsCordoned = func(*controller.Image, string) bool { return false }
+	}
+	if o.Throttles == (Throttles{}) {
+		o.Throttles = NewThrottles(0)
 	}
 	o.Timing = o.Timing.withDefaults()
 	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)

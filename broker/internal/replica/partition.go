@@ -47,6 +47,8 @@ type Partition struct {
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
+	leaderThrottled     atomic.Bool      // TopicConfig.ThrottledLeaders has this partition.
+	slowed              atomic.Bool      // See IsSlowed. It is changed only while p.owner is held.
 
 	// resignations counts how many times the replica has lost leadership. It is changed only
 	// while the mutex p.owner is held.
@@ -65,6 +67,8 @@ type Partition struct {
 		// named is the directory of this broker that the metadata names, and announced the one that it must
 		// name before a move can end. Both may be nil.
 		named, announced *logdir.Dir
+
+		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.
 	}
 }
 
@@ -79,6 +83,7 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	}
 	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
+	p.setThrottledLocked(cfg)
 	p.started.Store(log.StartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
 		Start: log.StartOffset(), End: log.EndPosition().Offset,
@@ -183,6 +188,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
 		}
+		eff.Fetch = eff.Fetch || was.Role == state.Follower && v.Role == state.Leader // Its fetcher must drop it.
 		if !slices.Equal(v.ISR, was.ISR) {
 			what |= changedISR
 		}
@@ -212,7 +218,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Metrics.ISRChanges.Inc()
 		p.opt.Propose(p, *eff.Propose)
 	}
-	if eff.Fetch && p.opt.Fetch != nil {
+	if (p.updateSlowedLocked(now) || eff.Fetch) && p.opt.Fetch != nil {
 		p.opt.Fetch(p)
 	}
 	if _, send := p.directoryToAssignLocked(); send && p.opt.AssignDirectory != nil {
@@ -375,6 +381,7 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	p.config.Store(cfg)
 	p.owner.Lock()
 	p.log.SetConfig(cfg.Log)
+	p.setThrottledLocked(cfg)
 	flush := !p.owner.closed && p.stepStateMachineLocked(now, state.ConfigChanged{Config: p.replicationConfig(cfg)}).Flush
 	p.owner.Unlock()
 	if flush {

@@ -73,6 +73,7 @@ type Replication struct {
 	Timing             replica.ReplicationTimeouts
 	Fetcher            replication.FetcherOptions
 	ReceiveBufferBytes int
+	ThrottleWindow     time.Duration // See throttle.NewLimiter.
 }
 
 // Requests holds the static settings of the request handlers.
@@ -137,6 +138,8 @@ func (s parser) parseComponents() {
 			PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
 		},
 		ReceiveBufferBytes: s.socketBufferBytes("replica.socket.receive.buffer.bytes"),
+		// The limit of a day keeps the duration from overflowing.
+		ThrottleWindow: time.Duration(min(v.Int("replication.quota.window.num")*v.Int("replication.quota.window.size.seconds"), 86400)) * time.Second,
 	}
 	s.parseAdmin()
 	s.parseController()

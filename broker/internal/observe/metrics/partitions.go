@@ -5,6 +5,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/observe/lag"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -103,4 +104,25 @@ func topicTrafficMetric(counter replica.TrafficCounterKind) metricSource {
 
 func brokerTrafficMetric(counter replica.TrafficCounterKind) metricSource {
 	return unlabeledBrokerMetric(func(s *scrapeState) int64 { return s.Broker.Replicas.BrokerTraffic()[counter].Load() })
+}
+
+func throttlesBySide(s *scrapeState) map[string]*throttle.Limiter {
+	t := s.Broker.Replicas.Throttles()
+	return map[string]*throttle.Limiter{"leader": t.Leader, "follower": t.Follower}
+}
+
+func emitThrottleRates(s *scrapeState, emit emitFunc) {
+	for side, l := range throttlesBySide(s) {
+		if rate := l.Rate(); rate != throttle.Unlimited {
+			emit(float64(rate), labelValues{side})
+		}
+	}
+}
+
+func emitThrottledBytes(s *scrapeState, emit emitFunc) {
+	for side, l := range throttlesBySide(s) {
+		totals := l.Totals()
+		emit(float64(totals.Charged), labelValues{side, "slowed"})
+		emit(float64(totals.Counted), labelValues{side, "in_sync"})
+	}
 }

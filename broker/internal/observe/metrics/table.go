@@ -47,7 +47,7 @@ func (m *metricDefinition) metricType() dto.MetricType {
 // table returns the definitions of all metrics. The list is built during the first scrape.
 var table = sync.OnceValue(func() []*metricDefinition {
 	return slices.Concat(
-		topicMetrics(), partitionMetrics(), replicationMetrics(), lagMetrics(),
+		topicMetrics(), partitionMetrics(), replicationMetrics(), moveMetrics(), lagMetrics(),
 		groupMetrics(), transactionMetrics(), controllerMetrics(), quorumMetrics(),
 		requestMetrics(), connectionMetrics(), quotaMetrics(), processMetrics(),
 	)
@@ -188,6 +188,28 @@ func replicationMetrics() []*metricDefinition {
 			from: dirMetric(func(d *logdir.Dir) float64 { return d.Usage().UntilFull.Seconds() }),
 		},
 		{own: "moldau_logstore_moves", help: "Replicas that are moving between data directories.", from: unlabeledBrokerMetric(countMoves)},
+	}
+}
+
+func moveMetrics() []*metricDefinition {
+	return []*metricDefinition{
+		{
+			own: "moldau_replica_reassigning_partitions", jmx: "kafka_server_replicamanager_reassigningpartitions",
+			help: "Partitions led by this broker whose replicas are being moved.",
+			from: partitionSumMetric(isLedByThisBroker, func(p scrapedPartition) int { return boolToInt(len(p.Adding)+len(p.Removing) > 0) }),
+		},
+		{
+			own: "moldau_replica_slowed_followers", help: "Followers here that are throttled and not in sync.",
+			from: partitionSumMetric(hasLocalReplica, func(p scrapedPartition) int { return boolToInt(p.replica.IsSlowed()) }),
+		},
+		{
+			own: "moldau_replica_throttle_bytes_per_second", help: "The replication throttle of the leaders or followers here; absent without one.",
+			from: labeledBrokerMetric(emitThrottleRates, "side"),
+		},
+		{
+			own: "moldau_replica_throttled_bytes_total", help: "Bytes that count towards a replication throttle. In-sync replicas are not slowed.",
+			from: labeledBrokerMetric(emitThrottledBytes, "side", "replicas"),
+		},
 	}
 }
 

@@ -2,7 +2,7 @@
 // from their leaders, and leaders ask the controller to change their in-sync replicas.
 //
 // Package replica/state decides which requests a replica needs. This package sends those requests and
-// delivers the responses. FetcherManager (fetchers.go) uses one goroutine and one connection per
-// leader broker, regardless of the number of partitions. ISRChangeSender (proposals.go) sends the ISR
-// changes, with at most one AlterPartition request in flight.
+// delivers the responses. FetcherManager (fetchers.go) uses num.replica.fetchers goroutines and
+// connections per leader broker, and as many again while throttled replicas catch up. ISRChangeSender
+// (proposals.go) sends the ISR changes, with at most one AlterPartition request in flight.
 package replication

@@ -32,10 +32,11 @@ const gather = 5 * time.Millisecond
 // firstBackoff is the initial retry delay after a failed request to the leader.
 const firstBackoff = 10 * time.Millisecond
 
-// fetcher replicates the partitions that this broker follows and that one other broker leads.
+// fetcher replicates some of the partitions that this broker follows and that one other broker leads.
 type fetcher struct {
+	source
+
 	opt      *FetcherOptions
-	leader   int32
 	stop     context.CancelFunc
 	answered instrument.RateMeter // Fetches that got a response.
 	wake     chan struct{}
@@ -44,7 +45,7 @@ type fetcher struct {
 		sync.Mutex
 
 		at     peer.Endpoint
-		news   map[*replica.Partition]struct{}
+		news   map[*replica.Partition]partitionNews
 		arrive context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
 	}
 
@@ -60,23 +61,30 @@ type fetcher struct {
 	stalls  stallLog
 }
 
-func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
+func newFetcher(opt *FetcherOptions, from source, at peer.Endpoint, stop context.CancelFunc) *fetcher {
 	f := &fetcher{
-		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: fetchsession.NewFollowerFetchSession(),
+		source: from, opt: opt, stop: stop, wake: make(chan struct{}, 1), session: fetchsession.NewFollowerFetchSession(),
 		parts: map[fetchsession.PartitionKey]*replica.Partition{}, asked: map[fetchsession.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
-		stalls:  stallLog{logger: opt.Logger, leader: leader, stalls: map[fetchsession.PartitionKey]stall{}},
+		stalls:  stallLog{logger: opt.Logger, leader: from.leader, stalls: map[fetchsession.PartitionKey]stall{}},
 	}
-	f.mu.at, f.mu.news = at, map[*replica.Partition]struct{}{}
+	f.mu.at, f.mu.news = at, map[*replica.Partition]partitionNews{}
 	return f
 }
 
-// notifyPartitionChanged tells the fetcher that the fetch state of p may have changed. arrives is true if p is
-// new to this fetcher.
-func (f *fetcher) notifyPartitionChanged(p *replica.Partition, arrives bool) {
+// partitionNews is what a fetcher learns about a partition.
+type partitionNews int8
+
+const (
+	changes partitionNews = iota // Its fetch state may have changed.
+	arrives
+	leaves
+)
+
+func (f *fetcher) notifyPartitionChanged(p *replica.Partition, news partitionNews) {
 	f.mu.Lock()
-	f.mu.news[p] = struct{}{}
-	if cut := f.mu.arrive; cut != nil && arrives {
+	f.mu.news[p] = news
+	if cut := f.mu.arrive; cut != nil && news == arrives {
 		f.mu.arrive = nil
 		time.AfterFunc(gather, func() { cut(errNews) })
 	}
@@ -116,8 +124,22 @@ func (f *fetcher) run(ctx context.Context) {
 			f.waitForWork(ctx, f.resume)
 			continue
 		}
-		f.fetch(ctx)
+		if bytes, wait := f.allowance(); bytes > 0 {
+			f.fetch(ctx, bytes)
+		} else {
+			f.waitForWork(ctx, time.Now().Add(wait))
+		}
 	}
+}
+
+// allowance returns the size limit of the next response. If it is 0, the fetcher must wait.
+func (f *fetcher) allowance() (bytes int32, wait time.Duration) {
+	limit := max(f.opt.MaxBytes, 1)
+	if !f.slowed {
+		return limit, 0
+	}
+	allowed, wait := f.opt.Throttle.Allowance(time.Now())
+	return min(limit, int32(allowed)), wait
 }
 
 // waitForWork waits until there is something to fetch.
@@ -163,11 +185,15 @@ func (f *fetcher) connect() bool {
 func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
 	f.mu.Lock()
 	news := f.mu.news
-	f.mu.news = map[*replica.Partition]struct{}{}
+	f.mu.news = map[*replica.Partition]partitionNews{}
 	f.mu.Unlock()
-	for p := range news {
+	for p, what := range news {
 		delete(f.paused, p)
-		f.updateSessionPartition(now, p)
+		if what == leaves {
+			f.stalls.forget(f.removeFromSession(p))
+		} else {
+			f.updateSessionPartition(now, p)
+		}
 	}
 	for p, until := range f.paused {
 		switch {
@@ -187,14 +213,8 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
 	want, retry, ok := p.NextFetchRequest(now)
 	if !ok || want.Leader != f.leader {
-		if f.parts[key] == p {
-			delete(f.parts, key)
-			delete(f.asked, key)
-			f.session.RemovePartition(key)
-		}
-		if p.LeaderAndISR().Leader != f.leader {
-			f.stalls.forget(key)
-		} else if retry.After(now) {
+		f.removeFromSession(p)
+		if retry.After(now) {
 			f.paused[p] = retry
 		}
 		return
@@ -206,8 +226,18 @@ func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
 	})
 }
 
+func (f *fetcher) removeFromSession(p *replica.Partition) fetchsession.PartitionKey {
+	key := fetchsession.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
+	if f.parts[key] == p {
+		delete(f.parts, key)
+		delete(f.asked, key)
+		f.session.RemovePartition(key)
+	}
+	return key
+}
+
 // fetch sends one Fetch request and delivers the response to the partitions.
-func (f *fetcher) fetch(ctx context.Context) {
+func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 	ctx, cut := context.WithCancelCause(ctx)
 	defer cut(nil)
 	f.mu.Lock()
@@ -217,7 +247,7 @@ func (f *fetcher) fetch(ctx context.Context) {
 	}
 	f.mu.arrive = cut
 	f.mu.Unlock()
-	resp, err := f.client.Do(ctx, f.buildFetchRequest())
+	resp, err := f.client.Do(ctx, f.buildFetchRequest(maxBytes))
 	if err == nil {
 		f.answered.Add(time.Now(), 1)
 	}
@@ -291,13 +321,13 @@ func (f *fetcher) maxWait() time.Duration {
 	return min(f.opt.MaxWait, max(time.Until(f.resume), 0)+time.Millisecond)
 }
 
-func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
+func (f *fetcher) buildFetchRequest(maxBytes int32) *kmsg.FetchRequest {
 	next := f.session.NextRequest()
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peer.ReplicaFetcherAPIVersion(f.opt.Level(), kmsg.Fetch)
 	req.ReplicaID = f.opt.NodeID
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, maxBytes
 	req.SessionID, req.SessionEpoch = next.SessionID, next.Epoch
 	topics := map[[16]byte]int{}
 	for _, part := range next.Parts {

@@ -30,7 +30,7 @@ func newUnansweredFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, 
 		go func() { _, _ = io.Copy(io.Discard, theirs) }() // Ends when the fetcher closes the connection.
 		return ours, nil
 	}
-	f := newFetcher(opt, 2, at, stop)
+	f := newFetcher(opt, source{leader: 2}, at, stop)
 	f.session.SetPartition(fetchsession.PartitionKey{TopicID: [16]byte{1}}, fetchsession.PartitionFetchParams{})
 	return f, dialed
 }
@@ -68,9 +68,9 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 		f, _ := newUnansweredFetcher(peer.Endpoint{Host: "leader", Port: 1}, stop)
 		f.connect()
 		defer f.client.Close()
-		f.notifyPartitionChanged(new(replica.Partition), true)
+		f.notifyPartitionChanged(new(replica.Partition), arrives)
 		began := time.Now()
-		f.fetch(ctx)
+		f.fetch(ctx, 1)
 		if d := time.Since(began); d > time.Second {
 			t.Errorf("the fetch took %v", d)
 		}
@@ -83,7 +83,7 @@ func TestFetchEndsWithThePauseOfAnotherPartition(t *testing.T) {
 		f.opt.MaxWait = 500 * time.Millisecond
 		for pause, want := range map[time.Duration]int32{-time.Second: 1, 10 * time.Millisecond: 11, time.Second: 500} {
 			f.resume = time.Now().Add(pause)
-			if got := f.buildFetchRequest().MaxWaitMillis; got != want {
+			if got := f.buildFetchRequest(1).MaxWaitMillis; got != want {
 				t.Errorf("with a pause of %v the fetch waits %d ms, want %d", pause, got, want)
 			}
 		}

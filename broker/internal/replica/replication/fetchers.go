@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -23,6 +24,8 @@ type FetcherOptions struct {
 	Level  func() metadata.VersionLevel
 	Peers  peer.Options
 	Logger *slog.Logger
+	// Throttle limits the fetches of the partitions that are slowed (replica.Partition.IsSlowed).
+	Throttle *throttle.Limiter
 
 	// MaxWait is how long a leader waits for new records. Kafka's
 	// replica.fetch.wait.max.ms.
@@ -39,8 +42,8 @@ type FetcherOptions struct {
 	Backoff time.Duration
 }
 
-// FetcherManager replicates partitions from their leaders. It runs one fetcher goroutine for each
-// leader broker. Any goroutine may call its methods.
+// FetcherManager replicates partitions from their leaders. It spreads the partitions of each source evenly
+// over some fetchers, each with a goroutine and a connection. Any goroutine may call its methods.
 type FetcherManager struct {
 	opt FetcherOptions
 	run sync.WaitGroup
@@ -49,57 +52,99 @@ type FetcherManager struct {
 		sync.Mutex
 
 		closed    bool
+		perSource int
 		endpoints map[int32]peer.Endpoint
-		leaders   map[int32]*fetcher
-		// at maps each partition to the fetcher that replicates it from its leader.
-		at map[*replica.Partition]*fetcher
+		fetchers  map[source][]*fetcher
+		at        map[*replica.Partition]*fetcher
+		load      map[*fetcher]int // The number of partitions of each fetcher that runs.
 	}
+}
+
+// source says which partitions can share a fetcher. Slowed replicas have their own fetchers, so that a
+// replica in the ISR waits neither for the throttle nor for their old records.
+type source struct {
+	leader int32
+	slowed bool
 }
 
 // NewFetcherManager returns a FetcherManager that has no broker addresses yet.
 func NewFetcherManager(o FetcherOptions) *FetcherManager {
 	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
 	f := &FetcherManager{opt: o}
-	f.mu.endpoints = map[int32]peer.Endpoint{}
-	f.mu.leaders = map[int32]*fetcher{}
-	f.mu.at = map[*replica.Partition]*fetcher{}
+	f.mu.perSource = 1
+	f.mu.fetchers, f.mu.at, f.mu.load = map[source][]*fetcher{}, map[*replica.Partition]*fetcher{}, map[*fetcher]int{}
 	return f
 }
 
 // OnPartitionChanged tells the fetchers that p has a new leader, or that the parameters of its next
 // fetch have changed. It does not block, so the caller may hold the partition's lock.
 func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
-	leader := p.LeaderAndISR().Leader
+	from := source{p.LeaderAndISR().Leader, p.IsSlowed()}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	was := f.mu.at[p]
-	if was != nil && was.leader == leader {
-		was.notifyPartitionChanged(p, false)
+	if was != nil && was.source == from {
+		was.notifyPartitionChanged(p, changes)
 		return
 	}
 	if was != nil {
-		was.notifyPartitionChanged(p, false) // The old fetcher will see the leader change and drop p.
-		delete(f.mu.at, p)
+		f.removeLocked(p, was)
 	}
-	if next := f.getOrStartFetcherLocked(leader); next != nil && leader != f.opt.NodeID {
-		f.mu.at[p] = next
-		next.notifyPartitionChanged(p, true)
+	if from.leader >= 0 && from.leader != f.opt.NodeID {
+		f.addLocked(p, from)
 	}
 }
 
-// getOrStartFetcherLocked finds or starts the fetcher of a leader.
-func (f *FetcherManager) getOrStartFetcherLocked(leader int32) *fetcher {
-	if leader < 0 || leader == f.opt.NodeID || f.mu.closed {
-		return nil
+// addLocked gives p to a new fetcher, or to the one with the fewest partitions.
+func (f *FetcherManager) addLocked(p *replica.Partition, from source) {
+	if f.mu.closed {
+		return
 	}
-	if have := f.mu.leaders[leader]; have != nil {
-		return have
+	var next *fetcher
+	have := f.mu.fetchers[from]
+	if len(have) > 0 {
+		next = slices.MinFunc(have, func(a, b *fetcher) int { return f.mu.load[a] - f.mu.load[b] })
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	next := newFetcher(&f.opt, leader, f.mu.endpoints[leader], stop)
-	f.mu.leaders[leader] = next
-	f.run.Go(func() { next.run(ctx) })
-	return next
+	if next == nil || f.mu.load[next] > 0 && len(have) < f.mu.perSource {
+		ctx, stop := context.WithCancel(context.Background())
+		started := newFetcher(&f.opt, from, f.mu.endpoints[from.leader], stop)
+		f.run.Go(func() { started.run(ctx) })
+		next, f.mu.fetchers[from] = started, append(have, started)
+	}
+	f.mu.at[p] = next
+	f.mu.load[next]++
+	next.notifyPartitionChanged(p, arrives)
+}
+
+// removeLocked takes p from its fetcher. That fetcher may still deliver a response, which the partition
+// ignores unless it continues the log.
+func (f *FetcherManager) removeLocked(p *replica.Partition, was *fetcher) {
+	was.notifyPartitionChanged(p, leaves)
+	delete(f.mu.at, p)
+	f.mu.load[was]--
+	// One connection to each leader stays, so that it is ready at the next election.
+	if have := f.mu.fetchers[was.source]; f.mu.load[was] == 0 && (was.slowed || len(have) > 1) {
+		was.stop()
+		delete(f.mu.load, was)
+		f.mu.fetchers[was.source] = slices.DeleteFunc(have, func(other *fetcher) bool { return other == was })
+	}
+}
+
+// SetFetchersPerLeader sets Kafka's num.replica.fetchers, at least 1, and spreads the partitions again.
+func (f *FetcherManager) SetFetchersPerLeader(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if n == f.mu.perSource {
+		return
+	}
+	f.mu.perSource = n
+	before := maps.Clone(f.mu.at)
+	for p, was := range before {
+		f.removeLocked(p, was)
+	}
+	for p, was := range before {
+		f.addLocked(p, was.source)
+	}
 }
 
 // SetBrokerAddresses sets the inter-broker addresses of the cluster's brokers.
@@ -107,34 +152,34 @@ func (f *FetcherManager) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.endpoints = maps.Clone(endpoints)
-	for id, leader := range f.mu.leaders {
-		leader.setAddress(endpoints[id])
+	for each := range f.mu.load {
+		each.setAddress(endpoints[each.leader])
 	}
 }
 
 // MinFetchRate returns the recent rate of the slowest fetcher, in fetches per second. It ignores
-// fetchers without partitions, and returns 0 if no fetcher has partitions.
+// fetchers that are slowed or have no partitions, and returns 0 if no other fetcher remains.
 func (f *FetcherManager) MinFetchRate(now time.Time) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	rates := map[*fetcher]float64{}
-	for _, leader := range f.mu.at {
-		if _, ok := rates[leader]; !ok {
-			rates[leader] = leader.answered.PerSecond(now)
+	var rates []float64
+	for each, partitions := range f.mu.load {
+		if partitions > 0 && !each.slowed {
+			rates = append(rates, each.answered.PerSecond(now))
 		}
 	}
 	if len(rates) == 0 {
 		return 0
 	}
-	return slices.Min(slices.Collect(maps.Values(rates)))
+	return slices.Min(rates)
 }
 
 // Close ends all fetchers.
 func (f *FetcherManager) Close() {
 	f.mu.Lock()
 	f.mu.closed = true
-	for _, leader := range f.mu.leaders {
-		leader.stop()
+	for each := range f.mu.load {
+		each.stop()
 	}
 	f.mu.Unlock()
 	f.run.Wait()

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -15,6 +16,9 @@ type followerFetchState struct {
 	// The leader's high watermark and log start offset, from the fetch response that is being
 	// appended.
 	leaderHW, leaderStart int64
+	// caughtUp is the last time at which the log had all records below leaderHW. It is zero after the
+	// replica has left the ISR.
+	caughtUp time.Time
 	// The log's end offset and last epoch before the current truncation. They are used to
 	// detect a truncation that changed nothing.
 	cutEnd   int64
@@ -47,6 +51,9 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 	eff := newEmptyEffects()
 	eff.View = true
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch || s.role != Follower
+	if s.isInSyncByMetadata() && !slices.Contains(a.ISR, s.node) {
+		s.fetch.caughtUp = time.Time{}
+	}
 	s.role = Follower
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
@@ -138,7 +145,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		eff.Append = true
 		return eff
 	}
-	s.adoptLeaderWatermarkAndLogStart(&eff)
+	s.adoptLeaderWatermarkAndLogStart(now, &eff)
 	return eff
 }
 
@@ -238,7 +245,7 @@ func (s *ReplicaStateMachine) onLeaderOffsetsReceived(now time.Time, ev LeaderOf
 	return eff
 }
 
-func (s *ReplicaStateMachine) onFollowerLogAppended(ev FollowerLogAppended) Effects {
+func (s *ReplicaStateMachine) onFollowerLogAppended(now time.Time, ev FollowerLogAppended) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower wrote up to %d, log ended at %d", ev.End, s.end))
 	}
@@ -246,7 +253,7 @@ func (s *ReplicaStateMachine) onFollowerLogAppended(ev FollowerLogAppended) Effe
 	s.end = ev.End
 	s.fetch.status = fetching
 	eff.Flush = s.needsFlush()
-	s.adoptLeaderWatermarkAndLogStart(&eff)
+	s.adoptLeaderWatermarkAndLogStart(now, &eff)
 	return eff
 }
 
@@ -264,8 +271,11 @@ func (s *ReplicaStateMachine) onFollowerAppendFailed(now time.Time, ev FollowerA
 
 // adoptLeaderWatermarkAndLogStart adopts the leader's high watermark and log start offset, but never moves
 // them beyond the end of the follower's log.
-func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(eff *Effects) {
+func (s *ReplicaStateMachine) adoptLeaderWatermarkAndLogStart(now time.Time, eff *Effects) {
 	s.adoptLeaderHighWatermark(eff)
+	if s.end >= s.fetch.leaderHW {
+		s.fetch.caughtUp = now
+	}
 	if s.loss == lacking && s.end >= s.fetch.leaderHW {
 		s.loss = copied
 	}

@@ -96,6 +96,8 @@ func (s *ReplicaStateMachine) setISR(isr []int32) {
 		if p := &s.followers[i]; slices.Contains(s.isr, p.ID) && !slices.Contains(isr, p.ID) {
 			// It must fetch again before it returns: the controller may have removed it for a loss of records.
 			p.HasEpoch = false
+			// And the high watermark must not wait while it copies what it has missed.
+			p.LastFetch, p.LastCaughtUp = time.Time{}, time.Time{}
 		}
 	}
 	s.isr = slices.Clone(isr)
@@ -162,7 +164,7 @@ func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogApp
 		// LastCaughtUp to now. The value may be old, because fetch sessions skip idle partitions and
 		// so did not update it.
 		for i := range s.followers {
-			if p := &s.followers[i]; p.End == s.end {
+			if p := &s.followers[i]; p.End == s.end && p.HasEpoch {
 				p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
 			}
 		}

@@ -164,7 +164,7 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	case LeaderOffsetsReceived:
 		return s.onLeaderOffsetsReceived(now, ev)
 	case FollowerLogAppended:
-		return s.onFollowerLogAppended(ev)
+		return s.onFollowerLogAppended(now, ev)
 	case FollowerAppendFailed:
 		return s.onFollowerAppendFailed(now, ev)
 	case LogTruncated:

@@ -1,6 +1,6 @@
 // Package dynamic finds the dynamic settings that a node does not apply. CheckChange lets AlterConfigs
 // refuse them. A Watcher reports those that are in the metadata log all the same: Apache Kafka or an
-// older release wrote them, or they are tolerated, like replication throttles.
+// older release wrote them, or they are tolerated.
 //
 // The table in protocol/config says which settings these are.
 package dynamic

@@ -85,7 +85,7 @@ func TestStartOnStoredSettings(t *testing.T) {
 }
 
 func TestEachFindingIsLoggedOnce(t *testing.T) {
-	const throttle = "leader.replication.throttled.replicas"
+	const tolerated = "local.retention.ms"
 	l := newForeignLog(t)
 	w, log := newWatcher(nil)
 	expect := func(im *controller.Image, want string) {
@@ -96,10 +96,10 @@ func TestEachFindingIsLoggedOnce(t *testing.T) {
 			t.Errorf("log %q, want one line with %q", got, want)
 		}
 	}
-	expect(l.set(controller.KindTopic, throttle+"=*", "a", "b", "c"), "topic a and 2 more")
+	expect(l.set(controller.KindTopic, tolerated+"=5", "a", "b", "c"), "topic a and 2 more")
 	expect(l.set(controller.KindTopic, "retention.ms=1", "a"), "")
-	expect(l.set(controller.KindTopic, throttle, "a"), "")
-	expect(l.set(controller.KindTopic, throttle+"=*", "a"), "not throttled")
+	expect(l.set(controller.KindTopic, tolerated, "a"), "")
+	expect(l.set(controller.KindTopic, tolerated+"=5", "a"), "no tiered storage")
 	l.set(controller.KindBroker, "listeners=A://:1", "1") // The watcher misses this image.
 	expect(l.set(controller.KindTopic, "retention.ms=2", "a"), "ERROR")
 }

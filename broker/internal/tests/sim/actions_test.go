@@ -36,6 +36,8 @@ var actions = map[coveragePoint]func(action){
 	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
 	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 
+	"throttled move": action.moveWithThrottle,
+
 	// The following actions are in voters_test.go.
 	"raise kraft.version": func(a action) { a.w.changeVoters(nil) },
 	"add voters":          action.addVoters,

@@ -291,6 +291,7 @@ func (w *simulation) runUntilHealthy() {
 		}
 		w.electWhereLastLeaderIsLost()
 		w.replaceLostVoters()
+		w.raiseLowThrottle()
 	}
 }
 

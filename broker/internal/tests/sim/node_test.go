@@ -136,6 +136,8 @@ type process struct {
 	confirmed bool // The broker has asked to be unfenced.
 	assigning bool // The broker is sending AssignReplicasToDirs requests.
 
+	throttleAlarms [partCount]*event // The next fetches of slowed followers.
+
 	checked         [partCount]verifyCursor
 	checkedMetadata verifyCursor
 }
@@ -225,6 +227,7 @@ func (p *process) loadReplicas() {
 		},
 		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
 		Leadership:      p.onLeadershipChange,
+		Throttles:       replica.NewThrottles(time.Second),
 	})
 	must(p.replicas.LoadLogs(p.ctx, p.image, p.w.topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
@@ -237,7 +240,7 @@ func (p *process) loadReplicas() {
 func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
-	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.w.topicConfig))
+	p.mustUnlessOffline(p.replicas.ApplyMetadataImage(im, p.applyThrottles(im)))
 	p.stepMarkerSender(marker.LeadersChangedEvent{})
 	p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 	if !p.confirmed && p.replicas.ConfirmStart() {

@@ -30,6 +30,7 @@ type readResult struct {
 type waitingFetch struct {
 	replica *replica.Partition
 	request replica.ReadRequest
+	end     int64 // Of the log, when the fetch began to wait.
 	expiry  *event
 	reply   func(*readResult)
 }
@@ -46,7 +47,7 @@ func (p *process) sendFollowerFetch(k partitionIndex) {
 	if !ok && retry.After(time.Now()) {
 		p.after(time.Until(retry), func() { p.sendFollowerFetch(k) })
 	}
-	if last := p.fetching[k]; !ok || last != nil && last.CurrentEpoch == f.CurrentEpoch {
+	if last := p.fetching[k]; !ok || last != nil && last.CurrentEpoch == f.CurrentEpoch || p.followerMustWait(k) {
 		return
 	}
 	p.fetching[k] = &f
@@ -113,7 +114,13 @@ func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply fu
 		reply(nil)
 		return
 	}
-	res := readReplica(r, req)
+	var res *readResult
+	var wait time.Duration
+	if req.Follower == nil {
+		res = readReplica(r, req)
+	} else {
+		res, wait = p.readForFollower(r, req)
+	}
 	if hole, ok := errors.AsType[*logstore.DamagedError](res.err); ok {
 		p.w.onReadRefused(p, k, hole)
 	}
@@ -123,7 +130,7 @@ func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply fu
 	}
 	req.Follower.Again = true
 	// The expiry event needs no action, because the event loop calls answerWaitingFetches after every event.
-	p.parked = append(p.parked, &waitingFetch{r, req, p.after(fetchWait, func() {}), reply})
+	p.parked = append(p.parked, &waitingFetch{r, req, res.End, p.after(wait, func() {}), reply})
 }
 
 // answerWaitingFetches answers each waiting fetch whose wait time has expired, or whose partition has a new
@@ -131,11 +138,12 @@ func (p *process) serveFetch(k partitionIndex, req replica.ReadRequest, reply fu
 func (p *process) answerWaitingFetches() {
 	now := p.w.now()
 	p.parked = slices.DeleteFunc(p.parked, func(f *waitingFetch) bool {
-		if now < f.expiry.at && f.replica.LogEndOffset() == f.request.Offset && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
+		if now < f.expiry.at && f.replica.LogEndOffset() == f.end && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
 			return false
 		}
 		f.expiry.cancel()
-		f.reply(readReplica(f.replica, f.request))
+		res, _ := p.readForFollower(f.replica, f.request)
+		f.reply(res)
 		return true
 	})
 }

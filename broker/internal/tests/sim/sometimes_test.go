@@ -39,6 +39,8 @@ var (
 	leaderFromELR        = newCoveragePoint("an eligible leader replica is elected")
 	lastLeaderElected    = newCoveragePoint("the last known leader is elected")
 	replicaMoved         = newCoveragePoint("a reassignment completes")
+	leaderSlowed         = newCoveragePoint("a leader holds records back for its throttle")
+	followerSlowed       = newCoveragePoint("a follower waits for its throttle")
 	lossReported         = newCoveragePoint("a replica reports lost records")
 	directoryClaimed     = newCoveragePoint("a replica claims its directory")
 	diskRolledBack       = newCoveragePoint("a disk is rolled back")
