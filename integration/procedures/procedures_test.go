@@ -65,6 +65,9 @@ var plays = map[string]struct {
 	"cluster.md: let controllers join by themselves":           {long, playAutoJoin},
 	"cluster.md: give a controller another address":            {quick, playNewControllerAddresses},
 
+	"data-centres.md: Three zones": {quick, playThreeZones},
+	"data-centres.md: Two sites":   {withJava, playTwoSites},
+
 	"operations.md: The admin listener":       {isolated, playAdminListener},
 	"operations.md: Health checks":            {quick, playRestartWithReadyz},
 	"operations.md: Logs":                     {isolated, playLogLevel},

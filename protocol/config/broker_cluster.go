@@ -8,6 +8,9 @@ const (
 	FollowerThrottledReplicas = "follower.replication.throttled.replicas"
 )
 
+// RackAwareSelector is the value of replica.selector.class that lets consumers read from followers (KIP-392).
+const RackAwareSelector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+
 // clusterSettings lists the settings of nodes, controllers and replication.
 func clusterSettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -234,9 +237,10 @@ func clusterSettings() []*SettingDefinition {
 			Doc: "How long a follower may lag before it leaves the in-sync replicas.",
 		},
 		{
-			Name: "replica.selector.class", Type: String, NoDefault: true, Class: Ignored,
-			Doc:     "The class that picks the replica a consumer reads from.",
-			Instead: "every consumer reads from the leader",
+			Name: "replica.selector.class", Type: String, NoDefault: true, Class: Works,
+			Doc:     "With " + RackAwareSelector + ", a consumer reads from a replica in its client.rack.",
+			Instead: "every consumer reads from the leader, because only Kafka's RackAwareReplicaSelector is built in",
+			Same:    []string{RackAwareSelector},
 		},
 		{
 			Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: "65536", Class: Works,

@@ -39,6 +39,8 @@ type HandlerEnv struct {
 	TokenSecret string
 	// FetchMaxBytes is Kafka's fetch.max.bytes, the limit for the records of one Fetch response.
 	FetchMaxBytes int
+	// ReadFromRack is true if replica.selector.class names Kafka's RackAwareReplicaSelector.
+	ReadFromRack bool
 	// AutoCreateTopics is Kafka's auto.create.topics.enable.
 	AutoCreateTopics bool
 	// NoConsumerProtocol and NoStreamsProtocol are set if group.coordinator.rebalance.protocols

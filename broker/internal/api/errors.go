@@ -82,7 +82,7 @@ func replicaErrorCode(err error) (int16, bool) {
 		return kerr.OffsetOutOfRange.Code, true
 	case isErrorOfType[*replica.SchemasUnavailableError](err): // Every producer retries after this code.
 		return kerr.NotEnoughReplicas.Code, true
-	case isErrorOfType[*replica.OffsetNotAvailableError](err):
+	case isErrorOfType[*replica.OffsetNotAvailableError](err), isErrorOfType[*replica.FollowerBehindError](err):
 		return kerr.OffsetNotAvailable.Code, true
 	case isErrorOfType[*replica.PolicyViolationError](err):
 		return kerr.PolicyViolation.Code, true

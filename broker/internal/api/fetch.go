@@ -33,7 +33,7 @@ func serveFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (rpc.Re
 	req := decoded.(*kmsg.FetchRequest)
 	f := &fetchOperation{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
 	f.initFromRequest()
-	poll, err := f.fetches.beginFetch(f.began, f.toSessionRequest(), f.isolation)
+	poll, err := f.fetches.beginFetch(f.began, f.toSessionRequest(), f.watchLevel())
 	if err != nil {
 		return f.encodeResponse(errorCodeOf(err), fetchsession.NoSession), nil
 	}
@@ -68,6 +68,7 @@ type fetchOperation struct {
 	// hadRefusal is true if this fetch has rejected any partition before reading it, for example
 	// because the broker did not know the topic yet.
 	hadRefusal bool
+	woken      bool // The fetch has waited at least once.
 	throttle   leaderThrottle
 
 	reads []partitionFetchState
@@ -167,6 +168,10 @@ func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 	defer timer.Stop()
 	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed
 	for {
+		if f.hasWatermarkNews() && time.Until(deadline) > watermarkDelay {
+			deadline = time.Now().Add(watermarkDelay)
+			timer.Reset(watermarkDelay)
+		}
 		// Release the records, because a waiting request must not keep files open.
 		f.releaseRecords()
 		last := false
@@ -184,6 +189,7 @@ func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		f.image = f.env.Image()
+		f.woken = true
 		if f.readPartitions(true, true) || last {
 			return nil
 		}
@@ -230,7 +236,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		left = max(0, left-size)
 		bytes += size + r.span.OmittedPartialBatchBytes()
 		// More waiting would not give a slowed follower its minimum of bytes.
-		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.slowed && size > 0
+		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.out.preferred >= 0 || r.slowed && size > 0
 	}
 	return enough || readable == 0 || bytes >= min(f.minBytes, allowed)
 }
@@ -300,6 +306,10 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 			f.throttle.limit(f.env.Replicas.Throttles().Leader, &q)
 		}
 	}
+	preferred, redirected := f.preferredReadReplica(r)
+	if redirected { // The read only checks the leader epoch and gets the offsets.
+		q.MaxBytes, q.MinOne, q.Isolation = 0, false, replica.Uncommitted
+	}
 	res, err := r.partition.Read(time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
 		// The process has too many open files. Each partition that returns records keeps a file open
@@ -313,7 +323,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		return
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
-	r.out.aborted = res.Aborted
+	r.out.aborted, r.out.preferred = res.Aborted, preferred
 	if res.Diverging != nil {
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}
 	}

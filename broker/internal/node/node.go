@@ -303,7 +303,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 	env := &api.HandlerEnv{
 		NodeID: s.NodeID, ClusterID: n.dir.Meta.ClusterID, Logger: n.Logger, LogLevel: n.LogLevel, Buffers: new(protocol.BufferPool),
 		TokenSecret: s.Controller.Tokens.Secret, FetchMaxBytes: s.Requests.FetchMaxBytes, AutoCreateTopics: s.Requests.AutoCreate,
-		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol,
+		NoConsumerProtocol: !s.Requests.ConsumerProtocol, NoStreamsProtocol: !s.Requests.StreamsProtocol, ReadFromRack: s.Requests.ReadFromRack,
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},

@@ -68,6 +68,14 @@ func (e *OffsetNotAvailableError) Error() string {
 	return fmt.Sprintf("high watermark %d has not reached %d, where the leader epoch began", e.HighWatermark, e.EpochStart)
 }
 
+// FollowerBehindError means that a consumer asks a follower for an offset that the leader may have, but
+// the follower has not copied yet. It maps to OFFSET_NOT_AVAILABLE (KIP-392).
+type FollowerBehindError struct{ Offset, End int64 }
+
+func (e *FollowerBehindError) Error() string {
+	return fmt.Sprintf("this follower has copied the log up to offset %d, and not yet to %d", e.End, e.Offset)
+}
+
 // PolicyViolationError means that DeleteRecords was rejected because the topic has
 // cleanup.policy=compact. It maps to POLICY_VIOLATION.
 type PolicyViolationError struct{ Topic string }

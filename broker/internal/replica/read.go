@@ -61,7 +61,7 @@ type ReadResult struct {
 // Read returns records for a consumer or a follower. It does not wait for new records.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, *logstore.DamagedError, logdir.ErrStalled,
+// *StaleBrokerEpochError, *FollowerBehindError, *logstore.DamagedError, logdir.ErrStalled,
 // and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
@@ -101,6 +101,10 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	// make a follower appear to lag.
 	end, hw, stable := p.log.EndPosition(), p.log.HighWatermark(), p.log.LastStablePosition()
 	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.StartOffset(), End: end.Offset}
+	if v := p.view.Load(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.leaderHighWatermark.Load()) {
+		// After OFFSET_OUT_OF_RANGE some clients give up their position, and then skip or repeat records.
+		return ReadResult{}, &FollowerBehindError{Offset: q.Offset, End: r.End}
+	}
 	if q.LastFetchedEpoch >= 0 {
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if !ok {
@@ -139,6 +143,18 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 	}
 	return r, nil
+}
+
+// PreferredReadReplica is state.ReplicaStateMachine.PreferredReadReplica. isNear runs under the
+// partition's lock, and must not block.
+func (p *Partition) PreferredReadReplica(offset int64, isNear func(id int32) bool) (id int32, ok bool) {
+	// Most consumers are where they belong, and must not wait for the lock of the producers.
+	if v := p.view.Load(); v.Role != state.Leader || isNear(v.Leader) || !slices.ContainsFunc(v.ISR, isNear) {
+		return -1, false
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.owner.state.PreferredReadReplica(offset, isNear)
 }
 
 // checkReadable returns an error if this replica may not serve a read in the given leader

@@ -44,7 +44,7 @@ func (p *Partition) addToTrafficCounter(counter TrafficCounterKind, n int) {
 // mean that the client's view of the partition is outdated.
 func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
-		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) {
+		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) && !isErrorOfType[*FollowerBehindError](err) {
 		p.addToTrafficCounter(counter, 1)
 	}
 }

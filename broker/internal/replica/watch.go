@@ -16,6 +16,9 @@ const (
 	// LogEnd lets a reader see all records up to the log end offset. Followers use this isolation
 	// level.
 	LogEnd
+	// LogEndAndWatermark is only for Partition.Watch. It is LogEnd for a follower that serves consumers,
+	// and so also waits for a new high watermark.
+	LogEndAndWatermark
 )
 
 // FetchWaiter lets one fetch session wait for changes in any number of partitions. Partition.Watch
@@ -158,6 +161,8 @@ var wakingChanges = [...]partitionChangeFlags{
 	Uncommitted: changedWatermark | changedRole,
 	Committed:   changedStable | changedRole,
 	LogEnd:      changedEnd | changedRole,
+
+	LogEndAndWatermark: changedEnd | changedWatermark | changedRole,
 }
 
 // rereadChanges lists the changes after which a fetch session must read the partition again. A new

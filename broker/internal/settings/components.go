@@ -81,7 +81,7 @@ type Requests struct {
 	FetchMaxBytes                     int
 	FetchSessions                     fetchsession.Config
 	ConsumerProtocol, StreamsProtocol bool
-	AutoCreate                        bool
+	AutoCreate, ReadFromRack          bool
 	// Partitions and Replicas apply to topics that are created automatically. As in Kafka, they are -1
 	// if this broker's settings lack them, and then the controller's settings apply.
 	Partitions int32
@@ -201,6 +201,7 @@ func (s parser) parseRequests() {
 		FetchSessions:    fetchsession.Config{Slots: cmp.Or(int(v.Int("max.incremental.fetch.session.cache.slots")), -1)},
 		ConsumerProtocol: slices.Contains(protocols, "consumer"), StreamsProtocol: slices.Contains(protocols, "streams"),
 		AutoCreate: v.Bool("auto.create.topics.enable"), Partitions: -1, Replicas: -1,
+		ReadFromRack: strings.TrimSpace(v("replica.selector.class")) == config.RackAwareSelector,
 	}
 	if s.Static["num.partitions"] != "" {
 		s.Requests.Partitions = s.Controller.NumPartitions

@@ -41,8 +41,8 @@ func TestParse(t *testing.T) {
 		"users in a cluster need a SASL listener": {
 			map[string]string{"process.roles": "broker", "controller.quorum.voters": "2@h:9093", "moldau.users": "a:b"}, "no listener uses SASL", "",
 		},
-		"the replica selector of compose files": {
-			map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"},
+		"a replica selector in Java": {
+			map[string]string{"replica.selector.class": "com.example.NearestSelector"},
 			"", "replica.selector.class has no effect in Moldau: every consumer reads from the leader",
 		},
 		"tiered storage": {

@@ -36,6 +36,8 @@ type PartitionToRead struct {
 	// Name is the topic name that FetchSession.ResolveTopicNames found for the topic id. It is empty
 	// if no name was found.
 	Name string
+	// SentHighWatermark is the high watermark that the session has last told its client, or -1.
+	SentHighWatermark int64
 }
 
 // PartitionsToRead returns the partitions that this fetch must read, in order. Call it again after
@@ -44,7 +46,7 @@ func (p *FetchContext) PartitionsToRead() []PartitionToRead {
 	entries := p.Session.orderedPartitionsToRead()
 	asks := make([]PartitionToRead, len(entries))
 	for i, e := range entries {
-		asks[i] = PartitionToRead{e, e.want, e.name}
+		asks[i] = PartitionToRead{e, e.want, e.name, e.highWatermark}
 	}
 	return asks
 }

@@ -13,6 +13,8 @@ type LeaderAndISR struct {
 	Adding         []int32
 	// ISR lists the committed in-sync replicas; nil at a follower.
 	ISR []int32
+	// InSync is true if the newest metadata has this broker in the ISR.
+	InSync bool
 	// EpochStart is the end of the log when the leader epoch began; -1 at a follower.
 	EpochStart int64
 }
@@ -24,7 +26,7 @@ func (s *ReplicaStateMachine) LeaderAndISR() *LeaderAndISR {
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
 		Replicas: s.known.Replicas, Adding: s.known.Adding,
-		ISR: slices.Clone(s.isr), EpochStart: s.epochStart,
+		ISR: slices.Clone(s.isr), InSync: s.isInSyncByMetadata(), EpochStart: s.epochStart,
 	}
 }
 

@@ -186,17 +186,38 @@ type consumer struct {
 	part      partitionIndex
 	isolation replica.IsolationLevel
 	position  int64
+	follower  int32 // The node to which the leader has sent the consumer (KIP-392); 0 if there is none.
 }
 
 func (c *consumer) poll() {
-	req := replica.ReadRequest{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation}
-	callNode(c.w.clients, c.w.findLeader(c.part), requestTraffic, func(at *process, reply func(*readResult)) {
+	req := replica.ReadRequest{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation, AnyReplica: true}
+	// Each node is a rack. The consumer changes its rack often, and rack 0 has no node.
+	node, rack := c.follower, c.w.rand.Int32N(nodeCount+1)
+	if node == 0 {
+		node = c.w.findLeader(c.part)
+	}
+	callNode(c.w.clients, node, requestTraffic, func(at *process, reply func(*readResult)) {
+		if r := at.replica(c.part); r != nil {
+			if id, ok := r.PreferredReadReplica(req.Offset, func(id int32) bool { return id == rack }); ok {
+				reply(&readResult{preferred: id})
+				return
+			}
+		}
 		at.serveFetch(c.part, req, reply)
 	}, func(res *readResult) {
+		pause := c.w.randomDuration(time.Second)
 		if res != nil {
 			c.processFetchResult(res)
 		}
-		c.w.clients.after(c.w.randomDuration(time.Second), c.poll)
+		switch {
+		case res != nil && res.preferred > 0:
+			c.follower, pause = res.preferred, 0
+		case res == nil || res.err != nil || c.w.rand.IntN(4) == 0: // A client forgets the follower after a while.
+			c.follower = 0
+		case c.follower > 0 && len(res.records) > 0:
+			c.w.countCoverage(readFromFollower)
+		}
+		c.w.clients.after(pause, c.poll)
 	})
 }
 

@@ -22,8 +22,9 @@ import (
 type readResult struct {
 	replica.ReadResult
 
-	records []byte
-	err     error
+	preferred int32 // The follower from which the consumer should read; 0 if there is none.
+	records   []byte
+	err       error
 }
 
 // waitingFetch is a follower's fetch that waits for records at the leader.
@@ -155,7 +156,7 @@ func readReplica(r *replica.Partition, req replica.ReadRequest) *readResult {
 	if len(records) > 0 {
 		must(res.Span.CopyTo(records))
 	}
-	return &readResult{res, records, err}
+	return &readResult{ReadResult: res, records: records, err: err}
 }
 
 // splitBatches returns the complete batches at the start of records. It ignores a partial batch at the end.

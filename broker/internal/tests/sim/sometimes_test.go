@@ -23,6 +23,7 @@ var (
 	txnCommitted         = newCoveragePoint("a transaction is committed")
 	offsetCommitted      = newCoveragePoint("a group's offset is committed")
 	abortedSkipped       = newCoveragePoint("a consumer skips an aborted batch")
+	readFromFollower     = newCoveragePoint("a consumer reads from a follower")
 	producerFenced       = newCoveragePoint("a producer is fenced")
 	duplicateAtNewLeader = newCoveragePoint("a new leader recognizes a duplicate")
 	tooFewReplicas       = newCoveragePoint("a produce finds too few replicas")
