@@ -127,8 +127,9 @@ func (st *eventHandler) sendBeginQuorumEpoch() {
 	}
 }
 
-// sendLeaderDiscoveryFetch sends a Fetch to a random bootstrap server, to learn from the response
-// which node is the leader. If there are no bootstrap servers, it asks a random voter.
+// sendLeaderDiscoveryFetch sends a Fetch to a random bootstrap server or voter, to learn from the response
+// which node is the leader. Kafka asks only the bootstrap servers, so its nodes are lost if these have all
+// stopped being voters.
 func (st *eventHandler) sendLeaderDiscoveryFetch() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {
@@ -136,11 +137,9 @@ func (st *eventHandler) sendLeaderDiscoveryFetch() {
 			nodes = append(nodes, Peer{int32(-2 - i), at})
 		}
 	}
-	if len(nodes) == 0 {
-		for _, v := range st.Voters().Voters {
-			if v.ID != st.cfg.Replica.ID {
-				nodes = append(nodes, Peer{v.ID, st.findControllerEndpoint(v.Endpoints)})
-			}
+	for _, v := range st.Voters().Voters {
+		if at := st.findControllerEndpoint(v.Endpoints); v.ID != st.cfg.Replica.ID && !slices.Contains(st.cfg.Bootstrap, at) {
+			nodes = append(nodes, Peer{v.ID, at})
 		}
 	}
 	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.canSendRequestTo(p.ID) })

@@ -26,8 +26,8 @@ type Config struct {
 	// StaticVoters are the nodes of controller.quorum.voters, without directory ids. They are
 	// used as long as neither the log nor a snapshot contains a voter set.
 	StaticVoters []metadata.VoterNode
-	// Bootstrap lists the addresses in controller.quorum.bootstrap.servers. If the list is empty, the
-	// node asks the static voters who the leader is.
+	// Bootstrap lists the addresses in controller.quorum.bootstrap.servers. The node asks them, and
+	// the voters, who the leader is.
 	Bootstrap []Endpoint
 	// Listener is the name of the listener that this node uses to connect to the controllers. It is
 	// the first entry of controller.listener.names.
