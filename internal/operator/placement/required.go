@@ -1,0 +1,113 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// meetGoal makes the changes that the goal requires of one partition. If that is impossible, it
+// changes nothing and returns the reason.
+func (d *draft) meetGoal(p *draftPartition) (refusal string) {
+	factor := cmp.Or(d.goal.Factors[p.Topic], len(p.Replicas))
+	if p.Moving || factor == len(p.Replicas) && len(Without(p.Replicas, d.goal.Leave...)) == factor {
+		return ""
+	}
+	refusal = d.chooseReplicas(p, factor)
+	if p.free = refusal == ""; !p.free {
+		d.assign(p, slices.Clone(p.Replicas))
+	}
+	return refusal
+}
+
+func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
+	switch {
+	case p.Leader < 0:
+		return fmt.Sprintf("it has no leader to copy from; start one of the brokers %v", p.Replicas)
+	case factor < len(p.Replicas) && factor < p.MinISR:
+		return fmt.Sprintf("%d replicas are fewer than its min.insync.replicas of %d; lower that setting first", factor, p.MinISR)
+	}
+	// A cordoned broker loses its replica too, because the controller refuses a move that names it.
+	d.assign(p, slices.DeleteFunc(Without(p.to, d.goal.Leave...), func(id int32) bool { return d.brokers[id].Cordoned }))
+	for len(p.to) > factor {
+		d.assign(p, Without(p.to, d.leastNeeded(p)))
+	}
+	for _, id := range p.to {
+		if !d.brokers[id].Up {
+			return fmt.Sprintf("its replica on broker %d is down, so a move could not end; start that broker, or remove it too", id)
+		}
+	}
+	if len(d.targets) < factor {
+		return fmt.Sprintf("it needs %d brokers, and only %d are up, stay and are not cordoned", factor, len(d.targets))
+	}
+	var full *draftBroker // A broker that would have been the best choice.
+	for len(p.to) < factor {
+		candidates := d.rankTargets(p)
+		i := slices.IndexFunc(candidates, func(b *draftBroker) bool { return b.hasRoomFor(p) })
+		if i != 0 {
+			full = candidates[0]
+		}
+		if i < 0 || i > 0 && slices.Contains(d.goal.Successors, full.ID) {
+			return describeFullDisk(p, full)
+		}
+		d.assign(p, append(p.to, candidates[i].ID))
+	}
+	before, after := d.racksOf(p.Replicas), d.racksOf(p.to)
+	switch {
+	case d.goal.IgnoreRacks || len(after) >= min(len(before), factor):
+		return ""
+	case full != nil && !slices.Contains(after, full.Rack):
+		return describeFullDisk(p, full)
+	}
+	return fmt.Sprintf("it is in the racks %q, and would be only in %q; add a broker in another rack, or use --ignore-racks", before, after)
+}
+
+func describeFullDisk(p *draftPartition, b *draftBroker) string {
+	return fmt.Sprintf("its %s would fill the disk of broker %d, which has %s free, gets %s of other partitions and must keep %s free",
+		FormatBytes(p.Bytes), b.ID, FormatBytes(b.FreeBytes), FormatBytes(b.incoming), FormatBytes(b.reserve()))
+}
+
+// leastNeeded returns the replica that a partition gives up when its replication factor falls.
+func (d *draft) leastNeeded(p *draftPartition) int32 {
+	return slices.MaxFunc(p.to, func(x, y int32) int {
+		a, b := d.brokers[x], d.brokers[y]
+		return cmp.Or(
+			toInt(b.Up)-toInt(a.Up),
+			d.countInRack(p.to, a.Rack)-d.countInRack(p.to, b.Rack),
+			toInt(slices.Contains(p.ISR, y))-toInt(slices.Contains(p.ISR, x)),
+			p.compareLoad(a, b),
+		)
+	})
+}
+
+// rankTargets returns the brokers that could get another replica of a partition, the best first.
+func (d *draft) rankTargets(p *draftPartition) []*draftBroker {
+	candidates := slices.DeleteFunc(slices.Clone(d.targets), func(b *draftBroker) bool { return slices.Contains(p.to, b.ID) })
+	slices.SortStableFunc(candidates, func(a, b *draftBroker) int {
+		return cmp.Or(
+			d.countInRack(p.to, a.Rack)-d.countInRack(p.to, b.Rack),
+			toInt(slices.Contains(d.goal.Successors, b.ID))-toInt(slices.Contains(d.goal.Successors, a.ID)),
+			p.compareLoad(a, b),
+		)
+	})
+	return candidates
+}
+
+// spreadRacks moves replicas from a rack that has several of a partition to a rack that has at least
+// two fewer. It reports whether it has changed the plan.
+func (d *draft) spreadRacks() (changed bool) {
+	for _, p := range d.partitions {
+		if !p.free || len(d.racksOf(p.to)) == len(p.to) {
+			continue
+		}
+		a := d.brokers[d.leastNeeded(p)]
+		for _, b := range d.rankTargets(p) {
+			if d.countInRack(p.to, b.Rack)+1 < d.countInRack(p.to, a.Rack) && d.mayShift(p, a, b) {
+				d.shift(p, a, b)
+				changed = true
+				break
+			}
+		}
+	}
+	return changed
+}
