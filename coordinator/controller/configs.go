@@ -271,7 +271,7 @@ type resourceConfigChange struct {
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
 // applied atomically. Changes to broker loggers are handled by the brokers, not here.
-func (s *Shard) incrementalAlterConfigs(_ *handlerContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (s *Shard) incrementalAlterConfigs(st *handlerContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
@@ -290,6 +290,7 @@ func (s *Shard) incrementalAlterConfigs(_ *handlerContext, req *kmsg.Incremental
 	if req.ValidateOnly {
 		return nil, resp
 	}
+	watchTemporaryThrottles(st, recs)
 	return recs, resp
 }
 

@@ -217,6 +217,8 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 		recs = s.electUncleanLeaders()
 	case tokenExpiryTimerKey:
 		recs = s.removeExpiredTokens(st)
+	case throttleTimerKey:
+		recs = s.deleteTemporaryThrottles(st)
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
 	}
@@ -249,6 +251,9 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	}
 	if s.cfg.UncleanInterval > 0 {
 		st.setTimer(uncleanElectionTimerKey{}, call.Now.Add(s.cfg.UncleanInterval))
+	}
+	if len(s.temporaryThrottles()) > 0 {
+		st.setTimer(throttleTimerKey{}, call.Now.Add(throttleGrace))
 	}
 	if s.cfg.Tokens.Secret != "" {
 		st.setTimer(tokenExpiryTimerKey{}, call.Now.Add(s.cfg.Tokens.CheckInterval))
