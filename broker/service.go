@@ -29,8 +29,8 @@ type Service struct {
 	Start func(ClientAccess) (handler http.Handler, loop func(context.Context))
 }
 
-// ClientAccess is what a node gives to a Service. It grants no access rights: the service connects, logs
-// in and is authorized like any other Kafka client. All services use the listener that the setting
+// ClientAccess is what a node gives to a Service. Only NodeLogin grants access rights. Otherwise the service
+// connects, logs in and is authorized like any other Kafka client. All services use the listener that the setting
 // moldau.console.listener names, by default the most secure one.
 type ClientAccess struct {
 	ID       int32
@@ -43,6 +43,8 @@ type ClientAccess struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// SASLMechanisms lists the SASL mechanisms of the listener. It is empty if it does not use SASL.
 	SASLMechanisms []string
+	// NodeLogin lets a service act with the rights of the node. Use it only for work that no user asks for.
+	NodeLogin func() (NodeLogin, error)
 	// CredentialVersion returns a text that changes when a password of the user is set or deleted.
 	CredentialVersion func(user string) string
 	// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy.
@@ -53,6 +55,10 @@ type ClientAccess struct {
 	// Traffic returns samples of the node's traffic counters from the last ten minutes, oldest first.
 	Traffic func() []TrafficSample
 }
+
+// NodeLogin connects a Kafka client to the inter-broker listener as the node: Address is the HOST:PORT to
+// bootstrap from, Dial adds TLS, and SASL is the mechanism to log in with, or nil.
+type NodeLogin = node.NodeLogin
 
 // TrafficSample is a reading of a node's cumulative traffic counters: BytesIn, RecordsIn and
 // BytesOut. Its field At is the time of the reading.

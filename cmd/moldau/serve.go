@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/internal/service/balancer"
 	"github.com/moldau-broker/moldau/internal/service/console"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -191,7 +192,7 @@ func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, ad
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	cfg := broker.Config{Services: []broker.Service{console.Service(version)}, Registry: registry.Start}
+	cfg := broker.Config{Services: []broker.Service{console.Service(version), balancer.Service()}, Registry: registry.Start}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,6 +29,8 @@ type Client struct {
 	Timeout time.Duration
 	// QuorumTimeout is how long Health waits for the active controller. 0 means 5 seconds.
 	QuorumTimeout time.Duration
+
+	preferred atomic.Pointer[int32] // See PreferConnectedBroker.
 }
 
 // NewClient returns a client. It connects when the first request is sent.

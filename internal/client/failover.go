@@ -18,6 +18,14 @@ import (
 // sendToAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
 // tries the other known brokers.
 func sendToAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+	if id := cl.preferred.Load(); id != nil {
+		ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+		defer cancel()
+		if answer, err := cl.Raw.Broker(int(*id)).RetriableRequest(ctx, req); err == nil {
+			return answer.(R), nil
+		}
+		cl.preferred.Store(nil)
+	}
 	resp, err := SendRequest[R](ctx, cl, req)
 	if !isNetworkError(err) {
 		return resp, err

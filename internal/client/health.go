@@ -33,6 +33,9 @@ type Health struct {
 	QuorumError string               `json:"quorum_error,omitempty"`
 	Nodes       []NodeStatus         `json:"nodes"`    // Sorted by node id.
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
+	Moves       []MoveProgress       `json:"moves"`    // Empty if the user may not describe the cluster.
+	// Risks says why a cluster without problems only looks well: it would not survive the loss of a node.
+	Risks []string `json:"risks"`
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 }
@@ -74,21 +77,12 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 		return nil, err
 	}
 	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
+	h.Moves, h.Risks = []MoveProgress{}, []string{}
 	nodes := nodeStatusByID{}
 	for _, b := range m.Brokers {
 		n := nodes.getOrCreate(b.NodeID)
 		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), stringOrEmpty(b.Rack)
 	}
-	for _, t := range m.Topics {
-		for _, p := range t.Partitions {
-			nodes.incrementReplicaCounts(p)
-			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
-		}
-	}
-	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
-		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
-		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
 
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(cl.QuorumTimeout, quorumSilence))
 	defer cancel()
@@ -96,16 +90,62 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	case err == nil:
 		h.Quorum = q
 		nodes.addQuorumMembers(q)
+		if moves, err := cl.ListReassignments(ctx); err == nil { // Otherwise moving partitions count as under-replicated.
+			h.Moves = cl.MeasureMoves(ctx, moves)
+		}
 	case errors.Is(err, kerr.ClusterAuthorizationFailed) || IsUnsupportedAPIError(err):
 		h.QuorumError = err.Error()
 	default:
 		h.NoQuorum = true
 		h.QuorumError = "no active controller answers, so the rest may be out of date; a majority of the controllers must run"
 	}
+	h.addPartitions(m.Topics, nodes)
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		h.Nodes = append(h.Nodes, *nodes[id])
 	}
+	h.addRisks(m.Topics)
 	return h, nil
+}
+
+// addPartitions counts the replicas of the nodes, and lists the partitions with problems.
+func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeStatusByID) {
+	adding := map[TopicPartition][]int32{}
+	for _, m := range h.Moves {
+		adding[m.TopicPartition()] = m.Adding
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			nodes.incrementReplicaCounts(p)
+			// A replica that a move still fills is not missing.
+			p.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
+				return slices.Contains(adding[TopicPartition{stringOrEmpty(t.Topic), p.Partition}], id) && !slices.Contains(p.ISR, id)
+			})
+			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
+		}
+	}
+	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
+		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
+		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+}
+
+// addRisks looks for what a cluster keeps from its time as a single node. A cluster with fewer than three
+// nodes cannot survive every loss anyway, so it has no risks.
+func (h *Health) addRisks(topics []kmsg.MetadataResponseTopic) {
+	const mend = "; `moldau cluster grow` changes that"
+	if len(h.Nodes) < 3 {
+		return
+	}
+	if h.Quorum != nil && len(h.Quorum.CurrentVoters) < 3 {
+		h.Risks = append(h.Risks, fmt.Sprintf("only %d of %d nodes vote, so the loss of one voter stops all elections%s", len(h.Quorum.CurrentVoters), len(h.Nodes), mend))
+	}
+	for _, t := range topics {
+		isSingle := func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 1 }
+		if t.IsInternal && h.Brokers > 1 && slices.ContainsFunc(t.Partitions, isSingle) {
+			h.Risks = append(h.Risks, stringOrEmpty(t.Topic)+" has one replica, so the loss of one broker stops the clients that need it"+mend)
+		}
+	}
+	slices.Sort(h.Risks)
 }
 
 // ProbeBrokers marks the brokers that the metadata lists as up, but that do not answer. The metadata lists

@@ -71,11 +71,7 @@ type OffsetLookupResult struct {
 func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPartition, timestamp int64) (map[TopicPartition]OffsetLookupResult, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
-	byTopic := map[string][]int32{}
-	for _, p := range partitions {
-		byTopic[p.Topic] = append(byTopic[p.Topic], p.Partition)
-	}
-	for topic, numbers := range byTopic {
+	for topic, numbers := range GroupByTopic(partitions) {
 		rt := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {
 			rp := kmsg.NewListOffsetsRequestTopicPartition()

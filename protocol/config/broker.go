@@ -122,6 +122,13 @@ const (
 	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
 )
 
+// Names of the settings of the balancer.
+const (
+	Balancer             = "moldau.balancer"
+	BalancerReplaceAfter = "moldau.balancer.replace.after.ms"
+	BalancerThrottle     = "moldau.balancer.throttle"
+)
+
 // moldauOnlySettings lists the settings that only Moldau has.
 func moldauOnlySettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -155,6 +162,19 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: AdminHosts, Type: List, Default: "", Class: Works,
 			Doc: "Further public host names under which the admin listener serves metrics. *.example.com allows a domain, and * all names.",
+		},
+		{
+			Name: Balancer, Type: String, Default: "off", Class: Works,
+			Doc:   "With auto, the cluster fills new brokers and replaces the replicas of brokers that are gone. Give all brokers the same value.",
+			check: enumValidator("off", "auto"),
+		},
+		{
+			Name: BalancerReplaceAfter, Type: Long, Default: "1800000", Class: Works,
+			Doc: "How long a broker must be down before the balancer replaces its replicas.", check: minValidator(0),
+		},
+		{
+			Name: BalancerThrottle, Type: Long, Default: "52428800", Class: Works,
+			Doc: "How many bytes a second each broker copies for the balancer; 0 means no limit.", check: minValidator(0),
 		},
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,

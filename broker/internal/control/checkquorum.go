@@ -74,7 +74,7 @@ func (p *Plane) checkVotersMatchQuorum(ctx context.Context) error {
 	}
 	for _, v := range st.Voters {
 		if v.ID == p.dir.Meta.NodeID && v.DirectoryID != p.dir.Meta.DirectoryID && !p.settings.Quorum.AutoJoin {
-			p.log.Error("this controller has a new disk and does not vote: run kafka-metadata-quorum remove-controller "+
+			p.log.Error("this controller has a new disk and does not vote: run moldau cluster replace, or kafka-metadata-quorum remove-controller "+
 				"with the old directory id, then add-controller",
 				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])))
 		}

@@ -32,6 +32,7 @@ type ClientAccess struct {
 	Address           func() (string, error)
 	Dial              func(ctx context.Context, network, address string) (net.Conn, error)
 	SASLMechanisms    []string
+	NodeLogin         func() (NodeLogin, error)
 	CredentialVersion func(user string) string
 	IsLocalRequest    func(*http.Request) bool
 	Registry          func() http.Handler
@@ -46,7 +47,7 @@ func (n *Node) startServices(context.Context) error {
 		l := n.Settings.ServiceListener
 		d := serviceDialer{listener: l, bound: n.ListenerAddr, dial: n.Dial, security: n.security}
 		access := ClientAccess{
-			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Address: d.address, Dial: d.dialBroker,
+			ID: n.Settings.NodeID, Settings: n.Settings.Values, Logger: n.Logger, Address: d.address, Dial: d.dialBroker, NodeLogin: n.nodeLogin,
 			Traffic: n.broker.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
 			Registry:          n.registry.handler,
 			CredentialVersion: func(user string) string { return credentialVersion(n.images.Newest(), user) },

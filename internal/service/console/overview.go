@@ -60,6 +60,7 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 		v.renderThroughputSection(throughput),
 		ui.Section("Nodes", nodes),
 		renderDisksSection(disks),
+		renderMovesSection(health.Moves),
 		g.If(len(shown) > 0, ui.Section("Partitions that need attention", g.Group{problems, pageLinks})),
 		renderQuorumSection(health.Quorum),
 	)}}, nil
@@ -85,6 +86,9 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 	}
 	addIf(health.OfflineReplicas > 0, ui.Warning, ui.FormatCountWithNoun(health.OfflineReplicas, "replica")+" of running brokers cannot lead.")
 	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.FormatCountWithNoun(health.UnderReplicated, "partition")+".")
+	for _, risk := range health.Risks {
+		addIf(true, ui.Warning, "The cluster only looks well: "+strings.ReplaceAll(risk, "`", "")+".")
+	}
 	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
 	return notices
 }

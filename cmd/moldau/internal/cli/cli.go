@@ -6,7 +6,7 @@
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
-// setting does not exist.
+// setting does not exist, 4 a cluster only looks well.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
 // kafkatools.
@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
@@ -33,6 +34,7 @@ const (
 	ExitFailed   = 1
 	ExitUsage    = 2
 	ExitNotThere = 3
+	ExitAtRisk   = 4
 )
 
 // UsageError means that the command line is wrong.
@@ -60,6 +62,12 @@ func ExitCode(err error) int {
 	}
 	if _, ok := errors.AsType[*NotFoundError](err); ok {
 		return ExitNotThere
+	}
+	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
+		return ExitNotThere
+	}
+	if errors.Is(err, errOnlyLooksWell) {
+		return ExitAtRisk
 	}
 	return ExitFailed
 }

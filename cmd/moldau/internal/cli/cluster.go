@@ -11,20 +11,37 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator/placement"
 )
 
-// shownProblems limits how many unhealthy partitions are printed, so that the table of nodes
+// shownRows limits how many partitions are printed, so that the table of nodes
 // does not scroll off the screen.
-const shownProblems = 20
+const shownRows = 20
 
 func clusterCommand(a *app) *cobra.Command {
+	c := newStatusCommand(a, false)
+	c.Use, c.Short = "cluster", "Show a cluster, and grow, balance or shrink it"
+	c.Long = "Without a command, this is `moldau cluster status`, except that a cluster that only looks\n" +
+		"well has the exit code 0. The commands that change a cluster show a preview, and act only\n" +
+		"with --apply. You can interrupt them and run them again. See docs/guide/cluster.md."
+	c.Args = newParentCommand("", "").Args
+	c.AddCommand(newStatusCommand(a, true), disksCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
+		removeCommand(a), replaceCommand(a), setReplicationCommand(a))
+	return c
+}
+
+// errOnlyLooksWell is the error of a cluster that works, but would not survive the loss of a node.
+var errOnlyLooksWell = errors.New("the cluster only looks well")
+
+func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 	var watch bool
 	var interval time.Duration
 	c := &cobra.Command{
-		Use: "cluster", Short: "Show the nodes, the quorum and partitions with problems", Args: requireArgs(),
-		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, and the\n" +
-			"partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
-			"have an offline replica (it cannot lead). The exit code is 1 if the cluster has a problem.",
+		Use: "status", Short: "Show the nodes, the quorum, moves and partitions with problems", Args: requireArgs(),
+		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, the moves in progress,\n" +
+			"and the partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
+			"have an offline replica (it cannot lead). The exit code is 1 if the cluster has a problem. It\n" +
+			"is 4 if the cluster only looks well, because it would not survive the loss of a node.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
 				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
@@ -33,15 +50,18 @@ func clusterCommand(a *app) *cobra.Command {
 				if watch {
 					return a.watchClusterHealth(cmd, cl, interval)
 				}
-				problem, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl)
-				if err == nil && problem != "" {
-					return errors.New("the cluster is not healthy: " + problem)
+				switch h, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl); {
+				case err != nil:
+					return err
+				case h.WorstProblem() != "":
+					return errors.New("the cluster is not healthy: " + h.WorstProblem())
+				case failOnRisks && len(h.Risks) > 0:
+					return fmt.Errorf("%w: %s", errOnlyLooksWell, h.Risks[0])
 				}
-				return err
+				return nil
 			})
 		},
 	}
-	c.AddCommand(disksCommand(a))
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "keep running, and print the state again whenever it changes")
 	c.Flags().DurationVar(&interval, "interval", time.Second, "how often --watch asks the cluster")
 	return a.addFormatFlag(c)
@@ -76,17 +96,16 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval
 	}
 }
 
-// printClusterHealth prints the state of the cluster, and returns its worst problem or "".
-func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client) (problem string, err error) {
+func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client) (*client.Health, error) {
 	h, err := cl.Health(ctx)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	cl.ProbeBrokers(ctx, h)
 	if a.format == "json" {
-		return h.WorstProblem(), writeJSON(w, h)
+		return h, writeJSON(w, h)
 	}
-	return h.WorstProblem(), printHealthTables(w, h)
+	return h, printHealthTables(w, h)
 }
 
 func printHealthTables(w io.Writer, h *client.Health) error {
@@ -98,16 +117,19 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	if h.QuorumError != "" {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
 	}
+	for _, risk := range h.Risks {
+		fmt.Fprintln(w, "warning:", risk)
+	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {
 		nodes.addRow(n.ID, n.Address, n.Rack, n.Broker, n.Leads, n.Replicas, n.Quorum)
 	}
-	fmt.Fprintln(w)
-	if err := nodes.writeText(w); err != nil || len(h.Problems) == 0 {
-		return err
+	moves := newTable("TOPIC", "PARTITION", "FROM", "TO", "COPIED")
+	for _, m := range h.Moves {
+		moves.addRow(m.Topic, m.Partition, m.From(), m.To(), placement.FormatBytes(m.Copied)+" of "+placement.FormatBytes(m.Bytes))
 	}
 	problems := newTable("TOPIC", "PARTITION", "PROBLEM", "LEADER", "REPLICAS", "ISR")
-	for _, p := range h.Problems[:min(len(h.Problems), shownProblems)] {
+	for _, p := range h.Problems {
 		var leader any
 		if p.Leader >= 0 {
 			leader = p.Leader
@@ -117,9 +139,17 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 		}
 		problems.addRow(p.Topic, p.Partition, p.Problem, leader, p.Replicas, p.ISR)
 	}
+	return errors.Join(writeFirstRows(w, nodes, len(h.Nodes)), writeFirstRows(w, moves, shownRows), writeFirstRows(w, problems, shownRows))
+}
+
+// writeFirstRows prints an empty line and at most limit rows of a table. It prints nothing of an empty table.
+func writeFirstRows(w io.Writer, t *table, limit int) error {
+	if len(t.rows) == 0 {
+		return nil
+	}
 	fmt.Fprintln(w)
-	err := problems.writeText(w)
-	if more := len(h.Problems) - shownProblems; more > 0 {
+	err := (&table{t.columns, t.rows[:min(len(t.rows), limit)]}).writeText(w)
+	if more := len(t.rows) - limit; more > 0 {
 		fmt.Fprintf(w, "and %d more; --format json lists all\n", more)
 	}
 	return err

@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/operator/placement"
+)
+
+// changeFlags holds the flags of the commands that change a cluster.
+type changeFlags struct {
+	apply    bool
+	throttle string
+	patience time.Duration
+}
+
+// addChangeFlags makes c a command that previews or applies the task of newTask.
+func (a *app) addChangeFlags(c *cobra.Command, newTask func(ctx context.Context, cl *client.Client, args []string) (operator.Task, error)) *cobra.Command {
+	var f changeFlags
+	c.Flags().BoolVar(&f.apply, "apply", false, "change the cluster; without it, only show the plan")
+	c.Flags().StringVar(&f.throttle, "throttle", fmt.Sprintf("%dMiB", operator.DefaultThrottle>>20),
+		"the `bytes` per second that each broker copies, such as 500KiB or 1GiB; 0 for no limit")
+	c.Flags().DurationVar(&f.patience, "patience", time.Minute, "how long a move waits for a broker that is down, before another broker is chosen")
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		rate, err := parseRate(f.throttle)
+		if err != nil {
+			return err
+		}
+		return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+			task, err := newTask(ctx, cl, args)
+			if err != nil {
+				return err
+			}
+			return a.runTask(cmd, &operator.Operator{Client: cl, Throttle: rate, Patience: f.patience}, task, f.apply)
+		})
+	}
+	return a.addFormatFlag(c)
+}
+
+var ratePattern = regexp.MustCompile(`^(\d{1,12})(?:([KMG])i?B?)?(?:/s)?$`)
+
+// parseRate parses the flag --throttle.
+func parseRate(text string) (int64, error) {
+	match := ratePattern.FindStringSubmatch(text)
+	if match == nil {
+		return 0, usageErrorf("--throttle %s: use bytes per second, such as 50MiB", text)
+	}
+	rate, _ := strconv.ParseInt(match[1], 10, 64)
+	if match[2] != "" {
+		rate = min(rate, 1<<30) << (10 * (1 + strings.Index("KMG", match[2])))
+	}
+	if rate > 0 && rate < 10<<10 {
+		return 0, usageErrorf("--throttle %s: the lowest limit is 10KiB; is the unit missing?", text)
+	}
+	return rate, nil
+}
+
+// changeReport is the output of --format json.
+type changeReport struct {
+	operator.Plan
+
+	Bytes    int64 `json:"bytes"`    // What the moves copy.
+	Throttle int64 `json:"throttle"` // Bytes per second.
+	Applied  bool  `json:"applied"`  // The task is done.
+}
+
+// runTask prints the plan of a task, and applies it if asked to. --timeout limits only single requests, because
+// moves can take hours.
+func (a *app) runTask(cmd *cobra.Command, o *operator.Operator, task operator.Task, apply bool) error {
+	ctx, w := cmd.Context(), cmd.OutOrStdout()
+	state, err := operator.Observe(ctx, o.Client)
+	if err != nil {
+		return err
+	}
+	plan, err := task(state)
+	if err != nil {
+		return err
+	}
+	report := changeReport{Plan: plan, Throttle: o.Throttle}
+	for _, m := range plan.Moves {
+		report.Bytes += m.Bytes * int64(len(m.Added()))
+	}
+	if a.format == "json" {
+		w = io.Discard
+	}
+	if err = cmp.Or(printPlan(w, state, report, apply), plan.Err()); err == nil && apply {
+		bar := newProgressBar(cmd.ErrOrStderr())
+		o.OnEvent, o.OnProgress = bar.printLine, bar.update
+		var last operator.Plan
+		last, err = o.Apply(ctx, state, task)
+		bar.close()
+		report.Applied, report.Refused, report.Notes = err == nil, last.Refused, last.Notes
+		if report.Applied {
+			printNotes(w, slices.DeleteFunc(slices.Clone(last.Notes), func(note string) bool { return slices.Contains(plan.Notes, note) }))
+			fmt.Fprintln(w, "done")
+		} else if ctx.Err() != nil {
+			err = errors.New("interrupted; the same command goes on from here")
+		} else {
+			err = errors.New(err.Error() + "; the same command goes on from here") // Not wrapped, or a general hint would replace the text.
+		}
+	}
+	if a.format == "json" {
+		p := &report.Plan // Scripts get lists, and never null.
+		p.Before, p.Moves, p.After, p.Refused, p.Notes = orEmpty(p.Before), orEmpty(p.Moves), orEmpty(p.After), orEmpty(p.Refused), orEmpty(p.Notes)
+		err = cmp.Or(err, writeJSON(cmd.OutOrStdout(), report))
+	}
+	return err
+}
+
+func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
+
+func printPlan(w io.Writer, s *operator.State, r changeReport, apply bool) error {
+	if len(r.Refused) > 0 {
+		refused := newTable("PARTITION", "REFUSED BECAUSE")
+		for _, refusal := range r.Refused {
+			refused.addRow(refusal.Partition, refusal.Reason)
+		}
+		fmt.Fprintln(w, "Nothing was changed.")
+		return writeFirstRows(w, refused, shownRows)
+	}
+	var steps []string
+	for _, step := range r.Before {
+		steps = append(steps, step.String())
+	}
+	if len(r.Moves) > 0 {
+		steps = append(steps, describeMoves(r))
+	}
+	for _, step := range r.After {
+		steps = append(steps, step.String())
+	}
+	if len(steps) == 0 {
+		fmt.Fprintln(w, "There is nothing to change.")
+	}
+	for i, step := range steps {
+		fmt.Fprintf(w, "%d. %s\n", i+1, step)
+	}
+	err := printMoves(w, s, r.Moves)
+	if len(steps) > 0 {
+		fmt.Fprintln(w)
+	}
+	printNotes(w, r.Notes)
+	if !apply && len(steps) > 0 {
+		fmt.Fprintln(w, "This is a preview. Add --apply to do it.")
+	}
+	return err
+}
+
+// describeMoves sums up the moves. The busiest broker decides how long they take.
+func describeMoves(r changeReport) string {
+	text := fmt.Sprintf("move %d partitions, which copies %s", len(r.Moves), placement.FormatBytes(r.Bytes))
+	if r.Throttle == 0 {
+		return text + " without a throttle"
+	}
+	var busiest int64
+	sent, received := map[int32]int64{}, map[int32]int64{}
+	for _, m := range r.Moves {
+		for _, id := range m.Added() {
+			sent[m.From[0]] += m.Bytes
+			received[id] += m.Bytes
+			busiest = max(busiest, sent[m.From[0]], received[id])
+		}
+	}
+	return fmt.Sprintf("%s in about %v, at %s/s for each broker", text, time.Duration(busiest/r.Throttle+1)*time.Second, placement.FormatBytes(r.Throttle))
+}
+
+func printMoves(w io.Writer, s *operator.State, moves []placement.Move) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	brokers := newTable("BROKER", "RACK", "REPLICAS", "AFTERWARDS", "SIZE", "AFTERWARDS")
+	count, bytes := s.ReplicasAfter(nil)
+	countAfter, bytesAfter := s.ReplicasAfter(moves)
+	for _, b := range s.Brokers {
+		brokers.addRow(b.ID, b.Rack, count[b.ID], countAfter[b.ID], placement.FormatBytes(bytes[b.ID]), placement.FormatBytes(bytesAfter[b.ID]))
+	}
+	largest := newTable("TOPIC", "PARTITION", "FROM", "TO", "SIZE")
+	for _, m := range slices.SortedStableFunc(slices.Values(moves), func(a, b placement.Move) int { return cmp.Compare(b.Bytes, a.Bytes) }) {
+		largest.addRow(m.Topic, m.Partition, m.From, m.To, placement.FormatBytes(m.Bytes))
+	}
+	return errors.Join(writeFirstRows(w, brokers, len(s.Brokers)), writeFirstRows(w, largest, shownRows/2))
+}
+
+func printNotes(w io.Writer, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintln(w, "note:", note)
+	}
+}

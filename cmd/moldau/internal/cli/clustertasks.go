@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator"
+)
+
+func growCommand(a *app) *cobra.Command {
+	var g operator.Growth
+	var brokers int
+	c := &cobra.Command{
+		Use: "grow", Short: "Make use of new nodes: more voters, more replicas, and a balance", Args: requireArgs(),
+		Long: "Start the new nodes first. This makes them voters, raises the replication factor of the internal\n" +
+			"topics and of the chosen topics, balances the replicas, and then raises min.insync.replicas to 2.",
+	}
+	c.Flags().IntVar(&brokers, "brokers", 0, "wait until this `number` of brokers is up, at most for --timeout")
+	c.Flags().IntVar(&g.Replicas, "replicas", 3, "the lowest replication factor afterwards")
+	c.Flags().IntVar(&g.Voters, "voters", 0, "the `number` of voters afterwards (default: the highest odd number, up to 5)")
+	c.Flags().StringSliceVar(&g.Topics, "topic", nil, "raise only this `topic` and the internal ones; may be repeated (default: all)")
+	return a.addChangeFlags(c, func(ctx context.Context, cl *client.Client, _ []string) (operator.Task, error) {
+		if g.Replicas < 2 || g.Voters < 0 {
+			return nil, usageErrorf("--replicas is at least 2, and --voters at least 1")
+		}
+		return operator.Grow(g), awaitBrokers(ctx, cl, brokers)
+	})
+}
+
+func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
+	for up := 0; up < wanted; {
+		if m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err == nil {
+			up = len(m.Brokers)
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("only %d of %d brokers are up; the logs of the others say what they wait for", up, wanted)
+		}
+	}
+	return nil
+}
+
+func balanceCommand(a *app) *cobra.Command {
+	c := &cobra.Command{
+		Use: "balance", Short: "Spread replicas and leaders evenly over racks and brokers", Args: requireArgs(),
+		Long: "Move few replicas, so that those of a partition are in different racks, and that each broker has\n" +
+			"the same number of each topic, about the same bytes, and the same number of leaders.",
+	}
+	return a.addChangeFlags(c, func(context.Context, *client.Client, []string) (operator.Task, error) { return operator.Balance(), nil })
+}
+
+func drainCommand(a *app) *cobra.Command {
+	var d operator.Departure
+	c := &cobra.Command{
+		Use: "drain NODE...", Short: "Move all replicas away from brokers", Args: requireAtLeastOneArg("NODE"),
+		Long: "Move all replicas away from brokers, also from those that are down. A broker that runs is\n" +
+			"cordoned (cordoned.log.dirs), so that it gets no new replicas.",
+	}
+	addIgnoreRacksFlag(c, &d.IgnoreRacks)
+	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (_ operator.Task, err error) {
+		d.Nodes, err = parseNodeIDs(args)
+		return operator.Drain(d), err
+	})
+}
+
+func removeCommand(a *app) *cobra.Command {
+	var d operator.Departure
+	c := &cobra.Command{
+		Use: "remove NODE...", Short: "Take nodes out of the cluster for good", Args: requireAtLeastOneArg("NODE"),
+		Long: "Drain nodes and remove them from the voters. Other controllers take their votes. Then stop the\n" +
+			"nodes and run the command again: it unregisters the nodes that are down.",
+	}
+	addIgnoreRacksFlag(c, &d.IgnoreRacks)
+	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (_ operator.Task, err error) {
+		d.Nodes, err = parseNodeIDs(args)
+		return operator.Remove(d), err
+	})
+}
+
+func replaceCommand(a *app) *cobra.Command {
+	var d operator.Departure
+	var with string
+	c := &cobra.Command{
+		Use: "replace NODE", Short: "Take a node back after it has got a new disk, or give its work to another", Args: requireArgs("NODE"),
+		Long: "Without --with, the node runs with an empty data directory, and gets its vote back. With --with,\n" +
+			"this is `moldau cluster remove`, but the other node takes the replicas and the vote.",
+	}
+	c.Flags().StringVar(&with, "with", "", "the `node` that takes over")
+	addIgnoreRacksFlag(c, &d.IgnoreRacks)
+	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (_ operator.Task, err error) {
+		if d.Nodes, err = parseNodeIDs(args); err != nil {
+			return nil, err
+		}
+		if !c.Flags().Changed("with") {
+			return operator.ReplaceDisk(d.Nodes[0]), nil
+		}
+		d.Successors, err = parseNodeIDs([]string{with})
+		return operator.Remove(d), err
+	})
+}
+
+func setReplicationCommand(a *app) *cobra.Command {
+	var ignoreRacks bool
+	c := &cobra.Command{Use: "set-replication TOPIC REPLICAS", Short: "Change the replication factor of a topic", Args: requireArgs("TOPIC", "REPLICAS")}
+	addIgnoreRacksFlag(c, &ignoreRacks)
+	return a.addChangeFlags(c, func(_ context.Context, _ *client.Client, args []string) (operator.Task, error) {
+		factor, err := strconv.Atoi(args[1])
+		if err != nil || factor < 1 {
+			return nil, usageErrorf("%q is no replication factor; use a number from 1", args[1])
+		}
+		return operator.SetReplication(args[0], factor, ignoreRacks), nil
+	})
+}
+
+func addIgnoreRacksFlag(c *cobra.Command, value *bool) {
+	c.Flags().BoolVar(value, "ignore-racks", false, "accept that a partition ends up in fewer racks")
+}
+
+func parseNodeIDs(args []string) (ids []int32, _ error) {
+	for _, arg := range args {
+		id, err := strconv.ParseUint(arg, 10, 31)
+		if err != nil {
+			return nil, usageErrorf("%q is no node id", arg)
+		}
+		ids = append(ids, int32(id))
+	}
+	return slices.Compact(slices.Sorted(slices.Values(ids))), nil
+}
+
+func mayStopCommand(a *app) *cobra.Command {
+	var wait, forGood bool
+	c := &cobra.Command{
+		Use: "may-stop NODE...", Short: "Tell whether nodes can go down now",
+		Long: "The exit code is 0 if a majority of the voters would be left, and if every partition would keep a\n" +
+			"leader and min.insync.replicas. Otherwise it is 1. Without NODE, the node is $KAFKA_NODE_ID.\n" +
+			"The answer reserves nothing, so stop one node after the other.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				args = strings.Fields(os.Getenv("KAFKA_NODE_ID"))
+			}
+			if err := requireAtLeastOneArg("NODE")(cmd, args); err != nil {
+				return err
+			}
+			ids, err := parseNodeIDs(args)
+			if err != nil {
+				return err
+			}
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				reasons, err := operator.WhyNotStop(ctx, cl, ids, forGood, wait)
+				if err != nil {
+					return err
+				}
+				return a.printMayStop(cmd, "node "+strings.Join(args, ", "), reasons)
+			})
+		},
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the answer is yes, at most for --timeout")
+	c.Flags().BoolVar(&forGood, "for-good", false, "the nodes do not come back, so they must have no replica and no vote")
+	return a.addFormatFlag(c)
+}
+
+func (a *app) printMayStop(cmd *cobra.Command, nodes string, reasons []string) (err error) {
+	switch w := cmd.OutOrStdout(); {
+	case a.format == "json":
+		err = writeJSON(w, map[string]any{"may_stop": len(reasons) == 0, "reasons": append([]string{}, reasons...)})
+	case len(reasons) == 0:
+		fmt.Fprintln(w, nodes, "may stop")
+	case len(reasons) > 1:
+		t := newTable("REASON")
+		for _, reason := range reasons {
+			t.addRow(reason)
+		}
+		err = writeFirstRows(w, t, shownRows)
+	}
+	if len(reasons) > 0 {
+		return fmt.Errorf("%s may not stop: %s", nodes, reasons[0])
+	}
+	return err
+}

@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/internal/operator/placement"
+)
+
+const (
+	barWidth = 24
+	// logInterval is the time between two bars in a file or a pipe, where each takes a new line.
+	logInterval = 10 * time.Second
+	// stallTime is how long the bytes that remain may fail to shrink before the user is told.
+	stallTime = time.Minute
+)
+
+// progressBar shows the progress of moves. On a terminal, it redraws its line.
+type progressBar struct {
+	w          io.Writer
+	isTerminal bool
+	line       string // The newest bar. It is empty if a newer text stands below it.
+	printed    string
+	printedAt  time.Time
+
+	leastLeft int64 // The fewest bytes that were left so far.
+	shrankAt  time.Time
+}
+
+func newProgressBar(w io.Writer) *progressBar {
+	b := &progressBar{w: w}
+	if f, ok := w.(*os.File); ok {
+		info, err := f.Stat()
+		b.isTerminal = err == nil && info.Mode()&os.ModeCharDevice != 0
+	}
+	return b
+}
+
+func (b *progressBar) update(p operator.Progress) {
+	if left := p.Bytes - p.Copied; b.shrankAt.IsZero() || left < b.leastLeft {
+		b.leastLeft, b.shrankAt = left, time.Now()
+	} else if time.Since(b.shrankAt) > stallTime {
+		b.shrankAt = time.Time{}
+		b.printLine("the moves have not come closer to their end for a minute; if producers write faster than --throttle, raise it")
+	}
+	// Each partition counts as a mebibyte more, so that the bar also moves for empty ones.
+	part := float64(p.Copied+int64(p.Done)<<20) / float64(max(p.Bytes+int64(p.Moves)<<20, 1))
+	full := int(part * barWidth)
+	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %d of %d partitions, %s of %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full),
+		100*part, p.Done, p.Moves, placement.FormatBytes(p.Copied), placement.FormatBytes(p.Bytes))
+	if b.isTerminal {
+		fmt.Fprintf(b.w, "\r%-*s", len(b.printed), b.line)
+		b.printed = b.line
+	} else if time.Since(b.printedAt) >= logInterval {
+		fmt.Fprintln(b.w, b.line)
+		b.printed, b.printedAt = b.line, time.Now()
+	}
+}
+
+// printLine prints a text below the bar.
+func (b *progressBar) printLine(text string) {
+	b.close()
+	fmt.Fprintln(b.w, text)
+}
+
+// close leaves the newest bar on a line of its own.
+func (b *progressBar) close() {
+	switch {
+	case b.line == "":
+	case b.isTerminal:
+		fmt.Fprintln(b.w)
+	case b.line != b.printed:
+		fmt.Fprintln(b.w, b.line)
+	}
+	b.line = ""
+}

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Resource is a topic or a broker, as the owner of settings.
+type Resource struct {
+	Type kmsg.ConfigResourceType
+	Name string
+}
+
+// AllBrokers owns the dynamic settings that apply to every broker.
+var AllBrokers = Resource{Type: kmsg.ConfigResourceTypeBroker}
+
+// TopicResource returns the owner of a topic's settings.
+func TopicResource(name string) Resource { return Resource{kmsg.ConfigResourceTypeTopic, name} }
+
+// BrokerResource returns the owner of a broker's settings.
+func BrokerResource(id int32) Resource {
+	return Resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))}
+}
+
+func (r Resource) String() string {
+	if r.Type == kmsg.ConfigResourceTypeTopic {
+		return "topic " + r.Name
+	}
+	return "broker " + cmp.Or(r.Name, "defaults")
+}
+
+// Setting is the value that applies to a resource.
+type Setting struct {
+	Value string
+	IsOwn bool // It is a dynamic setting of the resource itself, and not inherited.
+}
+
+// ReadSettings returns some settings of resources, as one broker knows them. Only a broker itself can
+// tell its settings. A topic that does not exist has no settings.
+func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Resource, names ...string) (map[Resource]map[string]Setting, error) {
+	if len(resources) == 0 {
+		return nil, nil
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, r := range resources {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name, ConfigNames: names})
+	}
+	resp, err := sendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	if err != nil {
+		return nil, err
+	}
+	found := map[Resource]map[string]Setting{}
+	for _, described := range resp.Resources {
+		r := Resource{described.ResourceType, described.ResourceName}
+		if err := ErrorFromCode(described.ErrorCode, described.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, fmt.Errorf("reading the settings of %s: %w", r, err)
+		}
+		found[r] = map[string]Setting{}
+		for _, c := range described.Configs {
+			isOwn := c.Source == kmsg.ConfigSourceDynamicTopicConfig || c.Source == kmsg.ConfigSourceDynamicBrokerConfig ||
+				c.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig && r == AllBrokers
+			found[r][c.Name] = Setting{stringOrEmpty(c.Value), isOwn}
+		}
+	}
+	return found, nil
+}
+
+// SettingChanges has new values by resource and name. A nil value deletes the setting.
+type SettingChanges map[Resource]map[string]*string
+
+// Add adds one change.
+func (c SettingChanges) Add(r Resource, name string, value *string) {
+	if c[r] == nil {
+		c[r] = map[string]*string{}
+	}
+	c[r][name] = value
+}
+
+// ChangeSettings applies the changes, and leaves all other settings alone. It skips topics that do not
+// exist. A broker must run for its own settings to change.
+func (cl *Client) ChangeSettings(ctx context.Context, changes SettingChanges) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	req, send := kmsg.NewPtrIncrementalAlterConfigsRequest(), sendToAnyBroker[*kmsg.IncrementalAlterConfigsResponse]
+	for r, values := range changes {
+		if r.Type == kmsg.ConfigResourceTypeBroker && r != AllBrokers {
+			send = SendRequest[*kmsg.IncrementalAlterConfigsResponse] // It finds that broker.
+		}
+		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name}
+		for name, value := range values {
+			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: value}
+			if value == nil {
+				change.Op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			resource.Configs = append(resource.Configs, change)
+		}
+		req.Resources = append(req.Resources, resource)
+	}
+	resp, err := send(ctx, cl, req)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.Resources {
+		if err := ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return fmt.Errorf("changing the settings of %s: %w", Resource{r.ResourceType, r.ResourceName}, err)
+		}
+	}
+	return nil
+}

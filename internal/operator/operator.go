@@ -1,0 +1,189 @@
+// Package operator changes the shape of a cluster: it moves replicas, and adds and removes voters. The
+// command `moldau cluster` and the balancer use it. It sends only ordinary requests, so it also works
+// with Apache Kafka's brokers.
+//
+// A Task compares the State of the cluster with what the user wants, and returns a Plan. Apply does the
+// first part of that plan, reads the state again and asks the task again, until nothing is left. Nothing
+// is stored between two runs. So a run can be killed and repeated, and it corrects itself if another
+// operator changes the cluster meanwhile. See docs/internals/adr/0010-moves-without-stored-state.md.
+//
+// Begin with Apply. tasks.go has the tasks, and package placement chooses the replicas.
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator/placement"
+)
+
+// DefaultThrottle is the default of Operator.Throttle for users. It takes less than half of a gigabit link.
+const DefaultThrottle = 50 << 20
+
+// Operator applies tasks to one cluster. Only one goroutine at a time may use it.
+type Operator struct {
+	Client *client.Client
+	// Throttle limits the bytes per second that each broker sends and receives for moves. 0 means no limit.
+	Throttle int64
+	// Patience is how long a broker of a move, or the active controller, may be away. Default one minute.
+	Patience time.Duration
+	// KeepMoves lets the moves go on if Apply ends early. Otherwise Apply cancels those that it has started.
+	KeepMoves bool
+	// OnEvent is told each step before it is taken, and what goes wrong. It must be set.
+	OnEvent func(text string)
+	// OnProgress is called about once a second while partitions move. It may be nil.
+	OnProgress func(Progress)
+}
+
+// A Task plans the way from a state to what the user wants. It does no I/O. An error means that there is no way.
+type Task func(*State) (Plan, error)
+
+// Plan is what remains to be done for a task.
+type Plan struct {
+	Before  []Step              `json:"before"` // The steps before the moves.
+	Moves   []placement.Move    `json:"moves"`
+	After   []Step              `json:"after"`
+	Refused []placement.Refusal `json:"refused"` // If there is any, Apply changes nothing.
+	Notes   []string            `json:"notes"`   // What the user should know.
+}
+
+// Step is a change other than a move. It is safe to take it twice.
+type Step struct {
+	text string
+	run  func(context.Context, *Operator) error
+}
+
+func (s Step) String() string { return s.text }
+
+// MarshalText writes a step as its description.
+func (s Step) MarshalText() ([]byte, error) { return []byte(s.text), nil }
+
+func (p *Plan) notef(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+// Err returns an error with the first refusal of the plan, or nil.
+func (p *Plan) Err() error {
+	switch len(p.Refused) {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("refused: %w", p.Refused[0])
+	}
+	return fmt.Errorf("refused for %d partitions, such as %w", len(p.Refused), p.Refused[0])
+}
+
+const (
+	// maxRounds limits how often Apply plans new moves. Two operators with opposite aims would go on for ever.
+	maxRounds = 10
+	// settleTime is how long Apply waits for a refusal to go away that has come up during the run.
+	settleTime = 10 * time.Second
+	// cleanUpTime limits the requests after an interrupt.
+	cleanUpTime = 15 * time.Second
+	retryPause  = 250 * time.Millisecond
+)
+
+// Apply does a task, starting from a state that Observe has returned. It also waits for the moves that
+// others have started. It returns the last plan, which has only notes and refusals if the task is done.
+//
+// If ctx ends or an error occurs, Apply cancels its moves and removes their throttle. Finished moves stay.
+func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, err error) {
+	if plan, err = task(s); err != nil || plan.Err() != nil {
+		return plan, cmp.Or(err, plan.Err())
+	}
+	m := newMover(o)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
+		defer cancel()
+		err = errors.Join(err, m.cleanUp(ctx))
+	}()
+	// A broker can be behind the controller, so a plan may ask again for a step that is done.
+	taken := map[string]bool{}
+	isNew := func(s Step) bool { return !taken[s.text] }
+	for round := 0; ; {
+		hasMoves := len(plan.Moves) > 0 || len(s.Moving) > 0
+		steps := plan.Before
+		if !hasMoves {
+			steps = slices.Concat(steps, plan.After)
+		}
+		switch i := slices.IndexFunc(steps, isNew); {
+		case i >= 0:
+			o.OnEvent(steps[i].text)
+			if err := o.retry(ctx, func() error { return steps[i].run(ctx, o) }); err != nil {
+				return plan, fmt.Errorf("cannot %s: %w", steps[i], err)
+			}
+			taken[steps[i].text] = true
+		case !hasMoves:
+			return plan, nil
+		case round == maxRounds:
+			return plan, cmp.Or(m.lastRefusal, errors.New("the partitions keep changing; does another operator move them?"))
+		default:
+			if err := m.move(ctx, plan.Moves); err != nil {
+				return plan, err
+			}
+			if err := o.retry(ctx, func() error { return m.throttle.remove(ctx) }); err != nil {
+				return plan, err
+			}
+			round += min(len(plan.Moves), 1)
+		}
+		if s, plan, err = o.planAgain(ctx, task, round > 0); err != nil {
+			return plan, err
+		}
+	}
+}
+
+// planAgain reads the state and asks the task. If the task refuses, it tries again for a while, because
+// a broker may just be restarting.
+func (o *Operator) planAgain(ctx context.Context, task Task, hasMoved bool) (s *State, plan Plan, err error) {
+	for began := time.Now(); ; {
+		if err := o.retry(ctx, func() (err error) { s, err = Observe(ctx, o.Client); return err }); err != nil {
+			return nil, plan, err
+		}
+		s.hasMoved = hasMoved
+		plan, err = task(s)
+		if err = cmp.Or(err, plan.Err()); err == nil || time.Since(began) > settleTime {
+			return s, plan, err
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return nil, plan, err
+		}
+	}
+}
+
+func (o *Operator) patience() time.Duration { return cmp.Or(o.Patience, time.Minute) }
+
+// retry calls f until it succeeds, the cluster gives a final answer, or the patience ends.
+func (o *Operator) retry(ctx context.Context, f func() error) error {
+	for began := time.Now(); ; {
+		err := f()
+		if err == nil || isFinal(err) || time.Since(began) > o.patience() {
+			return err
+		}
+		if err := sleep(ctx, retryPause); err != nil {
+			return err
+		}
+		o.Client.PreferConnectedBroker(ctx)
+	}
+}
+
+// isFinal reports whether a request would fail again.
+func isFinal(err error) bool {
+	known, ok := errors.AsType[*kerr.Error](err)
+	return ok && !known.Retriable || client.IsUnsupportedAPIError(err)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,219 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator/placement"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// PlanMoves returns the moves for a goal, with notes about what will slow them down or hinder them.
+func (s *State) PlanMoves(goal placement.Goal) Plan {
+	var plan Plan
+	goal.BalanceBytes = goal.BalanceBytes && !s.hasMoved
+	plan.Moves, plan.Refused = placement.Plan(s.Cluster, goal)
+	if len(s.Moving) > 0 {
+		plan.notef("%d partitions are moving already; the plan takes them as moved, and waits for them", len(s.Moving))
+	}
+	for _, b := range s.Brokers {
+		switch {
+		case !goal.Balance || slices.Contains(goal.Leave, b.ID):
+		case !b.Up:
+			plan.notef("broker %d is down, so it gets no replicas, and its partitions are not balanced", b.ID)
+		case b.Cordoned:
+			plan.notef("broker %d is cordoned, so it gets no replicas, and its partitions are not balanced; deleting its %s undoes that", b.ID, config.CordonedLogDirs)
+		}
+	}
+	s.noteOtherThrottles(&plan)
+	return plan
+}
+
+// Balance evens out racks, replicas, bytes and leaders.
+func Balance() Task {
+	return func(s *State) (Plan, error) {
+		return s.PlanMoves(placement.Goal{Balance: true, BalanceBytes: true}), nil
+	}
+}
+
+// SetReplication gives each partition of a topic a number of replicas, at least 1.
+func SetReplication(topic string, factor int, ignoreRacks bool) Task {
+	return func(s *State) (Plan, error) {
+		if err := s.checkTopicsExist(topic); err != nil {
+			return Plan{}, err
+		}
+		plan := s.PlanMoves(placement.Goal{Factors: map[string]int{topic: factor}, IgnoreRacks: ignoreRacks})
+		s.noteIfWritesWait(&plan, topic)
+		return plan, nil
+	}
+}
+
+// noteIfWritesWait warns about a topic with fewer replicas than min.insync.replicas. Brokers ask for no more
+// replicas than a partition has, but count the new ones from the start of a move.
+func (s *State) noteIfWritesWait(plan *Plan, topic string) {
+	if slices.ContainsFunc(plan.Moves, func(m placement.Move) bool {
+		return m.Topic == topic && len(m.From) < min(len(m.To), s.minISR(topic))
+	}) {
+		plan.notef("topic %s has fewer replicas than its min.insync.replicas of %d, so writes with acks=all wait while a partition is copied; "+
+			"to avoid that, lower the setting first", topic, s.minISR(topic))
+	}
+}
+
+// Departure says which nodes give their replicas away.
+type Departure struct {
+	Nodes []int32
+	// Successors take the replicas and votes of the nodes. Without any, all other nodes share them.
+	Successors  []int32
+	IgnoreRacks bool // See placement.Goal.
+}
+
+// Drain cordons brokers, and moves all their replicas away.
+func Drain(d Departure) Task {
+	return func(s *State) (Plan, error) {
+		if err := s.checkNodesExist(d.Nodes...); err != nil {
+			return Plan{}, err
+		}
+		return s.planDrain(d)
+	}
+}
+
+func (s *State) planDrain(d Departure) (Plan, error) {
+	for _, id := range d.Successors {
+		if b := s.broker(id); !b.Up || b.Cordoned || slices.Contains(d.Nodes, id) {
+			return Plan{}, fmt.Errorf("node %d cannot take replicas: it must be another broker that is up and not cordoned", id)
+		}
+	}
+	plan := s.PlanMoves(placement.Goal{Leave: d.Nodes, Successors: d.Successors, IgnoreRacks: d.IgnoreRacks})
+	for _, id := range d.Nodes {
+		b := s.broker(id)
+		if !b.Up {
+			continue
+		}
+		if _, canCordon := s.nodes[id].settings[config.CordonedLogDirs]; !canCordon {
+			plan.notef("broker %d cannot be cordoned, so new topics may get replicas there", id)
+		} else if !b.Cordoned {
+			plan.Before = append(plan.Before, cordonStep(id))
+		}
+		if s.nodes[id].replicas > 0 {
+			plan.After = append(plan.After, awaitEmptyStep(id))
+		}
+	}
+	return plan, nil
+}
+
+func cordonStep(id int32) Step {
+	return Step{fmt.Sprintf("cordon broker %d, so that it gets no new replicas", id), func(ctx context.Context, o *Operator) error {
+		err := o.Client.ChangeSettings(ctx, client.SettingChanges{client.BrokerResource(id): {config.CordonedLogDirs: new("*")}})
+		if err != nil && ignore(err, kerr.InvalidConfig) == nil { // metadata.version is below 4.3.
+			o.OnEvent(fmt.Sprintf("broker %d cannot be cordoned, so new topics may get replicas there: %v", id, err))
+			return nil
+		}
+		return err
+	}}
+}
+
+// awaitEmptyStep asks the broker itself, because the metadata leaves out the topics that the user may not describe.
+func awaitEmptyStep(id int32) Step {
+	return Step{fmt.Sprintf("check that broker %d is empty", id), func(ctx context.Context, o *Operator) error {
+		disks, failures := o.Client.DescribeDisks(ctx, []int32{id}, nil)
+		for p := range disks[id].Replicas {
+			return fmt.Errorf("it still has %s; check that you may describe all topics, and run the command again", p)
+		}
+		return failures[id]
+	}}
+}
+
+// Remove drains nodes and removes them from the voters. Spare controllers take their votes. It unregisters
+// the nodes that are stopped; a node that runs would register again.
+func Remove(d Departure) Task {
+	return func(s *State) (Plan, error) {
+		plan, err := s.planDrain(d)
+		if err != nil {
+			return plan, err
+		}
+		leaves := func(m member) bool { return slices.Contains(d.Nodes, m.id) }
+		leaving := slices.DeleteFunc(slices.Clone(s.quorum.voters), func(m member) bool { return !leaves(m) })
+		var add []member
+		if len(leaving) > 0 {
+			spares, staying := slices.DeleteFunc(s.spareControllers(), leaves), len(s.quorum.voters)-len(leaving)
+			slices.SortStableFunc(spares, func(a, b member) int {
+				return toInt(slices.Contains(d.Successors, b.id)) - toInt(slices.Contains(d.Successors, a.id))
+			})
+			wanted := oddFloor(min(len(s.quorum.voters), staying+len(spares)))
+			add = spares[:min(len(spares), max(0, wanted-staying))]
+			if left := staying + len(add); left > 0 && left < 3 && len(s.quorum.voters) >= 3 {
+				plan.notef("only %d voters remain, so the loss of one stops all elections", left)
+			}
+		}
+		steps, err := s.changeVoters(&plan, add, leaving)
+		plan.After = append(plan.After, steps...)
+		for _, id := range d.Nodes {
+			if s.nodes[id].isLive || slices.Contains(s.quorum.newestFirst(), id) && !s.isFencedBroker(id) {
+				plan.notef("node %d runs: when this is done, stop it and run the command again, to unregister it", id)
+			} else {
+				plan.After = append(plan.After, unregisterStep(id))
+			}
+		}
+		return plan, err
+	}
+}
+
+func (s *State) isFencedBroker(id int32) bool {
+	n, ok := s.nodes[id]
+	return ok && !n.isLive
+}
+
+func unregisterStep(id int32) Step {
+	return Step{fmt.Sprintf("unregister node %d", id), func(ctx context.Context, o *Operator) error {
+		if err := ignore(o.Client.UnregisterBroker(ctx, id), kerr.BrokerIDNotRegistered); err != nil {
+			return err
+		}
+		// Before Kafka 4.4, the registration of a controller cannot be removed.
+		if err := o.Client.UnregisterController(ctx, id); !client.IsUnsupportedAPIError(err) {
+			return ignore(err, kerr.ControllerIDNotRegistered, kerr.UnsupportedVersion)
+		}
+		return nil
+	}}
+}
+
+// ReplaceDisk gives its vote back to a node that runs with a new, empty data directory. The node copies
+// its replicas by itself.
+func ReplaceDisk(id int32) Task {
+	return func(s *State) (plan Plan, err error) {
+		if err := s.checkNodesExist(id); err != nil {
+			return plan, err
+		}
+		now, isObserver := s.quorum.observer(id)
+		if !s.broker(id).Up && !slices.Contains(s.quorum.newestFirst(), id) {
+			return plan, fmt.Errorf("node %d is down; start it with an empty data directory, or name another node with --with", id)
+		}
+		i := slices.IndexFunc(s.quorum.voters, func(v member) bool { return v.id == id })
+		isController := len(s.controllerListeners(id)) > 0
+		switch {
+		case s.quorum.isStatic || !isObserver || i >= 0 && s.quorum.voters[i].directory == now.directory:
+		case i >= 0 && !isController:
+			return plan, fmt.Errorf("no broker tells the address of controller %d; use remove-controller and add-controller of kafka-metadata-quorum", id)
+		case i >= 0:
+			plan.After = []Step{removeVoterStep(s.quorum.voters[i]), s.addVoterStep(now)}
+		case isController && len(s.quorum.voters)%2 == 0: // The last run has ended between the two steps.
+			plan.After = []Step{s.addVoterStep(now)}
+		}
+		if behind := s.countPartitions(func(p placement.Partition) bool {
+			return slices.Contains(p.Replicas, id) && !slices.Contains(p.ISR, id)
+		}); behind > 0 {
+			plan.notef("broker %d still copies %d partitions; `moldau cluster status` succeeds when it is done", id, behind)
+		}
+		return plan, nil
+	}
+}
+
+func (s *State) countPartitions(matches func(placement.Partition) bool) (n int) {
+	for _, p := range s.Partitions {
+		n += toInt(matches(p))
+	}
+	return n
+}
