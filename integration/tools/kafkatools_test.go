@@ -162,6 +162,10 @@ func createSessionDir(t *testing.T) string {
 		"no-node.properties":   node + "controller.quorum.voters=1@127.0.0.1:9093\n",
 		"no-voters.properties": node + "node.id=1\n",
 		"delete.json":          `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2}], "version": 1}`,
+		"moved.json":           `{"version": 1, "topics": [{"topic": "moved"}, {"topic": "also"}]}`,
+		"move.json": `{"partitions": [{"topic": "moved", "partition": 1, "replicas": [1]},
+			{"topic": "also", "partition": 0, "replicas": [1], "log_dirs": ["any"]}]}`,
+		"move-away.json": `{"partitions": [{"topic": "moved", "partition": 0, "replicas": [7]}]}`,
 		"delete-twice.json": `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2},
 			{"topic": "emptied", "partition": 0, "offset": 3}]}`,
 	} {
@@ -384,6 +388,7 @@ var (
 	toolController = regexp.MustCompile(`CONTROLLER://127.0.0.1:\d+`)
 	toolPort       = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`) // A port in a separate table column.
 	toolClass      = regexp.MustCompile(`libs/\*" ([\w.]+) "\$@"`)
+	toolLogDirs    = regexp.MustCompile(`"log_dirs":\["[^a][^"]*"\]`)
 	toolAdmin      = regexp.MustCompile(`(admin|adminclient)-\d+`)
 	// The features of a new cluster depend on the broker, not on the tool.
 	toolFeatures = regexp.MustCompile(`records=\[.*\], metadataVersionLevel`)
@@ -396,6 +401,7 @@ func normalizeToolOutput(s, addr, dir string) string {
 	s = toolAdvice.ReplaceAllString(s, "")
 	s = toolQuorum.ReplaceAllString(s, "${1}N")
 	s = toolController.ReplaceAllString(s, "CONTROLLER://HOST:PORT")
+	s = toolLogDirs.ReplaceAllString(s, `"log_dirs":["DATA"]`)
 	s = toolAgo.ReplaceAllString(s, "T")
 	s = toolPort.ReplaceAllString(s, "${1}PORT ")
 	s = strings.ReplaceAll(s, addr, "HOST:PORT")

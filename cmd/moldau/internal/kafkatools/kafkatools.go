@@ -54,6 +54,7 @@ var tools = map[string]toolMainFunc{
 	"kafka-metadata-quorum":     runKafkaMetadataQuorum,
 	"kafka-features":            runKafkaFeatures,
 	"kafka-get-offsets":         runKafkaGetOffsets,
+	"kafka-reassign-partitions": runKafkaReassignPartitions,
 	"kafka-server-start":        runKafkaServerStart,
 	"kafka-server-stop":         runKafkaServerStop,
 	"kafka-storage":             runKafkaStorage,

@@ -100,6 +100,10 @@ func newSessionDir(t *testing.T) string {
 		"controller.properties": node + "node.id=2\nadvertised.listeners=CONTROLLER://[::1]:9093\nmetadata.log.dir=" + filepath.ToSlash(dir) + "\n",
 		"meta.properties":       "directory.id=4L6g3nShT-eMCtK--X86sw\n",
 		"delete.json":           `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2}], "version": 1}`,
+		"moved.json":            `{"version": 1, "topics": [{"topic": "moved"}, {"topic": "also"}]}`,
+		"move.json": `{"partitions": [{"topic": "moved", "partition": 1, "replicas": [1]},
+			{"topic": "also", "partition": 0, "replicas": [1], "log_dirs": ["any"]}]}`,
+		"move-away.json": `{"partitions": [{"topic": "moved", "partition": 0, "replicas": [7]}]}`,
 		"delete-twice.json": `{"partitions": [{"topic": "emptied", "partition": 0, "offset": 2},
 			{"topic": "emptied", "partition": 0, "offset": 3}]}`,
 	} {
@@ -137,8 +141,9 @@ func parseSessionLine(t *testing.T, line, addr, dir string) (tool string, args [
 var (
 	timestamp = regexp.MustCompile(`\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\]`)
 	// Quorum output that varies between runs: offsets, epochs, ids and fetch times.
-	quorum = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch|ClusterId): +|"directoryId": |(?m:^1 +\t\S+\t))(\S{20,}|\d+ *)`)
-	ago    = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *|\bT?[A-Za-z0-9_-]{22}\t`)
+	quorum  = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch|ClusterId): +|"directoryId": |(?m:^1 +\t\S+\t))(\S{20,}|\d+ *)`)
+	ago     = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *|\bT?[A-Za-z0-9_-]{22}\t`)
+	logDirs = regexp.MustCompile(`"log_dirs":\["[^a][^"]*"\]`)
 	// portColumn matches the broker's port in a table, where the port has its own column.
 	portColumn = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`)
 	id         = regexp.MustCompile(`(TopicId: |directory.id=|Cluster ID: |(?m:^))[A-Za-z0-9_-]{22}((?m:$)|[\t,])`)
@@ -148,6 +153,7 @@ var (
 // and times, with placeholders.
 func normalizeOutput(s, addr, dir string) string {
 	s = quorum.ReplaceAllString(s, "${1}N")
+	s = logDirs.ReplaceAllString(s, `"log_dirs":["DATA"]`)
 	s = ago.ReplaceAllString(s, "T")
 	s = portColumn.ReplaceAllString(s, "${1}PORT ")
 	s = strings.ReplaceAll(s, addr, "HOST:PORT")

@@ -92,28 +92,27 @@ func (p partitionDescription) replicationFactor() int {
 	return len(p.replicas)
 }
 
-// sortLikeJavaHashMap sorts configs in the iteration order of a Java HashMap whose keys are the
-// config names. Kafka's tool prints configs in that order.
-func sortLikeJavaHashMap(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg.DescribeConfigsResponseResourceConfig {
+// sortLikeJavaHashMap returns items in the iteration order of a Java HashMap or HashSet with their keys.
+// Kafka's tools print configs and topics in that order.
+func sortLikeJavaHashMap[T any](items []T, key func(T) string) []T {
 	buckets := uint32(16)
-	for int(buckets)*3/4 < len(configs) {
+	for int(buckets)*3/4 < len(items) {
 		buckets *= 2
 	}
-	bucket := func(name string) int {
+	items = slices.Clone(items)
+	client.SortBy(items, func(item T) uint32 {
 		var hash uint32
-		for _, c := range name {
+		for _, c := range key(item) {
 			hash = 31*hash + uint32(c)
 		}
-		return int((hash ^ hash>>16) % buckets)
-	}
-	configs = slices.Clone(configs)
-	client.SortBy(configs, func(c kmsg.DescribeConfigsResponseResourceConfig) int { return bucket(c.Name) })
-	return configs
+		return (hash ^ hash>>16) % buckets
+	})
+	return items
 }
 
 func (t *topicTool) printTopic(d *topicDescription) {
 	var own []string
-	for _, c := range sortLikeJavaHashMap(d.configs) {
+	for _, c := range sortLikeJavaHashMap(d.configs, func(c kmsg.DescribeConfigsResponseResourceConfig) string { return c.Name }) {
 		if c.Source != kmsg.ConfigSourceDefaultConfig {
 			own = append(own, c.Name+"="+stringOrDefault(c.Value, "null"))
 		}
