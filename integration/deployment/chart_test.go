@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -45,6 +46,7 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 5},
 		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 7},
 		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 6},
+		"more brokers":        {must(renderChart("broker: {replicaCount: 2}", nil)), 7},
 		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 5},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -63,7 +65,7 @@ func TestObjectsAreValidAndSelectThePods(t *testing.T) {
 			for _, object := range c.release {
 				switch o := object.(type) {
 				case *apps.StatefulSet:
-					checkSelector(o.Spec.Selector.MatchLabels, pod.Labels)
+					checkSelector(o.Spec.Selector.MatchLabels, o.Spec.Template.Labels)
 				case *policy.PodDisruptionBudget:
 					checkSelector(o.Spec.Selector.MatchLabels, pod.Labels)
 				case *core.Service:
@@ -114,6 +116,21 @@ func TestWrongValuesAreRefused(t *testing.T) {
 	} {
 		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+func TestOnlyScalingDownHasAHook(t *testing.T) {
+	installed := must(renderChart("broker: {replicaCount: 3}", nil))
+	for values, want := range map[string]string{"broker: {replicaCount: 3}": "", "broker: {replicaCount: 1}": "101 102", optionalValues + "  replicaCount: 3": "100 101 102"} {
+		got := ""
+		for _, object := range must(renderChart(strings.Replace(values, "  replicaCount: 5\n", "", 1), installed)) {
+			if job, ok := object.(*batch.Job); ok && job.Annotations["helm.sh/hook"] == "pre-upgrade" {
+				_, got, _ = strings.Cut(strings.Join(job.Spec.Template.Spec.Containers[0].Command, " "), "may-stop --for-good ")
+			}
+		}
+		if got, _, _ = strings.Cut(got, " --"); got != want {
+			t.Errorf("%s: the hook asks for the brokers %q, want %q", values, got, want)
 		}
 	}
 }

@@ -40,6 +40,7 @@ type pod struct {
 	dnsName string
 	host    testbed.VirtualHost
 	process *exec.Cmd
+	enter   []string // Runs a command in the pod.
 }
 
 // hostsCreated counts the pods of all tests, so that no address is used twice.
@@ -61,7 +62,8 @@ func (k *kubelet) startPod(ordinal int) *pod {
 	hostsCreated++
 	p := &pod{name: fmt.Sprintf("%s-%d", k.set.Name, ordinal), host: testbed.NewVirtualHost(k.t, hostsCreated)}
 	p.dnsName = fmt.Sprintf("%s.%s.%s.svc.cluster.local", p.name, k.set.Spec.ServiceName, namespace)
-	line := slices.Concat(p.host.Exec, []string{"unshare", "--root=" + k.mountRoot(p)}, k.container.Command, k.container.Args)
+	p.enter = slices.Concat(p.host.Exec, []string{"unshare", "--root=" + k.mountRoot(p)})
+	line := slices.Concat(p.enter, k.container.Command, k.container.Args)
 	var output bytes.Buffer
 	p.process = exec.Command(line[0], line[1:]...)
 	p.process.Env, p.process.Stdout, p.process.Stderr = k.buildEnvironment(p, ordinal), &output, &output
@@ -76,10 +78,24 @@ func (k *kubelet) startPod(ordinal int) *pod {
 	return p
 }
 
+// exec runs a command in a pod, as a hook or kubectl exec does.
+func (p *pod) exec(command ...string) (string, error) {
+	line := slices.Concat(p.enter, command)
+	cmd := exec.Command(line[0], line[1:]...)
+	cmd.Env = p.process.Env
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
 func (k *kubelet) publishAddress(p *pod) { k.dns.addresses.Store(p.dnsName, p.host.IP) }
 
 // deletePod ends a pod. Its name still resolves to the old address, at which nothing answers.
 func (k *kubelet) deletePod(p *pod, signal syscall.Signal) {
+	if hooks := k.container.Lifecycle; hooks != nil && signal == syscall.SIGTERM {
+		if out, err := p.exec(hooks.PreStop.Exec.Command...); err != nil {
+			k.t.Fatalf("the hook before the stop of %s: %v\n%s", p.name, err, out)
+		}
+	}
 	panicOnError(p.process.Process.Signal(signal))
 	if err := p.process.Wait(); err != nil && signal == syscall.SIGTERM {
 		k.t.Fatalf("%s did not stop cleanly: %v", p.name, err)

@@ -22,6 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 
 	"github.com/moldau-broker/moldau/integration/testbed"
@@ -59,6 +61,9 @@ func TestPods(t *testing.T) {
 			k.replacePodsOneAtATime()
 			if len(k.pods) > 1 {
 				k.replaceVolume(0)
+			}
+			if name == "TLS and SASL" {
+				k.addAndRemoveBroker(valuesWithProtocol("SASL_SSL"))
 			}
 			k.killAndRestartAllPods()
 			k.checkRecords(stopProducer())
@@ -114,6 +119,29 @@ func (k *kubelet) restartPodAndCheckInSync(ordinal int) {
 			k.t.Fatalf("%s is ready, but the in-sync replicas of partition %d are %v", p.name, partition.Partition, partition.ISR)
 		}
 	}
+}
+
+// addAndRemoveBroker checks that the hook of an upgrade fails until the broker that it removes is empty.
+func (k *kubelet) addAndRemoveBroker(values string) {
+	grown, brokers := must(renderChart(values+"broker: {replicaCount: 1}", k.release)), *k
+	brokers.set, brokers.pods = findObject[*apps.StatefulSet](k.t, grown, "moldau-broker"), make([]*pod, 1)
+	brokers.container = brokers.set.Spec.Template.Spec.Containers[0]
+	added := brokers.startPod(0)
+	k.publishAddress(added)
+	k.awaitProbe(brokers.container.ReadinessProbe, added)
+
+	// The job's pod has the volumes and the password of a node.
+	hook := findObject[*batch.Job](k.t, must(renderChart(values, grown)), "moldau-scale-down").Spec.Template.Spec.Containers[0].Command
+	connect := hook[slices.Index(hook, "100")+1:]
+	for _, step := range []struct{ command, hookSays string }{{"balance", "would lose a replica"}, {"drain 100", "node 100 may stop"}} {
+		if out, err := k.pods[0].exec(slices.Concat(strings.Fields("moldau cluster "+step.command+" --apply"), connect)...); err != nil {
+			k.t.Fatalf("%s: %v\n%s", step.command, err, out)
+		}
+		if out, err := k.pods[0].exec(hook...); !strings.Contains(out, step.hookSays) || (err == nil) != (step.command != "balance") {
+			k.t.Fatalf("after %s, the hook says: %v\n%s", step.command, err, out)
+		}
+	}
+	brokers.deletePod(added, syscall.SIGTERM)
 }
 
 func (k *kubelet) killAndRestartAllPods() {

@@ -78,6 +78,11 @@ controller:
   affinity: {} # The default prefers a different machine for each node.
   topologySpreadConstraints: []
 
+# More nodes, which are only brokers. Their ids are "10" and the number of the pod: 100, 101 and so on.
+# They use the other values of "controller". An upgrade that removes a broker with replicas fails.
+broker:
+  replicaCount: 0
+
 # A schema registry on port 8081 of each node and of the Service. It has the TLS and the users of the
 # client listener.
 schemaRegistry:

@@ -41,3 +41,51 @@ CLIENT:{{ .client.protocol }},INTERNAL:{{ .interbroker.protocol }},CONTROLLER:{{
 {{ .Values.tls.existingSecret | default (print (include "moldau.fullname" .) "-tls") }}
 {{- end -}}
 {{- end -}}
+
+{{- define "moldau.image" -}}
+{{- with .Values.image -}}
+image: {{ list .registry .repository | compact | join "/" }}:{{ .tag | default $.Chart.AppVersion }}
+imagePullPolicy: {{ .pullPolicy }}
+{{- end -}}
+{{- end -}}
+
+{{- define "moldau.podSecurity" -}}
+{{- if .Values.controller.podSecurityContext.enabled -}}
+securityContext: {{- omit .Values.controller.podSecurityContext "enabled" | toYaml | nindent 2 }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "moldau.containerSecurity" -}}
+securityContext:
+  runAsNonRoot: true
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
+  seccompProfile: {type: RuntimeDefault}
+{{- end -}}
+
+{{/* The flags with which "moldau cluster" connects as a node, as a YAML list. It needs moldau.clientEnv. */}}
+{{- define "moldau.clientFlags" -}}
+{{- $servers := list }}
+{{- range until (int .Values.controller.replicaCount) }}
+{{- $servers = append $servers (printf "%s-%d.%s:9094" (include "moldau.fullname" $) . (include "moldau.podDomain" $)) }}
+{{- end -}}
+- --bootstrap-server={{ join "," $servers }}
+- --command-config=/mnt/shared/config/client.properties
+{{- if contains "SASL" .Values.listeners.interbroker.protocol }}
+- {{ print "--user=" .Values.sasl.interbroker.user | quote }}
+{{- end }}
+{{- end -}}
+
+{{- define "moldau.clientEnv" -}}
+{{- if contains "SASL" .Values.listeners.interbroker.protocol -}}
+- name: MOLDAU_PASSWORD
+  valueFrom: {secretKeyRef: {name: {{ include "moldau.passwordSecret" . | quote }}, key: inter-broker-password}}
+{{- end -}}
+{{- end -}}

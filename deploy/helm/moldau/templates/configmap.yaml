@@ -2,7 +2,7 @@
 {{- $nodes := int .Values.controller.replicaCount }}
 {{- with lookup "v1" "ConfigMap" .Release.Namespace $name }}
 {{- if ne (int .data.replicaCount) $nodes }}
-{{- fail (printf "controller.replicaCount must stay %s, because the list of voters cannot change" .data.replicaCount) }}
+{{- fail (printf "controller.replicaCount must stay %s, because the list of voters cannot change; broker.replicaCount adds brokers" .data.replicaCount) }}
 {{- end }}
 {{- end }}
 {{- $voters := list }}
@@ -18,6 +18,14 @@ metadata:
   {{- include "moldau.metadata" . | nindent 2 }}
 data:
   replicaCount: {{ quote $nodes }}
+  # For "moldau cluster" in the pods.
+  client.properties: |
+    security.protocol={{ .Values.listeners.interbroker.protocol }}
+    sasl.mechanism={{ get .Values.overrideConfiguration "sasl.mechanism.inter.broker.protocol" | default "SCRAM-SHA-512" }}
+    {{- if contains "SSL" .Values.listeners.interbroker.protocol }}
+    ssl.keystore.location=/etc/kafka/secrets
+    ssl.truststore.location=/etc/kafka/secrets/ca.crt
+    {{- end }}
   server.properties: |
     process.roles=broker,controller
     controller.quorum.voters={{ join "," $voters }}

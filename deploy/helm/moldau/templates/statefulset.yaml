@@ -2,22 +2,35 @@
 {{- $node := .Values.controller }}
 {{- $host := print "$(POD_NAME)." (include "moldau.podDomain" .) }}
 {{- $passwords := include "moldau.passwordSecret" . }}
+{{- /* The second set has the nodes that are only brokers. */}}
+{{- range $isBroker := list false true }}
+{{- if or (not $isBroker) $.Values.broker.replicaCount }}
+{{- with $ }}
+{{- if $isBroker }}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $name }}{{ if $isBroker }}-broker{{ end }}
   {{- include "moldau.metadata" . | nindent 2 }}
 spec:
   serviceName: {{ $name }}-headless
-  replicas: {{ $node.replicaCount }}
+  replicas: {{ ternary .Values.broker.replicaCount $node.replicaCount $isBroker }}
   # The first node cannot become ready alone. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "moldau.selector" . | nindent 6 }}
+      {{- if $isBroker }}
+      app.kubernetes.io/component: broker
+      {{- end }}
   template:
     metadata:
       labels:
         {{- include "moldau.selector" . | nindent 8 }}
+        {{- if $isBroker }}
+        app.kubernetes.io/component: broker
+        {{- end }}
         {{- with $node.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         # A change of the settings restarts the pods.
@@ -27,15 +40,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ $node.terminationGracePeriodSeconds }}
-      {{- if $node.podSecurityContext.enabled }}
-      securityContext: {{- omit $node.podSecurityContext "enabled" | toYaml | nindent 8 }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
+      {{- include "moldau.podSecurity" . | nindent 6 }}
       {{- range $key, $value := pick $node "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
       {{- if $value }}
       {{ $key }}: {{- toYaml $value | nindent 8 }}
@@ -53,16 +58,17 @@ spec:
       {{- end }}
       containers:
         - name: kafka
-          {{- with .Values.image }}
-          image: {{ list .registry .repository | compact | join "/" }}:{{ .tag | default $.Chart.AppVersion }}
-          imagePullPolicy: {{ .pullPolicy }}
-          {{- end }}
+          {{- include "moldau.image" . | nindent 10 }}
           command: [moldau, serve, --from-environment, --log-format={{ .Values.logFormat }}]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: KAFKA_NODE_ID
+            - name: {{ ternary "POD_INDEX" "KAFKA_NODE_ID" $isBroker }}
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- if $isBroker }}
+            - {name: KAFKA_NODE_ID, value: "10$(POD_INDEX)"}
+            - {name: KAFKA_PROCESS_ROLES, value: broker}
+            {{- end }}
             - name: KAFKA_ADVERTISED_LISTENERS
               value: {{ get .Values.overrideConfiguration "advertised.listeners" | default (printf "CLIENT://%s:9092,CONTROLLER://%s:9093,INTERNAL://%s:9094" $host $host $host) | quote }}
             {{- if contains "SASL" .Values.listeners.client.protocol }}
@@ -83,6 +89,7 @@ spec:
             - name: KAFKA_CONTROLLER_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: controller-password}}
             {{- end }}
+            {{- with include "moldau.clientEnv" . }}{{ nindent 12 . }}{{ end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 9092}
@@ -101,13 +108,21 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 2
+          {{- if ge (int $node.replicaCount) 3 }}
+          # A pod waits with its stop while the others cannot do without it. Kubernetes stops it anyway afterwards.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - moldau
+                  - cluster
+                  - may-stop
+                  - --wait
+                  - --timeout={{ div $node.terminationGracePeriodSeconds 2 }}s
+                  {{- include "moldau.clientFlags" . | nindent 18 }}
+          {{- end }}
           resources: {{- toYaml $node.resources | nindent 12 }}
-          securityContext:
-            runAsNonRoot: true
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-            seccompProfile: {type: RuntimeDefault}
+          {{- include "moldau.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             - {name: config, mountPath: /mnt/shared/config, readOnly: true}
@@ -137,3 +152,6 @@ spec:
           requests:
             storage: {{ quote $node.persistence.size }}
   {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
