@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,9 @@ type Cluster struct {
 	Login       []kgo.Opt                   // The TLS and SASL options that clients need.
 	Client      *kgo.Client
 	Admin       *kadm.Client
+
+	// OnlyNodeRestarts makes the clients of a steady workload wait for a node that refuses connections.
+	OnlyNodeRestarts atomic.Bool
 }
 
 // NewStopped configures a cluster but does not start it. Node i gets the broker address addrs[i]

@@ -44,7 +44,15 @@ type workloadConfig struct {
 	session  time.Duration // The session timeout of members of the classic group.
 	maxPoll  int           // The most records that a member processes in one transaction.
 	readFrom kgo.Offset    // Where a new reader begins.
+	steady   bool          // No client restarts at random, and transactions may take a minute.
 	common   []kgo.Opt     // More options for all clients.
+}
+
+func (c workloadConfig) transactionTimeout() time.Duration {
+	if c.steady {
+		return time.Minute
+	}
+	return historyTransactionTimeout
 }
 
 // newRecordedWorkload creates the topics and returns a run whose clients are not started yet.
@@ -54,6 +62,7 @@ func newRecordedWorkload(t *testing.T, cfg workloadConfig) *Workload {
 		{name: "classic", out: "classic-out"},
 		{name: "consumer", out: "consumer-out", options: []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer())}},
 	}}
+	r.UseAddrs(cfg.addrs)
 	created, err := integration.NewAdminClient(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(min(3, len(cfg.addrs))),
 		map[string]*string{"segment.bytes": new(fmt.Sprint(cfg.segment))}, r.topics()...)
 	if err := errors.Join(err, created.Error()); err != nil {

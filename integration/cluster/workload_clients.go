@@ -30,6 +30,8 @@ type Workload struct {
 	History   history.History
 	processes atomic.Int64
 	Values    atomic.Int64
+	seeds     atomic.Pointer[[]string]
+	pauses    pauseMeter
 
 	// operations is the context of single operations. It outlives the contexts of the client loops,
 	// so that an operation can finish after its loop was stopped.
@@ -47,6 +49,9 @@ func (r *Workload) activityNames() []string {
 // recordOperation records op in the history. If op was committed, it also counts as progress of the activity.
 func (r *Workload) recordOperation(activity string, op history.ClientOperation) {
 	r.History.AddOperation(op)
+	if op.Outcome != history.Unknown {
+		r.pauses.add(activity, op.End)
+	}
 	if op.Outcome == history.Committed {
 		r.succeeded.Store(activity, op.Begin)
 	}
@@ -80,7 +85,7 @@ func (r *Workload) newRand(kind, n int) *rand.Rand {
 // ClientOptions returns the options that all clients of the run share, followed by more.
 func (r *Workload) ClientOptions(more ...kgo.Opt) []kgo.Opt {
 	return slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(r.addrs...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(*r.seeds.Load()...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See hasLostPosition.
 	}, r.common, more)
@@ -187,11 +192,11 @@ func (r *Workload) writeTransactions(ctx context.Context, n int) {
 			err := r.WriteTransaction(cl, &op, r.newInputRecords(random, 1+random.IntN(8)), random.IntN(5) != 0)
 			op.End = r.elapsed()
 			r.recordOperation(id, op)
-			if err != nil {
+			if r.mustRestart(id, err) {
 				return
 			}
 		}
-	}, kgo.TransactionalID(id), kgo.TransactionTimeout(historyTransactionTimeout))
+	}, kgo.TransactionalID(id), kgo.TransactionTimeout(r.transactionTimeout()))
 }
 
 // WriteTransaction writes one transaction and stores its result in op. It completes the transaction even if
@@ -224,7 +229,7 @@ func (r *Workload) writeWithoutTransactions(ctx context.Context) {
 			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Committed}
 			cl.Produce(r.operations, r.newInputRecords(random, 1)[0], func(rec *kgo.Record, err error) {
 				op.Sends, op.End = producedToHistory(kgo.ProduceResults{{Record: rec, Err: err}}), r.elapsed()
-				if err != nil {
+				if r.mustRestart("plain", err) {
 					op.Outcome = history.Unknown
 					failed.Store(true)
 				}
@@ -240,7 +245,7 @@ func (r *Workload) writeWithoutTransactions(ctx context.Context) {
 func (r *Workload) runConsumer(ctx context.Context, n int) {
 	random := r.newRand(2, n)
 	r.repeatWithNewClient(ctx, func(cl *kgo.Client, process int) {
-		for r.sleepBetweenOperations(ctx) && random.IntN(300) != 0 {
+		for r.sleepBetweenOperations(ctx) && (r.steady || random.IntN(300) != 0) {
 			op := history.ClientOperation{Process: process, Begin: r.elapsed(), Outcome: history.Committed}
 			fetches := cl.PollFetches(ctx)
 			op.Polls, op.End = fetchesToHistory(fetches), r.elapsed()
@@ -274,7 +279,7 @@ func (r *Workload) runProcessor(ctx context.Context, g processorGroup, n int) {
 	var moved atomic.Bool
 	move := func(context.Context, *kgo.Client, map[string][]int32) { moved.Store(true) }
 	opts := r.ClientOptions(
-		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(historyTransactionTimeout),
+		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(r.transactionTimeout()),
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
 		kgo.SessionTimeout(r.session), kgo.HeartbeatInterval(r.session/4),
@@ -300,7 +305,7 @@ func (r *Workload) runProcessor(ctx context.Context, g processorGroup, n int) {
 func (r *Workload) runProcessorSession(ctx context.Context, session *kgo.GroupTransactSession, process int, out string,
 	random *rand.Rand, moved *atomic.Bool,
 ) {
-	for r.sleepBetweenOperations(ctx) && random.IntN(200) != 0 {
+	for r.sleepBetweenOperations(ctx) && (r.steady || random.IntN(200) != 0) {
 		fetches := session.PollRecords(ctx, 1+random.IntN(r.maxPoll))
 		if r.hasLostPosition(fetches) {
 			return
@@ -313,7 +318,7 @@ func (r *Workload) runProcessorSession(ctx context.Context, session *kgo.GroupTr
 		err := r.writeOutputRecords(session, &op, out, random.IntN(10) != 0)
 		op.End = r.elapsed()
 		r.recordOperation(out, op)
-		if err != nil {
+		if r.mustRestart(out, err) {
 			return
 		}
 		if op.Outcome != history.Committed {

@@ -72,8 +72,9 @@ func playRestartAll(p *player) {
 	p.startThree(p.pageFile())
 	p.underLoad(func() {
 		for i := range p.Nodes {
+			p.runBeforeRestart(i)
 			p.restart(i, func() {})
-			p.runStep("moldau cluster")
+			p.runStep("until")
 			p.checkInSyncNow(i)
 		}
 	})
@@ -107,57 +108,6 @@ func playBalanceLeaders(p *player) {
 		}
 		p.runStep("kafka-leader-election")
 		p.awaitPartitions("the preferred leaders", isBalanced)
-	})
-}
-
-// movePartitions moves all partitions to three brokers.
-func (p *player) movePartitions(ids ...int32) {
-	list := strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ",")
-	p.follow("cluster.md: Move partitions").runStep("kafka-reassign-partitions", "IDS="+list)
-	p.awaitPartitions("the replicas "+list, func(p cluster.PartitionState) bool {
-		return slices.Equal(slices.Sorted(slices.Values(p.Replicas)), ids)
-	})
-}
-
-func playMoveToNewBroker(p *player) {
-	p.startThree(p.pageFile(), p.brokerFile())
-	p.underLoad(func() {
-		p.join(3)
-		p.movePartitions(1, 2, 4)
-	})
-	p.CheckReplicas(p.t)
-}
-
-// playMovePartitions moves all replicas to other brokers and back, so that no original copy is left.
-func playMovePartitions(p *player) {
-	p.startThree(p.pageFile(), p.brokerFile(), p.brokerFile(), p.brokerFile())
-	p.underLoad(func() {
-		for i := 3; i < 6; i++ {
-			p.join(i)
-		}
-		p.movePartitions(4, 5, 6)
-		p.movePartitions(1, 2, 3)
-	})
-	p.CheckReplicas(p.t)
-}
-
-func playRemoveBroker(p *player) {
-	p.startThree(p.pageFile(), p.brokerFile())
-	p.join(3)
-	p.underLoad(func() {
-		if !slices.ContainsFunc(p.Partitions(p.t), func(p cluster.PartitionState) bool { return slices.Contains(p.Replicas, 4) }) {
-			p.t.Fatal("the broker has no replica")
-		}
-		p.movePartitions(1, 2, 3)
-		p.Nodes[3].Stop(p.t)
-		p.Outside[3] = true
-		p.runStep("unregister", "N=4")
-		cluster.Retry(p.t, "the end of the registration", func(context.Context) error {
-			if out := p.run("moldau tool kafka-cluster list-endpoints --include-fenced-brokers -b $B"); strings.Contains(out, "\n4 ") {
-				return fmt.Errorf("broker 4 is listed:\n%s", out)
-			}
-			return nil
-		})
 	})
 }
 
@@ -208,7 +158,8 @@ func playReplaceDisks(p *player) {
 	p.underLoad(func() {
 		for i := range p.Nodes {
 			p.replaceDisk(i)
-			p.runStep("moldau cluster")
+			p.runStep("until")
+			p.wantOutput(p.runStep("replace", fmt.Sprint("N=", i+1)), "nothing to change") // Fixed voters have no directory ids.
 			p.checkInSyncNow(i)
 		}
 	})
@@ -242,14 +193,12 @@ func playUncleanElection(p *player) {
 
 // replaceDisksOfVoters is playReplaceDisks for a quorum with bootstrap servers.
 func (p *player) replaceDisksOfVoters() {
-	for i, n := range p.Nodes {
+	for i := range p.Nodes {
 		p.replaceDisk(i)
 		p.AwaitReady(p.t, i)
 		p.run("until { moldau cluster -b $B || true; } | grep 'lost disk'; do sleep 0.1; done")
-		old := p.wantOutput(n.LogOutput(), `old_directory_id=(\S+)`)[1]
-		p.follow("cluster.md: remove a controller").runStep("remove-controller", fmt.Sprint("N=", i+1), "DIRECTORY="+old)
-		p.follow("cluster.md: add a controller").runStep("add-controller", "FILE="+p.Configs[i])
-		p.runStep("moldau cluster")
+		p.runStep("replace", fmt.Sprint("N=", i+1))
+		p.runStep("until")
 		p.checkInSyncNow(i)
 	}
 }
@@ -310,7 +259,7 @@ func playNewControllerAddresses(p *player) {
 				p.Controllers[i] = integration.FindFreeAddr(p.t)
 				p.writeSettings(i, p.dynamicFile())
 			})
-			p.follow("cluster.md: restart all nodes").runStep("moldau cluster")
+			p.follow("cluster.md: restart all nodes").runStep("until")
 			p.run("until moldau tool kafka-metadata-quorum --bootstrap-server $B describe --status | grep " + p.Controllers[i] + "; do sleep 0.1; done")
 		}
 	})

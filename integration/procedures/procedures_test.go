@@ -51,19 +51,21 @@ var plays = map[string]struct {
 
 	"cluster.md: the replica was the last leader, and no other one is eligible": {quick, playUncleanElection},
 
-	"cluster.md: restart all nodes":                            {quick, playRestartAll},
-	"cluster.md: balance the leaders":                          {quick, playBalanceLeaders},
-	"cluster.md: move partitions, for example to a new broker": {withJava, playMoveToNewBroker},
-	"cluster.md: Move partitions":                              {withJava, playMovePartitions},
-	"cluster.md: turn on new features after an upgrade":        {quick, playUpgradeFeatures},
-	"cluster.md: keep new replicas away from a broker":         {quick, playCordon},
-	"cluster.md: remove a broker":                              {withJava, playRemoveBroker},
-	"cluster.md: replace a disk":                               {quick, playReplaceDisks},
-	"cluster.md: add a controller":                             {long, playAddController},
-	"cluster.md: remove a controller":                          {quick, playRemoveController},
-	"cluster.md: let fixed voters change":                      {long, playAllowVoterChanges},
-	"cluster.md: let controllers join by themselves":           {long, playAutoJoin},
-	"cluster.md: give a controller another address":            {quick, playNewControllerAddresses},
+	"cluster.md: restart all nodes":                     {quick, playRestartAll},
+	"cluster.md: balance the leaders":                   {quick, playBalanceLeaders},
+	"cluster.md: From one node to three":                {long, playGrowAndShrink},
+	"cluster.md: The balancer":                          {long, playBalancer},
+	"cluster.md: empty a broker":                        {quick, playFillAndDrainBroker},
+	"cluster.md: Move partitions by your own plan":      {long, playOwnPlan},
+	"cluster.md: turn on new features after an upgrade": {quick, playUpgradeFeatures},
+	"cluster.md: keep new replicas away from a broker":  {quick, playCordon},
+	"cluster.md: replace a dead node":                   {long, playReplaceDeadNode},
+	"cluster.md: replace a disk":                        {quick, playReplaceDisks},
+	"cluster.md: add a controller":                      {long, playAddController},
+	"cluster.md: remove a controller":                   {quick, playRemoveController},
+	"cluster.md: let fixed voters change":               {long, playAllowVoterChanges},
+	"cluster.md: let controllers join by themselves":    {long, playAutoJoin},
+	"cluster.md: give a controller another address":     {quick, playNewControllerAddresses},
 
 	"data-centres.md: Three zones": {quick, playThreeZones},
 	"data-centres.md: Two sites":   {withJava, playTwoSites},
@@ -75,6 +77,8 @@ var plays = map[string]struct {
 	"operations.md: Upgrade, and go back":     {long, playUpgrade},
 	"operations.md: systemd":                  {isolated, playSystemd},
 
+	"operations.md: Restart a node of a cluster": {long, playGuardedRestart},
+
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
 	"security.md: A cluster":                {quick, playSecuredCluster},
@@ -85,6 +89,13 @@ var plays = map[string]struct {
 // notPlayedHere has the other procedures, and says what tests them instead. These tests do not read
 // their commands from the page.
 var notPlayedHere = map[string]string{
+	"cluster.md: Add more nodes":                "the play of From one node to three, which does read its command",
+	"cluster.md: Remove nodes":                  "the same",
+	"cluster.md: spread the partitions evenly":  "the play of empty a broker, which does read its command",
+	"cluster.md: change the replication factor": "the same",
+
+	"operations.md: add brokers":                                    "TestPods",
+	"operations.md: remove brokers":                                 "TestPods",
 	"operations.md: Repair the metadata log":                        "TestDamagedFiles, without load",
 	"operations.md: Docker Compose":                                 "TestCompose and TestComposeCluster in integration/containers",
 	"operations.md: Kubernetes":                                     "TestPods in integration/deployment, without a real Kubernetes",

@@ -185,10 +185,12 @@ func playDynamicQuorum(p *player) {
 	})
 }
 
-// startSecuredCluster starts the cluster of docs/guide/security.md, and returns the file of its nodes.
-func (p *player) startSecuredCluster() settingsFile {
-	f := p.pageFile().withBlock(strings.ReplaceAll(p.follow("security.md: A cluster").step("SASL_SSL"), "/etc/moldau", p.dir))
-	p.configure(f, f, f)
+// startSecuredCluster starts the cluster of docs/guide/security.md, with more settings, and returns
+// the file of its nodes. A fourth node is only configured.
+func (p *player) startSecuredCluster(settings ...string) settingsFile {
+	f := p.pageFile().withBlock(strings.ReplaceAll(p.follow("security.md: A cluster").step("SASL_SSL"), "/etc/moldau", p.dir)).with(settings...)
+	p.configure(f, f, f, f)
+	p.Outside[3] = true
 	certificate, key := cluster.NewSelfSignedPEM(p.t, p.Addrs())
 	p.must(os.WriteFile(f.value("ssl.keystore.location"), append(key, certificate...), 0o600))
 	p.must(os.WriteFile(f.value("ssl.truststore.location"), certificate, 0o600))
@@ -208,7 +210,7 @@ func playReplaceNodePassword(p *player) {
 		p.must(err)
 		for _, change := range p.steps {
 			f, p.played[change] = f.withBlock(change), true
-			for i := range p.Nodes {
+			for _, i := range p.Members() {
 				p.restart(i, func() { p.writeSettings(i, f) })
 				p.AwaitReady(p.t, i)
 				p.AwaitFullISR(p.t)
