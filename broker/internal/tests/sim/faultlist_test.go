@@ -213,8 +213,8 @@ var faults = []injectedBug{
 	{"a leader that has removed itself leads on", []sourceEdit{
 		{kraftDir + "state.go", "st.isLeaderRemovedFromVoters()", "!FAULT && CODE"},
 	}},
-	{"one of two voters removes itself and never stands for election again", []sourceEdit{
-		{kraftDir + "reconfig.go", "len(set.Voters) == 1 &&", "!FAULT && CODE"},
+	{"a leader removes itself and never stands for election again", []sourceEdit{
+		{kraftDir + "reconfig.go", "before.KRaftVersion >= 1 &&", "!FAULT && CODE"},
 	}},
 	{"the last voter elects itself as soon as it fetches the removal of its leader", []sourceEdit{
 		{kraftDir + "state.go", "!st.follower.fetched {", "(FAULT || !st.follower.fetched) {"},

@@ -43,7 +43,7 @@
 //     log is empty too. Kafka has no such check. It relies on the operator not to format a wiped disk
 //     too early.
 //   - A leader refuses to remove a voter if the other voters that answer are no majority.
-//   - A leader that has removed itself from two voters stands for election until that is committed.
+//   - A removed voter stands for election until it knows that its removal is committed.
 //   - A controller that is removed while it runs does not join again by itself until it restarts.
 //
 // Start reading at state.go. wire.go encodes and decodes the messages.

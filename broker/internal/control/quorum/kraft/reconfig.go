@@ -107,10 +107,13 @@ func (s *StateMachine) isLeaderRemovedFromVoters() bool {
 }
 
 // mustFinishOwnRemoval reports whether this node has to stand for election although it is no voter. That is
-// so if it was one of two voters, and its removal may not have reached the other one. The other voter then
-// still needs this node's vote, but cannot get it with its shorter log (Ongaro's thesis, section 4.2.2).
+// so while its removal may not have reached the other voters. They may still need this node's vote, but
+// cannot get it with their shorter logs (Ongaro's thesis, section 4.2.2).
 func (s *StateMachine) mustFinishOwnRemoval() bool {
 	set := s.Voters()
-	return len(set.Voters) == 1 && set.Offset >= s.committedOffset() && !s.isVoter() &&
-		s.VotersAtOffset(set.Offset).findVoter(s.cfg.Replica) != nil
+	if set.Offset < s.committedOffset() || s.isVoter() {
+		return false
+	}
+	before := s.VotersAtOffset(set.Offset)
+	return before.KRaftVersion >= 1 && before.findVoter(s.cfg.Replica) != nil
 }
