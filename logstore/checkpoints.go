@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
@@ -15,26 +16,46 @@ import (
 // crash. The store also rewrites the file at the next checkpoint, even if no offset has changed.
 type offsetCheckpointFile struct {
 	name     string
-	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
-	doubtful bool                   // The last write failed.
+	doubtful bool // The last write failed.
+
+	// mu lets mayExceed read the following fields while the file is written. It is never held during a
+	// system call.
+	mu      sync.Mutex
+	most    map[partitionKey]int64 // The highest offsets that the file on disk may contain.
+	writing map[partitionKey]int64 // The offsets that are being written.
 }
 
-// write durably replaces the checkpoint file with the given offsets. It does nothing if the file
-// already contains them.
-func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) error {
-	if !f.doubtful && maps.Equal(values, f.most) {
-		return nil
+// write durably replaces the checkpoint file with the offsets from collectCheckpointOffsets. It does
+// nothing if the file already contains them. Calls must not overlap.
+func (f *offsetCheckpointFile) write(s *Store, tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) error {
+	// Collect under the lock. Otherwise mayExceed could miss the offset of a log that was just deleted.
+	f.mu.Lock()
+	values := s.collectCheckpointOffsets(tell, found)
+	f.writing = values
+	f.mu.Unlock()
+	var err error
+	if f.doubtful || !maps.Equal(values, f.most) {
+		err = checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), sortedCheckpointEntries(values))
 	}
-	f.doubtful = true
-	if err := checkpoint.WriteOffsets(s.fs, s.pathInDataDir(f.name), sortedCheckpointEntries(values)); err != nil {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.writing, f.doubtful = nil, err != nil
+	if err != nil {
 		for key, v := range values {
 			// The rename may have happened, and an offset that is too high would skip recovery.
 			f.most[key] = max(f.most[key], v)
 		}
 		return err
 	}
-	f.most, f.doubtful = values, false
+	f.most = values
 	return nil
+}
+
+// mayExceed reports whether the file may have a higher offset for a log, now or after the running write.
+func (f *offsetCheckpointFile) mayExceed(key partitionKey, offset int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return max(f.most[key], f.writing[key]) > offset
 }
 
 // sortedCheckpointEntries returns the entries of a checkpoint, sorted by topic and partition.
@@ -76,8 +97,9 @@ func (s *Store) writeHighWatermarks() error {
 }
 
 func (s *Store) writeHighWatermarksLocked() error {
-	return s.highWatermarks.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.HighWatermark().Offset, true },
-		func(p checkpointOffsets) int64 { return p.hw }))
+	// An entry tells the next start that the log's topic id was synced.
+	return s.highWatermarks.write(s, func(l *Log) (int64, bool) { return l.HighWatermark().Offset, !l.sync.isNew.Load() },
+		func(p checkpointOffsets) int64 { return p.hw })
 }
 
 // writeOffsetCheckpoints writes the recovery points and the log start offsets.
@@ -94,13 +116,13 @@ func (s *Store) writeOffsetCheckpoints() error {
 // start offset that equals the base offset of the log's first segment. Deleted segments may reappear
 // after a power failure, and the stored start offset then keeps their records hidden.
 func (s *Store) writeStartOffsetsLocked() error {
-	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
-		func(p checkpointOffsets) int64 { return p.start }))
+	return s.pointsFile.starts.write(s, func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
+		func(p checkpointOffsets) int64 { return p.start })
 }
 
 func (s *Store) writeRecoveryPointsLocked() error {
-	return s.pointsFile.recovery.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.recoveryPoint(), true },
-		func(p checkpointOffsets) int64 { return p.flushed }))
+	return s.pointsFile.recovery.write(s, func(l *Log) (int64, bool) { return l.recoveryPoint(), true },
+		func(p checkpointOffsets) int64 { return p.flushed })
 }
 
 // rewriteCheckpointsIfAheadOfLog makes sure that the checkpoint files are not ahead of the log. If the
@@ -108,6 +130,10 @@ func (s *Store) writeRecoveryPointsLocked() error {
 // watermark higher than its end, it rewrites that file immediately.
 func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
+	if !s.pointsFile.starts.mayExceed(key, l.StartOffset()) && !s.highWatermarks.mayExceed(key, l.EndPosition().Offset) &&
+		!s.pointsFile.recovery.mayExceed(key, l.recoveryPoint()) {
+		return nil // Do not take the lock, which maintenance holds during its syncs.
+	}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
 	if s.pointsFile.starts.most[key] > l.StartOffset() {
@@ -135,6 +161,6 @@ func (s *Store) ForgetEarlierLog(l *Log) error { return s.rewriteCheckpointsIfAh
 func (s *Store) writeCleanerCheckpoint() error {
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
-	return s.cleaned.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.everCompacted.Load() },
-		func(p checkpointOffsets) int64 { return p.cleaned }))
+	return s.cleaned.write(s, func(l *Log) (int64, bool) { return l.cleaned.Load(), l.everCompacted.Load() },
+		func(p checkpointOffsets) int64 { return p.cleaned })
 }

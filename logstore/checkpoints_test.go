@@ -143,7 +143,7 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 	s, l := openLog(t, fs, Config{})
 	appendCopies(t, l, 20, plainBatch(1, t0, "value"))
 	l.SetHighWatermark(5)
-	if err := s.writeHighWatermarks(); err != nil {
+	if err := s.RunMaintenance(t0); err != nil {
 		t.Fatal(err)
 	}
 	l.SetHighWatermark(10)

@@ -167,5 +167,6 @@ func (l *Log) markAllFilesSynced() {
 	defer l.sync.mu.Unlock()
 	l.sync.mu.sealed, l.sync.mu.snapshots = nil, nil
 	l.sync.names.synced.Store(l.sync.names.changed.Load())
+	l.sync.isNew.Store(false)
 	l.sync.flushed.Store(l.EndPosition().Offset)
 }

@@ -1,9 +1,15 @@
 package logstore
 
 import (
+	"context"
+	"errors"
 	"log/slog"
+	"slices"
+	"syscall"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // CreateFiles gives a log without records its directory, so that people and tools see where it is.
@@ -17,8 +23,8 @@ func (l *Log) CreateFiles() error {
 	return l.createFiles()
 }
 
-// createFiles creates the directory and files of a log before the first append. The topic id is
-// written before any data.
+// createFiles creates the directory and files of a log before the first append. It syncs nothing,
+// because a sync on a busy disk takes seconds. The next flush or maintenance does that (see syncCreation).
 func (l *Log) createFiles() error {
 	if l.onDisk.Load() {
 		return nil
@@ -26,7 +32,7 @@ func (l *Log) createFiles() error {
 	if err := l.makeDir(); err != nil {
 		return err
 	}
-	if err := l.writeTopicID(); err != nil {
+	if err := l.createTopicIDFile(); err != nil {
 		return err
 	}
 	if err := l.state.Load().activeSegment().CreateDataFile(l.preallocationBytes()); err != nil {
@@ -38,8 +44,68 @@ func (l *Log) createFiles() error {
 	if err := l.Store().rewriteCheckpointsIfAheadOfLog(l); err != nil {
 		return err
 	}
+	l.sync.isNew.Store(true)
 	l.onDisk.Store(true)
 	return nil
+}
+
+// createTopicIDFile writes partition.metadata before any data, and does not sync it.
+func (l *Log) createTopicIDFile() error {
+	id, path := l.TopicID(), l.filePath(checkpoint.PartitionMetadata)
+	if id == ([16]byte{}) {
+		return nil
+	}
+	if err := vfs.WriteTempFile(l.fs, path, checkpoint.EncodeTopicID(id)); err != nil {
+		return err
+	}
+	return vfs.CommitTempFile(l.fs, path)
+}
+
+// syncCreation makes the directory, the topic id and the first segment's name of a new log durable.
+// Until then the log has no flushed offset and no high watermark on disk, which is how a start
+// recognizes it (see mayBeUnsynced).
+func (l *Log) syncCreation() error {
+	if !l.sync.isNew.Load() {
+		return nil
+	}
+	if err := l.syncFile(checkpoint.PartitionMetadata); err != nil {
+		return err
+	}
+	if err := l.syncDirectories(); err != nil {
+		return err
+	}
+	l.sync.isNew.Store(false)
+	return nil
+}
+
+// mayBeUnsynced reports whether the checkpoints from before a crash leave it open that the creation of
+// the log was never synced.
+func (p checkpointOffsets) mayBeUnsynced() bool { return p.hw == 0 && p.flushed == 0 }
+
+// newLogsTime limits how long one maintenance begins syncs of new logs, so that thousands of them
+// delay neither the checkpoints nor a stop.
+const newLogsTime = 500 * time.Millisecond
+
+// syncNewLogs calls syncCreation for as many logs as time allows.
+func (s *Store) syncNewLogs(logs []*Log) error {
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.sync.isNew.Load() || l.Err() != nil })
+	if len(logs) == 0 {
+		return nil
+	}
+	until := s.now().Add(newLogsTime)
+	return forEachParallel(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
+		if s.now().After(until) {
+			return nil
+		}
+		switch err := l.syncCreation(); {
+		case err == nil, l.closed.Load():
+			return nil
+		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+			return err // No sync has failed, so the next maintenance may try again.
+		default:
+			return l.markFailed(err)
+		}
+	})
 }
 
 // makeDir creates the directory of a log. If the directory already exists, it belongs to an
@@ -77,16 +143,8 @@ func (l *Log) SetTopicID(id [16]byte) error {
 	l.mu.Lock()
 	l.mu.topicID = id
 	l.mu.Unlock()
-	if !l.onDisk.Load() {
+	if !l.onDisk.Load() || id == ([16]byte{}) {
 		return nil // The id is written when the directory is created.
-	}
-	return l.writeTopicID()
-}
-
-func (l *Log) writeTopicID() error {
-	id := l.TopicID()
-	if id == ([16]byte{}) {
-		return nil
 	}
 	return checkpoint.WriteTopicID(l.fs, l.filePath(checkpoint.PartitionMetadata), id)
 }

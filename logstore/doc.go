@@ -49,6 +49,9 @@
 //   - Offsets in checkpoints are never too high. An operation that lowers a log start offset or a
 //     recovery point writes the checkpoint before it returns.
 //
+// The first append creates a log's files without a sync. If a power failure comes before the next flush
+// or maintenance and destroys the topic id, startup sets the directory aside (create.go).
+//
 // # Damaged files
 //
 // Damaged indexes, checkpoints and leader epoch files are rebuilt. Damaged or missing batches make a

@@ -17,6 +17,9 @@ type diskSyncState struct {
 	flushed atomic.Int64   // All offsets below this one are durable.
 	names   dirSyncTracker // Files created, renamed or removed in the partition's directory.
 	dirMade atomic.Int64   // Sequence number in Store.dirs of the directory's creation, or 0.
+	// activeNamed is a sequence number in names at which the active segment's file existed.
+	activeNamed atomic.Int64
+	isNew       atomic.Bool // The creation of the log may not be durable; see syncCreation.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -199,12 +202,16 @@ func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
-// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries.
+// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file, the topic id and the directory
+// entries.
 func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncProducerSnapshots(); err != nil {
 		return err
 	}
 	if err := l.writeEpochs(); err != nil {
+		return err
+	}
+	if err := l.syncCreation(); err != nil {
 		return err
 	}
 	return l.syncDirectories()

@@ -82,7 +82,9 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.sync.flushed.Store(st.end.Offset)
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
+		l.sync.isNew.Store(p.mayBeUnsynced())
 	}
+	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.updateAndPublishState(func(s *logState) { *s = *st })
 	if clean { // The leader epoch file must be correct up to the recovery point.

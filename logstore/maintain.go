@@ -30,15 +30,15 @@ func (s *Store) scheduleFileDeletion(due time.Time, paths ...string) {
 	}
 }
 
-// RunMaintenance runs the periodic tasks that are due. It syncs rolled segments, and it syncs each
-// log whose FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the
+// RunMaintenance runs the periodic tasks that are due. It syncs the creation of logs, rolled segments,
+// and each log whose FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the
 // files of removed segments, closes idle files and expires idle producers. Call it about once a
 // second.
 //
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
 	logs := s.allLogs()
-	var errs []error
+	errs := []error{s.syncNewLogs(logs)}
 	for _, l := range logs {
 		if l.due.Swap(false) {
 			errs = append(errs, l.runPeriodicFlush(now))

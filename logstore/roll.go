@@ -53,7 +53,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 		return l.removePartlyCreatedSegment(fresh, err)
 	}
-	l.sync.names.recordChange()
+	l.sync.activeNamed.Store(l.sync.names.recordChange())
 	l.sealSegment(old)
 	l.writer.jitter = l.store.randomJitter(l.config.Load().SegmentJitter)
 	l.updateAndPublishState(func(s *logState) {
@@ -74,14 +74,15 @@ func (l *Log) roll(now time.Time, base int64) error {
 //
 //   - In a compacted log, it syncs the active segment and the directories. Recovery would assume that
 //     compaction had removed the lost records.
-//   - In a log with one segment, it syncs the directories. If the segment's file were lost, recovery
-//     would assume that retention had deleted it.
+//   - In a log with one segment, it syncs the directories, unless maintenance has done so since the
+//     segment was created. If the segment's file were lost, recovery would assume that retention had
+//     deleted it.
 func (l *Log) syncBeforeRoll(st *logState) error {
 	if l.config.Load().Compact {
 		if err := st.activeSegment().Sync(false); err != nil {
 			return err
 		}
-	} else if len(st.segments) > 1 {
+	} else if len(st.segments) > 1 || !l.sync.isNew.Load() && l.sync.names.synced.Load() >= l.sync.activeNamed.Load() {
 		return nil
 	}
 	return l.syncDirectories()

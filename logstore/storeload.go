@@ -151,6 +151,11 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		}
 	}
 	c, keep := cfg(key.topic, key.partition, id)
+	if keep == KeepLog && id == [16]byte{} && !s.clean && !s.sameBoot && s.points[key].mayBeUnsynced() {
+		// The records may belong to an earlier topic with this name. No sync has promised to keep them.
+		s.logger.Warn("a power cut has hit a new partition before its first sync, it starts empty", slog.String("path", path))
+		return errors.Join(s.fs.Rename(path, s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix))), s.fs.SyncDir(s.dir))
+	}
 	if keep != KeepLog {
 		return s.renameUnassignedPartitionDir(key, path, keep)
 	}
