@@ -62,7 +62,10 @@ func (c *scanner) hasFlippedOffset(b batch.Batch, pos int64) bool {
 	if after := pos + int64(len(b)); after < c.size {
 		var next [8]byte // Not read through c.r, which would overwrite b.
 		_, err := c.r.f.ReadAt(next[:], after)
-		return err == nil && batch.Batch(next[:]).BaseOffset() == trueEnd
+		if offset := batch.Batch(next[:]).BaseOffset(); err == nil && (offset == trueEnd || offset >= end) {
+			return offset == trueEnd
+		}
+		// A crash has left these bytes, so b is the last batch.
 	}
 	if c.within.End == NoBounds.End && end > c.within.Reached {
 		c.doubtful = c.next // A follower may also have copied the gap.
