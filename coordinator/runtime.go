@@ -130,8 +130,8 @@ func (rt *Runtime) ResignLeadership(partition, epoch int32) {
 }
 
 // SubmitAndWait passes an input to the shard of a partition and waits for the reply. The reply
-// arrives only after all records that were written before it are committed. If ctx ends first, the
-// input may still take effect.
+// arrives only after all records that were written before it are committed (but see Reply.Immediate). If
+// ctx ends first, the input may still take effect.
 func (rt *Runtime) SubmitAndWait(ctx context.Context, partition int32, in any) (any, error) {
 	rt.mu.Lock()
 	a := rt.mu.actors[partition]

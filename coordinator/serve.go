@@ -192,7 +192,11 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	// A reply waits even if its input wrote nothing, because it may show uncommitted state.
 	end := a.log.LogEndOffset()
 	for _, r := range eff.Replies {
-		if r.To != 0 {
+		switch {
+		case r.To == 0:
+		case r.Immediate:
+			a.sendReply(r)
+		default:
 			a.parked = append(a.parked, pendingReplyOrMessage{end: end, since: now, reply: r})
 		}
 	}

@@ -45,6 +45,8 @@ type Reply struct {
 	To   RequestID
 	Body any
 	Err  error
+	// Immediate lets the reply leave without waiting for a commit. It must not depend on uncommitted records.
+	Immediate bool
 }
 
 // TimerUpdate asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key

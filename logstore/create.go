@@ -12,15 +12,22 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// CreateFiles gives a log without records its directory, so that people and tools see where it is.
+// CreateFiles makes sure that a log has a durable directory, even without records, so that people, tools
+// and the next start see where it is.
 func (l *Log) CreateFiles() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.checkWritableLocked(); err != nil || l.onDisk.Load() {
+	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
-	l.writer.touched = true
-	return l.createFiles()
+	l.writer.touched = l.writer.touched || !l.onDisk.Load()
+	if err := l.createFiles(); err != nil {
+		return err
+	}
+	if err := l.syncCreation(); err != nil {
+		return l.markFailed(err)
+	}
+	return nil
 }
 
 // createFiles creates the directory and files of a log before the first append. It syncs nothing,

@@ -27,7 +27,7 @@ func TestNewLogWaitsForNoSync(t *testing.T) {
 		}
 		// If these calls need the lock of the checkpoints, they never return.
 		fresh := createLog(t, s, "fresh", 0, testID, Config{})
-		if err := fresh.ForgetEarlierLog(); err != nil {
+		if err := s.ForgetEarlierLog(fresh); err != nil {
 			t.Error(err)
 		}
 		mustAppend(t, fresh, plainBatch(1, t0, "value"))

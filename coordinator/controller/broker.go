@@ -11,36 +11,6 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// brokerSession holds the state that the controller tracks from a broker's heartbeats.
-type brokerSession struct {
-	epoch   int64     // The epoch of the broker's registration.
-	contact time.Time // The time of the last heartbeat; zero if there was none.
-	offset  int64     // The last offset of the metadata log that the broker applied.
-	// shutdown is the offset of the last metadata record that moved a partition's leadership away
-	// from the broker during controlled shutdown. It is -1 if the broker is not shutting down.
-	shutdown int64
-	fencing  bool // The session expired, and fencing is in progress over several batches.
-}
-
-// sessionTimerKey is the key of the timer that expires a broker's session.
-type sessionTimerKey struct{ id int32 }
-
-// sessionForBroker returns the session of a broker. It creates a new session if there is none, or if
-// the broker epoch has changed.
-func (s *Shard) sessionForBroker(b *Broker) *brokerSession {
-	ses := s.sessions[b.ID]
-	if ses == nil || ses.epoch != b.Epoch {
-		ses = &brokerSession{epoch: b.Epoch, offset: -1, shutdown: -1}
-		s.sessions[b.ID] = ses
-	}
-	return ses
-}
-
-// isValid reports whether the session has not expired.
-func (ses *brokerSession) isValid(now time.Time, timeout time.Duration) bool {
-	return !ses.contact.IsZero() && now.Before(ses.contact.Add(timeout))
-}
-
 // checkBrokerEpoch returns the registered broker with the given id. It returns STALE_BROKER_EPOCH if
 // the broker is not registered or has a different epoch.
 func (s *Shard) checkBrokerEpoch(id int32, epoch int64) (*Broker, *APIError) {
@@ -135,7 +105,7 @@ func (s *Shard) checkRegistration(st *handlerContext, existing *Broker, req *kms
 		return newAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", s.cfg.ClusterID, req.ClusterID)
 	}
 	own := st.local && req.BrokerID == s.cfg.NodeID
-	if existing != nil && existing.Incarnation != req.IncarnationID && !own && s.sessionForBroker(existing).isValid(st.Now, s.cfg.SessionTimeout) {
+	if existing != nil && existing.Incarnation != req.IncarnationID && !own && s.hasSession(st.Now, existing) && !s.isRestartOf(existing, req) {
 		return newAPIError(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
 	}
 	if req.IsMigratingZkBroker {
@@ -224,7 +194,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 		return nil, resp
 	}
 	ses := s.sessionForBroker(b)
-	ses.contact = st.Now
+	ses.contact, ses.deadline, ses.fencing = st.Now, time.Time{}, false
 	current := s.currentBrokerState(b, ses)
 	var recs []metadata.Record
 	if s.level.SupportsReplicaLogDirs() {
@@ -237,6 +207,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 		recs, next = s.changeBrokerState(st, current, s.nextBrokerState(current, b, ses, req), b)
 	}
 	ses.offset = req.CurrentMetadataOffset
+	s.noteHeartbeat(st, b, b.Fenced && next == controlUnfenced)
 	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
 		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
 	}
@@ -247,7 +218,7 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 		}
 		fallthrough
 	case controlUnfenced:
-		st.setTimer(sessionTimerKey{b.ID}, st.Now.Add(s.cfg.SessionTimeout))
+		s.setSessionTimer(st, b)
 	default:
 		ses.shutdown = -1
 		st.setTimer(sessionTimerKey{b.ID}, time.Time{})
@@ -257,6 +228,11 @@ func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartb
 		// not register until the session expires.
 		ses.contact = time.Time{}
 	}
+	if len(recs) > 0 {
+		ses.changed = st.NextOffset + int64(len(recs))
+	}
+	// The broker sends its next heartbeat only after this response, so a slow disk must not delay it.
+	st.immediate = ses.changed <= s.committed && next != controlStop
 	resp.IsCaughtUp = req.CurrentMetadataOffset >= b.registered
 	resp.IsFenced = next == controlFenced || next == controlStop
 	resp.ShouldShutdown = next == controlStop
@@ -357,38 +333,6 @@ func (s *Shard) shrinkISRsForOfflineDirs(b *Broker, offline [][16]byte) []metada
 		return recs
 	}
 	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
-}
-
-// lateTimer is the threshold for detecting a stalled controller. If a broker's session timer is late
-// by more than lateTimer, the broker's heartbeats may still be in the controller's queue. The
-// controller then extends the session by lateTimer instead of fencing the broker.
-const lateTimer = time.Second
-
-// fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so
-// that the next call sees the newly elected leaders.
-func (s *Shard) fenceIfSessionExpired(st *handlerContext, key sessionTimerKey) []metadata.Record {
-	b, ok := s.brokers.Get(key.id)
-	if !ok || b.Fenced {
-		return nil
-	}
-	ses := s.sessionForBroker(b)
-	due := ses.contact.Add(s.cfg.SessionTimeout)
-	switch {
-	case st.Now.Before(due):
-		st.setTimer(key, due)
-		return nil
-	case st.Now.Sub(due) > lateTimer && !ses.fencing:
-		ses.contact = st.Now.Add(lateTimer - s.cfg.SessionTimeout)
-		st.setTimer(key, st.Now.Add(lateTimer))
-		return nil
-	}
-	recs, done := s.fenceBroker(b)
-	if ses.fencing = !done; !done {
-		st.setTimer(key, st.Now)
-		return recs
-	}
-	ses.shutdown = -1
-	return recs
 }
 
 // unregisterBroker handles UnregisterBroker.

@@ -50,6 +50,17 @@ type Config struct {
 	// SessionTimeout is the time without a heartbeat after which a broker is fenced.
 	// Default 9s. Kafka's broker.session.timeout.ms.
 	SessionTimeout time.Duration
+	// ShortSessionTimeout replaces SessionTimeout for brokers with FeatureShortSession. Default
+	// SessionTimeout.
+	ShortSessionTimeout time.Duration
+	// EarlyFencing ends the session of a broker as soon as its process is known to have ended. The
+	// controller then sends Probe messages.
+	EarlyFencing bool
+	// ProbedListener names the listener of a broker that a Probe connects to. If the broker has no such
+	// listener, its first one is used.
+	ProbedListener string
+	// Predecessor is called once, when the controller becomes active. Default: there is none.
+	Predecessor func() Predecessor
 	// BalanceInterval is how often the controller moves leadership back to preferred replicas. The
 	// default is 5 minutes, and a negative value turns this off. It corresponds to Kafka's
 	// leader.imbalance.check.interval.seconds and auto.leader.rebalance.enable.
@@ -83,10 +94,14 @@ func (c Config) withDefaults() Config {
 	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, 1)
 	c.MinInsyncReplicas = cmp.Or(c.MinInsyncReplicas, 1)
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, 9*time.Second)
+	c.ShortSessionTimeout = cmp.Or(c.ShortSessionTimeout, c.SessionTimeout)
 	c.BalanceInterval = cmp.Or(c.BalanceInterval, 5*time.Minute)
 	c.UncleanInterval = cmp.Or(c.UncleanInterval, 5*time.Minute)
 	if c.KRaftVersion == nil {
 		c.KRaftVersion = func() int16 { return 1 }
+	}
+	if c.Predecessor == nil {
+		c.Predecessor = func() Predecessor { return Predecessor{} }
 	}
 	if c.Voters == nil {
 		c.Voters = func() []int32 { return []int32{c.NodeID} }

@@ -27,6 +27,9 @@ type ClientRequest struct {
 	// restart, this broker may register without waiting for its old session to expire, because the old
 	// process has certainly ended.
 	Local bool
+	// Connection identifies the connection on which a heartbeat has arrived, or is 0 if there is none. The
+	// caller must report its end with ConnectionClosed.
+	Connection uint64
 }
 
 // APIError is the reason why a request, or a part of it, was rejected.

@@ -39,6 +39,7 @@ func TestScripts(t *testing.T) {
 				Parse:      play.parseCommand,
 				ShowRecord: play.formatRecord,
 				ShowReply:  formatReply,
+				ShowSend:   func(m any) string { return strings.TrimPrefix(fmt.Sprintf("%T%+v", m, m), "controller.") },
 				ShowTimer:  func(key any) string { return strings.TrimPrefix(fmt.Sprintf("%T%+v", key, key), "controller.") },
 				ShowState:  play.formatState,
 			}, path)

@@ -27,6 +27,7 @@ type Shard struct {
 	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
 	tokenIDs      map[[sha256.Size]byte]string  // See tokenIDsByHMAC.
+	committed     int64                         // The offset after the last committed record.
 
 	waiting   []uncommittedMetadataImage // Uncommitted images, by offset.
 	imageEnd  int64                      // The log end offset when the newest image was created.
@@ -59,26 +60,31 @@ func New(cfg Config) *Shard {
 }
 
 // handlerContext is the context for handling one request or one timer. It also collects the timers
-// that the handler sets.
+// and messages of the handler.
 type handlerContext struct {
 	coordinator.CallContext
 	describable    func(topic string) bool
 	allowMutations func(partitions int) bool
 	principal      string
 	local          bool
-	timers         []coordinator.TimerUpdate
+	connection     uint64
+
+	timers    []coordinator.TimerUpdate
+	sends     []any
+	immediate bool // See coordinator.Reply.
 }
 
 func (st *handlerContext) setTimer(key any, at time.Time) {
 	st.timers = append(st.timers, coordinator.TimerUpdate{Key: key, At: at})
 }
 
-// Step implements coordinator.Shard. It handles one input, which must be a Request.
+// Step implements coordinator.Shard. It handles one input: a ClientRequest, a ConnectionClosed or a
+// ProbeResult.
 func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	s.queueImageUntilCommitted()
 	req, ok := in.(ClientRequest)
 	if !ok {
-		panic(fmt.Sprintf("BUG: the controller was given a %T", in))
+		return s.stepEvidence(call, id, in)
 	}
 	if s.level == 0 {
 		// The bootstrap records could not be appended to the log yet. A timer retries the
@@ -86,6 +92,7 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: coordinator.ErrLoading}}}
 	}
 	st := &handlerContext{CallContext: call, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
+	st.connection = req.Connection
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
@@ -93,11 +100,25 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 	} else {
 		var resp kmsg.Response
 		recs, resp = s.handleRequest(st, req.Body)
-		replies = []coordinator.Reply{{To: id, Body: resp}}
+		replies = []coordinator.Reply{{To: id, Body: resp, Immediate: st.immediate}}
 	}
 	eff := s.effectsFromRecordsAndTimers(st, recs)
 	eff.Replies = replies
 	return eff
+}
+
+// stepEvidence handles an input about a broker's process. It writes no records.
+func (s *Shard) stepEvidence(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
+	st := &handlerContext{CallContext: call}
+	switch in := in.(type) {
+	case ConnectionClosed:
+		s.onConnectionClosed(st, in)
+	case ProbeResult:
+		s.onProbeResult(st, in)
+	default:
+		panic(fmt.Sprintf("BUG: the controller was given a %T", in))
+	}
+	return coordinator.Effects{Timers: st.timers, Sends: st.sends, Replies: []coordinator.Reply{{To: id, Immediate: true}}}
 }
 
 // handleRequest returns the response to a request, and the records that must be committed before
@@ -160,9 +181,9 @@ func asKmsgResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata
 }
 
 // effectsFromRecordsAndTimers returns instructions for the coordinator runtime: append the given records to the
-// metadata log, and set the timers in st.timers.
+// metadata log, set the timers in st.timers, and send the messages in st.sends.
 func (s *Shard) effectsFromRecordsAndTimers(st *handlerContext, recs []metadata.Record) coordinator.Effects {
-	eff := coordinator.Effects{Timers: st.timers}
+	eff := coordinator.Effects{Timers: st.timers, Sends: st.sends}
 	for _, r := range recs {
 		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.EncodeRecord(r, s.level.RecordVersion(r))})
 	}
@@ -185,7 +206,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
-// Keys of the controller's timers. More timer keys are declared in broker.go and leaders.go.
+// Keys of the controller's timers. More timer keys are declared beside their handlers.
 type (
 	activationTimerKey      struct{} // Retries the activation records after the log rejected them.
 	leaderBalanceTimerKey   struct{}
@@ -200,7 +221,9 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 	var replies []coordinator.Reply
 	switch key := key.(type) {
 	case sessionTimerKey:
-		recs = s.fenceIfSessionExpired(st, key)
+		recs = s.fenceIfSessionEnded(st, key)
+	case probeTimerKey:
+		s.probeIfSuspected(st, key.id)
 	case activationTimerKey:
 		recs = s.controllerActivationRecords()
 	case electionTimerKey:
@@ -236,16 +259,9 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}
 
 // OnLoaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
-// Every unfenced broker gets a new session, because brokers could not send heartbeats while
-// there was no controller.
 func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	st := &handlerContext{CallContext: call}
-	for b := range btreeValues(s.brokers) {
-		if !b.Fenced {
-			s.sessionForBroker(b).contact = call.Now
-			st.setTimer(sessionTimerKey{b.ID}, call.Now.Add(s.cfg.SessionTimeout))
-		}
-	}
+	s.startSessions(st)
 	if s.cfg.BalanceInterval > 0 {
 		st.setTimer(leaderBalanceTimerKey{}, call.Now.Add(s.cfg.BalanceInterval))
 	}
@@ -275,6 +291,7 @@ func (s *Shard) queueImageUntilCommitted() {
 
 // OnCommitted implements coordinator.CommitListener.
 func (s *Shard) OnCommitted(committed int64) {
+	s.committed = committed
 	s.queueImageUntilCommitted()
 	n := 0
 	for n < len(s.waiting) && s.waiting[n].end <= committed {

@@ -196,7 +196,11 @@ func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in an
 		}
 	}
 	for _, r := range eff.Replies {
-		if r.To != 0 {
+		switch {
+		case r.To == 0:
+		case r.Immediate:
+			m.pending = append([]pendingReplyOrMessage{{reply: r}}, m.pending...)
+		default:
 			m.pending = append(m.pending, pendingReplyOrMessage{end: m.Log.LogEndOffset(), reply: r})
 		}
 	}

@@ -105,6 +105,7 @@ const (
 	ProduceValidation   = "moldau.produce.validation"
 	AdminListener       = "moldau.admin.listener"
 	AutoCreateWait      = "moldau.auto.create.topics.wait"
+	EarlyFencing        = "moldau.early.fencing"
 	FirstUsers          = "moldau.users"
 	GenerateTLS         = "moldau.tls"
 	JAASFile            = "moldau.jaas.file"
@@ -205,6 +206,10 @@ func moldauOnlySettings() []*SettingDefinition {
 			Name: AutoCreateWait, Type: Boolean, Default: "true", Class: Works,
 			Doc: "Whether a Metadata request that creates a topic waits and returns it. If not, the response has " +
 				"UNKNOWN_TOPIC_OR_PARTITION and the client asks again, as with Kafka.",
+		},
+		{
+			Name: EarlyFencing, Type: Boolean, Default: "true", Class: Works,
+			Doc: "Whether the controller ends a broker's session as soon as its process has ended. Kafka always waits for broker.session.timeout.ms.",
 		},
 		{
 			Name: FirstUsers, Type: Password, NoDefault: true, Class: Works,

@@ -37,7 +37,7 @@ func clusterSettings() []*SettingDefinition {
 		},
 		{
 			Name: "broker.heartbeat.interval.ms", Type: Int, Default: "2000", Class: Works,
-			Doc: "How often a broker tells the controller that it lives.",
+			Doc: "How often a broker tells the controller that it lives. If it is not set, a node of a cluster uses 500.",
 		},
 		{
 			Name: "broker.id", Type: Int, Default: "-1", Class: Works,
@@ -49,7 +49,7 @@ func clusterSettings() []*SettingDefinition {
 		},
 		{
 			Name: "broker.session.timeout.ms", Type: Int, Default: "9000", Class: Works,
-			Doc: "After how long without a heartbeat the controller fences a broker.",
+			Doc: "After how long without a heartbeat the controller fences a broker. If it is not set, 3000 applies to Moldau brokers with a heartbeat interval of at most 500.",
 		},
 		{
 			Name: "controlled.shutdown.enable", Type: Boolean, Default: "true", Class: Works,

@@ -47,7 +47,13 @@ func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func
 			*errorCode(resp) = kerr.ClusterAuthorizationFailed.Code
 			return resp, nil
 		}
-		out, err := env.Controller.CallLocal(ctx, controller.ClientRequest{Body: req})
+		out, err := env.Controller.CallLocal(ctx, controller.ClientRequest{Body: req, Connection: call.Conn.ID})
+		// Only now, so that the controller learns of the connection before it learns of its end.
+		if c := call.Conn; req.Key() == int16(kmsg.BrokerHeartbeat) && !c.HasHeartbeats && c.Lifetime != nil {
+			c.HasHeartbeats = true
+			id := c.ID
+			context.AfterFunc(c.Lifetime, func() { env.Controller.ReportClosedConnection(id) })
+		}
 		if err != nil {
 			*errorCode(resp) = controllerErrorCode(err)
 			return resp, ctx.Err()

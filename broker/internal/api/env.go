@@ -105,6 +105,8 @@ type Controller interface {
 	// CallAndApply is like CallLocal, but waits for a controller that is still loading. It then waits
 	// up to one more second for this broker to apply the changes.
 	CallAndApply(context.Context, controller.ClientRequest) (kmsg.Response, error)
+	// ReportClosedConnection tells the controller in this process that a connection with heartbeats has ended.
+	ReportClosedConnection(id uint64)
 	// Forward sends a client's request to the active controller in another process.
 	Forward(context.Context, *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
 }

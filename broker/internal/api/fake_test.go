@@ -79,6 +79,8 @@ func (f *Fake) UsesLocalAddress(listener string) bool              { return f.On
 func (f *Fake) WarnLoopback(c *rpc.Conn, host string)              { f.OnWarnLoopback(c, host) }
 func (f *Fake) NextID(ctx context.Context) (int64, error)          { return f.OnNextID(ctx) }
 
+func (f *Fake) ReportClosedConnection(uint64) {}
+
 func (f *Fake) CallLocal(ctx context.Context, req controller.ClientRequest) (kmsg.Response, error) {
 	return f.OnCallLocal(ctx, req)
 }

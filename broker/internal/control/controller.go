@@ -24,7 +24,38 @@ type Controller struct {
 	images     *Images
 	runtime    *coordinator.Runtime   // Runs the active controller while this node leads the quorum.
 	remote     *peer.ControllerClient // The active controller in another process.
-	forClients *peer.ControllerClient // Like remote, but for requests that clients cause. They must not delay heartbeats.
+	forClients *peer.ControllerClient // Like remote, but for requests that clients cause. They must not delay changes of ISRs.
+	heartbeats *peer.ControllerClient // Like remote. Heartbeats must not wait behind a request that waits for a disk.
+	moved      chan struct{}          // Tells the Membership that the quorum's leader has changed.
+}
+
+func (c *Controller) clients() []*peer.ControllerClient {
+	return []*peer.ControllerClient{c.remote, c.forClients, c.heartbeats}
+}
+
+// onLeaderChange ends the requests to the previous controller, which may be frozen. Their senders repeat them.
+func (c *Controller) onLeaderChange() {
+	for _, client := range c.clients() {
+		client.Relocate()
+	}
+	select {
+	case c.moved <- struct{}{}:
+	default:
+	}
+}
+
+// pauseAfterFailure waits for the next attempt to reach the active controller. was is the quorum's status
+// before the attempt that failed. If the leader changes, the pause ends at once and the backoff begins again.
+func (c *Controller) pauseAfterFailure(ctx context.Context, was quorum.Status, backoff *peer.Backoff) error {
+	pause, cancel := context.WithTimeout(ctx, backoff.Next())
+	defer cancel()
+	_, err := c.quorum.WaitForStatus(pause, func(st quorum.Status) bool { return st.LeaderID != was.LeaderID || st.Leadership != was.Leadership })
+	if err == nil {
+		backoff.Reset()
+	} else {
+		<-pause.Done() // The quorum may have stopped.
+	}
+	return context.Cause(ctx)
 }
 
 // IsActive reports whether the active controller is in this process.
@@ -42,14 +73,13 @@ func (c *Controller) remoteEndpoint() (peer.Endpoint, bool) {
 func (c *Controller) Send(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	for {
+		was := c.quorum.Status()
 		resp, err := c.trySend(ctx, req)
 		if err == nil || ctx.Err() != nil || !errors.Is(err, errMoved) {
 			return resp, err
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		if end := c.pauseAfterFailure(ctx, was, &backoff); end != nil {
+			return nil, fmt.Errorf("%w: %w", end, err)
 		}
 	}
 }
@@ -66,8 +96,11 @@ func (c *Controller) trySend(ctx context.Context, req kmsg.Request) (kmsg.Respon
 		return resp, err
 	}
 	client := c.remote
-	if req.Key() == int16(kmsg.CreateTopics) {
+	switch kmsg.Key(req.Key()) {
+	case kmsg.CreateTopics:
 		client = c.forClients
+	case kmsg.BrokerRegistration, kmsg.BrokerHeartbeat:
+		client = c.heartbeats
 	}
 	resp, err := client.DoWithoutRetry(ctx, req)
 	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); err != nil && !ok && !errors.Is(err, peer.ErrClosed) {
@@ -85,7 +118,7 @@ func (c *Controller) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*k
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
-	for !c.IsActive() {
+	for was := c.quorum.Status(); was.Leadership == nil; was = c.quorum.Status() {
 		resp, err := c.forClients.DoWithoutRetry(ctx, req)
 		if err == nil {
 			return resp.(*kmsg.EnvelopeResponse), nil
@@ -93,10 +126,8 @@ func (c *Controller) Forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*k
 		if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok || errors.Is(err, peer.ErrClosed) {
 			return nil, err
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		if end := c.pauseAfterFailure(ctx, was, &backoff); end != nil {
+			return nil, fmt.Errorf("%w: %w", end, err)
 		}
 	}
 	return nil, kerr.NotController // This node is now the active controller and handles the request.

@@ -85,6 +85,9 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)
 	}
+	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
+	}
 	return req
 }
 
@@ -163,6 +166,8 @@ func (m *Membership) Run(ctx context.Context) error {
 			if ev = (lifecycle.DirsFailed{IDs: m.dirs.IDs(false)}); !m.images.Newest().MetadataVersion().SupportsReplicaLogDirs() {
 				return fmt.Errorf("a log directory is offline; %w", logdir.ErrNoDirsInMetadata)
 			}
+		case <-m.controller.moved:
+			ev = lifecycle.ControllerChanged{}
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
@@ -198,10 +203,19 @@ func (m *Membership) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApp
 	return ev
 }
 
-// sendControllerRequest sends one request to the active controller. As in Kafka, the timeout is the heartbeat
-// interval.
+// requestTimeout returns how long the broker waits for the controller's response.
+func (m *Membership) requestTimeout() time.Duration {
+	if m.BrokerEpoch() < 0 { // An amendment has the short timeout, because it keeps the heartbeats waiting.
+		return forwardTimeout // Each registration writes a record, so on a slow disk no short attempt would succeed.
+	}
+	// Kafka waits for one interval. With a short interval, a busy machine would connect again and again.
+	interval := m.settings.Membership.HeartbeatInterval
+	return max(interval, 3*min(interval, controller.ShortHeartbeatInterval))
+}
+
+// sendControllerRequest sends one request to the active controller.
 func (m *Membership) sendControllerRequest(ctx context.Context, req kmsg.Request) lifecycle.Event {
-	ctx, cancel := context.WithTimeout(ctx, m.settings.Membership.HeartbeatInterval)
+	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout())
 	defer cancel()
 	resp, err := m.controller.Send(ctx, req)
 	if err != nil {

@@ -104,13 +104,16 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 
 	shardMetrics := coordinator.NewMetrics(o.Metrics, "controller")
 	shardMetrics.QueueTime, shardMetrics.ProcessingTime = &p.Stats.QueueTime, &p.Stats.ProcessingTime
-	c := &Controller{settings: o.Settings, quorum: p.Quorum, images: o.Images}
+	c := &Controller{settings: o.Settings, quorum: p.Quorum, images: o.Images, moved: make(chan struct{}, 1)}
+	cfg.Predecessor = c.predecessor
 	c.runtime = coordinator.New(coordinator.Options{
 		Name: "controller", Seed: o.Seed, Logger: o.Logger, Metrics: shardMetrics,
+		Deliver:  func(_, _ int32, m any) { handleControllerMessage(p, o.Peers, m) },
 		NewShard: func(int32) coordinator.Shard { return controller.NewFromSnapshot(cfg, p.seed.Load()) },
 	})
 	o.Peers.RequestTimeout = forwardTimeout
 	c.remote, c.forClients = peer.NewControllerClient(o.Peers, c.remoteEndpoint), peer.NewControllerClient(o.Peers, c.remoteEndpoint)
+	c.heartbeats = peer.NewControllerClient(o.Peers, c.remoteEndpoint)
 	p.Controller = c
 	return p, nil
 }
@@ -195,8 +198,9 @@ func (p *Plane) awaitFirstImage(ctx context.Context) error {
 // Close stops a Plane that was started. With handOver, a leader first asks another voter to take over,
 // so the controller listeners must still be open.
 func (p *Plane) Close(handOver bool) {
-	p.Controller.remote.Close()
-	p.Controller.forClients.Close()
+	for _, client := range p.Controller.clients() {
+		client.Close()
+	}
 	p.Controller.runtime.Close() // Before the quorum stops, because the controller writes to its log.
 	if handOver {
 		p.stop(nil)
@@ -229,6 +233,7 @@ func (p *Plane) follow(ctx context.Context) error {
 		}
 	}()
 	last := int64(-1) // Offset of the newest image.
+	leader := int32(-1)
 	for {
 		st, err := reader.Next(ctx,
 			builder.Reset,
@@ -242,6 +247,10 @@ func (p *Plane) follow(ctx context.Context) error {
 			return nil
 		case err != nil:
 			return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", p.metadataLog.Dir(), err)
+		}
+		if st.LeaderID != leader {
+			leader = st.LeaderID
+			p.Controller.onLeaderChange()
 		}
 		if l := st.Leadership; l != leads {
 			if leads != nil {

@@ -48,6 +48,7 @@ func (b *brokerRole) applyImages() {
 		b.coordinators.BeforeImage(im)
 		if d := im.DeltaFromPreviousImage(); d.Full || len(d.Brokers) > 0 {
 			b.updateFetcherEndpoints(im)
+			b.disconnectFencedBrokers(im)
 		}
 		b.updateReplicationSettings(im)
 		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
@@ -79,6 +80,18 @@ func (b *brokerRole) updateReplicationSettings(im *controller.Image) {
 	throttles.Leader.SetRate(time.Now(), v.Int(config.LeaderThrottledRate))
 	throttles.Follower.SetRate(time.Now(), v.Int(config.FollowerThrottledRate))
 	b.fetchers.SetFetchersPerLeader(int(v.Int("num.replica.fetchers")))
+}
+
+// disconnectFencedBrokers ends the requests to fenced brokers. A frozen broker would otherwise keep them, and
+// with them transactions and share groups, until replica.socket.timeout.ms.
+func (b *brokerRole) disconnectFencedBrokers(im *controller.Image) {
+	for other := range im.Brokers() {
+		if other.Fenced {
+			for _, brokers := range b.peers {
+				brokers.Disconnect(other.ID)
+			}
+		}
+	}
 }
 
 // updateFetcherEndpoints gives the replica fetchers the addresses of the other brokers in im.

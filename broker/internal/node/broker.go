@@ -37,6 +37,7 @@ type brokerRole struct {
 	directories  *replication.DirectorySender
 	coordinators *shards.Coordinators
 	member       *control.Membership
+	peers        []*peer.Brokers // All results of newBrokers.
 
 	sharePartitions *share.Manager
 	deadLetters     deadLetterWriter
@@ -58,9 +59,11 @@ func (b *brokerRole) epoch() int64 {
 }
 
 // newBrokers returns new connections to the other brokers. Each purpose has its own, because a
-// connection carries one request at a time.
+// connection carries one request at a time. Call it only before the broker applies images.
 func (b *brokerRole) newBrokers() *peer.Brokers {
-	return peer.NewBrokers(b.node.peers, b.node.Settings.InterBrokerListener, b.node.images.Newest)
+	brokers := peer.NewBrokers(b.node.peers, b.node.Settings.InterBrokerListener, b.node.images.Newest)
+	b.peers = append(b.peers, brokers)
+	return brokers
 }
 
 // createReplicas creates the replica manager, what replicates its partitions, and the coordinators. They

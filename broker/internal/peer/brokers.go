@@ -76,6 +76,19 @@ func (b *Brokers) clientForBroker(id brokerConnectionKey, at Endpoint) (*Client,
 	return c, nil
 }
 
+// Disconnect closes the connections to a broker, which ends the running requests. It does not block. A later
+// request opens a new connection.
+func (b *Brokers) Disconnect(id int32) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for key, c := range b.mu.clients {
+		if key.nodeID == id {
+			delete(b.mu.clients, key)
+			go c.Close()
+		}
+	}
+}
+
 // Close closes the connections to all other brokers, which ends in-flight requests. Later requests fail.
 func (b *Brokers) Close() {
 	b.mu.Lock()

@@ -86,9 +86,11 @@ func (c *ControllerClient) DoWithoutRetry(ctx context.Context, req kmsg.Request)
 	return resp, err
 }
 
-// errMoved means that a request was aborted because a concurrent request detected a new active
-// controller.
+// errMoved means that a request was aborted because another node has become the active controller.
 var errMoved = errors.New("the active controller has changed")
+
+// Relocate ends the running requests and closes the connection if another node is the active controller now.
+func (c *ControllerClient) Relocate() { _, _ = c.currentClient() }
 
 // currentClient returns the client for the last known active controller.
 func (c *ControllerClient) currentClient() (*Client, error) {

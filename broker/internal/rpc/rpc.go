@@ -41,6 +41,8 @@ type Conn struct {
 	Draining <-chan struct{}
 	// Lifetime ends when the connection closes. It is nil for a request without a connection.
 	Lifetime context.Context
+	// HasHeartbeats is set once a broker has sent a heartbeat on this connection.
+	HasHeartbeats bool
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.

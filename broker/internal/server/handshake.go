@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"runtime"
 	"time"
 )
@@ -114,6 +115,8 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 	switch {
 	case err != nil && c.server.isDraining():
 		return errShutdown
+	case errors.Is(err, io.EOF) && !c.tlsSocket.greeted:
+		return err // The controller, or a load balancer, has only checked that the port is open.
 	case err != nil:
 		return &clientCausedError{"handshake", cmp.Or(context.Cause(ctx), err)}
 	}

@@ -30,6 +30,7 @@ type bufferedTLSTransport struct {
 	net.Conn
 	server    *Server
 	handshake *tlsHandshakePermit // Nil after the handshake.
+	greeted   bool                // The client has sent a byte.
 
 	expectedIn int // The bytes of the current request that the server still waits for.
 	in         *protocol.PooledBuffer
@@ -46,7 +47,9 @@ type bufferedTLSTransport struct {
 
 func (s *bufferedTLSTransport) Read(p []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.doIOWithoutPermit(s.Conn.Read, p)
+		n, err := s.handshake.doIOWithoutPermit(s.Conn.Read, p)
+		s.greeted = s.greeted || n > 0
+		return n, err
 	}
 	if s.in == nil {
 		if s.expectedIn <= max(len(p), 2*tlsRecordBytes) || !s.tryAcquireBuffer(&s.in) {

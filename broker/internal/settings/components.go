@@ -127,6 +127,9 @@ func (s parser) parseComponents() {
 		DirFailureTimeout:   v.DurationFromMillis("log.dir.failure.timeout.ms"),
 		ControlledShutdown:  v.Bool("controlled.shutdown.enable"),
 	}
+	if s.Static["broker.heartbeat.interval.ms"] == "" && !s.IsSingleNode() { // Nothing can take over from a single node.
+		s.Membership.HeartbeatInterval = controller.ShortHeartbeatInterval
+	}
 	backoff := v.NonZeroDuration("replica.fetch.backoff.ms")
 	s.Replication = Replication{
 		Timing: replica.ReplicationTimeouts{LagTime: v.DurationFromMillis("replica.lag.time.max.ms"), Backoff: backoff},
@@ -156,6 +159,10 @@ func (s parser) parseAdmin() {
 	s.Admin = a
 }
 
+// shortSessionTimeout is the default session of brokers with frequent heartbeats. It outlasts three lost
+// TCP segments in a row (1.4 s) after a full interval, and the replacement of a frozen controller.
+const shortSessionTimeout = 3 * time.Second
+
 func (s parser) parseController() {
 	v := s.Values
 	s.Metadata = Metadata{
@@ -178,6 +185,8 @@ func (s parser) parseController() {
 		MinInsyncReplicas: int(v.Int(config.MinInsyncReplicas)),
 		NoTopicDeletion:   !v.Bool("delete.topic.enable"),
 		SessionTimeout:    s.Membership.SessionTimeout,
+		EarlyFencing:      v.Bool(config.EarlyFencing),
+		ProbedListener:    s.InterBrokerListener,
 		BalanceInterval:   -1, // Leadership never moves back to the preferred replicas.
 		UncleanInterval:   v.DurationFromMillis("unclean.leader.election.interval.ms"),
 		Tokens: controller.DelegationTokenConfig{
@@ -186,6 +195,9 @@ func (s parser) parseController() {
 			RenewPeriod:   v.DurationFromMillis("delegation.token.expiry.time.ms"),
 			CheckInterval: v.DurationFromMillis("delegation.token.expiry.check.interval.ms"),
 		},
+	}
+	if s.Static["broker.session.timeout.ms"] == "" {
+		s.Controller.ShortSessionTimeout = shortSessionTimeout
 	}
 	if v.Bool("auto.leader.rebalance.enable") {
 		s.Controller.BalanceInterval = time.Duration(v.Int("leader.imbalance.check.interval.seconds")) * time.Second

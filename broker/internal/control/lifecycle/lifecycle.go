@@ -61,8 +61,8 @@ type Config struct {
 	DirFailureTimeout time.Duration
 }
 
-// An Event is one of Tick, MetadataApplied, ResponseReceived, RequestFailed, LogsLoaded, DirsFailed
-// and StopRequested.
+// An Event is one of Tick, MetadataApplied, ResponseReceived, RequestFailed, ControllerChanged,
+// LogsLoaded, DirsFailed and StopRequested.
 type Event interface{ isEvent() }
 
 type (
@@ -95,6 +95,9 @@ type (
 		Err      error
 		Hopeless bool
 	}
+	// ControllerChanged reports that another node leads the quorum. The broker sends its next request at
+	// once, because the new controller learns from the connection when this process ends.
+	ControllerChanged struct{}
 	// LogsLoaded says that the broker has opened its logs and can lead partitions.
 	LogsLoaded struct{}
 	// DirsFailed has the ids of all log directories that have gone offline since the start (KIP-858).
@@ -104,13 +107,14 @@ type (
 	StopRequested struct{ Alone bool }
 )
 
-func (Tick) isEvent()             {}
-func (MetadataApplied) isEvent()  {}
-func (ResponseReceived) isEvent() {}
-func (RequestFailed) isEvent()    {}
-func (LogsLoaded) isEvent()       {}
-func (DirsFailed) isEvent()       {}
-func (StopRequested) isEvent()    {}
+func (Tick) isEvent()              {}
+func (MetadataApplied) isEvent()   {}
+func (ResponseReceived) isEvent()  {}
+func (RequestFailed) isEvent()     {}
+func (LogsLoaded) isEvent()        {}
+func (DirsFailed) isEvent()        {}
+func (StopRequested) isEvent()     {}
+func (ControllerChanged) isEvent() {}
 
 // Effects lists the actions that the caller must perform after StateMachine.Step.
 type Effects struct {

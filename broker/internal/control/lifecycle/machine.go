@@ -80,6 +80,8 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 		}
 		m.canCordon, m.cordoned = ev.CanCordon, ev.Cordoned
 		m.onAmendment(now, ev.Amend)
+	case ControllerChanged:
+		m.scheduleRequestNow(now)
 	case LogsLoaded:
 		m.loaded = true
 		m.scheduleRequestNow(now)
@@ -96,7 +98,11 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 			out.Failure = fmt.Errorf("broker %d cannot join its cluster: %w", m.cfg.Registration.BrokerID, ev.Err)
 			return out
 		}
+		due := m.next
 		m.scheduleRetry(now, ev.Err, &out)
+		if due.Before(m.next) { // The session runs out while a request times out, so add no pause to that.
+			m.next = due
+		}
 	case ResponseReceived:
 		m.inFlight = false
 		switch resp := ev.Response.(type) {

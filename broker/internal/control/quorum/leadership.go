@@ -33,8 +33,12 @@ type LeaderHandle struct {
 	votersEnd int64
 	watch     func() // Called when the high watermark advances; may be nil. Guarded by node.mu.
 	// committed is the latest high watermark that this node reached as the leader of this epoch.
-	committed atomic.Int64
+	committed   atomic.Int64
+	predecessor kraft.LeaderContact
 }
+
+// Predecessor returns what this node knew of the previous leader when it was elected.
+func (l *LeaderHandle) Predecessor() kraft.LeaderContact { return l.predecessor }
 
 // Epoch returns the Raft epoch in which this node was elected leader.
 func (l *LeaderHandle) Epoch() int32 { return l.epoch }

@@ -61,6 +61,9 @@ func (o Options) withDefaults() Options {
 	if o.Quorum.FirstElectionTimeout == 0 {
 		o.Quorum.FirstElectionTimeout = o.Quorum.ElectionTimeout / 10
 	}
+	if o.Quorum.ElectionStagger == 0 {
+		o.Quorum.ElectionStagger = o.Quorum.ElectionTimeout / 10
+	}
 	return o
 }
 
@@ -379,7 +382,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.EndPosition().Offset, n.state.Epoch()
-		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base}
+		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base, predecessor: n.state.LastLeader()}
 		if err := n.log.AppendAsFollower(time.Now(), buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err
 		}

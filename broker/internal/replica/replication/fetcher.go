@@ -121,6 +121,7 @@ func (f *fetcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		f.resume = f.updateFetchSession(time.Now())
 		if f.session.Len() == 0 || !f.connect() {
+			f.backoff.Reset() // An outage that is over must not delay the next failover to this leader.
 			f.waitForWork(ctx, f.resume)
 			continue
 		}
@@ -287,8 +288,8 @@ func (f *fetcher) warnOnce(err error) {
 	}
 }
 
-// waitForBackoff sleeps after a failed request, and returns early if the leader's address changes.
-// The first delays are short, because the request may have failed only because a restart of the
+// waitForBackoff sleeps after a failed request, and returns early if the leader's address changes
+// or its last partition has left. The first delays are short, because the request may have failed only because a restart of the
 // leader broke the old connection.
 func (f *fetcher) waitForBackoff(ctx context.Context) {
 	t := time.NewTimer(f.backoff.Next())
@@ -304,7 +305,7 @@ func (f *fetcher) waitForBackoff(ctx context.Context) {
 			f.mu.Lock()
 			moved := f.mu.at != at
 			f.mu.Unlock()
-			if moved {
+			if f.updateFetchSession(time.Now()); moved || f.session.Len() == 0 {
 				return
 			}
 		}

@@ -43,6 +43,12 @@ var actions = map[coveragePoint]func(action){
 	"add voters":          action.addVoters,
 	"remove voters":       action.removeVoters,
 
+	// The following actions are in fencing_test.go.
+	"kill all":  action.killAll,
+	"stall all": action.stallAll,
+	"busy disk": action.makeDisksBusy,
+	"firewall":  action.raiseFirewall,
+
 	// The following actions are in operator_test.go.
 	"late images":            action.holdImages,
 	"replace disk":           action.replaceDisk,
@@ -67,6 +73,9 @@ func (w *simulation) runOperation(op operation) {
 	if p := w.nodes[id-1].running; p != nil {
 		w.tracef("node %d: %+v", id, op)
 		w.countCoverage(op.Action)
+		if w.theme == kills && op.Action == "kill" {
+			w.expectQuickFailover(p)
+		}
 		do, ok := actions[op.Action]
 		if !ok {
 			do = diskActions[op.Action]
@@ -91,6 +100,7 @@ func (a action) cutPower() {
 	}
 	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
 	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...)), true
+	a.powerless = true
 	a.kill()
 	a.boots++
 }

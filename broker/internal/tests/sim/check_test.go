@@ -30,6 +30,9 @@ type commitHistory struct {
 	forced     [partCount]bool
 	controller int32           // The leader of the quorum that was elected last.
 	leaders    map[int32]int32 // The leaders of the quorum, by epoch.
+
+	electedAt, diedAt time.Duration // The times of the last election, and of the last end of a process.
+	wrongFencings     []wrongFencing
 }
 
 type sequenceKey struct {
@@ -116,7 +119,10 @@ func (w *simulation) checkQuorumElection(p *process) {
 	if !slices.ContainsFunc(p.quorum.state.Voters().Voters, p.isVoter) {
 		w.countCoverage(nonVoterElected)
 	}
-	h.leaders[epoch], h.controller = p.id, p.id
+	if w.theme == busyDisks && w.load.consumers != nil {
+		failInvariant("no flapping", "a busy disk has caused the election of epoch %d", epoch)
+	}
+	h.leaders[epoch], h.controller, h.electedAt = p.id, p.id, w.now()
 }
 
 func (w *simulation) checkQuorum(p *process) {

@@ -101,7 +101,7 @@ var faults = []injectedBug{
 		{"coordinator/txn/marker/answer.go", "case !ok, ", "case !ok && !FAULT, "},
 	}},
 	{"a voter fetches before its log is synced", []sourceEdit{
-		{kraftDir + "follower.go", "!s.requiresLogSync() ||", "FAULT || CODE"},
+		{kraftDir + "follower.go", "!s.isWaitingForSync()", "(FAULT || CODE)"},
 	}},
 	{"a candidate with a shorter log gets votes", []sourceEdit{
 		{kraftDir + "vote.go", "upToDate := ", "CODEFAULT || "},
@@ -230,6 +230,39 @@ var faults = []injectedBug{
 	}},
 	{"a move does not copy what was appended since its last pass", []sourceEdit{
 		{"logstore/move.go", "!known || f.copied < f.source.sizeBytes ||", "!known || !FAULT && f.copied < f.source.sizeBytes ||"},
+	}},
+	{"a follower is silent while it syncs the metadata log", []sourceEdit{
+		{kraftDir + "keepalive.go", "if s.stopping ||", "if FAULT || s.stopping ||"},
+	}},
+	{"a repeated fetch acknowledges unsynced metadata", []sourceEdit{
+		{kraftDir + "keepalive.go", "k.sent = true", "CODE; if FAULT { k.last = EpochEndOffset{st.log.lastEpoch(), st.log.End} }"},
+	}},
+	{"a heartbeat waits for unrelated commits", []sourceEdit{
+		{controllerDir + "broker.go", "ses.changed <= s.committed", "!FAULT && CODE"},
+	}},
+	{"a controller that has stalled fences at once", []sourceEdit{
+		{controllerDir + "sessions.go", "ses.deadline = st.Now.Add(lastCall)", "CODE; if FAULT { ses.deadline = ses.contact.Add(s.sessionTimeout(b)) }"},
+	}},
+	{"a broker with rare heartbeats gets the short session", []sourceEdit{
+		{controllerDir + "sessions.go", "b.Features[FeatureShortSession].Max >= 1", "FAULT || CODE"},
+	}},
+	{"a new controller ignores the end of its predecessor", []sourceEdit{
+		{controllerDir + "sessions.go", "previous.Refused", "!FAULT && CODE"},
+	}},
+	{"a probe that times out counts as refused", []sourceEdit{
+		{controllerDir + "earlyfencing.go", "case r.Refused:", "case r.Refused, FAULT && !r.Accepted:"},
+	}},
+	{"a port that never accepted a connection is evidence", []sourceEdit{
+		{controllerDir + "earlyfencing.go", "r.Accepted && ses.port == portUnknown", "(FAULT || r.Accepted) && ses.port == portUnknown"},
+	}},
+	{"a port that has misled the controller is trusted again", []sourceEdit{
+		{controllerDir + "earlyfencing.go", "ses.port = portMisleading", "if !FAULT { CODE }"},
+	}},
+	{"early fencing takes the last two copies apart", []sourceEdit{
+		{controllerDir + "earlyfencing.go", "len(p.ISR) > 2", "FAULT || CODE"},
+	}},
+	{"a restarted broker waits for its old session", []sourceEdit{
+		{controllerDir + "earlyfencing.go", "s.cfg.EarlyFencing && sameDir", "!FAULT && CODE"},
 	}},
 	{"a starting broker applies images from before its registration (in the model)", []sourceEdit{
 		{"broker/internal/tests/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},

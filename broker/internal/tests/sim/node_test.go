@@ -39,6 +39,10 @@ const (
 	lagTime           = 1500 * time.Millisecond
 	fetchWait         = 500 * time.Millisecond
 	retryPause        = 150 * time.Millisecond
+
+	// For a broker without controller.FeatureShortSession.
+	kafkaHeartbeatInterval = 3 * time.Second
+	kafkaSessionTimeout    = 9 * time.Second
 )
 
 // partitionIndex identifies one of the simulated partitions. It is an index into the array parts.
@@ -88,6 +92,10 @@ type node struct {
 	boots    int                 // How often the machine has lost its power.
 	running  *process            // Nil while the node is down.
 
+	powerless     bool          // The machine answers no packet until the next start.
+	busyUntil     time.Duration // Until then, syncs take seconds.
+	firewallUntil time.Duration // Until then, the broker's port refuses connections.
+
 	// The operator uses these fields.
 	disks     byte             // How often the disk was replaced.
 	backup    *backup          // The disk before the last start; nil if there is none.
@@ -113,6 +121,8 @@ type process struct {
 	pausedUntil time.Duration
 	downtime    time.Duration // From the end of this process to the start of the next.
 
+	// resets has, by sender, a function that fails the last request of the quorum to this process.
+	resets     [nodeCount]func()
 	dirs       *logdir.Set
 	faults     *vfs.FaultFS // Nil with one disk.
 	diskFailed time.Time    // When the process noticed that; zero before.
@@ -126,9 +136,10 @@ type process struct {
 
 	life          *lifecycle.StateMachine
 	lifeAlarm     *event
-	image         *controller.Image   // The newest metadata image, or nil if there is none yet.
-	unapplied     []*controller.Image // Images that the replicas have not seen yet.
-	noImagesUntil time.Duration       // The next image has all changes up to this time.
+	connection    *heartbeatConnection // Nil if there is none.
+	image         *controller.Image    // The newest metadata image, or nil if there is none yet.
+	unapplied     []*controller.Image  // Images that the replicas have not seen yet.
+	noImagesUntil time.Duration        // The next image has all changes up to this time.
 
 	replicas  *replica.Manager // Nil until the logs are loaded.
 	fetching  [partCount]*state.FetchRequest
@@ -153,10 +164,14 @@ func (w *simulation) startProcess(n *node) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.startCoordinators()
-	n.running = p
+	n.running, n.powerless = p, false
+	interval := heartbeatInterval
+	if w.isLikeKafka(n) {
+		interval = kafkaHeartbeatInterval
+	}
 	p.life = lifecycle.New(lifecycle.Config{
 		Registration: p.registrationRequest(), PreviousEpoch: p.dirs.CleanEpoch(),
-		HeartbeatInterval: heartbeatInterval, ShutdownTimeout: 2 * time.Second,
+		HeartbeatInterval: interval, ShutdownTimeout: 2 * time.Second,
 	})
 	p.startQuorum()
 }
@@ -170,7 +185,10 @@ func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	}
 	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
 	req.IncarnationID = p.dirs.MarkIncarnation(req.IncarnationID)
-	features := controller.SupportedFeatures()
+	features := maps.Clone(controller.SupportedFeatures())
+	if !p.w.isLikeKafka(p.node) {
+		features[controller.FeatureShortSession] = controller.FeatureLevelRange{Max: 1}
+	}
 	for _, name := range slices.Sorted(maps.Keys(features)) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name: name, MinSupportedVersion: features[name].Min, MaxSupportedVersion: features[name].Max,
@@ -185,7 +203,7 @@ func (p *process) stepLifecycle(ev lifecycle.Event) {
 	must(eff.Failure)
 	p.setAlarm(&p.lifeAlarm, eff.Wake, func() { p.stepLifecycle(lifecycle.Tick{}) })
 	if eff.Request != nil {
-		p.askController(p.quorum.state.Leader().ID, heartbeatTraffic, eff.Request, func(resp kmsg.Response) {
+		p.sendLifecycleRequest(eff.Request, func(resp kmsg.Response) {
 			if resp == nil {
 				p.stepLifecycle(lifecycle.RequestFailed{})
 				return
@@ -315,6 +333,8 @@ func (p *process) stopAndScheduleRestart(clean bool) {
 	if p.faults != nil {
 		p.faults.ClearRules() // Logs are closed in no fixed order.
 	}
+	p.closeConnections()
+	p.w.history.diedAt = p.w.now()
 	if clean && p.replicas != nil {
 		must(p.replicas.Close(p.life.BrokerEpoch()))
 	} else {

@@ -21,6 +21,7 @@ import (
 // not specify, such as message delays and the clients' requests.
 type faultPlan struct {
 	Seed       uint64      `json:"seed"`
+	Theme      theme       `json:"theme,omitempty"`
 	Operations []operation `json:"operations"`
 }
 
@@ -49,6 +50,9 @@ const faultsMs = 30_000
 // most of them at one partition, because some bugs only appear after several similar faults in a row.
 func randomPlan(seed uint64) faultPlan {
 	r := rand.New(rand.NewPCG(seed, 0))
+	if p, ok := themedPlan(seed, r); ok {
+		return p
+	}
 	var chosen []coveragePoint
 	for range 3 + r.IntN(8) {
 		chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(actions))...))
@@ -84,7 +88,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 	cryptotest.SetGlobalRandom(t, p.Seed) // For topic ids and the names of deleted directories.
 	synctest.Test(t, func(*testing.T) {
 		w := &simulation{
-			seed: p.Seed, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
+			seed: p.Seed, theme: p.Theme, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
 			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{},
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
@@ -109,7 +113,9 @@ func (w *simulation) runOperations(operations []operation) {
 	w.clients = &process{node: &node{}, w: w}
 	for id := int32(1); id <= nodeCount; id++ {
 		w.nodes = append(w.nodes, &node{id: id, disk: vfs.NewMemFS(), election: kraft.NoElection})
-		w.startProcess(w.nodes[id-1])
+	}
+	for _, n := range w.nodes {
+		w.startProcess(n)
 	}
 	w.runUntilHealthy()
 	w.createTopics()
@@ -136,7 +142,7 @@ func (p faultPlan) shrink(fails func(faultPlan) bool) faultPlan {
 	for n := max(len(p.Operations)/2, 1); n > 0; {
 		before := len(p.Operations)
 		for i := before - n; i >= 0; i -= n {
-			if shorter := (faultPlan{p.Seed, slices.Delete(slices.Clone(p.Operations), i, i+n)}); fails(shorter) {
+			if shorter := (faultPlan{p.Seed, p.Theme, slices.Delete(slices.Clone(p.Operations), i, i+n)}); fails(shorter) {
 				p = shorter
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/control/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -20,6 +21,7 @@ type quorumNode struct {
 	state     *kraft.StateMachine
 	log       *logstore.Log
 	alarm     *event
+	leader    int32 // As the lifecycle knows it.
 	replies   map[kraft.RequestID]func(quorumResponse)
 	slowUntil time.Duration   // No sync ends before this time.
 	taskRuns  bool            // A request of a kraft.VoterTask is on its way.
@@ -41,7 +43,7 @@ func (p *process) startQuorum() {
 	cfg := kraft.Config{
 		Replica: kraft.ReplicaKey{ID: p.id, DirectoryID: p.directoryID()}, Listener: "CONTROLLER",
 		ElectionTimeout: 300 * time.Millisecond, FetchTimeout: 1200 * time.Millisecond,
-		ElectionBackoff: 300 * time.Millisecond, RetryBackoff: 50 * time.Millisecond,
+		ElectionBackoff: 300 * time.Millisecond, RetryBackoff: 50 * time.Millisecond, ElectionStagger: 30 * time.Millisecond,
 	}
 	stored := kraft.LogSummary{End: log.EndPosition().Offset, Flushed: min(log.FlushedOffset(), log.EndPosition().Offset)}
 	for at := range stored.End {
@@ -87,7 +89,11 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 		must(q.log.AppendAsFollower(time.Now(), fetched))
 	}
 	if eff.Sync {
-		p.after(max(p.w.randomDuration(20*time.Millisecond), q.slowUntil-p.w.now()), func() {
+		took := max(p.w.randomDuration(20*time.Millisecond), q.slowUntil-p.w.now())
+		if p.w.now() < p.busyUntil {
+			took += time.Second + p.w.randomDuration(3*time.Second)
+		}
+		p.after(took, func() {
 			must(q.log.Flush())
 			p.stepQuorum(kraft.LogSynced{}, nil)
 		})
@@ -103,6 +109,10 @@ func (p *process) applyQuorumEffects(eff kraft.Effects, fetched []byte) {
 	}
 	if eff.Committed || eff.LeaderChanged {
 		p.after(0, p.applyCommittedMetadata)
+	}
+	if leader := q.state.Leader().ID; leader != q.leader {
+		q.leader = leader
+		p.after(0, func() { p.stepLifecycle(lifecycle.ControllerChanged{}) })
 	}
 	p.setAlarm(&q.alarm, q.state.NextDeadline(), func() { p.stepQuorum(kraft.Tick{}, nil) })
 	p.runVoterTask()
@@ -123,13 +133,28 @@ func (p *process) appendControlRecords(records []metadata.ControlRecord) batch.B
 }
 
 func (p *process) sendToVoter(s kraft.OutboundRequest) {
-	callNode(p, int32(s.To.Port), quorumTraffic, func(at *process, reply func(quorumResponse)) {
+	to, over := p.w.nodes[s.To.Port-1], false
+	complete := func(r quorumResponse, refused bool) {
+		if !over {
+			over = true
+			p.stepQuorum(kraft.OutboundRequestCompleted{ID: s.ID, Response: r.body, Refused: refused}, r.records)
+		}
+	}
+	fail := func(refused bool) {
+		if d, ok := p.w.messageDelay(to.id, p.id, quorumTraffic); ok {
+			p.after(d, func() { complete(quorumResponse{}, refused) })
+		}
+	}
+	if to.refusesConnections() {
+		fail(true)
+	} else if to.running != nil {
+		to.running.resets[p.id-1] = func() { fail(false) }
+	}
+	callNode(p, to.id, quorumTraffic, func(at *process, reply func(quorumResponse)) {
 		ticket := kraft.RequestID(p.w.nextSerial())
 		at.quorum.replies[ticket] = reply
 		at.stepQuorum(kraft.RequestReceived{Ticket: ticket, Request: s.Request}, nil)
-	}, func(r quorumResponse) {
-		p.stepQuorum(kraft.OutboundRequestCompleted{ID: s.ID, Response: r.body}, r.records)
-	})
+	}, func(r quorumResponse) { complete(r, false) })
 }
 
 // sendQuorumResponse sends the response to a KRaft request. It may cut a Fetch response short at random, as

@@ -29,8 +29,9 @@ func (p *process) startCoordinators() {
 	s.controller = p.newRuntime(func() coordinator.Shard {
 		return controller.NewFromSnapshot(controller.Config{
 			NodeID: p.id, ClusterID: clusterID, Schema: controller.KafkaConfigSchema{}, MinInsyncReplicas: minISR,
-			SessionTimeout: sessionTimeout, BalanceInterval: 7 * time.Second,
-			KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
+			SessionTimeout: kafkaSessionTimeout, ShortSessionTimeout: sessionTimeout, EarlyFencing: true,
+			BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
+			Predecessor: func() controller.Predecessor { return controller.Predecessor(p.quorum.state.LastLeader()) },
 		}, p.quorum.leads.seed)
 	})
 	s.groups = p.newRuntime(func() coordinator.Shard { return group.New(group.DefaultConfig()) })
@@ -58,7 +59,13 @@ func (p *process) newRuntime(newShard func() coordinator.Shard) (rt *coordinator
 			return &deterministicShard{Shard: newShard(), p: p, runtime: rt, timers: map[any]*event{}}
 		},
 		Deliver: func(_, epoch int32, m any) {
-			p.postToEventLoop(order, func() { p.deliverTxnMessage(epoch, m.(shardMessage)) })
+			p.postToEventLoop(order, func() {
+				if rt == p.shards.controller {
+					p.deliverControllerMessage(m.(shardMessage))
+				} else {
+					p.deliverTxnMessage(epoch, m.(shardMessage))
+				}
+			})
 		},
 	})
 }
@@ -202,6 +209,9 @@ func (s *deterministicShard) OnCommitted(committed int64) {
 func (s *deterministicShard) interceptEffects(m coordinator.CallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
 	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
 	for i, body := range eff.Sends {
+		if fenced, ok := body.(controller.BrokerFenced); ok {
+			s.p.checkFencingSoon(s.Shard.(*controller.Shard), fenced)
+		}
 		eff.Sends[i] = shardMessage{body, m.NextOffset + int64(len(eff.Records))}
 	}
 	s.pending, eff.Timers = eff.Timers, nil

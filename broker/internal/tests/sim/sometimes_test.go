@@ -57,6 +57,9 @@ var (
 	secondDiskReplaced   = newCoveragePoint("one of two disks is replaced")
 	replicaChangedDisk   = newCoveragePoint("a replica moves to another disk")
 	moveResumed          = newCoveragePoint("a start begins a move again")
+	fencedEarly          = newCoveragePoint("a broker is fenced before its session ends")
+	fencedByMistake      = newCoveragePoint("false evidence fences a broker")
+	quickFailover        = newCoveragePoint("a failover is held to one second")
 	operatorElected      = newCoveragePoint("the operator replaces a last leader that has lost records")
 )
 

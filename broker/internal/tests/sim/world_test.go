@@ -22,6 +22,7 @@ import (
 // nondeterministic go into the mailbox, and the event loop sorts them before it runs them.
 type simulation struct {
 	seed    uint64
+	theme   theme
 	rand    *rand.Rand
 	began   time.Time
 	queue   eventQueue

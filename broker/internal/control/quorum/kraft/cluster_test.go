@@ -94,10 +94,10 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		value  any
 		fields int
 	}{
-		{StateMachine{}, 17},
+		{StateMachine{}, 18},
 		{LogSummary{}, 7},
 		{voteCounter{}, 2},
-		{followerState{}, 6},
+		{followerState{}, 7},
 		{leaderState{}, 5},
 		{resignedState{}, 2},
 		{ReplicaProgress{}, 6},

@@ -39,6 +39,9 @@
 //     time out unless it knows the new leader.
 //   - If the leader's port refuses connections, a follower starts an election without waiting for the
 //     fetch timeout.
+//   - The followers' fetch timeouts differ a little (Config.ElectionStagger).
+//   - A follower repeats its last fetch while it waits for a sync (keepalive.go). In Kafka, a slow disk
+//     causes an election.
 //   - A voter that starts with an empty log votes only after it has caught up, unless the candidate's
 //     log is empty too. Kafka has no such check. It relies on the operator not to format a wiped disk
 //     too early.

@@ -7,7 +7,8 @@ import (
 )
 
 // This file builds the keys by which the explorer recognizes equal states. The keys omit irrelevant
-// details, because each detail multiplies the number of states.
+// details, because each detail multiplies the number of states. The explorer's clock stands still, so no
+// follower repeats a fetch (keepalive.go). TestSimulation covers that.
 
 // normalize replaces times and request ids with fixed values, and sorts unordered lists, so that
 // equivalent states become equal.

@@ -54,7 +54,7 @@ func TestPlantedFaults(t *testing.T) {
 			"vote.go", "!(s.role == Follower && s.follower.fetched)", "s.role != Follower", "TestVotes", "a_leader_that_never_answered",
 		},
 		"a follower fetches before its log is synced": {
-			"follower.go", "(!s.requiresLogSync() || s.log.Flushed == s.log.End)", "true", "TestExplore", "could be elected",
+			"follower.go", "!s.isWaitingForSync()", "true", "TestExplore", "could be elected",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

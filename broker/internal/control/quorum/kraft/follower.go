@@ -26,7 +26,18 @@ type followerState struct {
 	// installing identifies the snapshot that has been fully downloaded and is now being installed. It
 	// is nil at other times.
 	installing *SnapshotID
+	keepAlive  keepAlive
 }
+
+// LeaderContact is what a node knows of the last leader that has answered its fetches.
+type LeaderContact struct {
+	ID      int32
+	HeardAt time.Time // The time of its last answer. Zero if there is no such leader.
+	Refused bool      // Its port has refused a connection since.
+}
+
+// LastLeader returns the last leader that has answered this node. For a leader, that is its predecessor.
+func (s *StateMachine) LastLeader() LeaderContact { return s.lastLeader }
 
 // onBeginQuorumEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
 func (st *eventHandler) onBeginQuorumEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
@@ -47,6 +58,8 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 	switch {
 	case st.role != Follower:
 		return false
+	case st.follower.keepAlive.sent:
+		st.onKeepAliveResponse(r)
 	case r.Diverging != nil:
 		st.truncateLog(st.log.truncationOffset(*r.Diverging))
 	case r.Snapshot != nil:
@@ -59,9 +72,12 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 			f.snapshot, f.position = r.Snapshot, 0
 		}
 	default:
+		asked := EpochEndOffset{st.log.lastEpoch(), st.log.End}
 		if !st.appendFetchedBatches(r.Batches) {
 			return false
 		}
+		st.follower.keepAlive.last = asked
+		st.scheduleKeepAlive()
 		// A new leader reports -1 until its first commit, and this node may not have all committed records yet.
 		st.hw = max(st.hw, min(r.HighWatermark, st.log.End))
 		st.follower.upToDate = r.HighWatermark >= 0 && r.HighWatermark <= st.log.End
@@ -87,22 +103,31 @@ func (st *eventHandler) allowVotingIfCaughtUp() {
 // leader's process has probably exited. If the leader is in fact alive, the other voters
 // reject the pre-vote. Each voter uses a different delay to avoid a split vote.
 func (st *eventHandler) onLeaderConnectionRefused() {
-	rank := 1
-	for _, v := range st.Voters().Voters {
-		if v.ID < st.cfg.Replica.ID && v.ID != st.election.LeaderID {
-			rank++
-		}
-	}
 	st.follower.fetched = false
-	if at := st.now.Add(time.Duration(rank) * st.cfg.ElectionTimeout / 10); at.Before(st.timers[fetchTimer]) {
+	if st.lastLeader.ID == st.election.LeaderID {
+		st.lastLeader.Refused = true
+	}
+	if at := st.now.Add((st.followerRank() + 1) * st.cfg.ElectionTimeout / 10); at.Before(st.timers[fetchTimer]) {
 		st.timers[fetchTimer] = at
 	}
 }
 
-// resetFetchTimeout restarts the follower's fetch timeout.
+// followerRank counts the followers among the voters that have a lower id than this node. It is a factor
+// for durations.
+func (s *StateMachine) followerRank() (rank time.Duration) {
+	for _, v := range s.Voters().Voters {
+		if v.ID < s.cfg.Replica.ID && v.ID != s.election.LeaderID {
+			rank++
+		}
+	}
+	return rank
+}
+
+// resetFetchTimeout restarts the follower's fetch timeout after an answer of the leader.
 func (st *eventHandler) resetFetchTimeout() {
 	st.follower.fetched = true
-	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
+	st.lastLeader = LeaderContact{ID: st.election.LeaderID, HeardAt: st.now}
+	st.setTimer(fetchTimer, st.cfg.FetchTimeout+st.followerRank()*st.cfg.ElectionStagger)
 }
 
 // committedOffset is the offset below which this node must never remove a record.
@@ -202,6 +227,6 @@ func (s *StateMachine) buildFetchRequest() Request {
 func (s *StateMachine) canFetch() bool {
 	// The leader takes the fetch offset as an acknowledgement of all earlier records (KIP-595). A voter,
 	// or a controller that may become one, must therefore sync its log before it fetches.
-	return !s.stopping && (!s.requiresLogSync() || s.log.Flushed == s.log.End) &&
+	return !s.stopping && !s.isWaitingForSync() &&
 		!slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request != 0 })
 }

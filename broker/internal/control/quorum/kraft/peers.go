@@ -53,8 +53,12 @@ func (st *eventHandler) sendRequestsForCurrentRole() {
 			st.sendLeaderDiscoveryFetch()
 		}
 	case Follower:
+		if st.canFetch() {
+			st.follower.keepAlive = keepAlive{}
+		}
 		switch {
 		case !st.canFetch():
+			st.sendKeepAliveIfDue()
 		case !st.canSendRequestTo(st.election.LeaderID):
 			st.sendLeaderDiscoveryFetch() // There may be another leader by now.
 		case st.follower.snapshot != nil:

@@ -8,6 +8,9 @@ import (
 // enterRole changes the role and discards the state of the previous role: timers, in-flight
 // requests and follower progress.
 func (st *eventHandler) enterRole(r Role) {
+	if st.role == Leader {
+		st.lastLeader = LeaderContact{} // It has had time to come back.
+	}
 	st.role = r
 	st.timers = [timerCount]time.Time{}
 	st.peers = nil // Late responses are ignored.

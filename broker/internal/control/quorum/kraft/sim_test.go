@@ -99,6 +99,7 @@ type simNode struct {
 	oldest   SnapshotID
 	newest   SnapshotID
 	pausedTo time.Time
+	slowTo   time.Time // Until then, syncs take seconds.
 	wake     time.Time // The time of the next scheduled Tick.
 	tickets  map[RequestID]func(Response, []entry)
 	ticket   RequestID
@@ -194,7 +195,9 @@ func (c *simCluster) startNode(n *simNode) {
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
 	log.pruneHistoryBeforeLogStart()
 	var eff Effects
-	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), PersistedState{n.election, log})
+	cfg := testConfig(n.id, c.voters)
+	cfg.ElectionStagger = cfg.ElectionTimeout / 10
+	n.state, eff = New(c.now, c.rand, cfg, PersistedState{n.election, log})
 	c.applyEffects(n, eff, nil)
 }
 
@@ -237,7 +240,11 @@ func (c *simCluster) applyEffects(n *simNode, eff Effects, entries []entry) {
 		defer c.step(n, SnapshotInstalled{}, nil)
 	}
 	if eff.Sync {
-		c.schedule(c.randomDuration(30*time.Millisecond), n, func() { c.step(n, LogSynced{}, nil) })
+		longest := 30 * time.Millisecond
+		if c.now.Before(n.slowTo) {
+			longest = 4 * time.Second
+		}
+		c.schedule(c.randomDuration(longest), n, func() { c.step(n, LogSynced{}, nil) })
 	}
 	for _, send := range eff.Send {
 		c.send(n, send)
@@ -368,7 +375,7 @@ func (c *simCluster) crash(n *simNode) {
 func (c *simCluster) injectFaults(d time.Duration) {
 	for end := c.now.Add(d); c.now.Before(end) && c.failure == ""; c.runFor(c.randomDuration(500 * time.Millisecond)) {
 		n := c.nodes[c.rand.IntN(len(c.nodes))]
-		switch c.rand.IntN(12) {
+		switch c.rand.IntN(13) {
 		case 0:
 			for i := range c.links {
 				for j := range c.links[i] {
@@ -390,6 +397,8 @@ func (c *simCluster) injectFaults(d time.Duration) {
 			n.pausedTo = c.now.Add(c.randomDuration(5 * time.Second))
 		case 4:
 			c.takeSnapshot(n)
+		case 6:
+			n.slowTo = c.now.Add(c.randomDuration(5 * time.Second))
 		case 5:
 			if c.isActiveLeader(n) && c.rand.IntN(4) == 0 {
 				c.step(n, ResignRequested{n.state.Epoch()}, nil)
@@ -482,7 +491,7 @@ func (c *simCluster) heal() {
 		clear(c.links[i])
 	}
 	for _, n := range c.nodes {
-		n.pausedTo = c.now
+		n.pausedTo, n.slowTo = c.now, c.now
 	}
 }
 
@@ -532,4 +541,58 @@ func TestFirstElection(t *testing.T) {
 		}
 	}
 	t.Logf("the slowest took %v", slowest)
+}
+
+// newSettledCluster returns a cluster with a fast network and its leader.
+func newSettledCluster(seed uint64) (*simCluster, *simNode) {
+	c := newSimCluster(seed)
+	for i := range c.links {
+		for j := range c.links[i] {
+			c.links[i][j].delay = time.Millisecond
+		}
+	}
+	c.waitForConvergence()
+	return c, c.nodes[c.nodes[0].state.Leader().ID]
+}
+
+func TestSlowSyncsCauseNoElection(t *testing.T) {
+	for seed := range uint64(30) {
+		c, leader := newSettledCluster(seed)
+		epoch, committed := leader.state.Epoch(), len(c.committed)
+		for _, n := range c.nodes {
+			n.slowTo = c.now.Add(time.Hour)
+		}
+		for range 30 {
+			c.appendAtLeaders()
+			c.runFor(time.Second)
+		}
+		if c.failure != "" || leader.state.Role() != Leader || leader.state.Epoch() != epoch || len(c.committed) == committed {
+			t.Fatalf("seed %d: epoch %d has not lasted, or has committed nothing: %s %s", seed, epoch, c.failure, c.describe())
+		}
+	}
+}
+
+// TestFrozenLeaderIsReplacedInOneRound freezes a leader, in half of the cases while it sends new records.
+// No vote may be split, and no voter may wait for its election timeout.
+func TestFrozenLeaderIsReplacedInOneRound(t *testing.T) {
+	const runs = 300
+	slow := 0
+	for seed := range uint64(runs) {
+		c, leader := newSettledCluster(seed)
+		if c.voters != 3 {
+			continue
+		}
+		c.appendAtLeaders()
+		c.runFor(c.randomDuration([]time.Duration{30 * time.Millisecond, time.Second}[seed%2]))
+		c.appendAtLeaders()
+		leader.pausedTo = c.now.Add(time.Hour)
+		elections := c.stats.Elections
+		c.runFor(2300 * time.Millisecond)
+		if c.stats.Elections == elections {
+			slow++
+		}
+	}
+	if slow > runs/100 { // The timers can still meet by chance.
+		t.Errorf("%d elections took more than 300 ms after the fetch timeout", slow)
+	}
 }

@@ -45,6 +45,10 @@ type Config struct {
 	// FetchTimeout is how long a voter waits for a fetch response from the leader before it starts an
 	// election. It is Kafka's controller.quorum.fetch.timeout.ms, default 2 s.
 	FetchTimeout time.Duration
+	// ElectionStagger is the difference between the fetch timeouts of the followers, in the order of their
+	// ids. The leader answers all followers at the same moment, so equal timeouts would split the vote. If it
+	// is 0, elections are as in Kafka, which has no such setting.
+	ElectionStagger time.Duration
 	// ElectionBackoff is Kafka's controller.quorum.election.backoff.max.ms, default 1 s.
 	ElectionBackoff time.Duration
 	// RetryBackoff is Kafka's controller.quorum.retry.backoff.ms, default 20 ms.
@@ -113,6 +117,7 @@ type StateMachine struct {
 	role           Role
 	election       ElectionState
 	leaderEndpoint Endpoint // Address of election.LeaderID; zero if unknown.
+	lastLeader     LeaderContact
 	stopping       bool
 	// wasVoter is true if this node has been a voter since its start. It does not join by itself then, so
 	// that an operator can remove a controller that still runs.
@@ -407,6 +412,7 @@ func (s *StateMachine) NextDeadline() time.Time {
 			earlier(t)
 		}
 	}
+	earlier(s.nextKeepAlive())
 	for _, p := range s.peers {
 		earlier(p.retryAt)
 	}

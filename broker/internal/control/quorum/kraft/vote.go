@@ -64,6 +64,11 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 		return refuse(kerr.InvalidVoterKey)
 	}
 	granted := st.canGrantVote(r)
+	if !granted && r.PreVote && st.role == Prospective && st.cfg.ElectionStagger > 0 && !st.election.CatchingUp {
+		// The sender's log is too short. It may have refused this node's pre-vote a moment before it missed
+		// the leader itself. Ask it again, or both would wait for their election timeouts.
+		st.votes.refused = slices.DeleteFunc(st.votes.refused, func(id int32) bool { return id == r.Candidate.ID })
+	}
 	if granted && !r.PreVote && st.election.Voted.ID < 0 {
 		st.election.Voted, st.election.CatchingUp = r.Candidate, false
 		if st.role == Prospective {

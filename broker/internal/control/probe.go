@@ -1,0 +1,62 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"syscall"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// probeTimeout limits one attempt to connect to a broker. A machine that runs answers within a round trip.
+const probeTimeout = time.Second
+
+// handleControllerMessage receives the outgoing messages of p's active controller. It does not block.
+func handleControllerMessage(p *Plane, peers peer.Options, message any) {
+	switch m := message.(type) {
+	case controller.Probe:
+		p.loops.Go(func() { p.Controller.tell(p.running, probeBroker(p.running, peers, m)) })
+	case controller.BrokerFenced:
+		reason := "it has sent no heartbeat"
+		if m.Gone {
+			reason = "its process has ended"
+		}
+		p.log.Warn("a broker was fenced", slog.Int("broker", int(m.ID)), slog.String("reason", reason), slog.Int64("silent_ms", m.Silence.Milliseconds()))
+	default:
+		panic(fmt.Sprintf("BUG: the controller has sent a %T", m))
+	}
+}
+
+// probeBroker finds out whether a process listens on a broker's port. It sends nothing, so it needs
+// no credentials.
+func probeBroker(ctx context.Context, peers peer.Options, m controller.Probe) controller.ProbeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := peers.Dial(ctx, "tcp", peer.Endpoint{Host: m.Endpoint.Host, Port: int(m.Endpoint.Port)}.Address())
+	if err == nil {
+		conn.Close()
+	}
+	return controller.ProbeResult{Probe: m, Accepted: err == nil, Refused: errors.Is(err, syscall.ECONNREFUSED)}
+}
+
+// predecessor returns what the quorum knows of the controller before the one in this process.
+func (c *Controller) predecessor() controller.Predecessor {
+	if l := c.quorum.Status().Leadership; l != nil {
+		return controller.Predecessor(l.Predecessor())
+	}
+	return controller.Predecessor{}
+}
+
+// ReportClosedConnection tells the controller in this process that a connection with heartbeats has ended.
+func (c *Controller) ReportClosedConnection(id uint64) {
+	c.tell(context.Background(), controller.ConnectionClosed{Connection: id})
+}
+
+// tell passes evidence about a broker to the controller in this process.
+func (c *Controller) tell(ctx context.Context, evidence any) {
+	_, _ = c.runtime.SubmitAndWait(ctx, 0, evidence) // Without the evidence, the broker's session ends by itself.
+}
