@@ -23,6 +23,12 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"full-disk": func(r *faultRun, nodes []int) { r.fillDisk(nodes[0]) },
 	"rolling":   (*faultRun).rollingRestart,
 
+	// These faults are in fencing_test.go.
+	"kill-early":   (*faultRun).killAndExpectEarlyFencing,
+	"kill-in-turn": (*faultRun).killOneAfterTheOther,
+	"reject":       newNetworkFault(rejectConnections),
+	"slow-disk":    (*faultRun).slowDownDisks,
+
 	"isolate": (*faultRun).isolate,
 	"isolate-all": newNetworkFault(func(r *faultRun, first testbed.VirtualHost, others []testbed.VirtualHost) {
 		for n, a := range others {

@@ -65,6 +65,13 @@ func DropPackets(t *testing.T, from, to VirtualHost, ports ...int) {
 	}
 }
 
+// RejectPackets is like DropPackets for all TCP packets, but the sender gets a reset, as if no process
+// had the port.
+func RejectPackets(t *testing.T, from, to VirtualHost) {
+	t.Helper()
+	runCommand(t, "nft", fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s ip protocol tcp counter reject with tcp reset", from.IP, to.IP))
+}
+
 // HasDroppedPackets reports whether a call of DropPackets that is still in effect has dropped a packet.
 func HasDroppedPackets(t *testing.T) bool {
 	t.Helper()

@@ -1,5 +1,5 @@
 // Package testbed gives each process of a test its own network address and its own disk, so that the
-// test can drop packets and fill disks.
+// test can drop packets, and fill disks or slow them down.
 //
 // EnsureLinuxNamespaces restarts the test in new Linux namespaces. These namespaces have no route to
 // the outside, and they disappear when the test ends. Each VirtualHost is a network namespace, and
