@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,9 +15,11 @@ import (
 // clusterBench compares a Moldau cluster with an Apache Kafka cluster.
 type clusterBench struct {
 	kafkaComparisonOptions
-	parts      []string
-	partitions int
-	idle       time.Duration
+	parts          []string
+	partitions     int
+	idle, overload time.Duration
+	// rounds and apacheRounds say how often each outage is measured.
+	rounds, apacheRounds int
 
 	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
 	filled   bool       // ensurePartitionsPopulated has already run.
@@ -36,29 +39,45 @@ var clusterParts = []clusterMeasurementGroup{
 	{"speed", "Speed", true, (*clusterBench).measureThroughputLatencyAndCPU},
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
+	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
+	{"overload", "An overloaded machine", true, (*clusterBench).measureOverload},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
-// partLimit is the timeout for starting a cluster and for each section of the benchmark. For the
-// section "idle", the value of the --idle flag is added to the timeout.
+// partLimit is the timeout for starting a cluster and for each section of the benchmark. The length that
+// the flags give to a section is added.
 const partLimit = 8 * time.Minute
 
 func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
 	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
 	set := cmd.Flags()
-	set.StringSliceVar(&b.parts, "parts", []string{"speed", "move", "failover", "restart"}, "some of speed, move, failover, idle and restart")
+	set.StringSliceVar(&b.parts, "parts", []string{"speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
+	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover and freeze measure each outage")
+	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
+	set.DurationVar(&b.overload, "overload", 20*time.Minute, "the length of the part overload")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
 	return cmd
+}
+
+func listClusterParts() string {
+	var names []string
+	for _, p := range clusterParts {
+		names = append(names, p.name)
+	}
+	return strings.Join(names, ", ")
 }
 
 // run runs the selected sections of the benchmark.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterMeasurementGroup) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
-		return fmt.Errorf("--parts %v: use speed, move, failover, idle or restart, each at most once", b.parts)
+		return fmt.Errorf("--parts %v: use some of %s, each at most once", b.parts, listClusterParts())
+	}
+	if min(b.rounds, b.apacheRounds) < 1 {
+		return errors.New("--rounds and --apache-rounds must be at least 1")
 	}
 	defer b.killClustersExceptFirstN(0)
 	if !parts[0].withApache {
@@ -93,8 +112,13 @@ func (b *clusterBench) killClustersExceptFirstN(n int) {
 // runSection runs one section of the benchmark, prints the results and writes them to the report.
 func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGroup, out io.Writer) error {
 	limit := partLimit
-	if part.name == "idle" {
+	switch part.name {
+	case "idle":
 		limit += b.idle
+	case "overload":
+		limit += b.overload
+	case "failover", "freeze":
+		limit += time.Duration(b.rounds+b.apacheRounds) * time.Minute
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

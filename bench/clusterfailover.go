@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,47 +11,63 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// sessionMs is the default of broker.session.timeout.ms.
-const sessionMs = 9000
-
-// failoverScenario is a way to stop or kill the leader of a partition.
+// failoverScenario is a way to take the leader of a partition away.
 type failoverScenario struct {
 	name       string
 	end        func(*brokerProcess) error
+	frozen     bool // The process still exists afterwards.
 	controller bool // The leader is also the active controller.
-	goals      []performanceGoal
+	limitMs    float64
 }
 
 // measureFailover measures how long a producer waits when the leader of its partition is stopped or
 // killed.
 func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRow, error) {
-	stopped := []performanceGoal{{text: "≤ 300 ms", limit: 300}}
-	killed := []performanceGoal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
-	outages := []failoverScenario{
-		{"clean stop of the leader", (*brokerProcess).stop, false, stopped},
-		{"clean stop of a leader that is the active controller", (*brokerProcess).stop, true, stopped},
-		{"kill -9 of the leader", (*brokerProcess).kill, false, killed},
-		{"kill -9 of a leader that is the active controller", (*brokerProcess).kill, true, killed},
-	}
-	figures := make([]kafkaComparisonRow, len(outages))
-	for i, o := range outages {
-		figures[i] = kafkaComparisonRow{name: o.name, format: "%.0f ms", goals: o.goals}
-	}
-	for _, c := range b.clusters {
-		for i, o := range outages {
-			d, err := c.measureFailoverDowntime(ctx, o)
-			if err != nil {
-				return nil, fmt.Errorf("%s, %s: %w", c.name, o.name, err)
-			}
-			figures[i].values = append(figures[i].values, d.Seconds()*1000)
+	return b.measureOutages(ctx, []failoverScenario{
+		{name: "clean stop of the leader", end: (*brokerProcess).stop, limitMs: 300},
+		{name: "clean stop of a leader that is the active controller", end: (*brokerProcess).stop, controller: true, limitMs: 300},
+		{name: "kill -9 of the leader", end: (*brokerProcess).kill, limitMs: 500},
+		{name: "kill -9 of a leader that is the active controller", end: (*brokerProcess).kill, controller: true, limitMs: 500},
+	})
+}
+
+// measureFreeze is like measureFailover for a leader that falls silent.
+func (b *clusterBench) measureFreeze(ctx context.Context) ([]kafkaComparisonRow, error) {
+	return b.measureOutages(ctx, []failoverScenario{
+		{name: "the leader is frozen", end: (*brokerProcess).freeze, frozen: true, limitMs: 3500},
+		{name: "a leader that is the active controller is frozen", end: (*brokerProcess).freeze, frozen: true, controller: true, limitMs: 3500},
+	})
+}
+
+// measureOutages returns two rows for each outage: the median of its rounds, and the worst round.
+func (b *clusterBench) measureOutages(ctx context.Context, outages []failoverScenario) (figures []kafkaComparisonRow, _ error) {
+	for _, o := range outages {
+		median := kafkaComparisonRow{
+			name: fmt.Sprintf("%s, median of %d", o.name, b.rounds), format: "%.0f ms",
+			goals: []performanceGoal{{text: fmt.Sprintf("≤ %.0f ms", o.limitMs), limit: o.limitMs}},
 		}
+		worst := kafkaComparisonRow{name: "the worst of these", format: median.format}
+		for i, c := range b.clusters {
+			pauses := make([]float64, []int{b.rounds, b.apacheRounds}[i])
+			for round := range pauses {
+				// Otherwise each outage would come at the same time after a heartbeat.
+				delay := 500 * time.Millisecond * time.Duration(round) / time.Duration(len(pauses))
+				d, err := c.measureFailoverDowntime(ctx, o, delay)
+				if err != nil {
+					return nil, fmt.Errorf("%s, %s: %w", c.name, o.name, err)
+				}
+				pauses[round] = d.Seconds() * 1000
+			}
+			median.values, worst.values = append(median.values, medianOf(pauses)), append(worst.values, slices.Max(pauses))
+		}
+		figures = append(figures, median, worst)
 	}
 	return figures, nil
 }
 
-// measureFailoverDowntime stops or kills a node while a producer is running, and returns the producer's
-// longest pause. It restarts the node afterwards.
-func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenario) (time.Duration, error) {
+// measureFailoverDowntime takes a node away after the delay, while a producer is running, and returns the
+// producer's longest pause. It brings the node back afterwards.
+func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenario, delay time.Duration) (time.Duration, error) {
 	t := c.asTargetBroker(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
@@ -67,8 +84,14 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 	// Use a short retry backoff, so that the result shows the cluster's pause and not the
 	// client's backoff.
 	const retry = 20 * time.Millisecond
-	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }))
+	opts := []kgo.Opt{
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }),
+	}
+	if o.frozen { // Only its own timeout tells the client that a node is silent.
+		opts = append(opts, kgo.ProduceRequestTimeout(100*time.Millisecond), kgo.RequestTimeoutOverhead(100*time.Millisecond))
+	}
+	cl, err := t.newClient(opts...)
 	if err != nil {
 		return 0, err
 	}
@@ -80,13 +103,25 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 	}); err != nil {
 		return 0, err
 	}
-	longest, err := maxProduceLatencyDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
+	outage := func() error {
+		if err := sleepWithContext(ctx, delay); err != nil {
+			return err
+		}
+		return o.end(c.nodes[node])
+	}
+	longest, err := maxProduceLatencyDuring(ctx, outage, func(ctx context.Context) error {
 		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: []byte("one")}).FirstErr()
 	})
 	if err != nil {
 		return 0, err
 	}
-	return longest, c.startNodeAndAwaitISR(ctx, node)
+	if !o.frozen {
+		return longest, c.startNodeAndAwaitISR(ctx, node)
+	}
+	if err := c.nodes[node].thaw(); err != nil {
+		return 0, err
+	}
+	return longest, c.awaitReplicasInSync(ctx, (node+1)%clusterSize)
 }
 
 // findPartitionByLeader returns a partition of the topic whose leader is the given node.

@@ -159,6 +159,12 @@ func (c *cluster) sendRequest(ctx context.Context, node int, req kmsg.Request) (
 
 // activeControllerID returns the id of the active controller.
 func (c *cluster) activeControllerID(ctx context.Context) (int, error) {
+	p, err := c.describeQuorum(ctx)
+	return int(p.LeaderID), err
+}
+
+// describeQuorum returns the state of the metadata quorum. It fails if there is no leader.
+func (c *cluster) describeQuorum(ctx context.Context) (p kmsg.DescribeQuorumResponseTopicPartition, _ error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic = "__cluster_metadata"
@@ -166,14 +172,14 @@ func (c *cluster) activeControllerID(ctx context.Context) (int, error) {
 	req.Topics = append(req.Topics, topic)
 	resp, err := c.sendRequest(ctx, 0, req)
 	if err != nil {
-		return 0, err
+		return p, err
 	}
 	topics := resp.(*kmsg.DescribeQuorumResponse).Topics
 	if len(topics) == 0 || len(topics[0].Partitions) == 0 || topics[0].Partitions[0].LeaderID < 0 {
-		return 0, errors.New("DescribeQuorum names no active controller")
+		return p, errors.New("DescribeQuorum names no active controller")
 	}
-	p := topics[0].Partitions[0]
-	return int(p.LeaderID), kerr.ErrorForCode(p.ErrorCode)
+	p = topics[0].Partitions[0]
+	return p, kerr.ErrorForCode(p.ErrorCode)
 }
 
 // checkReplicasInSync returns an error unless the node's metadata lists all brokers and shows all replicas
