@@ -244,6 +244,24 @@ func TestTruncationDoesNotTrustHeaders(t *testing.T) {
 	}
 }
 
+func TestBatchesBeginAtTheirOffsetAfterADamagedHeader(t *testing.T) {
+	stopped := newStoppedLog(t, true)
+	for _, want := range stopped.batches[1:4] {
+		s, l := stopped.open(t, 0, func(b []byte) []byte {
+			b[23] ^= 1 // The first batch seems to have millions of records.
+			return b
+		})
+		for b, err := range l.Batches(want.base, want.base+1) {
+			if err != nil {
+				t.Errorf("from offset %d: %v", want.base, err)
+			} else if b.BaseOffset() != want.base {
+				t.Errorf("from offset %d: got the batch at %d", want.base, b.BaseOffset())
+			}
+		}
+		closeStore(t, s)
+	}
+}
+
 // TestFlippedBitAfterReboot checks that recovery does not take a flipped bit for the end of the synced bytes.
 func TestFlippedBitAfterReboot(t *testing.T) {
 	stopped := newStoppedLog(t, false)

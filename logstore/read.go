@@ -240,6 +240,9 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		}
 		stopped := false
 		err = seg.ForEachValidBatch(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
+			if b.NextOffset() <= from {
+				return true, nil // The search has ended too early, at a damaged header.
+			}
 			stopped = b.BaseOffset() >= to || !yield(b, nil)
 			return !stopped, nil
 		})
