@@ -143,12 +143,12 @@ func (l *Log) checkBatchAt(st *logState, i int, offset int64) error {
 
 // boundsOf returns what the state of the log says about its i-th segment.
 func (l *Log) boundsOf(st *logState, i int) segment.Bounds {
+	within := segment.Bounds{End: st.end.Offset, MaxEpoch: math.MaxInt32}
 	if i+1 < len(st.segments) {
-		return boundsBefore(st.segments[i+1])
+		within = boundsBefore(st.segments[i+1])
 	}
-	within := segment.Bounds{End: st.end.Offset, MaxEpoch: l.LastEpoch()}
-	if within.MaxEpoch < 0 {
-		within.MaxEpoch = math.MaxInt32
+	if last := l.LastEpoch(); last >= 0 && within.MaxEpoch == math.MaxInt32 { // No later batch gives a bound.
+		within.MaxEpoch = last
 	}
 	return within
 }
@@ -191,10 +191,13 @@ func (l *Log) CheckEnd(current int32) error {
 		return l.Truncate(*from)
 	}
 	last := l.LastEpoch()
-	if last <= current || !l.onDisk.Load() {
+	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
 		return nil
 	}
 	_, from := l.EndOffsetForEpoch(last - 1)
+	if last <= current {
+		from = l.scanned.Start
+	}
 	st := l.state.Load()
 	i := st.segmentIndexOf(from)
 	seg, within := st.segments[i], l.boundsOf(st, i)

@@ -111,6 +111,20 @@ func committedBatches(t *testing.T, l *Log) (bases []int64) {
 	return bases
 }
 
+// TestFlippedLastEpochIsNoticedAfterAnIndexRepair makes the start scan the segment for another reason. That
+// scan cannot judge the last leader epoch, and readers do not check again what it has read.
+func TestFlippedLastEpochIsNoticedAfterAnIndexRepair(t *testing.T) {
+	stopped := newStoppedLog(t, true)
+	last := stopped.batches[len(stopped.batches)-1]
+	_, l := stopped.open(t, last.segment, func(b []byte) []byte { b[last.position+12] ^= 0x40; return b }, segment.IndexSuffix)
+	if err := l.CheckEnd(3); err != nil {
+		t.Fatal(err)
+	}
+	if d := l.Damage(); d == nil || d.From != last.base {
+		t.Errorf("the damage is %v, want it at offset %d", d, last.base)
+	}
+}
+
 // TestEveryFlippedBitIsNoticed flips one bit in each byte of a log. No reader may get other batches than
 // those that were written, or pass a lost one without an error.
 func TestEveryFlippedBitIsNoticed(t *testing.T) {

@@ -130,6 +130,9 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	if err != nil || l.topic == metadataTopic {
 		return found, err
 	}
+	if found.Epoch > l.scanned.Epoch {
+		l.scanned = checkpoint.EpochEntry{Epoch: found.Epoch, Start: found.End - 1}
+	}
 	if newest && found.Doubtful >= 0 {
 		l.doubtfulEnd = &found.Doubtful
 	}

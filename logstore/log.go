@@ -54,6 +54,9 @@ type Log struct {
 
 	doubtfulEnd *int64      // Set by the start if the last batch may have a damaged offset; see CheckEnd.
 	hasAside    atomic.Bool // writer.aside is not empty.
+	// scanned is the highest leader epoch that a scan at the start has read, with an offset of its segment. Readers
+	// trust scanned batches, and the epoch file may lack a damaged epoch, so CheckEnd needs it.
+	scanned checkpoint.EpochEntry
 
 	// writer serializes all changes to the files. It is held during system calls. Readers and
 	// Flush never take it.

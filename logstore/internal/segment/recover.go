@@ -17,6 +17,7 @@ type RecoveryResult struct {
 	TailBytes int64 // Number of bytes after the last valid batch.
 	Reason    error // Why the trailing bytes are invalid; nil if there are none.
 	End       int64 // Offset after the last valid batch.
+	Epoch     int32 // Highest leader epoch of the valid batches.
 	Flipped   bool  // The trailing bytes are a batch with a flipped bit, which no crash leaves.
 	// Doubtful is the offset that the last batch should have, if its own may have a flipped bit, or -1.
 	Doubtful int64
@@ -72,7 +73,7 @@ func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole f
 	s.size.Store(size)
 	s.checks.trustedFrom.Store(0)
 	s.setHoles(c.holes)
-	return RecoveryResult{size - valid, c.reason, c.next, c.hasFlippedBit(valid, size-valid), c.doubtful}, s.FinalizeIndexes()
+	return RecoveryResult{size - valid, c.reason, c.next, c.epoch, c.hasFlippedBit(valid, size-valid), c.doubtful}, s.FinalizeIndexes()
 }
 
 // TruncateInvalidTail durably removes the invalid bytes at the end of the file.
