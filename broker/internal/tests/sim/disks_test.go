@@ -177,7 +177,7 @@ func (p *process) checkNotMadeAgain() {
 			continue
 		}
 		p.w.countCoverage(replicaHeld)
-		if p.replica(k) != nil {
+		if r := p.replica(k); r != nil && r.Dir().Path != secondDir { // The disk may have failed after the log was opened.
 			failInvariant("offline disks", "node %d has made %s again, which is on its offline disk", p.id, parts[k])
 		}
 	}
