@@ -56,7 +56,7 @@ func occupyCores() (stop func()) {
 	var all sync.WaitGroup
 	for range threads {
 		all.Go(func() {
-			for !over.Load() { //nolint:staticcheck // The loop is the work.
+			for !over.Load() { // The loop is the work.
 			}
 		})
 	}

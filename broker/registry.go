@@ -7,7 +7,7 @@ import "github.com/moldau-broker/moldau/broker/internal/node"
 type Registry = node.Registry
 
 // NodeAccess is what a node gives to its Registry.
-type NodeAccess = node.NodeAccess
+type NodeAccess = node.RegistryAccess
 
 // Access is a question to NodeAccess.Authorize.
 type Access = node.Access

@@ -58,7 +58,7 @@ type ClientAccess struct {
 
 // NodeLogin connects a Kafka client to the inter-broker listener as the node: Address is the HOST:PORT to
 // bootstrap from, Dial adds TLS, and SASL is the mechanism to log in with, or nil.
-type NodeLogin = node.NodeLogin
+type NodeLogin = node.Login
 
 // TrafficSample is a reading of a node's cumulative traffic counters: BytesIn, RecordsIn and
 // BytesOut. Its field At is the time of the reading.

@@ -52,7 +52,7 @@ func TestMoveKeepsEveryChange(t *testing.T) {
 				appendOne(rt)
 				appendOne(rt)
 			},
-			"delete records": func(rt *rapid.T) {
+			"delete records": func(*rapid.T) {
 				commitAll(l)
 				check(l.AdvanceStartOffset(min(l.StartOffset()+3, l.EndPosition().Offset)))
 				check(l.Store().ApplyRetention(t0))

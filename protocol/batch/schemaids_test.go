@@ -18,7 +18,10 @@ func TestSchemaIDLoopAgreesWithThePlainOne(t *testing.T) {
 	good := schemaid.ID{Number: 7}
 	data := rapid.SampledFrom([][]byte{
 		nil, good.Append(nil), good.Append(nil), append(good.Append(nil), make([]byte, 300)...), append(good.Append(nil), make([]byte, 40_000)...),
-		good.Append(nil), append(good.Append(nil), 1), {}, {1, 0, 0, 0, 7}, schemaid.ID{Number: 8}.Append(nil),
+		good.Append(nil), append(good.Append(nil), 1),
+		{},
+		{1, 0, 0, 0, 7},
+		schemaid.ID{Number: 8}.Append(nil),
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		h := DefaultHeaderFields(0, -1)

@@ -50,7 +50,7 @@ func (d *Dir) readMeta(path string) (logstore.MetaProperties, error) {
 	if err != nil {
 		return logstore.MetaProperties{}, err
 	}
-	defer r.Close()
+	defer func() { _ = r.Close() }() // It was only read.
 	return r.MetaProperties()
 }
 

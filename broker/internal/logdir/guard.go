@@ -231,7 +231,7 @@ func (f *guardedFile) Fd() (uintptr, bool)        { return f.inner.Fd() }
 
 func (f *guardedFile) Close() error {
 	if f.dir.Err() != nil {
-		go f.inner.Close() //nolint:errcheck // The failure of the disk is known.
+		go f.inner.Close() // The failure of the disk is known.
 		return nil
 	}
 	return run(f.dir, f.inner.Close)

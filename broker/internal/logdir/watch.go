@@ -37,7 +37,7 @@ func (d *Dir) watch(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			if probing != nil {
-				d.GiveUpAfterTimeout(func() { <-probing })
+				d.GiveUpAfterTimeout(func() { <-probing }) //nolint:errcheck // The node stops, and only waits for the probe to end.
 			}
 			return
 		case <-d.failed:

@@ -40,7 +40,7 @@ type Options struct {
 
 	Topics   []kmsg.CreateTopicsRequestTopic
 	Services []Service
-	Registry func(NodeAccess) (Registry, error)
+	Registry func(RegistryAccess) (Registry, error)
 	Listen   func(network, address string) (net.Listener, error)
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	LogLevel *slog.LevelVar

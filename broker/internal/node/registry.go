@@ -32,8 +32,8 @@ type Registry interface {
 	Close()
 }
 
-// NodeAccess is what a registry gets from its node. Any goroutine may call the functions.
-type NodeAccess struct {
+// RegistryAccess is what a registry gets from its node. Any goroutine may call the functions.
+type RegistryAccess struct {
 	Settings config.SettingValueGetter // The static settings, with defaults.
 	Logger   *slog.Logger
 	Metrics  prometheus.Registerer
@@ -96,7 +96,7 @@ func (h *registryHost) start(context.Context) error {
 	h.peers = n.broker.newBrokers()
 	h.life, h.end = context.WithCancel(context.Background())
 	l, offsets := n.Settings.ServiceListener, n.Settings.Groups.Topic
-	access := NodeAccess{
+	access := RegistryAccess{
 		Settings: n.Settings.Values, Logger: n.Logger, Metrics: n.Metrics, Request: h.request,
 		Replicas: offsets.ReplicationFactor, FewerReplicas: offsets.FewerReplicas,
 		Listen: h.listen, UsesTLS: l.Protocol.UsesTLS(), Authenticate: n.security.NewHTTPLogin(l.Name).Authenticate,

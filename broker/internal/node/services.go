@@ -32,7 +32,7 @@ type ClientAccess struct {
 	Address           func() (string, error)
 	Dial              func(ctx context.Context, network, address string) (net.Conn, error)
 	SASLMechanisms    []string
-	NodeLogin         func() (NodeLogin, error)
+	NodeLogin         func() (Login, error)
 	CredentialVersion func(user string) string
 	IsLocalRequest    func(*http.Request) bool
 	Registry          func() http.Handler

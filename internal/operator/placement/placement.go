@@ -230,7 +230,7 @@ func (p *draftPartition) keepOrder() {
 			ordered, added = append(ordered, added[0]), added[1:]
 		}
 	}
-	p.to = append(ordered, added...)
+	p.to = slices.Concat(ordered, added)
 }
 
 // maxReserveBytes limits the reserve of a large disk.

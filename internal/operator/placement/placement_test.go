@@ -48,11 +48,13 @@ func TestPlan(t *testing.T) {
 		"a cordoned replica goes too":      {newCluster("aaaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Cordoned = true }, leave1, "t-0 [3 4]", ""},
 		"fewer replicas drop the dead one": {
 			newCluster("aaa", []int32{1, 2, 3}), func(c *Cluster) { c.Brokers[1].Up, c.Partitions[0].MinISR = false, 2 },
-			Goal{Factors: map[string]int{"t": 2}}, "t-0 [1 3]", "",
+			Goal{Factors: map[string]int{"t": 2}},
+			"t-0 [1 3]", "",
 		},
 		"fewer replicas than min.insync.replicas": {
 			newCluster("aaa", []int32{1, 2, 3}), func(c *Cluster) { c.Partitions[0].MinISR = 2 },
-			Goal{Factors: map[string]int{"t": 1}}, "", "t-0: 1 replicas are fewer than its min.insync.replicas of 2",
+			Goal{Factors: map[string]int{"t": 1}},
+			"", "t-0: 1 replicas are fewer than its min.insync.replicas of 2",
 		},
 		"the first partition just fits the disk": {
 			newCluster("aa", []int32{1}, []int32{1}), func(c *Cluster) { c.Brokers[1].TotalBytes, c.Brokers[1].FreeBytes = 10*gib, 2*gib },
@@ -60,7 +62,8 @@ func TestPlan(t *testing.T) {
 		},
 		"bytes are evened out by one exchange": {
 			newCluster("aa", []int32{1}, []int32{1}, []int32{2}, []int32{2}), func(c *Cluster) { c.Partitions[2].Bytes, c.Partitions[3].Bytes = 0, 0 },
-			Goal{Balance: true, BalanceBytes: true}, "t-0 [2] t-2 [1]", "",
+			Goal{Balance: true, BalanceBytes: true},
+			"t-0 [2] t-2 [1]", "",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -19,7 +19,7 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 	var disks []client.LogDir
 	var loading sync.WaitGroup
 	loading.Go(func() { disks = v.loadDisks() }) // Beside the next call, so that a frozen broker costs one timeout.
-	throughput := v.loadThroughput() // Before Health, which may leave a connection waiting for the controller.
+	throughput := v.loadThroughput()             // Before Health, which may leave a connection waiting for the controller.
 	loading.Wait()
 	health, err := v.kafka.Health(v.ctx)
 	if err != nil {

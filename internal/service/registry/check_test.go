@@ -63,7 +63,11 @@ func TestBrokerChecksSchemaIDs(t *testing.T) {
 		good := []brokertest.Record{{Key: withID(2), Value: withID(1)}, {Key: withID(2)}, {Value: []byte("payload"), Headers: inHeader}}
 		wantProduce(t, c, "t", nil, good...)
 		for _, bad := range []brokertest.Record{
-			{Value: withID(2)}, {Value: withID(3)}, {Value: []byte("plain")}, {Value: []byte{}}, {Key: withID(1)},
+			{Value: withID(2)},
+			{Value: withID(3)},
+			{Value: []byte("plain")},
+			{Value: []byte{}},
+			{Key: withID(1)},
 			{Value: withID(1), Headers: []brokertest.Header{{Key: schemaid.ValueHeader, Value: withID(2)}}},
 		} {
 			wantProduce(t, c, "t", kerr.InvalidRecord, good[0], bad)

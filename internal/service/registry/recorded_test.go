@@ -82,7 +82,8 @@ func applyDeviations(e *exchange) bool {
 	case answer["error_code"] == 40901.0: // registry-409
 		answer["error_code"] = 409.0
 	case e.Case == "metadata": // registry-rules: Confluent has dropped them. TestDataContracts sends them.
-		e.Body = e.Body[:strings.Index(e.Body, `, "ruleSet"`)] + "}"
+		before, _, _ := strings.Cut(e.Body, `, "ruleSet"`)
+		e.Body = before + "}"
 	case e.Case == "json remote ref": // registry-remote-refs: Confluent has fetched the URL. TestBadInput sends one.
 		e.Body = bodyOf(`{"$comment":"instead"}`, `"schemaType":"JSON"`)
 		answer["schema"], answer["guid"] = `{"$comment":"instead"}`, "2bd57dcc-c793-2c99-2217-0f1061db2655"

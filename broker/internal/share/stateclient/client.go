@@ -76,7 +76,7 @@ func NewClient(opts Options) *Client {
 
 const (
 	// retryTime is how long the Client retries a request. It is longer than the 9 s that a cluster
-	// needs to replace a crashed broker. It is shorter than the 30 s that Kafka clients and the group
+	// may need to replace a broker. It is shorter than the 30 s that Kafka clients and the group
 	// coordinator wait for a result.
 	retryTime                    = 15 * time.Second
 	minRetryPause, maxRetryPause = 20 * time.Millisecond, time.Second

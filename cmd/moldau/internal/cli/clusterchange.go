@@ -102,12 +102,13 @@ func (a *app) runTask(cmd *cobra.Command, o *operator.Operator, task operator.Ta
 		last, err = o.Apply(ctx, state, task)
 		bar.close()
 		report.Applied, report.Refused, report.Notes = err == nil, last.Refused, last.Notes
-		if report.Applied {
+		switch {
+		case report.Applied:
 			printNotes(w, slices.DeleteFunc(slices.Clone(last.Notes), func(note string) bool { return slices.Contains(plan.Notes, note) }))
 			fmt.Fprintln(w, "done")
-		} else if ctx.Err() != nil {
+		case ctx.Err() != nil:
 			err = errors.New("interrupted; the same command goes on from here")
-		} else {
+		default:
 			err = errors.New(err.Error() + "; the same command goes on from here") // Not wrapped, or a general hint would replace the text.
 		}
 	}

@@ -129,11 +129,12 @@ func (c *RegistryConfig) setListeners(listeners []string) (f config.Finding, err
 		if u.Scheme != "http" {
 			return f, errors.New(registryInBroker)
 		}
-		if len(ports) == 0 {
+		switch {
+		case len(ports) == 0:
 			c.Settings[config.RegistryListener] = u.Host
-		} else if u.Port() == ports[0] { // Such as the container's name and localhost.
+		case u.Port() == ports[0]: // Such as the container's name and localhost.
 			c.Settings[config.RegistryListener] = net.JoinHostPort("", u.Port())
-		} else {
+		default:
 			f.Instead = "only the first port is served"
 		}
 		ports = append(ports, u.Port())

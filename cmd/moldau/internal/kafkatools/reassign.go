@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -261,14 +262,13 @@ func (t *reassignTool) readReplicasToChange(ctx context.Context, plan *reassignP
 
 // failForPartitions prints the errors of some partitions. An error of the whole request counts for each of them.
 func (t *reassignTool) failForPartitions(heading string, asked assignment, refused map[client.TopicPartition]error, err error) error {
+	lines := []string{heading}
 	for _, p := range asked.partitions() {
-		if refused[p] != nil {
-			heading += fmt.Sprintf("\n%s: %s", p, toJavaException(refused[p]).message)
-		} else if err != nil {
-			heading += fmt.Sprintf("\n%s: %s", p, toJavaException(err).message)
+		if err := cmp.Or(refused[p], err); err != nil {
+			lines = append(lines, fmt.Sprintf("%s: %s", p, toJavaException(err).message))
 		}
 	}
-	return t.failf("%s", heading)
+	return t.failf("%s", strings.Join(lines, "\n"))
 }
 
 // setThrottles throttles the moves of a plan, and those that are in progress.

@@ -7,6 +7,7 @@ package jsonschema
 import (
 	"math/big"
 	"strconv"
+	"strings"
 
 	"github.com/moldau-broker/moldau/protocol/schema/internal/jsontree"
 )
@@ -139,18 +140,15 @@ func (n *node) String() string {
 	case n.kind == kindUnknown:
 		return "$ref " + n.source.String()
 	case n.kind >= kindAllOf && n.kind <= kindOneOf:
-		text := kindNames[n.kind] + " ["
-		for i, part := range n.parts[:min(len(n.parts), 10)] {
-			if i > 0 {
-				text += ", "
-			}
+		var names []string
+		for _, part := range n.parts[:min(len(n.parts), 10)] {
 			if part = part.target(); part.isInteger {
-				text += "integer"
+				names = append(names, "integer")
 			} else {
-				text += kindNames[part.kind]
+				names = append(names, kindNames[part.kind])
 			}
 		}
-		return text + "]"
+		return kindNames[n.kind] + " [" + strings.Join(names, ", ") + "]"
 	}
 	return kindNames[n.kind]
 }

@@ -17,10 +17,10 @@ import (
 // stays, because the request of a replaced disk may arrive late.
 func (s *StateMachine) storeVoterReport(v metadata.VoterNode) {
 	fetching := s.voterProgress(&metadata.VoterNode{ID: v.ID}).Replica
-	others := slices.DeleteFunc(slices.Clone(s.leader.reports), func(o metadata.VoterNode) bool {
+	s.leader.reports = slices.DeleteFunc(slices.Clone(s.leader.reports), func(o metadata.VoterNode) bool {
 		return o.ID == v.ID && (o.DirectoryID == v.DirectoryID || replicaKeyOf(&o) != fetching)
 	})
-	s.leader.reports = append(others, v)
+	s.leader.reports = append(s.leader.reports, v)
 }
 
 // BuildUpgradeRecords returns the records that raise kraft.version to 1, or nil if it is 1 already. The
