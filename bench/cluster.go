@@ -16,6 +16,7 @@ import (
 type clusterBench struct {
 	kafkaComparisonOptions
 	parts          []string
+	release        string
 	partitions     int
 	idle, overload time.Duration
 	// rounds and apacheRounds say how often each outage is measured.
@@ -36,7 +37,8 @@ type clusterMeasurementGroup struct {
 // before "restart". Some minutes after a restart, partition leadership moves back to the restarted
 // node, and that would disturb the idle measurement.
 var clusterParts = []clusterMeasurementGroup{
-	{"speed", "Speed", true, (*clusterBench).measureThroughputLatencyAndCPU},
+	{"small", "Batches of 16 KiB", true, (*clusterBench).measureSmallBatches}, // First: its many requests warm the JVM.
+	{"speed", "Speed", true, (*clusterBench).measureLatencyAndCPU},
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
@@ -53,10 +55,11 @@ func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
 	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
 	set := cmd.Flags()
-	set.StringSliceVar(&b.parts, "parts", []string{"speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
+	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
 	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover and freeze measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
 	set.DurationVar(&b.overload, "overload", 20*time.Minute, "the length of the part overload")
+	set.StringVar(&b.release, "release", "", "the `program` of release 0.1.0, for the targets of the part small")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
 	return cmd

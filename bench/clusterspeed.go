@@ -29,13 +29,8 @@ func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(co
 	return out, nil
 }
 
-// measureThroughputLatencyAndCPU measures throughput, latency and CPU time. The throughput test runs first,
-// because it sends the most requests and so warms up Kafka's JVM for the other tests.
-func (b *clusterBench) measureThroughputLatencyAndCPU(ctx context.Context) ([]kafkaComparisonRow, error) {
-	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleProducerThroughput)
-	if err != nil {
-		return nil, err
-	}
+// measureLatencyAndCPU measures the latency, and the CPU time with large batches.
+func (b *clusterBench) measureLatencyAndCPU(ctx context.Context) ([]kafkaComparisonRow, error) {
 	p99, err := b.measureMedianPerCluster(ctx, b.measureP99Latency)
 	if err != nil {
 		return nil, err
@@ -55,19 +50,11 @@ func (b *clusterBench) measureThroughputLatencyAndCPU(ctx context.Context) ([]ka
 	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
 	return []kafkaComparisonRow{
 		{"CPU of all nodes", "%.2f s/GiB", cpu, []performanceGoal{
-			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
-			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
+			{text: fmt.Sprintf("≤ 1.3 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.3 * floor},
+			{text: "≤ 0.4 of Apache's", limit: 0.4, ofApache: true},
 		}},
-		{"one connection, one partition, batches of 16 KiB", "%.0f MiB/s", throughput, nil},
 		{"p99 from producer to consumer at 1,000 records/s", "%.2f ms", p99, []performanceGoal{{text: "≤ Apache's", limit: 1, ofApache: true}}},
 	}, nil
-}
-
-// measureSingleProducerThroughput returns the throughput of one producer in MiB per second. The producer
-// uses batches of 16 KiB, the default of the Java client.
-func (b *clusterBench) measureSingleProducerThroughput(ctx context.Context, c *cluster) (float64, error) {
-	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
-	return r.BytesPerSecond() / (1 << 20), err
 }
 
 // measureP99Latency returns the 99th percentile of the latency, in milliseconds.

@@ -50,6 +50,7 @@ func (f *commandFlags) addCommonFlags(cmd *cobra.Command) {
 func (f *commandFlags) addProduceFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.IntVar(&f.produce.RecordBytes, "record-size", 1024, "the size of each value in `bytes`")
+	set.Int32Var(&f.produce.BatchBytes, "batch-size", 0, "the largest size of a batch in `bytes` (default: 1 MB)")
 	set.StringVar(&f.produce.Compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	set.StringVar(&f.acks, "acks", "all", "0, 1 or all; with all the producer is idempotent")
 	set.Int64Var(&f.produce.Count, "count", 0, "the number of records (default: as many as fit into --duration)")

@@ -1,0 +1,75 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+)
+
+// measureSmallBatches measures loads with batches of 16 KiB, the default of Java's producer. Their cost
+// depends on the number of requests more than on the bytes. The targets refer to release 0.1.0.
+func (b *clusterBench) measureSmallBatches(ctx context.Context) ([]kafkaComparisonRow, error) {
+	compared := len(b.clusters)
+	if b.release != "" {
+		defer b.killClustersExceptFirstN(compared)
+		if err := b.startCluster(ctx, "release", newMoldauCommandBuilder(b.release)); err != nil {
+			return nil, err
+		}
+	}
+	rate, err := b.measureMedianPerCluster(ctx, b.measureSingleProducerThroughput)
+	if err != nil {
+		return nil, err
+	}
+	rows := []kafkaComparisonRow{{"one connection, one partition", "%.0f MiB/s", rate[:compared], nil}}
+	if b.release != "" {
+		rows[0].goals = []performanceGoal{{text: fmt.Sprintf("≥ twice release 0.1.0's %.0f MiB/s", rate[compared]), limit: 2 * rate[compared], atLeast: true}}
+	}
+	if b.apache == "" {
+		return rows, nil
+	}
+	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUUnderJavaProducer)
+	if err != nil {
+		return nil, err
+	}
+	rows = append(rows, kafkaComparisonRow{"CPU of all nodes under `kafka-producer-perf-test`, 6 partitions", "%.1f s/GiB", cpu[:compared], nil})
+	if b.release != "" {
+		rows[1].goals = []performanceGoal{{text: fmt.Sprintf("≤ half of release 0.1.0's %.1f s/GiB", cpu[compared]), limit: cpu[compared] / 2}}
+	}
+	return rows, nil
+}
+
+// measureSingleProducerThroughput returns the throughput of one producer in MiB per second.
+func (b *clusterBench) measureSingleProducerThroughput(ctx context.Context, c *cluster) (float64, error) {
+	count := int64(b.scale * (128 << 10))
+	if err := warmPageCache(b.dir, clusterSize*count<<10); err != nil {
+		return 0, err
+	}
+	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: count})
+	return r.BytesPerSecond() / (1 << 20), err
+}
+
+// measureCPUUnderJavaProducer returns the CPU seconds that all nodes together use per GiB that Kafka's own
+// benchmark writes with its default settings.
+func (b *clusterBench) measureCPUUnderJavaProducer(ctx context.Context, c *cluster) (float64, error) {
+	t := c.asTargetBroker(6)
+	topic, remove, err := t.ensureTopic(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer remove()
+	count := int64(b.scale * (256 << 10))
+	if err := warmPageCache(b.dir, clusterSize*count<<10); err != nil {
+		return 0, err
+	}
+	cpu, err := c.measureCPUTime(func() error {
+		out, err := exec.CommandContext(ctx, filepath.Join(b.apache, "bin", "kafka-producer-perf-test.sh"), "--bootstrap-server", t.Bootstrap[0],
+			"--topic", topic, "--num-records", strconv.FormatInt(count, 10), "--record-size", "1024", "--throughput", "-1").CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("kafka-producer-perf-test: %w\n%s", err, out)
+		}
+		return nil
+	})
+	return cpu.Seconds() / (float64(count<<10) / gib), err
+}
