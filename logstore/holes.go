@@ -185,10 +185,7 @@ func (l *Log) CheckEnd(current int32) error {
 	if from := l.doubtfulEnd; from != nil {
 		l.doubtfulEnd = nil
 		l.logger.Warn("the last batch of a log follows a gap, so its offset may be damaged; it is copied again", slog.String("dir", l.Dir()), slog.Int64("offset", *from))
-		l.writer.Lock()
-		l.writer.lostEnd = &lostBatches{from: *from, to: math.MaxInt64, damaged: true}
-		l.writer.Unlock()
-		return l.Truncate(*from)
+		return l.cutDamagedEnd(*from)
 	}
 	last := l.LastEpoch()
 	if max(last, l.scanned.Epoch) <= current || !l.onDisk.Load() {
@@ -205,8 +202,21 @@ func (l *Log) CheckEnd(current int32) error {
 	found, err := seg.FindHoles(st.maxReadPositionInSegment(i, st.end), seg.Cuts(), within)
 	for _, h := range found {
 		l.logHole(seg, h)
+		// With the batch, the true epoch of the log's end is lost. As a leader, this replica would take
+		// the good copies of its followers for diverged, and make them truncate.
+		if h.From < h.To && h.To == st.end.Offset && err == nil {
+			return l.cutDamagedEnd(h.From)
+		}
 	}
 	return err
+}
+
+// cutDamagedEnd removes the batches from the given offset on, and makes LostEnd report them.
+func (l *Log) cutDamagedEnd(from int64) error {
+	l.writer.Lock()
+	l.writer.lostEnd = &lostBatches{from: from, to: math.MaxInt64, damaged: true}
+	l.writer.Unlock()
+	return l.Truncate(from)
 }
 
 func (l *Log) logHole(seg *segment.Segment, h segment.Hole) {

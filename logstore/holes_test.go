@@ -120,8 +120,19 @@ func TestFlippedLastEpochIsNoticedAfterAnIndexRepair(t *testing.T) {
 	if err := l.CheckEnd(3); err != nil {
 		t.Fatal(err)
 	}
-	if d := l.Damage(); d == nil || d.From != last.base {
-		t.Errorf("the damage is %v, want it at offset %d", d, last.base)
+	if end := l.EndPosition().Offset; !l.LostEnd() || end != last.base {
+		t.Errorf("the log ends at %d, want a reported loss from %d on", end, last.base)
+	}
+}
+
+// TestNegativeEpochIsNoticedAfterAPowerCut covers the scan that does not compare batches with their neighbors.
+func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	last := stopped.batches[len(stopped.batches)-1]
+	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	damageFile(t, disk, stopped.dir+"/"+segment.FileName(last.segment, segment.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
+	if _, l := openLog(t, disk, holesConfig); !l.LostEnd() {
+		t.Errorf("the log ends at %d and reports no loss", l.EndPosition().Offset)
 	}
 }
 

@@ -28,6 +28,9 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 	b := batch.Batch(whole)
 	wrong := crc32.Checksum(b[coveredFrom:], castagnoli) ^ b.CRC()
 	inHeader := bits.OnesCount32(uint32(b.Size()-lengthOverhead)^uint32(size-lengthOverhead)) + bits.OnesCount8(uint8(b.Magic()^batch.Magic))
+	if hasNegativeEpoch(b) {
+		inHeader++
+	}
 	if b.BaseOffset() < c.next {
 		return false
 	}
@@ -49,6 +52,10 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 	}
 	return false
 }
+
+// hasNegativeEpoch reports whether the sign of b's leader epoch has flipped. Not even an old batch that a
+// power cut has brought back has such an epoch.
+func hasNegativeEpoch(b batch.Batch) bool { return b.LeaderEpoch() < batch.NoLeaderEpoch }
 
 func oneBitApart(a, b int64) bool { return bits.OnesCount64(uint64(a^b)) == 1 }
 

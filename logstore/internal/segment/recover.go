@@ -199,7 +199,7 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 	if why == nil && err == nil {
 		why = c.checkOffsetAndEpochOrder(b, pos)
 	}
-	if why == nil && err == nil && (c.strict && c.isOutOfBounds(b, pos) || c.onHole != nil && c.hasFlippedOffset(b, pos)) {
+	if why == nil && err == nil && (hasNegativeEpoch(b) || c.strict && c.isOutOfBounds(b, pos) || c.onHole != nil && c.hasFlippedOffset(b, pos)) {
 		why = &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the log", b.BaseOffset(), b.LeaderEpoch())}
 	}
 	return b, why, err
@@ -208,7 +208,7 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 // isOutOfBounds reports whether the offset or the leader epoch of a batch cannot be true.
 func (c *scanner) isOutOfBounds(b batch.Batch, pos int64) bool {
 	last := pos+int64(len(b)) == c.size
-	return last && b.LeaderEpoch() > c.within.MaxEpoch || b.NextOffset() > c.within.End || b.LeaderEpoch() < batch.NoLeaderEpoch
+	return last && b.LeaderEpoch() > c.within.MaxEpoch || b.NextOffset() > c.within.End
 }
 
 // checkOffsetAndEpochOrder returns an error if the batch's offset or leader epoch goes backwards compared
