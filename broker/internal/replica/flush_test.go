@@ -176,3 +176,29 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 		t.Errorf("after the sync: high watermark %d, %v", p.HighWatermark(), err)
 	}
 }
+
+// TestStopWithUnreportedLossSyncs checks that a stop which must not count as clean still keeps the records
+// of the other partitions over a power cut.
+func TestStopWithUnreportedLossSyncs(t *testing.T) {
+	c := newCluster(t, 2)
+	h := c.homes[0]
+	h.m.dirs.Dirs[0].ID = [16]byte{1} // Losses are reported by directory.
+	c.createTopic()
+	c.commitMetadata(topicRecords("lost", id2, []int32{2, 1}, []int32{2, 1})...)
+	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	mustProduce(t, h.partition(), "kept")
+	lost, _ := h.m.Partition("lost", 0)
+	if lost.MarkRecordsLost(time.Now()); !h.m.hasUnreportedLoss() {
+		t.Fatal("there is no loss to report")
+	}
+	if err := h.m.Close(10); err != nil {
+		t.Fatal(err)
+	}
+	h.fault = vfs.NewFaultFS(h.mem.SimulateCrash(nil, vfs.CrashLoseAll))
+	h.start()
+	if got := readValues(t, h.partition(), 0, LogEnd); got != "kept" {
+		t.Errorf("the log holds %q", got)
+	}
+}

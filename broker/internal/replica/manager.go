@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"iter"
 	"log/slog"
 	"sync"
@@ -179,10 +180,19 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 // Close stops serving all partitions and closes the log stores cleanly. It writes brokerEpoch to the
 // files that mark a clean shutdown. Run and RunMoves must have returned.
 func (m *Manager) Close(brokerEpoch int64) error {
-	if m.hasUnreportedLoss() {
-		return m.CloseUncleanly() // New checkpoints would hide the loss from the next start.
-	}
+	unreported := m.hasUnreportedLoss()
 	m.stopAllReplicas()
+	if unreported {
+		// New checkpoints would hide the loss from the next start. The records must still survive a
+		// machine that is switched off now.
+		var err error
+		for _, log := range m.dirs.Logs() {
+			if log.Err() == nil {
+				err = errors.Join(err, log.Flush())
+			}
+		}
+		return errors.Join(err, m.dirs.CloseWithoutFlush())
+	}
 	m.suspendMoves()
 	if len(m.dirs.Dirs) > 1 { // An operator who merges directories can move only the replicas that have files.
 		for _, log := range m.dirs.Logs() {
