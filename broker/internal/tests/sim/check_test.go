@@ -202,7 +202,8 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 		w.countCoverage(leaderFromISR)
 	case slices.Contains(was.ELR, now.Leader):
 		w.countCoverage(leaderFromELR)
-	case slices.Contains(was.LastKnownELR, now.Leader) && w.hasDirectory(was, now.Leader):
+	// A replica that had only stepped aside claims its directory again, and the same record elects it.
+	case slices.Contains(was.LastKnownELR, now.Leader) && (w.hasDirectory(was, now.Leader) || !w.history.forced[k] && w.hasDirectory(now, now.Leader)):
 		w.countCoverage(lastLeaderElected)
 	case now.Recovering && w.history.forced[k]:
 		w.countCoverage(operatorElected)
@@ -253,6 +254,9 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	}
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
+	}
+	if r := p.replica(k); r != nil && r.LacksRecords() && !p.confirmed && a.Leader != p.id {
+		return // It stays fenced until it has reported the loss, so it cannot be elected.
 	}
 	if a.Recovering && (p.hadPowerCut || w.history.forced[k]) {
 		panic(allowedLoss)
