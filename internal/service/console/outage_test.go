@@ -109,6 +109,6 @@ func TestThroughputOfTheWholeCluster(t *testing.T) {
 			c.Produce("orders", brokertest.Record{Partition: 0}, brokertest.Record{Partition: 1}, brokertest.Record{Partition: 2})
 			advanceClock(time.Second)
 		}
-		openConsole(t, c).get("").expectText("The whole cluster Records in 3/s")
+		openConsole(t, c).get("").expectText("The whole cluster Records in 3/s", "Node 3 /data online")
 	}, brokertest.Nodes(3), brokertest.Topic("orders", 3))
 }
