@@ -149,10 +149,9 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 // partition's lock, and must not block.
 func (p *Partition) PreferredReadReplica(offset int64, isNear func(id int32) bool) (id int32, ok bool) {
 	// Most consumers are where they belong, and must not wait for the lock of the producers.
-	if v := p.view.Load(); v.Role != state.Leader || isNear(v.Leader) || !slices.ContainsFunc(v.ISR, isNear) {
+	if v := p.view.Load(); v.Role != state.Leader || isNear(v.Leader) || !slices.ContainsFunc(v.ISR, isNear) || !p.lockOwnerOrGiveUp() {
 		return -1, false
 	}
-	p.owner.Lock()
 	defer p.owner.Unlock()
 	return p.owner.state.PreferredReadReplica(offset, isNear)
 }

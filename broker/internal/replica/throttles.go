@@ -30,10 +30,9 @@ func (m *Manager) Throttles() Throttles { return m.opt.Throttles }
 // SlowsFollower reports whether this leader must keep to Throttles.Leader when it serves a follower
 // that fetches at the offset.
 func (p *Partition) SlowsFollower(now time.Time, id int32, offset int64) bool {
-	if !p.leaderThrottled.Load() {
+	if !p.leaderThrottled.Load() || !p.lockOwnerOrGiveUp() {
 		return false
 	}
-	p.owner.Lock()
 	defer p.owner.Unlock()
 	return p.owner.state.MaySlowFollower(now, id, offset)
 }
