@@ -33,7 +33,10 @@ public class LogViews {
      * there is none.
      */
     private File findDir(TopicPartition p, boolean future) {
-        List<String> dataDirs = node.shared.brokerConfig().logDirs();
+        List<String> dataDirs =
+                node.shared.brokerConfig().logDirs().stream()
+                        .map(d -> new File(d).getAbsolutePath())
+                        .toList();
         for (String dataDir : dataDirs) {
             File[] found =
                     new File(dataDir)
@@ -48,11 +51,15 @@ public class LogViews {
         // Moldau makes the directory only at the first write.
         PartitionRegistration r = registration(p);
         if (future || r == null || !Replicas.contains(r.replicas, node.id)) return null;
+        // A broker with several directories soon tells the controller which one it has chosen.
+        for (int i = 0; i < 100 && DirectoryId.UNASSIGNED.equals(r.directory(node.id)); i++) {
+            sleep(50);
+            r = registration(p);
+            if (r == null || !Replicas.contains(r.replicas, node.id)) return null;
+        }
+        Uuid id = r.directory(node.id);
         String assigned =
-                dataDirs.stream()
-                        .filter(d -> hasId(d, r.directory(node.id)))
-                        .findFirst()
-                        .orElse(dataDirs.get(0));
+                dataDirs.stream().filter(d -> hasId(d, id)).findFirst().orElse(dataDirs.get(0));
         return new File(assigned, p.toString());
     }
 
