@@ -3,6 +3,8 @@ package logstore
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"syscall"
@@ -125,12 +127,37 @@ func (l *Log) makeDir() error {
 	if err := l.Store().strayIfExists(l); err != nil {
 		return err
 	}
-	if err := l.fs.MkdirAll(l.Dir(), 0o755); err != nil {
+	if err := l.Store().makeLogDir(l.Dir()); err != nil {
 		return err
 	}
 	l.sync.dirMade.Store(l.Store().dirs.recordChange())
 	return nil
 }
+
+// makeLogDir creates a directory for records, unless the store's disk is unmounted. The mount point would take
+// them, and hide them as soon as the disk is back. All other writes need a directory that exists, and so fail.
+func (s *Store) makeLogDir(path string) error {
+	if err := s.checkMounted(); err != nil {
+		return err
+	}
+	if err := s.fs.MkdirAll(path, 0o755); err != nil {
+		return err
+	}
+	return s.checkMounted() // The disk may have gone in between.
+}
+
+func (s *Store) checkMounted() error {
+	if !s.formatted {
+		return nil
+	}
+	_, err := s.fs.Stat(s.pathInDataDir(checkpoint.MetaProperties))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("data directory %s: %w", s.dir, errUnmounted)
+	}
+	return err
+}
+
+var errUnmounted = errors.New("meta.properties is gone, so the disk may be unmounted")
 
 // strayIfExists renames a directory of the store that has the name of l, but is not l's.
 func (s *Store) strayIfExists(l *Log) error {

@@ -130,7 +130,7 @@ func (m *Move) begin(version int64) error {
 	if err := m.log.CreateFiles(); err != nil { // A start takes a future directory without a log for a loss.
 		return err
 	}
-	if err := m.to.fs.MkdirAll(m.dir, 0o755); err != nil {
+	if err := m.to.makeLogDir(m.dir); err != nil {
 		return err
 	}
 	if err := errors.Join(m.Empty(), m.to.fs.SyncDir(m.to.dir)); err != nil {

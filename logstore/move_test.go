@@ -23,6 +23,44 @@ func openSibling(t *testing.T, fsys vfs.FS, of *Store, cfg Config) *Store {
 	return s
 }
 
+// TestNoLogBeginsInAnEmptyMountPoint unmounts a disk before its store gets a log. Records that went to the
+// mount point would be hidden as soon as the disk is back.
+func TestNoLogBeginsInAnEmptyMountPoint(t *testing.T) {
+	for name, begin := range map[string]func(*Store, *Log) error{
+		"a new log": func(s *Store, _ *Log) error {
+			l, err := s.CreateLog("new", 0, [16]byte{9}, Config{SegmentBytes: 400})
+			if err != nil {
+				return err
+			}
+			return l.CreateFiles()
+		},
+		"a move": func(s *Store, l *Log) error {
+			_, _, err := NewMove(l, s, nil).Copy(1 << 20)
+			return err
+		},
+	} {
+		for _, late := range []bool{false, true} { // If late, the disk goes just before the directory is made.
+			disk := vfs.NewMemFS()
+			faults := vfs.NewFaultFS(disk)
+			first, l := openLog(t, disk, Config{SegmentBytes: 400})
+			s := openSibling(t, faults, first, Config{})
+			if err := s.WriteMetaProperties(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
+				t.Fatal(err)
+			}
+			unmount := sync.OnceFunc(func() { _ = errors.Join(disk.RemoveAll("/other"), disk.MkdirAll("/other", 0o755)) })
+			faults.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+				if !late || c.Op == vfs.OpMkdir {
+					unmount()
+				}
+			})
+			err := begin(s, l)
+			if left, _ := disk.ReadDir("/other"); !errors.Is(err, errUnmounted) || !late && len(left) > 0 {
+				t.Errorf("%s (late: %v) returned %v, and left %v", name, late, err, left)
+			}
+		}
+	}
+}
+
 // TestMoveKeepsEveryChange changes a log in all ways while it moves back and forth. After a power cut, exactly
 // one store must have the log, with the same batches and aborted transactions.
 func TestMoveKeepsEveryChange(t *testing.T) {
