@@ -34,8 +34,10 @@ func (d *directory) findLogDamage() string {
 		return "its directory is missing"
 	case l.Damage != "":
 		return l.Damage
-	case l.End > 0 || l.SyncedEnd == 0:
+	case l.End > 0:
 		return ""
+	case l.SyncedEnd == 0 && len(d.Set.All) == 1:
+		return "" // Just formatted. With several directories, the others show whether the node has run before.
 	case len(d.partitions) > 0:
 		return "it has no records, but there are partitions such as " + d.partitions[0].Name +
 			" (it is elsewhere if the node ran with ZooKeeper, another metadata.log.dir or other log.dirs)"
@@ -52,8 +54,6 @@ func (d *directory) findDamage(thorough bool) string {
 	switch reason := d.findLogDamage(); {
 	case reason != "":
 		return reason
-	case l.End == 0 && len(d.Set.All) > 1 && len(d.partitions) > 0: // Its directory was formatted again.
-		return "it has no records, but there are partitions such as " + d.partitions[0].Name
 	case l.End == 0 && l.SyncedEnd < 0 && l.Epoch > 0:
 		return "it has no records, but quorum-state shows that the node has run"
 	case l.End == 0 && !l.HasSnapshot && !formattedByKafka:

@@ -130,6 +130,38 @@ func TestMissingDiskIsNotFormatted(t *testing.T) {
 	})
 }
 
+// TestNewMetadataDisksFoundNoCluster replaces the metadata disks of a majority. Those two nodes would elect each
+// other with an empty log, and serve without topics and ACLs.
+func TestNewMetadataDisksFoundNoCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.cluster = givenClusterID
+		maps.Copy(n.extra, withDirs("/one,/two"))
+		n.launchThreeNodes("broker,controller")
+		n.createTopic(1, "a", 1, 3)
+		produce(t, n.client(1), "a", 0, 5)
+		time.Sleep(time.Second)
+		for id := 1; id <= 3; id++ {
+			n.stopNode(id)
+		}
+		for id := 1; id <= 2; id++ {
+			settings := withDirs("/one,/two")
+			maps.Copy(settings, map[string]string{
+				"node.id": fmt.Sprint(id), "process.roles": "broker,controller", "listeners": "PLAINTEXT://node:9092,CONTROLLER://node:9093",
+				"controller.quorum.voters": "1@node-1:9093,2@node-2:9093,3@node-3:9093",
+			})
+			mustSucceed(t, n.disks[id].RemoveAll("/meta"))
+			_, err := broker.Format(broker.Config{ClusterID: n.cluster, Settings: settings, FS: n.disks[id]}, broker.FirstVoters{})
+			mustSucceed(t, err)
+			n.launch(id, "broker,controller")
+		}
+		time.Sleep(time.Minute)
+		if m := n.all[1]; m.Waiting() == "" || !strings.Contains(m.log.String(), "cannot vote until it has copied the log") {
+			t.Errorf("node 1 does not wait for the metadata log:\n%s", m.log)
+		}
+	})
+}
+
 func TestWrongDirectoriesAreRefused(t *testing.T) {
 	for want, change := range map[string]func(*testing.T, *vfs.MemFS) map[string]string{
 		"/meta is not formatted": func(t *testing.T, disk *vfs.MemFS) map[string]string {
