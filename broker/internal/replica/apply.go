@@ -152,6 +152,13 @@ func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 			a.reconcileTopicReplicas(t)
 		}
 	}
+	if len(d.Brokers) > 0 { // A directory can fail or return without a change of its partitions.
+		for p := range a.m.Partitions() {
+			if want, ok := a.im.Partition(p.topic, p.number); ok && !slices.Equal(p.offlineReplicas, a.offlineFollowers(want)) {
+				a.becomeLeaderOrFollower(p, want)
+			}
+		}
+	}
 	a.applyConfigChanges(d.Configs)
 }
 
@@ -260,11 +267,11 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 // becomeLeaderOrFollower makes the replica a leader or a follower, as the metadata requires. It calls
 // Options.Leadership when this broker starts or stops leading in a leader epoch.
 func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *controller.Partition) {
-	dir := a.directoryOf(p, want)
-	if p.assigned == want && p.directory == dir {
+	dir, offline := a.directoryOf(p, want), a.offlineFollowers(want)
+	if p.assigned == want && p.directory == dir && slices.Equal(p.offlineReplicas, offline) {
 		return // This partition is unchanged.
 	}
-	p.assigned, p.directory = want, dir
+	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
 		var named *logdir.Dir
 		if dir == state.DirHere {
@@ -276,7 +283,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding, ELR: want.ELR,
-		Directory: dir, Unclean: want.Recovering, Substitute: a.hasSubstitute(want),
+		Directory: dir, Offline: offline, Unclean: want.Recovering, Substitute: a.hasSubstitute(want),
 	}) {
 		a.unflushed = append(a.unflushed, p)
 	}

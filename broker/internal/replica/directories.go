@@ -111,6 +111,16 @@ func (a *metadataImageApplier) directoryOf(p *Partition, want *controller.Partit
 	return state.DirLost
 }
 
+// offlineFollowers returns the value of state.PartitionMetadataReceived.Offline.
+func (a *metadataImageApplier) offlineFollowers(p *controller.Partition) (ids []int32) {
+	for _, id := range p.Replicas {
+		if p.Leader == a.m.opt.NodeID && id != p.Leader && !a.im.IsReplicaDirOnline(p, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // directoryToAssign returns the directory id that the metadata must name, and whether it names another.
 func (p *Partition) directoryToAssign() (id [16]byte, send bool) {
 	p.owner.Lock()

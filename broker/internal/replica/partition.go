@@ -44,6 +44,8 @@ type Partition struct {
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 	// directory is the replica's directory in assigned. Only Manager.ApplyMetadataImage uses it.
 	directory state.Directory
+	// offlineReplicas goes with assigned, too. See state.PartitionMetadataReceived.Offline.
+	offlineReplicas []int32
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.

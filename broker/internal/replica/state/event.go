@@ -28,6 +28,8 @@ type PartitionMetadataReceived struct {
 	ELR            []int32 // Eligible leader replicas (KIP-966).
 	// Directory is where the controller believes this broker's replica to be.
 	Directory Directory
+	// Offline lists the replicas whose directory is offline or lost. It is set only if this broker leads.
+	Offline []int32
 	// Unclean is true if the leader was chosen although it may lack committed records.
 	Unclean bool
 	// Substitute is true if this broker leads, and another in-sync replica could be elected.

@@ -196,7 +196,7 @@ func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) 
 			p := &s.followers[i]
 			// A follower that is about to join counts, too. Otherwise the high watermark would stay ahead of
 			// it, and it could never join.
-			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.isISREligible(p)) {
+			if p.End < hw && (s.isInMaximalISR(p.ID) || s.isAboutToJoin(now, p)) {
 				hw = p.End
 			}
 		}
@@ -209,6 +209,12 @@ func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) 
 	for _, w := range s.waits.popUpToOffset(s.hw) {
 		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: s.checkMinISRAfterCommit()})
 	}
+}
+
+// isAboutToJoin reports whether a follower outside the ISR has caught up and may join. One whose disk has
+// failed or is full looks caught up until Config.LagTime after the next append, but cannot take that append.
+func (s *ReplicaStateMachine) isAboutToJoin(now time.Time, p *FollowerProgress) bool {
+	return p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.isISREligible(p) && !slices.Contains(s.known.Offline, p.ID)
 }
 
 // checkMinISRAfterCommit returns the result for a produce request whose records are committed: an error

@@ -381,6 +381,35 @@ func TestFullDiskRefusesOnlyProducers(t *testing.T) {
 	})
 }
 
+// TestFollowerWithoutItsDiskDelaysNoProducer takes the disk of an idle follower. Its leader must not wait for it,
+// although it has all records and its broker runs.
+func TestFollowerWithoutItsDiskDelaysNoProducer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		maps.Copy(n.extra, withDirs("/one,/two"))
+		n.launchThreeNodes("broker,controller")
+		cl := n.client(2)
+		for _, topic := range []string{"a", "b"} {
+			_, err := (&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{
+				Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+				ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 3, 1}}},
+			}}}).RequestWith(t.Context(), cl)
+			mustSucceed(t, err)
+			produce(t, cl, topic, 0, 10)
+		}
+		time.Sleep(time.Second)
+		mustSucceed(t, n.disks[1].Remove("/two/meta.properties"))
+		time.Sleep(6 * time.Second)
+		began := time.Now()
+		produce(t, cl, "b", 10, 11)
+		took := time.Since(began)
+		topics, err := n.admin(3).ListTopics(t.Context())
+		if b := topics["b"].Partitions[0]; err != nil || len(b.ISR) != 2 || took > time.Second {
+			t.Errorf("a produce took %v, and b has %+v: %v", took, b, err)
+		}
+	})
+}
+
 // TestDiskFaultMovesOnlyItsLeaders harms the second disk of node 1, which leads partitions on both disks.
 func TestDiskFaultMovesOnlyItsLeaders(t *testing.T) {
 	for name, tc := range map[string]struct {
