@@ -197,9 +197,9 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	n.loops.Go(b.applyImagesLoop)
 	n.loops.Go(b.proposals.Run)
 	n.loops.Go(b.directories.Run)
-	if !n.Settings.IsSingleNode() {
+	if !n.Settings.IsSingleNode() || len(n.dir.Set.All) > 1 {
 		// The controller must know which replicas have lost records before it unfences this broker, or
-		// it could elect them.
+		// it could elect them. A single node records its start only to compare its directories later.
 		for _, moved := n.images.Applied(); !b.replicas.ConfirmStart(); _, moved = n.images.Applied() {
 			select {
 			case <-moved:
@@ -207,6 +207,8 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 				return ctx.Err()
 			}
 		}
+	}
+	if !n.Settings.IsSingleNode() {
 		// Followers fetch as soon as this broker is unfenced.
 		if err := n.clients.open(b.server.Load()); err != nil {
 			return err

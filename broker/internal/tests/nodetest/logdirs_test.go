@@ -130,6 +130,29 @@ func TestMissingDiskIsNotFormatted(t *testing.T) {
 	})
 }
 
+// TestOnlyNodeNoticesOlderDisk restores one disk from a backup. No other replica could show the loss.
+func TestOnlyNodeNoticesOlderDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		startWithTwoTopics(t, disk).shutdown()
+		backup := readTree(t, disk, "/two")
+		w := startBroker(t, disk, withDirs("/one,/two"))
+		w.addRecords("b", 20, 25)
+		w.shutdown()
+		mustSucceed(t, disk.RemoveAll("/two"))
+		writeTree(t, disk, "/two", backup)
+
+		for _, reports := range []int{1, 0} {
+			w = startBroker(t, disk, withDirs("/one,/two"))
+			w.expectRecords("b", 20)
+			w.shutdown()
+			if log := w.log.String(); strings.Count(log, "records are lost") != reports || strings.Count(log, "partitions=[b-0]") != reports {
+				t.Errorf("the log must report the loss of b-0 %d times:\n%s", reports, log)
+			}
+		}
+	})
+}
+
 // TestNewMetadataDisksFoundNoCluster replaces the metadata disks of a majority. Those two nodes would elect each
 // other with an empty log, and serve without topics and ACLs.
 func TestNewMetadataDisksFoundNoCluster(t *testing.T) {
