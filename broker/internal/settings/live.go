@@ -49,7 +49,9 @@ func (l *Live) CheckDynamic(node string, after map[string]string) error {
 		layers.ClusterDefault = after
 	case strconv.Itoa(int(l.Settings.NodeID)):
 		layers.Broker = after
-		if err := l.Settings.checkCordonedDirs(after[config.CordonedLogDirs]); err != nil {
+		// The old value may name a directory that has left log.dirs. That must not block other changes.
+		cordoned := after[config.CordonedLogDirs]
+		if err := l.Settings.checkCordonedDirs(cordoned); err != nil && cordoned != before[config.CordonedLogDirs] {
 			return err
 		}
 		if err := l.checkListenerChange(before, after); err != nil {

@@ -185,6 +185,16 @@ func TestNewMetadataDisksFoundNoCluster(t *testing.T) {
 	})
 }
 
+func TestCordonOfRemovedDirectoryBlocksNoSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMemFS()
+		w := startBroker(t, disk, withDirs("/one,/two"))
+		w.setBrokerConfig("cordoned.log.dirs", "/two")
+		w.shutdown()
+		startBroker(t, disk, withDirs("/one")).setBrokerConfig(moveThrottle, "100")
+	})
+}
+
 func TestWrongDirectoriesAreRefused(t *testing.T) {
 	for want, change := range map[string]func(*testing.T, *vfs.MemFS) map[string]string{
 		"/meta is not formatted": func(t *testing.T, disk *vfs.MemFS) map[string]string {
