@@ -1,10 +1,14 @@
 package registry_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
@@ -14,6 +18,12 @@ func references(name, subject string, version int) string {
 }
 
 const usesR = `{"type":"record","name":"O","fields":[{"name":"r","type":"R"}]}`
+
+// removeFirstVersion writes a tombstone as another registry may, although a schema refers to the version.
+func removeFirstVersion(a api, c *brokertest.Cluster, subject string) {
+	c.Produce("_schemas", brokertest.Record{Key: storedSchema(subject, 1, 0, "").Key})
+	a.want("GET /subjects/"+subject+"/versions?deleted=true", "", 40401)
+}
 
 func runCases(t *testing.T, cases map[string]func(api, *brokertest.Cluster)) {
 	for name, test := range cases {
@@ -226,7 +236,7 @@ func TestAPI(t *testing.T) {
 			a.want("DELETE /config/t", "", 200, "FULL")
 			a.want("DELETE /config/t", "", 40401)
 		},
-		"a reference that gets another meaning is parsed again": func(a api, _ *brokertest.Cluster) {
+		"a reference that gets another meaning is parsed again": func(a api, c *brokertest.Cluster) {
 			for i, field := range []string{fieldA, fieldB} {
 				a.want("POST /subjects/r/versions", recordOf(field), 200)
 				if i == 0 {
@@ -235,11 +245,47 @@ func TestAPI(t *testing.T) {
 				}
 				quoted, _ := json.Marshal(field)
 				a.want("GET /schemas/ids/2?format=resolved", "", 200, strings.Trim(string(quoted), `"`))
-				a.want("DELETE /subjects/r", "", 200)
-				a.want("DELETE /subjects/r?permanent=true", "", 200)
+				removeFirstVersion(a, c, "r")
 			}
 		},
+		"a soft-deleted schema keeps what it refers to, because its id is still served": func(a api, _ *brokertest.Cluster) {
+			a.want("POST /subjects/r/versions", recordOf(fieldA), 200)
+			a.register("o", bodyOf(usesR, references("R", "r", 1)), 2)
+			a.want("DELETE /subjects/o", "", 200)
+			a.want("DELETE /subjects/r", "", 200)
+			a.want("DELETE /subjects/r?permanent=true", "", 42206, "id 2", "permanent=true")
+			a.want("DELETE /subjects/r/versions/1?permanent=true", "", 42206)
+			a.want("PUT /mode/r", `{"mode":"IMPORT"}`, 42206)
+			a.want("GET /schemas/ids/2?format=resolved", "", 200)
+			a.want("PUT /mode", `{"mode":"IMPORT"}`, 200) // It removes both.
+			a.want("GET /subjects?deleted=true", "", 200, "=[]")
+		},
+		"an import keeps its text, and so its guid, in spite of the config": func(a api, _ *brokertest.Cluster) {
+			a.want("PUT /config", `{"normalize":true}`, 200)
+			a.want("PUT /mode", `{"mode":"IMPORT"}`, 200)
+			a.want("POST /subjects/s/versions", bodyOf(`{"type":"int","y":1,"x":2}`, `"id":7`), 200, `\"y\":1,\"x\":2`)
+		},
 	})
+}
+
+func TestWarningAboutATopicThatCanLoseSchemas(t *testing.T) {
+	const command = "moldau configs alter --topic _schemas --set flush.messages=1 --set min.insync.replicas=2 --set unclean.leader.election.enable=false"
+	for warnings, settings := range [][]string{nil, {"cleanup.policy=compact", "min.insync.replicas=1", "unclean.leader.election.enable=true"}} {
+		var log bytes.Buffer
+		synctest.Test(t, func(t *testing.T) {
+			c := brokertest.Start(t, brokertest.Registry(), brokertest.Nodes(3), brokertest.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+			if settings != nil {
+				c.CreateTopic("_schemas", 1, settings...)
+			}
+			a := connect(t, c, 1)
+			a.register("s", bodyOf(`"int"`), 1)
+			time.Sleep(time.Minute) // The settings are read again.
+			a.register("s", bodyOf(`"long"`), 2)
+		})
+		if text := log.String(); strings.Count(text, "configs alter") != warnings || strings.Count(text, command) != warnings {
+			t.Errorf("with %q, want %d warnings that name the command:\n%s", settings, warnings, text)
+		}
+	}
 }
 
 func TestDataContracts(t *testing.T) {
@@ -269,6 +315,7 @@ func TestBadInput(t *testing.T) {
 			a.want("POST /subjects/a%00b/versions", bodyOf(`"int"`), 42208)
 			a.want("POST /subjects/a%FFb/versions", bodyOf(`"int"`), 42208)
 			a.want("POST /subjects/:.c:/versions", bodyOf(`"int"`), 42208)
+			a.want("POST /contexts/.:a/subjects/s/versions", bodyOf(`"int"`), 42208)
 			a.with("Sec-Fetch-Site", "cross-site").want("POST /subjects/s/versions", bodyOf(`"int"`), 40301)
 			a.want("GET /subjects", "", 200, "=[]")
 		},
@@ -276,13 +323,12 @@ func TestBadInput(t *testing.T) {
 			alone, _ := startAlone(a.t, c, nil) // Over a connection, the client may fail while it still sends.
 			alone.want("POST /subjects/s/versions", bodyOf(strings.Repeat(" ", 1<<20)), 42209)
 		},
-		"references in a cycle": func(a api, _ *brokertest.Cluster) {
+		"references in a cycle": func(a api, c *brokertest.Cluster) {
 			a.want("POST /subjects/r/versions", recordOf(fieldA), 200)
 			a.want("PUT /mode?force=true", `{"mode":"IMPORT"}`, 200)
 			a.register("o", bodyOf(usesR, references("R", "r", 1), `"id":2`), 2)
 			a.want("DELETE /subjects/o", "", 200)
-			a.want("DELETE /subjects/r", "", 200)
-			a.want("DELETE /subjects/r?permanent=true", "", 200)
+			removeFirstVersion(a, c, "r")
 			a.want("POST /subjects/r/versions", bodyOf(`{"type":"record","name":"R","fields":[]}`, references("O", "o", 1), `"id":3`), 42201)
 		},
 		"foreign and damaged records": func(a api, c *brokertest.Cluster) {

@@ -187,6 +187,9 @@ func (q *request) findRoute() (func(*request) (any, error), error) {
 	if len(parts) > 2 && parts[0] == "contexts" {
 		q.context, parts = contextName(parts[1]), parts[2:]
 	}
+	if strings.Contains(q.context, ":") { // It would end the context in the subject's name, which no other path could name then.
+		return nil, state.Errorf(state.InvalidSubject, "The name of a context cannot have a colon.")
+	}
 	err := state.Errorf(http.StatusNotFound, "HTTP 404 Not Found")
 	for _, route := range routes {
 		if args, ok := matchPath(route.path, parts); ok {

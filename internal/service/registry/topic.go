@@ -262,25 +262,45 @@ func (t *topic) create(ctx context.Context, validateOnly bool) error {
 	return t.errorOf(result.ErrorCode, result.ErrorMessage)
 }
 
-// checkCompacted refuses a topic whose retention deletes schemas.
-func (t *topic) checkCompacted(ctx context.Context) error {
-	req := &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name, ConfigNames: []string{config.CleanupPolicy}},
-	}}
+// checkSettings refuses a topic whose retention deletes schemas. It returns the result of missingSettings.
+func (t *topic) checkSettings(ctx context.Context, p partition) (missing []string, err error) {
+	req := &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,
+		ConfigNames: []string{config.CleanupPolicy, config.FlushMessages, config.MinInsyncReplicas, config.UncleanLeaderElection},
+	}}}
 	resp, err := send[*kmsg.DescribeConfigsResponse](ctx, t, broker.AnyBroker, askTimeout, req)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	has := map[string]string{}
 	for _, r := range resp.Resources {
 		for _, c := range r.Configs {
-			if c.Value != nil && slices.Contains(config.SplitList(*c.Value), "delete") {
-				return state.Errorf(state.StoreFailed, "The topic %s has cleanup.policy=%s, so its retention would delete schemas. "+
-					"Run: moldau configs alter --topic %[1]s --set cleanup.policy=compact", t.name, *c.Value)
+			if c.Value != nil {
+				has[c.Name] = *c.Value
 			}
 		}
 		err = cmp.Or(err, t.errorOf(r.ErrorCode, nil))
 	}
-	return err
+	if policy := has[config.CleanupPolicy]; slices.Contains(config.SplitList(policy), "delete") {
+		return nil, state.Errorf(state.StoreFailed, "The topic %s has cleanup.policy=%s, so its retention would delete schemas. "+
+			"Run: moldau configs alter --topic %[1]s --set cleanup.policy=compact", t.name, policy)
+	}
+	return missingSettings(has, len(p.replicas)), err
+}
+
+// missingSettings returns the settings, as NAME=VALUE, that the topic needs so that one fault cannot lose a committed
+// write. A topic that another registry has created usually lacks them.
+func missingSettings(has map[string]string, replicas int) (needed []string) {
+	if n, err := strconv.ParseInt(has[config.FlushMessages], 10, 64); err == nil && n > 1 {
+		needed = append(needed, config.FlushMessages+"=1")
+	}
+	if replicas >= 3 && has[config.MinInsyncReplicas] == "1" {
+		needed = append(needed, config.MinInsyncReplicas+"=2")
+	}
+	if replicas > 1 && has[config.UncleanLeaderElection] == "true" {
+		needed = append(needed, config.UncleanLeaderElection+"=false")
+	}
+	return needed
 }
 
 // checkNoOtherRegistry refuses writes while Confluent's registry runs. Its leader writes without a condition,

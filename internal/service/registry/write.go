@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +40,7 @@ type writer struct {
 	turn     chan struct{} // Holds a value while a write is under way. It guards the fields below.
 
 	checkedAt time.Time
+	warned    bool      // About the topic's settings.
 	probed    partition // Its leader has the conditional append.
 	rand      *rand.Rand
 }
@@ -113,8 +116,14 @@ func (w *writer) prepare(ctx context.Context) (*view, error) {
 
 func (w *writer) checkWritable(ctx context.Context, v *view) error {
 	if time.Since(w.checkedAt) > checkLifetime {
-		if err := w.topic.checkCompacted(ctx); err != nil {
+		missing, err := w.topic.checkSettings(ctx, v.partition)
+		if err != nil {
 			return err
+		}
+		if len(missing) > 0 && !w.warned {
+			w.warned = true
+			w.topic.node.Logger.Warn("the settings of the schema registry's topic let a fault lose schemas, whose ids would then be given again",
+				slog.String("run", "moldau configs alter --topic "+w.topic.name+" --set "+strings.Join(missing, " --set ")))
 		}
 		if err := w.topic.checkNoOtherRegistry(ctx); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/moldau-broker/moldau/internal/service/registry/record"
@@ -63,17 +64,31 @@ func (im *Image) DeleteSubject(subject string, permanent bool) (numbers []int, o
 	return numbers, out, im.checkDeletable(subject, versions)
 }
 
-// checkDeletable refuses to delete versions, sorted by number, to which another live version refers.
+// checkDeletable refuses to delete versions of a subject that may not be changed, or that other versions need.
 func (im *Image) checkDeletable(subject string, versions []*Version) error {
+	return cmp.Or(im.checkUnreferenced(versions), im.checkWritable(subject))
+}
+
+// checkUnreferenced refuses to delete versions to which another version refers. If they are soft-deleted, they
+// would go for good, so a soft-deleted referrer counts too. Its id is still served, and a new version with the
+// same number would give the records with that id another meaning.
+func (im *Image) checkUnreferenced(versions []*Version) error {
+	goes := map[*Version]bool{}
 	for _, v := range versions {
-		for from := range im.Referrers(v, Live) {
-			_, goesToo := slices.BinarySearchFunc(versions, from.Number, func(v *Version, number int) int { return v.Number - number })
-			if from.Subject != subject || !goesToo {
-				return Errorf(StillReferenced, "The schema with the id %d refers to version %d of the subject '%s'. Delete it first.", from.ID, v.Number, subject)
+		goes[v] = true
+	}
+	for _, v := range versions {
+		referrers, how := Live, ""
+		if v.Deleted {
+			referrers, how = LiveAndDeleted, " with permanent=true"
+		}
+		for from := range im.Referrers(v, referrers) {
+			if !goes[from] {
+				return Errorf(StillReferenced, "The schema with the id %d refers to version %d of the subject '%s'. Delete it%s first.", from.ID, v.Number, v.Subject, how)
 			}
 		}
 	}
-	return im.checkWritable(subject)
+	return nil
 }
 
 // removeForGood returns the tombstones of versions. If one has the highest id of its context, a further record

@@ -102,7 +102,9 @@ func (c *Candidate) prepare(im *Image, references Filter) (record.Content, error
 		c.given, c.removals, c.parsed, c.problems = content, im.removals, parsed, map[comparison][]schema.Problem{}
 	}
 	content.Text = c.parsed.Text()
-	if always := im.Config(c.Subject).Normalize; c.Normalize || always != nil && *always {
+	// An import keeps its text in spite of the config, because records may name it by its guid.
+	isImport := c.ID != nil && im.Mode(c.Subject) == Import
+	if always := im.Config(c.Subject).Normalize; c.Normalize || always != nil && *always && !isImport {
 		content.Text = c.parsed.Normalized()
 		content.References = slices.SortedStableFunc(slices.Values(content.References), func(a, b schema.Reference) int {
 			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))

@@ -157,8 +157,12 @@ func (im *Image) SetMode(subject, mode string, force bool) (out []record.Record,
 		if v := First(im.inScope(subject, Live)); v != nil {
 			return nil, Errorf(NotPermitted, "Cannot import, because the subject '%s' exists. Use force=true to import beside it.", v.Subject)
 		}
+		deleted := slices.Collect(im.inScope(subject, OnlyDeleted))
+		if err := im.checkUnreferenced(deleted); err != nil {
+			return nil, err
+		}
 		// Do not rely on CLEAR_SUBJECT alone, because compaction may remove the soft delete that it depends on.
-		out = append(im.removeForGood(slices.Collect(im.inScope(subject, OnlyDeleted))),
+		out = append(im.removeForGood(deleted),
 			record.New(record.Key{Type: record.TypeClearSubject, Subject: subject}, record.Subject{Subject: subject}))
 	}
 	return append(out, record.New(record.Key{Type: record.TypeMode, Subject: subject}, record.Mode{Subject: subject, Mode: mode})), nil
