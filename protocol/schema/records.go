@@ -33,6 +33,16 @@ func (s *Schema) Decode(dst []byte, data schemaid.Data) ([]byte, error) {
 	return appendCompact(dst, data.Payload())
 }
 
+// MessageOf returns the full name of the Protobuf message that a key or a value holds. It is empty for the other
+// languages, and if the schema has no such message.
+func (s *Schema) MessageOf(data schemaid.Data) string {
+	if s.typ != Protobuf {
+		return ""
+	}
+	path, _, _ := data.ProtobufPayload() // After an error there is no path, and so no message.
+	return s.protobuf.MessageName(path)
+}
+
 // Encode turns one JSON value into a payload. The error names the field that does not fit.
 //
 // message is the name of a Protobuf message, with or without its package, or empty for the first one. path is

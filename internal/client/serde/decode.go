@@ -66,9 +66,10 @@ type Input struct {
 
 // Decoded is a key or a value as JSON.
 type Decoded struct {
-	JSON   []byte
-	Format string // For people, such as "Avro".
-	ID     string // The number or guid of the schema, or empty.
+	JSON    []byte
+	Format  string // For people, such as "Avro".
+	ID      string // The number or guid of the schema, or empty.
+	Message string // The full name of the Protobuf message, or empty.
 }
 
 // Decoder decodes the records of one topic. It keeps the schemas that it has fetched, so it must not be shared
@@ -126,11 +127,11 @@ func (d *Decoder) Decode(ctx context.Context, dst []byte, in Input) (out Decoded
 	if err != nil {
 		// JSON needs no schema. A bare number is not enough, because one byte of other data may be a digit.
 		if p := data.Payload(); len(p) > 0 && (p[0] == '{' || p[0] == '[') && json.Valid(p) {
-			return Decoded{appendCompact(dst, p), "JSON", data.ID.String()}, nil
+			return Decoded{JSON: appendCompact(dst, p), Format: "JSON", ID: data.ID.String()}, nil
 		}
 		return Decoded{ID: data.ID.String()}, err
 	}
-	out = Decoded{Format: TypeName(s.Type()), ID: s.id}
+	out = Decoded{Format: TypeName(s.Type()), ID: s.id, Message: s.MessageOf(data)}
 	if out.JSON, err = s.Decode(dst, data); err != nil {
 		return out, fmt.Errorf("it does not fit the schema %s: %w", s.id, err)
 	}

@@ -61,7 +61,7 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 	}
 	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeTopic, t.name)
 	return v.newTopicDetailPage(t, g.Group{
-		g.If(!t.isInternal, v.renderFormUnlessReadOnly(newClearTopicForm(t.name))), v.renderFormUnlessReadOnly(newDeleteTopicForm(t.name)),
+		g.If(!t.isInternal, v.renderFormUnlessReadOnly(newClearTopicForm(t.name))), v.renderFormUnlessReadOnly(v.newDeleteTopicForm(t.name)),
 	}, settings), err
 }
 

@@ -28,6 +28,8 @@ var recordParts = []serde.Part{serde.Key, serde.Value}
 
 func subjectField(part serde.Part) string { return part.String() + "-subject" }
 
+func messageField(part serde.Part) string { return part.String() + "-message" }
+
 func (v *userRequest) newProduceForm(topic string) ui.Form {
 	subject := func(label string, part serde.Part) g.Node {
 		return ui.Input(label, subjectField(part), "", h.Placeholder("None: send the text as it is"))
@@ -36,7 +38,8 @@ func (v *userRequest) newProduceForm(topic string) ui.Form {
 		ui.Input("Key", "key", "", h.Placeholder("null")), ui.TextArea("Value", "value", "null (a tombstone)"),
 		g.If(v.hasRegistry(), g.Group{
 			subject("Encode the key by the subject", serde.Key), subject("Encode the value by the subject", serde.Value),
-			ui.Input("Protobuf message of the value", "message", "", h.Placeholder("The first one")),
+			ui.Input("Protobuf message of the key", messageField(serde.Key), "", h.Placeholder("The first one")),
+			ui.Input("Protobuf message of the value", messageField(serde.Value), "", h.Placeholder("The first one")),
 		}),
 		ui.TextArea("Headers, one per line", "headers", "name=value"),
 		ui.Input("Partition", "partition", "", h.Type("number"), h.Min("0"), h.Placeholder("Chosen by the key")),
@@ -77,6 +80,7 @@ func (v *userRequest) fillProduceForm(r loadedRecord) (values url.Values, ok boo
 				return nil, false
 			}
 			values.Set(subjectField(part), part.Subject(r.topic.name))
+			values.Set(messageField(part), f.Decoded.Message)
 			if replacedHeaders = append(replacedHeaders, part.IDHeader()); part == serde.Value {
 				text = ui.IndentJSON(text)
 			}
@@ -132,10 +136,10 @@ func produceRecord(v *userRequest) (string, error) {
 		}
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: pair[0], Value: []byte(pair[1])})
 	}
-	if record.Key, err = v.encodeFormField(serde.Key, ""); err != nil {
+	if record.Key, err = v.encodeFormField(serde.Key); err != nil {
 		return "", err
 	}
-	if record.Value, err = v.encodeFormField(serde.Value, strings.TrimSpace(v.formValue("message"))); err != nil {
+	if record.Value, err = v.encodeFormField(serde.Value); err != nil {
 		return "", err
 	}
 	record.Partition = int32(partition)
@@ -143,7 +147,7 @@ func produceRecord(v *userRequest) (string, error) {
 }
 
 // encodeFormField returns the key or the value of the produce form. An empty field is nil, which is produced as null.
-func (v *userRequest) encodeFormField(part serde.Part, message string) ([]byte, error) {
+func (v *userRequest) encodeFormField(part serde.Part) ([]byte, error) {
 	text := append([]byte(nil), strings.ReplaceAll(v.formValue(part.String()), "\r\n", "\n")...) // Browsers send line breaks as CR LF.
 	subject := strings.TrimSpace(v.formValue(subjectField(part)))
 	if text == nil || subject == "" {
@@ -151,7 +155,7 @@ func (v *userRequest) encodeFormField(part serde.Part, message string) ([]byte, 
 	}
 	var encoder *serde.Encoder
 	err := v.withRegistry(func(ctx context.Context, registry *schemas.Client) (err error) {
-		encoder, err = serde.NewEncoder(ctx, registry, subject, schemas.Latest, message)
+		encoder, err = serde.NewEncoder(ctx, registry, subject, schemas.Latest, strings.TrimSpace(v.formValue(messageField(part))))
 		return err
 	})
 	if err != nil {

@@ -18,6 +18,11 @@ func (s *server) hasForeignRegistry() bool { return s.node.Settings(config.Conso
 
 func (s *server) hasRegistry() bool { return s.hasForeignRegistry() || s.node.Registry() != nil }
 
+// holdsSchemas reports whether a topic is a registry's storage. The registry may run on other nodes than this one.
+func (s *server) holdsSchemas(topic string) bool {
+	return topic == s.node.Settings(config.RegistryTopic)
+}
+
 // mayChangeSchemas is false for a foreign registry in a cluster with users. All of them share one login there, so
 // their ACLs would not apply.
 func (s *server) mayChangeSchemas() bool {

@@ -43,6 +43,29 @@ func TestRecordsWithSchemas(t *testing.T) {
 	record.click("Schema 1").expectText("orders-value 1", "Order")
 }
 
+func TestEditKeepsTheProtobufMessage(t *testing.T) {
+	b := newBrowser(t, startBroker(t, readWrite, ownRegistry))
+	for _, subject := range []string{"orders-key", "orders-value"} {
+		b.submitAction("register", url.Values{"subject": {subject}, "type": {"PROTOBUF"}, "schema": {
+			`syntax="proto3"; package p; message Paid{string id=1;} message Canceled{string id=1; message Key{string id=1;}}`,
+		}}.Encode())
+	}
+	form := b.submitAction("produce", produceBySubject(`{"id":"7"}`)+"&value-message=Canceled&key={}&key-subject=orders-key&key-message=Canceled.Key").
+		click("0").click("Edit and send")
+	for field, want := range map[string]string{"key-message": "p.Canceled.Key", "value-message": "p.Canceled"} {
+		if !strings.Contains(form.Body.String(), `name="`+field+`" value="`+want+`"`) {
+			t.Errorf("the field %s is not %s", field, want)
+		}
+	}
+}
+
+func TestTheRegistrysTopicIsInternal(t *testing.T) {
+	b := newBrowser(t, startBroker(t, readWrite, ownRegistry))
+	b.submitAction("register", orderSchema(""))
+	b.post("actions/clear-topic", "topic=_schemas&confirmation=_schemas").expect(http.StatusBadRequest, "internal topic", "!cleanup.policy")
+	b.get("topics/_schemas/configuration").expectText("!Clear topic", "gives their ids again")
+}
+
 func TestSubjectsAndVersions(t *testing.T) {
 	const required, optional = `,{"name":"total","type":"int"}`, `,{"name":"total","type":"int","default":0}`
 	b := newBrowser(t, startBroker(t, readWrite, ownRegistry))

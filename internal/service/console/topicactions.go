@@ -78,12 +78,16 @@ func (v *userRequest) checkConfirmation(form ui.Form) error {
 	return nil
 }
 
-func newDeleteTopicForm(topic string) ui.Form {
-	return newConfirmedForm("Delete topic", "delete-topic", topic, "This deletes "+topic+" and all its records.")
+func (s *server) newDeleteTopicForm(topic string) ui.Form {
+	effect := "This deletes " + topic + " and all its records."
+	if s.holdsSchemas(topic) {
+		effect = "This deletes all schemas. The registry gives their ids again, so old records will be misread."
+	}
+	return newConfirmedForm("Delete topic", "delete-topic", topic, effect)
 }
 
 func deleteTopic(v *userRequest) (string, error) {
-	if err := v.checkConfirmation(newDeleteTopicForm(v.formValue("topic"))); err != nil {
+	if err := v.checkConfirmation(v.newDeleteTopicForm(v.formValue("topic"))); err != nil {
 		return "", err
 	}
 	if err := v.requireQuorum(); err != nil {

@@ -39,7 +39,7 @@ func (v *userRequest) loadTopics(names ...string) ([]topic, error) {
 	topics := make([]topic, len(resp.Topics))
 	for i, t := range resp.Topics {
 		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
-		topics[i] = topic{*t.Topic, t.TopicID, t.IsInternal, t.Partitions, kerr.ErrorForCode(t.ErrorCode), v.brokers}
+		topics[i] = topic{*t.Topic, t.TopicID, t.IsInternal || v.holdsSchemas(*t.Topic), t.Partitions, kerr.ErrorForCode(t.ErrorCode), v.brokers}
 	}
 	return topics, nil
 }

@@ -125,6 +125,14 @@ func (s *Schema) Messages() (names []string) {
 	return names
 }
 
+// MessageName returns the full name of the message at a path, or "" if there is none.
+func (s *Schema) MessageName(path []int) string {
+	if m, err := s.messageAt(path); err == nil && m != nil {
+		return m.fullName
+	}
+	return ""
+}
+
 // eachMessage visits the messages that can be a record. path is valid only during the call.
 func (s *Schema) eachMessage(visit func(m *message, path []int)) {
 	var descend func([]*message, []int)
