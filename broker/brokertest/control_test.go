@@ -190,7 +190,7 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 func TestWaitNamesOnlyItsOwnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := runWithFakeTB(t, func(t testing.TB) {
-			mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 1), brokertest.Config("moldau.early.fencing=false"))
+			mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 1), brokertest.Config("moldau.early.fencing=false", "broker.session.timeout.ms=9000"))
 			mb.Crash(mb.Leader("orders", 0))
 			mb.Within(time.Second).WaitForRecords("orders", 1)
 		})
