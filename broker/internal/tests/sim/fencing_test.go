@@ -42,7 +42,8 @@ func (p *process) sendLifecycleRequest(req kmsg.Request, done func(kmsg.Response
 		}
 	}, func(resp kmsg.Response) {
 		w.checkLifecycleResponse(p, resp)
-		if resp == nil && p.connection == c {
+		// A node with a wrong address also gives the other half of the evidence, all the time.
+		if (resp == nil || w.hasWrongAddress(p.node)) && p.connection == c {
 			p.closeHeartbeatConnection()
 		}
 		done(resp)
