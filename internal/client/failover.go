@@ -26,7 +26,7 @@ func sendToAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.
 		}
 		cl.preferred.Store(nil)
 	}
-	resp, err := SendRequest[R](ctx, cl, req)
+	resp, err := sendPastSilence[R](ctx, cl, req)
 	if !isNetworkError(err) {
 		return resp, err
 	}
@@ -41,6 +41,48 @@ func sendToAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.
 		}
 	}
 	return resp, err
+}
+
+// sendPastSilence is SendRequest, but repeats a question while no answer comes. franz-go takes the brokers
+// in turn, also the bootstrap servers, and waits ten seconds for one that is frozen or cut off.
+func sendPastSilence[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+	if copyQuestion(req) == nil {
+		return SendRequest[R](ctx, cl, req)
+	}
+	type result struct {
+		resp R
+		err  error
+	}
+	first := make(chan result, 1)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for pause := time.Second; ; pause *= 2 {
+		question := copyQuestion(req)
+		go func() {
+			resp, err := SendRequest[R](ctx, cl, question)
+			select {
+			case first <- result{resp, err}:
+			default:
+			}
+		}()
+		select {
+		case r := <-first:
+			return r.resp, r.err
+		case <-time.After(pause):
+		}
+	}
+}
+
+// copyQuestion returns a copy of a request that is safe to send twice, and that each broker answers itself.
+// It returns nil for other requests. Each attempt needs a copy, because franz-go sets its version.
+func copyQuestion(req kmsg.Request) kmsg.Request {
+	switch req := req.(type) {
+	case *kmsg.MetadataRequest:
+		return new(*req)
+	case *kmsg.DescribeConfigsRequest:
+		return new(*req)
+	}
+	return nil
 }
 
 func isNetworkError(err error) bool {

@@ -72,6 +72,20 @@ const quorumSilence = 5 * time.Second
 // Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata
 // quorum has no leader.
 func (cl *Client) Health(ctx context.Context) (*Health, error) {
+	h, err := cl.readHealth(ctx)
+	if err != nil || !h.NoQuorum {
+		return h, err
+	}
+	// Perhaps only the broker that has answered is cut off from the controller.
+	searching, cancel := context.WithTimeout(ctx, 3*time.Second) // Enough for sendPastSilence to ask another broker.
+	defer cancel()
+	if !cl.PreferConnectedBroker(searching) {
+		return h, nil
+	}
+	return cl.readHealth(ctx)
+}
+
+func (cl *Client) readHealth(ctx context.Context) (*Health, error) {
 	m, err := sendToAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err

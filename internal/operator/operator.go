@@ -133,7 +133,7 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 			}
 			round += min(len(plan.Moves), 1)
 		}
-		if s, plan, err = o.planAgain(ctx, task, round > 0); err != nil {
+		if s, plan, err = o.planAgain(ctx, task, round > 0, taken); err != nil {
 			return plan, err
 		}
 	}
@@ -141,12 +141,12 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 
 // planAgain reads the state and asks the task. If the task refuses, it tries again for a while, because
 // a broker may just be restarting.
-func (o *Operator) planAgain(ctx context.Context, task Task, hasMoved bool) (s *State, plan Plan, err error) {
+func (o *Operator) planAgain(ctx context.Context, task Task, hasMoved bool, taken map[string]bool) (s *State, plan Plan, err error) {
 	for began := time.Now(); ; {
 		if err := o.retry(ctx, func() (err error) { s, err = Observe(ctx, o.Client); return err }); err != nil {
 			return nil, plan, err
 		}
-		s.hasMoved = hasMoved
+		s.hasMoved, s.taken = hasMoved, taken
 		plan, err = task(s)
 		if err = cmp.Or(err, plan.Err()); err == nil || time.Since(began) > settleTime {
 			return s, plan, err

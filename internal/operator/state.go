@@ -30,6 +30,7 @@ type State struct {
 	settings map[client.Resource]map[string]client.Setting // Of the topics and of client.AllBrokers.
 	// hasMoved is true after the first moves of a run. Sizes change all the time, so later plans leave them alone.
 	hasMoved bool
+	taken    map[string]bool // The texts of the steps that this run has taken.
 }
 
 // node has what the tasks need of a broker, beyond placement.Broker.

@@ -152,7 +152,9 @@ func Remove(d Departure) Task {
 		steps, err := s.changeVoters(&plan, add, leaving)
 		plan.After = append(plan.After, steps...)
 		for _, id := range d.Nodes {
-			if s.nodes[id].isLive || slices.Contains(s.quorum.newestFirst(), id) && !s.isFencedBroker(id) {
+			// A broker that has just stopped still seems to follow the log. Once unregistered, it looks like a controller.
+			isStopped := s.isFencedBroker(id) || s.taken[unregisterStep(id).text]
+			if s.nodes[id].isLive || slices.Contains(s.quorum.newestFirst(), id) && !isStopped {
 				plan.notef("node %d runs: when this is done, stop it and run the command again, to unregister it", id)
 			} else {
 				plan.After = append(plan.After, unregisterStep(id))

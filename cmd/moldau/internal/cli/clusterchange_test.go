@@ -314,3 +314,60 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 		waiting.Wait()
 	}, brokertest.Config("transaction.state.log.replication.factor=1"))
 }
+
+// withFrozen returns a dialer for which a broker accepts connections, and never answers.
+func (c testCluster) withFrozen(address string) dialFunc {
+	return func(ctx context.Context, network, to string) (net.Conn, error) {
+		if to != address {
+			return c.Dial(ctx, network, to)
+		}
+		conn, _ := net.Pipe()
+		return conn, nil
+	}
+}
+
+func TestCommandsDoNotWaitForAFrozenBootstrapServer(t *testing.T) {
+	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
+		frozen := c.Addrs()[0]
+		c.Kill(1)
+		time.Sleep(30 * time.Second)
+		for line, want := range map[string]string{"status": "broker 1 is down", "may-stop 2": "no majority", "balance": "broker 1 is down"} {
+			began := time.Now()
+			out, _ := c.try(c.t.Context(), c.withFrozen(frozen), line)
+			if took := time.Since(began); took > 5*time.Second || !strings.Contains(out, want) {
+				c.t.Errorf("%s took %v:\n%s", line, took, out)
+			}
+		}
+		c.Restart(1)
+	})
+}
+
+func TestGrowDoesNotCountAFrozenBroker(t *testing.T) {
+	inCluster(t, 4, []int32{1}, func(c testCluster) {
+		if out, _ := c.try(c.t.Context(), c.withFrozen(c.Addrs()[3]), "grow --brokers 4"); !strings.Contains(out, "only 3 of 4 brokers are up") {
+			c.t.Error(out)
+		}
+	})
+}
+
+func TestRemoveKnowsThatAnUnregisteredNodeDoesNotRun(t *testing.T) {
+	inCluster(t, 4, []int32{1}, func(c testCluster) {
+		c.run("remove 4 --apply", 0, "node 4 runs")
+		c.Stop(4)
+		if out := c.run("remove 4 --apply", 0, "unregister node 4"); strings.Contains(out, "node 4 runs") {
+			c.t.Error(out)
+		}
+	})
+}
+
+func TestStatusLooksPastABrokerThatIsCutOff(t *testing.T) {
+	inCluster(t, 3, []int32{1, 2, 3}, func(c testCluster) {
+		for node := 1; node <= 3; node++ {
+			c.Cut(node)
+			time.Sleep(30 * time.Second)
+			c.run("status", 1, fmt.Sprintf("broker %d is down", node))
+			c.Heal()
+			time.Sleep(30 * time.Second)
+		}
+	})
+}

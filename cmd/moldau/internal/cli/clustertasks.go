@@ -35,10 +35,16 @@ func growCommand(a *app) *cobra.Command {
 	})
 }
 
+// awaitBrokers counts the brokers that answer, because the metadata lists a failed broker until its session ends.
 func awaitBrokers(ctx context.Context, cl *client.Client, wanted int) error {
 	for up := 0; up < wanted; {
 		if m, err := cl.ReadMetadata(ctx, client.AnyBroker, []string{}); err == nil {
-			up = len(m.Brokers)
+			var ids []int32
+			for _, b := range m.Brokers {
+				ids = append(ids, b.NodeID)
+			}
+			answers, _ := client.AskBrokers(ids, func(id int32) (any, error) { return cl.ReadMetadata(ctx, id, []string{}) })
+			up = len(answers)
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):
