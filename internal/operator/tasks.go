@@ -137,6 +137,11 @@ func Remove(d Departure) Task {
 		}
 		leaves := func(m member) bool { return slices.Contains(d.Nodes, m.id) }
 		leaving := slices.DeleteFunc(slices.Clone(s.quorum.voters), func(m member) bool { return !leaves(m) })
+		if i := slices.IndexFunc(s.quorum.voters, func(v member) bool { return !s.canVote(v) }); len(leaving) > 0 && s.quorum.isStatic && i >= 0 {
+			plan.notef("only the replicas move: fixed voters can change only while all of them run, and node %d does not; "+
+				"start an empty node with its id and address, and run the command again", s.quorum.voters[i].id)
+			return plan, nil
+		}
 		var add []member
 		if len(leaving) > 0 {
 			spares, staying := slices.DeleteFunc(s.spareControllers(), leaves), len(s.quorum.voters)-len(leaving)

@@ -371,3 +371,13 @@ func TestStatusLooksPastABrokerThatIsCutOff(t *testing.T) {
 		}
 	})
 }
+
+func TestReplaceMovesTheReplicasOfADeadFixedVoter(t *testing.T) {
+	inCluster(t, 4, []int32{1, 2, 3}, func(c testCluster) {
+		c.Kill(1)
+		time.Sleep(30 * time.Second)
+		c.run("replace 1 --with 4 --apply", 0, "only the replicas move")
+		c.Restart(1)
+		c.run("drain 1", 0, `^1\. cordon broker 1.*\n\nThis is a preview`) // No move is left.
+	})
+}
