@@ -33,11 +33,16 @@ func (c *Controller) clients() []*peer.ControllerClient {
 	return []*peer.ControllerClient{c.remote, c.forClients, c.heartbeats}
 }
 
+// lastResponseWait is how long a client's request still waits for a controller that no longer leads.
+const lastResponseWait = 500 * time.Millisecond
+
 // onLeaderChange ends the requests to the previous controller, which may be frozen. Their senders repeat them.
 func (c *Controller) onLeaderChange() {
-	for _, client := range c.clients() {
-		client.Relocate()
-	}
+	c.remote.Relocate()
+	c.heartbeats.Relocate()
+	// The news that a leader has resigned can overtake its last response. A client's request that is repeated
+	// then fails although it was executed, for example the removal of that leader from the voters.
+	time.AfterFunc(lastResponseWait, c.forClients.Relocate)
 	select {
 	case c.moved <- struct{}{}:
 	default:
