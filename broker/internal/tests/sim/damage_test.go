@@ -102,6 +102,9 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logstore.DamagedError) {
 	w.countCoverage(readRefused)
 	if leader.flipped[k].to == 0 {
+		if r := leader.replica(k); r.LacksRecords() && hole.From == r.LogEndOffset() {
+			return // An earlier start has cut the damaged batch off, and this one finds the end missing.
+		}
 		failInvariant("no failure", "no bit has flipped on node %d, but %v", leader.id, hole)
 	}
 	for _, id := range w.history.assigned[k].Replicas {
