@@ -60,19 +60,20 @@ func (v *userRequest) runWithKafka(mustHurry bool, work func() error) error {
 		if v.brokers, err = v.probeBrokers(); err != nil {
 			return err
 		}
-		if len(v.brokers.silent) == 0 {
+		if v.brokers.areAllUp() {
 			return work()
 		}
 		for _, id := range slices.Sorted(maps.Keys(v.brokers.silent)) {
 			v.notices = append(v.notices, ui.NoticeBox(ui.Warning,
 				fmt.Sprintf("Broker %d does not answer at %s. What only it knows is missing from this page.", id, v.brokers.silent[id])))
 		}
-		// The session's client may have a connection to a silent broker, on which a request would wait.
+		// The session's client may have a connection to a silent broker, on which a request would wait. It
+		// may also still take a fenced broker for the coordinator of a group, and would never ask again.
 		if v.kafka, err = v.user.newClient(v.node, v.brokers.silentAddresses()); err != nil {
 			return err
 		}
 		defer v.kafka.Close()
-		if mustHurry {
+		if mustHurry && len(v.brokers.silent) > 0 {
 			var cancel context.CancelFunc
 			v.ctx, cancel = context.WithDeadline(v.ctx, deadline)
 			defer cancel()
