@@ -68,7 +68,8 @@ func TestRegistryFaults(t *testing.T) {
 		}
 		kind, nodes := registryFaultKinds[deck[0]], r.drawNodes(r.Members()) // The only topic is that of the schemas.
 		// The other faults need the leader, because two followers may send each other nothing.
-		if r.random.IntN(3) == 0 && slices.Contains([]string{"kill", "pause", "isolate"}, kind) {
+		// But a leader that is also the active controller opens no connection, so one-way-out needs a follower.
+		if r.random.IntN(3) == 0 && slices.Contains([]string{"kill", "pause", "isolate"}, kind) || kind == "one-way-out" {
 			slices.Reverse(nodes) // A follower first.
 		}
 		drawn[kind]++
