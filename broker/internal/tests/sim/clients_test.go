@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -118,6 +119,7 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 		failInvariant("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
 	}
 	epoch := r.LeaderAndISR().LeaderEpoch
+	p.appended = append(p.appended, appendedBatch{r, a, b})
 	var behind time.Duration
 	if p.w.rand.IntN(10) == 0 { // The handler waits for other partitions of the request first.
 		behind = p.w.randomDuration(20 * time.Second)
@@ -129,6 +131,30 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 			}
 			reply(outcomeOf(err))
 		})
+	})
+}
+
+// appendedBatch is a batch that a process has appended as leader.
+type appendedBatch struct {
+	replica *replica.Partition
+	result  replica.AppendResult
+	sent    batch.Batch
+}
+
+// checkLateWaits asks what a handler would answer if it began only now to wait for its batch. Few drawn
+// delays are long enough for a leader to lose its partition and regain it.
+func (p *process) checkLateWaits() {
+	p.appended = slices.DeleteFunc(p.appended, func(a appendedBatch) bool {
+		k := partitionIndexOf(a.replica)
+		if a.replica.TopicID() != p.w.history.topicIDs[k] || a.replica.LeaderAndISR().Leader != p.id || a.replica.HighWatermark() <= a.result.Last {
+			return false
+		}
+		ended, cancel := context.WithCancel(p.ctx)
+		cancel()
+		if a.replica.WaitUntilCommitted(ended, a.result) == nil {
+			p.w.checkAcknowledged(k, a.result.Base, a.sent, batch.NoLeaderEpoch)
+		}
+		return true
 	})
 }
 

@@ -145,6 +145,7 @@ type process struct {
 	fetching  [partCount]*state.FetchRequest
 	parked    []*waitingFetch
 	confirmed bool // The broker has asked to be unfenced.
+	appended  []appendedBatch
 	assigning bool // The broker is sending AssignReplicasToDirs requests.
 
 	throttleAlarms [partCount]*event // The next fetches of slowed followers.
@@ -288,6 +289,7 @@ func (p *process) noticeFailedDisk() {
 }
 
 func (p *process) runMaintenance() {
+	p.checkLateWaits()
 	for _, d := range p.dirs.Online() {
 		p.mustUnlessOffline(d.Store.RunMaintenance(time.Now()))
 		if hasTwoDisks(p.w.seed) {
