@@ -137,7 +137,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
-		b, after, _ := batch.ParseFirstBatch(rest) // Already validated by validateReplicaBatches.
+		b, after, _ := batch.ParseStoredHeader(rest) // Already validated by validateReplicaBatches.
 		marker, err := parseTxnMarker(b)
 		if err != nil {
 			marker = nil // Keep the batch anyway, because the leader accepted it.
@@ -186,7 +186,7 @@ func summarizeBatch(b batch.Batch) batchSummary {
 func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 	x := batchSummary{newest: segment.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
-		b, after, err := batch.ParseFirstBatch(rest)
+		b, after, err := batch.ParseStoredHeader(rest)
 		if err != nil {
 			if errors.Is(err, io.ErrUnexpectedEOF) {
 				break
@@ -207,7 +207,7 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 			return batchSummary{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
 		}
 		x.last, x.newest = b.LastOffset(), max(x.newest, b.MaxTimestamp())
-		x.sizeBytes += int64(len(b))
+		x.sizeBytes += int64(b.Size())
 		rest = after
 	}
 	return x, nil
@@ -273,7 +273,7 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 	if st.end.Segment != active.BaseOffset() {
 		at.Position = 0
 	}
-	end := LogPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(len(b))}
+	end := LogPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(b.Size())}
 	l.writer.tail = end.Offset
 
 	l.mu.Lock()
@@ -281,7 +281,7 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 		l.mu.epochsDirty, l.mu.epochWaits = true, false
 	}
 	done := l.mu.producers.ApplyBatch(b, m)
-	l.mu.recent.push(batchPosition{at, end.Offset, int64(len(b))})
+	l.mu.recent.push(batchPosition{at, end.Offset, int64(b.Size())})
 	l.mu.unflushed += end.Offset - at.Offset
 	if l.mu.dirtySince.IsZero() {
 		l.mu.dirtySince = now

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // A damaged follower copies its log again from the first damaged segment on. The old files are set aside
@@ -103,7 +102,7 @@ func (l *Log) AppendFromAside(now time.Time, currentEpoch int32) error {
 	old := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, now)
 	old.SetFileNameSuffix(segment.AsideSuffix)
 	defer old.CloseFiles()
-	return old.ForEachBatchFrom(end, epoch, currentEpoch, func(b batch.Batch) error { return l.AppendAsFollower(now, b) })
+	return old.ForEachBatchFrom(end, epoch, currentEpoch, func(b []byte) error { return l.AppendAsFollower(now, b) })
 }
 
 // DeleteFilesAside deletes the files whose records the log has again, so that a copy needs room for only

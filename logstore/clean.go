@@ -218,6 +218,7 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		if err != nil {
 			return err
 		}
+		changed = changed || seg.HasSeenOldMessages() // As in Kafka 4, compaction converts them (KIP-724).
 	}
 	if !changed {
 		return w.deleteFiles() // Nothing changed, so keep the original segments.

@@ -60,7 +60,7 @@ func (r *DirReader) WasCleanShutdown() bool { return r.Has(checkpoint.CleanShutd
 // MetaProperties returns the content of meta.properties.
 func (r *DirReader) MetaProperties() (MetaProperties, error) {
 	m, err := checkpoint.ReadMetaProperties(r.fs, filepath.Join(r.dir, checkpoint.MetaProperties))
-	return MetaProperties{m.ClusterID, m.NodeID, m.Directory}, toFormatTooNewError(err)
+	return MetaProperties{m.ClusterID, m.NodeID, m.Directory, err == nil && m.Version == 0}, toFormatTooNewError(err)
 }
 
 // PartitionDir identifies the directory of a partition before its log is opened.
@@ -168,6 +168,27 @@ func (r *DirReader) Summarize(d FoundDir) PartitionSummary {
 	return sum
 }
 
+// BeginsWithOldMessage reports whether the first record of a partition has the message format 0 or 1.
+func (r *DirReader) BeginsWithOldMessage(d FoundDir) bool {
+	dir := filepath.Join(r.dir, d.Name)
+	files, _, _ := listFiles(r.fs, dir)
+	var found logDirListing
+	found.addFiles(files)
+	for _, base := range found.bases {
+		f, err := r.fs.OpenFile(filepath.Join(dir, segment.FileName(base, segment.LogSuffix)), os.O_RDONLY, 0)
+		if err != nil {
+			continue
+		}
+		start := make([]byte, batch.MinStoredLen)
+		n, _ := f.ReadAt(start, 0)
+		_ = f.Close() // It was only read.
+		if n > 0 {
+			return batch.IsOldMessage(start[:n])
+		}
+	}
+	return false
+}
+
 // forEachHeader passes the batch headers of a segment to visit, until visit returns false or a header is invalid.
 func (r *DirReader) forEachHeader(path string, visit func(batch.Batch) bool) {
 	f, err := r.fs.OpenFile(path, os.O_RDONLY, 0)
@@ -177,7 +198,11 @@ func (r *DirReader) forEachHeader(path string, visit func(batch.Batch) bool) {
 	defer f.Close()
 	h := make(batch.Batch, batch.HeaderLen)
 	for at := int64(0); ; at += int64(h.Size()) {
-		if n, _ := f.ReadAt(h, at); n < len(h) || h.Magic() != batch.Magic || h.Size() < len(h) || !visit(h) {
+		n, _ := f.ReadAt(h, at)
+		if batch.IsOldMessage(h[:n]) {
+			continue // It has no epoch and no producer.
+		}
+		if n < len(h) || h.Magic() != batch.Magic || h.Size() < len(h) || !visit(h) {
 			return
 		}
 	}

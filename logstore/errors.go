@@ -87,10 +87,6 @@ func (e *DamagedError) Error() string {
 // CorruptSegmentError means that there is no valid batch at a position of a segment.
 type CorruptSegmentError = segment.CorruptBatchError
 
-// OldMessageFormatError means that a segment has batches of message format 0 or 1, which Kafka has not
-// written since 0.11 and this store cannot read.
-type OldMessageFormatError = segment.LegacyMessageFormatError
-
 // DirLockedError means that another process uses the data directory.
 type DirLockedError struct {
 	Dir string

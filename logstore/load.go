@@ -397,9 +397,7 @@ func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err
 		beyond = b.LastOffset()-from > maxRelative
 		return !beyond, nil
 	})
-	_, corrupt := errors.AsType[*CorruptSegmentError](err)
-	_, old := errors.AsType[*segment.LegacyMessageFormatError](err)
-	if corrupt || old { // The recovery scan will report this error.
+	if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt { // The recovery scan will report this error.
 		err = nil
 	}
 	return beyond, err

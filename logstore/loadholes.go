@@ -180,7 +180,7 @@ func (l *Log) noteInvalidEnd(seg *segment.Segment, h segment.Hole, index []produ
 		return err
 	}
 	// A killed process can leave the beginning of a batch, and a power cut anything that was not synced.
-	torn := !past || len(head) < batch.HeaderLen || batch.Batch(head).Magic() == batch.Magic && int64(batch.Batch(head).Size()) > h.SizeBytes
+	torn := !past || len(head) < batch.HeaderLen || (batch.Batch(head).Magic() == batch.Magic || batch.IsOldMessage(head)) && int64(batch.Batch(head).Size()) > h.SizeBytes
 	h.To = max(expected, h.From)
 	if (flipped || !torn) && known.manifest == nil {
 		h.To = max(h.To, h.From+1)

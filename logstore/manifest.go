@@ -199,7 +199,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	var err error
 	st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end))
 	list, _ := l.readSegmentList(r.files)
-	if isCorruptOrOldFormatError(err) || len(findWrongAbortSums(segs, list)) > 0 {
+	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 {
 		for _, seg := range segs {
 			seg.CloseFiles()
 		}

@@ -168,6 +168,7 @@ type MetaProperties struct {
 	ClusterID   string
 	NodeID      int32
 	DirectoryID [16]byte // Zero if the file has none, as before Kafka 3.7.
+	OfZooKeeper bool     // A broker with ZooKeeper wrote the file (version 0). Only a DirReader sets it.
 }
 
 // lockName is the file that is locked while the store is open.
@@ -232,7 +233,7 @@ func (s *Store) readDataDirMetadata() error {
 	m, err := checkpoint.ReadMetaProperties(s.fs, s.pathInDataDir(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
-		s.meta, s.formatted = MetaProperties{m.ClusterID, m.NodeID, m.Directory}, true
+		s.meta, s.formatted = MetaProperties{ClusterID: m.ClusterID, NodeID: m.NodeID, DirectoryID: m.Directory}, true
 	case !errors.Is(err, fs.ErrNotExist):
 		return toFormatTooNewError(err)
 	}

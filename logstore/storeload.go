@@ -181,7 +181,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if isCorruptOrOldFormatError(err) {
+	if isCorruptionError(err) {
 		l.closeIdleFiles()
 		s.mu.failed[key] = &logLoadFailure{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err))
@@ -193,13 +193,12 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	return err
 }
 
-// isCorruptOrOldFormatError reports whether err means that a log's files are corrupt or use message
-// format 0 or 1. It returns false for other errors, such as a failed disk operation.
-func isCorruptOrOldFormatError(err error) bool {
+// isCorruptionError reports whether err means that a log's files are corrupt.
+// It returns false for other errors, such as a failed disk operation.
+func isCorruptionError(err error) bool {
 	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	_, batch := errors.AsType[*batch.CorruptError](err)
-	_, old := errors.AsType[*OldMessageFormatError](err)
-	return corrupt || batch || old
+	return corrupt || batch
 }
 
 // readTopicID reads the topic id from the partition.metadata file in dir. The parameter "recorded" is

@@ -119,7 +119,7 @@ func (v *partitionDirVerifier) verifySegment(base int64) error {
 	var batches []batchInfoForIndexCheck
 	for rest := bytes; len(rest) > 0; {
 		pos := int64(len(bytes) - len(rest))
-		b, after, err := batch.ParseFirstBatch(rest)
+		b, after, err := batch.ParseStored(rest)
 		if err != nil {
 			v.addError(path, "%d bytes at %d are no batch: %v", len(rest), pos, err)
 			break

@@ -13,8 +13,8 @@
 // allocates memory based on a length field alone.
 //
 // Package logstore handles offset assignment, producer sequences and files. The broker's API layer
-// chooses the error codes. The formats before magic 2 are not supported; Kafka 4.0 also stopped
-// accepting them.
+// chooses the error codes. As in Kafka 4, clients cannot produce the formats before magic 2, but
+// logs may hold them; see ParseStored.
 package batch
 
 import (

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"slices"
 
 	"github.com/pierrec/lz4/v4"
 )
@@ -102,6 +103,18 @@ func lz4HeaderChecksum(head []byte) byte {
 	h = (h ^ h>>15) * p2
 	h = (h ^ h>>13) * p3
 	return byte((h ^ h>>16) >> 8)
+}
+
+// CorrectLZ4Header returns a copy of an LZ4 frame with the right header checksum. In message format 0, Kafka
+// wrote a wrong one (KIP-57).
+func CorrectLZ4Header(frame []byte) []byte {
+	if len(frame) <= 4 || len(frame) < lz4HeaderLen(frame[4]) {
+		return frame // A reader rejects it.
+	}
+	frame = slices.Clone(frame)
+	n := lz4HeaderLen(frame[4])
+	frame[n-1] = lz4HeaderChecksum(frame[:n])
+	return frame
 }
 
 // checkLZ4Frame checks that src is exactly one valid LZ4 frame, without decompressing it. It rejects

@@ -102,7 +102,7 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush
 // this log (KAFKA-18723).
 func dropBatchesAfterEpoch(records []byte, epoch int32) []byte {
 	for rest := records; len(rest) > 0; {
-		b, after, err := batch.ParseFirstBatch(rest)
+		b, after, err := batch.ParseStoredHeader(rest)
 		if err != nil {
 			break // The later append reports the corrupt batch.
 		}

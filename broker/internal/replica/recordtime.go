@@ -36,7 +36,11 @@ func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
 		if span.Len() == 0 {
 			return NoNextRecord
 		}
-		n, _ := span.ReadAt(header, 0) // Check n, not the error, because an empty batch gives io.EOF.
+		n := 0
+		_ = p.log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool { // After an error, n is 0.
+			n = copy(header, h)
+			return false
+		})
 		span.Release()
 		switch {
 		case n < len(header):

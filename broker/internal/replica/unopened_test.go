@@ -1,10 +1,9 @@
 package replica
 
 import (
-	"encoding/binary"
-	"hash/crc32"
 	"testing"
 
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -21,9 +20,10 @@ func TestLeaderWithoutLog(t *testing.T) {
 			if err := h.m.Close(7); err != nil {
 				t.Fatal(err)
 			}
-			if err := vfs.WriteFileAtomic(h.mem, segment, legacyV1Message()); err != nil {
+			if err := vfs.WriteFileAtomic(h.mem, segment, nil); err != nil { // So that the start scans it.
 				t.Fatal(err)
 			}
+			h.fault.AddRule(vfs.FaultRule{Op: vfs.OpOpen, Path: "*.log", Times: -1, Err: &logstore.CorruptSegmentError{Path: segment}})
 			if h.tryOpenLogs() == nil {
 				t.Fatal("the log was opened")
 			}
@@ -39,14 +39,4 @@ func TestLeaderWithoutLog(t *testing.T) {
 			}
 		})
 	}
-}
-
-// legacyV1Message returns a message in Kafka's old message format v1, which the log store refuses to
-// open.
-func legacyV1Message() []byte {
-	m := make([]byte, 100)
-	binary.BigEndian.PutUint32(m[8:], uint32(len(m)-12))
-	m[16] = 1
-	binary.BigEndian.PutUint32(m[12:], crc32.ChecksumIEEE(m[16:]))
-	return m
 }

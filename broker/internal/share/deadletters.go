@@ -236,12 +236,12 @@ func (f *logRecordReader) loadBatch(offset int64) error {
 		return err
 	}
 	defer span.Release()
-	b := make(batch.Batch, span.Len())
-	if err := span.CopyTo(b); err != nil {
+	stored := make([]byte, span.Len())
+	if err := span.CopyTo(stored); err != nil {
 		return err
 	}
-	f.batchEnd = b.NextOffset()
-	if !b.IsControl() && b.CheckCRC() == nil {
+	f.batchEnd = headers[0].End
+	if b, _, err := batch.ParseStored(stored); err == nil && !b.IsControl() && b.CheckCRC() == nil {
 		f.records = b.Records(f.maxRecordBytes)
 		f.records.SkipOversizedRecords()
 		f.hasRecord = f.records.Next()

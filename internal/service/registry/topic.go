@@ -174,7 +174,7 @@ func (t *topic) fetch(ctx context.Context, p partition, offset int64, lastEpoch 
 	}
 	for rest := found.RecordBatches; len(rest) > 0; {
 		var b batch.Batch
-		if b, rest, err = batch.ParseFirstBatch(rest); err == nil {
+		if b, rest, err = batch.ParseStored(rest); err == nil {
 			err = b.CheckCRC()
 		}
 		if err != nil && len(batches) == 0 {

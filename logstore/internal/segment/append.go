@@ -29,6 +29,9 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	}
 	for rest := batches; len(rest) > 0; {
 		h := batch.Batch(rest)
+		if batch.IsOldMessage(rest) {
+			h, _, _ = batch.ParseStoredHeader(rest) // The caller has checked it.
+		}
 		s.maybeAddIndexEntries(h, pos)
 		pos += int64(h.Size())
 		rest = rest[h.Size():]

@@ -66,7 +66,7 @@ func (c *scanner) hasFlippedOffset(b batch.Batch, pos int64) bool {
 		return false
 	}
 	end, trueEnd := b.NextOffset(), c.next+int64(b.LastOffsetDelta())+1
-	if after := pos + int64(len(b)); after < c.size {
+	if after := pos + int64(b.Size()); after < c.size {
 		var next [8]byte // Not read through c.r, which would overwrite b.
 		_, err := c.r.f.ReadAt(next[:], after)
 		if offset := batch.Batch(next[:]).BaseOffset(); err == nil && (offset == trueEnd || offset >= end) {

@@ -157,7 +157,7 @@ func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err 
 // ForEachBatchFrom visits the unbroken run of valid batches that continues a log which ends at offset.
 // It visits nothing if those batches are damaged or missing, and it stops at a batch whose leader epoch is
 // outside [minEpoch, maxEpoch].
-func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit func(batch.Batch) error) error {
+func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit func(stored []byte) error) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit
 		}
 		return nil
 	}
-	_, err = c.scan(0, s.Size(), func(b batch.Batch, _ int64) error {
+	_, err = c.scan(0, s.Size(), func(b batch.Batch, pos int64) error {
 		switch {
 		case b.NextOffset() <= offset:
 			return nil
@@ -180,7 +180,11 @@ func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit
 		case b.LeaderEpoch() > maxEpoch, c.doubtful >= 0:
 			return errStopScan // This may be the damage for which the file was set aside.
 		}
-		return visit(b)
+		stored, err := c.r.bytesAt(pos, int64(b.Size()))
+		if err != nil {
+			return err
+		}
+		return visit(stored)
 	})
 	if errors.Is(err, errStopScan) {
 		return nil

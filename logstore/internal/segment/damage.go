@@ -1,8 +1,8 @@
 package segment
 
 import (
-	"bytes"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -124,49 +124,44 @@ const searchWindowBytes = 64 << 10
 // The parameter "size" is the file position where the search ends, and "from" is the lowest
 // acceptable base offset.
 func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) (at int64, ok bool, err error) {
-	const atMagic = 16
-	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkBatchHeader(h, pos, size) == nil {
+	if h, err := r.bytesAt(pos, min(batch.HeaderLen, size-pos)); err == nil && s.mayBeginBatch(h, s.base, size-pos) {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
 		if b, why, err := s.readValidBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
 			return after, true, nil
 		}
 	}
-	pos++
-	for pos+batch.HeaderLen <= size {
+	for pos++; pos+batch.MinStoredLen <= size; pos++ {
 		window, err := r.bytesAt(pos, min(searchWindowBytes, size-pos))
 		if err != nil {
 			return 0, false, ignoreUnexpectedEOF(err)
 		}
-		i := bytes.IndexByte(window[min(atMagic, len(window)):], batch.Magic)
-		if i < 0 {
-			pos += int64(len(window)) - atMagic
-			continue
-		}
-		pos += int64(i)
-		if h := batch.Batch(window[i:]); len(h) >= batch.HeaderLen {
-			if h.BaseOffset() < from || s.checkBatchHeader(h, pos, size) != nil {
-				pos++
-				continue
-			}
+		for len(window) > batch.MinStoredLen && !s.mayBeginBatch(window, from, size-pos) {
+			window, pos = window[1:], pos+1
 		}
 		b, why, err := s.readValidBatch(r, pos, size)
-		if _, old := errors.AsType[*LegacyMessageFormatError](err); err != nil && !old {
+		if err != nil {
 			return 0, false, err
 		}
-		if err == nil && why == nil && b.BaseOffset() >= from {
+		if why == nil && b.BaseOffset() >= from {
 			return pos, true, nil
 		}
-		pos++
 	}
 	return 0, false, nil
+}
+
+// mayBeginBatch quickly rules out most bytes that begin no batch or old message with an offset of at least from and
+// a size of at most room.
+func (s *Segment) mayBeginBatch(h batch.Batch, from, room int64) bool {
+	return len(h) >= batch.MinStoredLen && uint8(h.Magic()) <= batch.Magic && h.Size() >= batch.MinStoredLen &&
+		int64(h.Size()) <= room && h.BaseOffset() >= from && h.BaseOffset()-s.base <= math.MaxInt32 &&
+		(h.Magic() == batch.Magic || batch.OldLengthsAgree(h))
 }
 
 // skipDamagedRange returns the position of the next valid batch after damaged bytes. The caller's
 // read at pos has failed with the error "why". If no valid batch follows before the file position
 // limit, skipDamagedRange returns that error.
 func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error) (next int64, err error) {
-	_, old := errors.AsType[*LegacyMessageFormatError](why)
-	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt && !old {
+	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
 		return 0, why
 	}
 	if next := s.endOfHoleAt(pos); next != pos {
@@ -180,8 +175,6 @@ func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why er
 		return 0, err
 	case invalid == nil:
 		return limit, nil // The batch is valid, but ends above the reader's limit.
-	case old: // Only its magic byte says so.
-		why = &CorruptBatchError{s.DataFilePath(), pos, describe(invalid)}
 	}
 	s.distrust() // So that no reader gets past these bytes without a check.
 	next, ok, err := s.findNextValidBatch(r, pos, limit, from)

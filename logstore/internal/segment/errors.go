@@ -15,18 +15,6 @@ func (e *CorruptBatchError) Error() string {
 	return fmt.Sprintf("%s: corrupt batch at position %d: %s", e.Path, e.Position, e.Reason)
 }
 
-// LegacyMessageFormatError means that a segment has a batch of an old message format.
-type LegacyMessageFormatError struct {
-	Path     string
-	Position int64
-	Magic    int8
-}
-
-func (e *LegacyMessageFormatError) Error() string {
-	return fmt.Sprintf("%s: batch at position %d has message format %d; only format 2 is read: "+
-		"copy the topic with a Kafka of release 3, which rewrites it", e.Path, e.Position, e.Magic)
-}
-
 // TornWriteError means that a write failed and the incomplete batch could not be removed. Nothing
 // more may be written to the file.
 type TornWriteError struct {

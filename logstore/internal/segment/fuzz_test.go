@@ -2,7 +2,6 @@ package segment
 
 import (
 	"bytes"
-	"errors"
 	"testing"
 	"time"
 
@@ -56,7 +55,7 @@ func openSegmentWithFiles(t testing.TB, base, interval int64, log, index, timeIn
 }
 
 // FuzzRecoverSegment checks that Recover turns any bytes into a prefix of valid batches that lookups
-// can find, or returns a LegacyMessageFormatError. Some inputs get correct checksums first, because
+// can find. Some inputs get correct checksums first, because
 // the fuzzer cannot guess them.
 func FuzzRecoverSegment(f *testing.F) {
 	good := encodeTestBatches(100, 5)
@@ -74,9 +73,6 @@ func FuzzRecoverSegment(f *testing.F) {
 			seen = append(seen, [2]int64{b.BaseOffset(), b.LastOffset()})
 			return nil
 		}, nil)
-		if _, old := errors.AsType[*LegacyMessageFormatError](err); old {
-			return
-		}
 		cut, reason := found.TailBytes, found.Reason
 		if err != nil || cut < 0 || (cut > 0) != (reason != nil) || s.Size() != int64(len(in)) {
 			t.Fatalf("cut %d of %d bytes, left %d: %v, %v", cut, len(in), s.Size(), reason, err)

@@ -1,8 +1,8 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 
@@ -253,17 +253,12 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.s.endOfHoleAt(pos) != pos {
 		return nil, &CorruptBatchError{w.s.DataFilePath(), pos, "found damaged by a scan"}
 	}
-	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {
-		if err := w.fillBuffer(pos); err != nil {
-			return nil, err
-		}
-	}
-	h := batch.Batch(w.have[pos-w.at:])
-	if err := w.s.checkBatchHeader(h, pos, w.limit); err != nil {
+	h, err := w.s.headerAt(w, pos, w.limit)
+	if err != nil {
 		return nil, err
 	}
 	w.lastBatchBytes = int64(h.Size())
-	return h[:batch.HeaderLen:batch.HeaderLen], nil
+	return h, nil
 }
 
 // skipDamagedRange returns the position of the next valid batch after the damaged bytes at pos; see
@@ -275,45 +270,20 @@ func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next i
 	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why)
 }
 
-func (w *batchHeaderReader) fillBuffer(pos int64) error {
-	n := int64(bufferBytes)
-	if w.lastBatchBytes > n {
-		n = batch.HeaderLen
-	}
-	n = min(n, w.limit-pos)
-	read, err := w.f.ReadAt(w.buf[:max(n, 0)], pos)
-	w.have, w.at = w.buf[:read], pos
-	if read < batch.HeaderLen {
-		if err == nil || err == io.EOF { //nolint:errorlint // ReadAt returns it unwrapped.
-			return &CorruptBatchError{w.s.DataFilePath(), pos, fmt.Sprintf("%d bytes are left, fewer than a header", read)}
+// bytesAt implements bytesReader.
+func (w *batchHeaderReader) bytesAt(pos, n int64) ([]byte, error) {
+	if pos < w.at || pos+n > w.at+int64(len(w.have)) {
+		buf := w.buf[:]
+		if n > bufferBytes {
+			buf = make([]byte, n)
+		} else if w.lastBatchBytes > bufferBytes {
+			buf = buf[:n]
 		}
-		return err
-	}
-	return nil
-}
-
-// checkBatchHeader returns an error if h is not a plausible header for a batch at pos. It does not
-// verify the checksum.
-func (s *Segment) checkBatchHeader(h batch.Batch, pos, limit int64) error {
-	corrupt := func(format string, args ...any) error {
-		return &CorruptBatchError{s.DataFilePath(), pos, fmt.Sprintf(format, args...)}
-	}
-	size := int64(h.Size())
-	if m := h.Magic(); m != batch.Magic {
-		if (m == 0 || m == 1) && size >= lengthOverhead+14 {
-			return &LegacyMessageFormatError{s.DataFilePath(), pos, m}
+		read, err := w.f.ReadAt(buf[:max(min(int64(len(buf)), w.limit-pos), 0)], pos)
+		w.have, w.at = buf[:read], pos
+		if int64(read) < n {
+			return nil, cmp.Or(err, io.EOF)
 		}
-		return corrupt("magic is %d", m)
 	}
-	switch {
-	case size < batch.HeaderLen:
-		return corrupt("length field is %d, smaller than the header", size-lengthOverhead)
-	case pos+size > limit:
-		return corrupt("batch of %d bytes ends after %d, where the valid bytes end", size, limit)
-	case h.LastOffsetDelta() < 0 || h.BaseOffset() < s.base || h.BaseOffset() > math.MaxInt64-math.MaxInt32-1:
-		return corrupt("offsets %d+%d do not belong to segment %d", h.BaseOffset(), h.LastOffsetDelta(), s.base)
-	case h.LastOffset()-s.base > math.MaxInt32:
-		return corrupt("offset %d is too far above segment %d", h.LastOffset(), s.base)
-	}
-	return nil
+	return w.have[pos-w.at : pos-w.at+n : pos-w.at+n], nil
 }

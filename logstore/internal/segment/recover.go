@@ -1,13 +1,11 @@
 package segment
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -38,12 +36,12 @@ type Bounds struct {
 // NoBounds says nothing about a segment.
 var NoBounds = Bounds{End: math.MaxInt64, MaxEpoch: math.MaxInt32}
 
-// Recover scans the data file and rebuilds the indexes. It passes each valid batch to visit, which
-// may call AddAbortedTxn. If onHole is nil, the scan stops at the first damage. Otherwise it records
+// Recover scans the data file and rebuilds the indexes. It passes each valid batch (of an old message, only a
+// header) to visit, which may call AddAbortedTxn. If onHole is nil, the scan stops at the first damage. Otherwise it records
 // each hole that has a valid batch after it, passes it to onHole, and goes on. Recover does not change
 // the data file. Use TruncateInvalidTail to remove invalid bytes at its end.
 //
-// A batch is valid if it is complete, has message format 2 and has a correct checksum. Also, offsets
+// A batch is valid if it is complete and has a correct checksum. Also, offsets
 // and leader epochs must not decrease from one batch to the next. Unlike Kafka, Recover checks the
 // epochs, because a power failure can make truncated batches reappear after newer batches.
 func (s *Segment) Recover(within Bounds, visit func(batch.Batch) error, onHole func(Hole) error) (found RecoveryResult, err error) {
@@ -143,7 +141,7 @@ func (c *scanner) scan(pos, stop int64, visit func(b batch.Batch, pos int64) err
 			if err := visit(b, pos); err != nil {
 				return 0, err
 			}
-			pos += int64(len(b))
+			pos += int64(b.Size())
 			valid = pos
 			continue
 		}
@@ -184,7 +182,7 @@ func describe(why error) string {
 	if corrupt, ok := errors.AsType[*CorruptBatchError](why); ok {
 		return corrupt.Reason
 	}
-	return "the message format is not 2"
+	return why.Error()
 }
 
 // readBatch reads the batch at pos and checks its checksum, offset and leader epoch. If the batch
@@ -207,7 +205,7 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 
 // isOutOfBounds reports whether the offset or the leader epoch of a batch cannot be true.
 func (c *scanner) isOutOfBounds(b batch.Batch, pos int64) bool {
-	last := pos+int64(len(b)) == c.size
+	last := pos+int64(b.Size()) == c.size
 	return last && b.LeaderEpoch() > c.within.MaxEpoch || b.NextOffset() > c.within.End
 }
 
@@ -228,54 +226,23 @@ func (c *scanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
 // The batch counts as damaged if the next batch is in order with the earlier batches, but out of
 // order with the batch at pos.
 func (c *scanner) checkOffsetAndEpochAgainstNext(pos int64) error {
-	h, err := c.r.bytesAt(pos, batch.HeaderLen)
-	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {
+	h, err := c.s.headerAt(c.r, pos, c.size)
+	if err != nil {
 		return nil // readValidBatch will report the invalid header.
 	}
-	b := batch.Batch(bytes.Clone(h))
+	b := slices.Clone(h)
 	if b.BaseOffset() == c.next && b.LeaderEpoch() == c.epoch {
 		return nil
 	}
 	after := pos + int64(b.Size())
-	h, err = c.r.bytesAt(after, batch.HeaderLen)
-	if err != nil || c.s.checkBatchHeader(h, after, c.size) != nil || c.checkOffsetAndEpochOrder(h, after) != nil {
+	a, err := c.s.headerAt(c.r, after, c.size)
+	if err != nil || c.checkOffsetAndEpochOrder(a, after) != nil {
 		return nil
 	}
-	if a := batch.Batch(h); (b.BaseOffset() == c.next || a.BaseOffset() >= b.NextOffset()) && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
+	if (b.BaseOffset() == c.next || a.BaseOffset() >= b.NextOffset()) && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
 		return nil
 	}
 	return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
-}
-
-// readValidBatch reads the batch at pos and checks its header and checksum. If the batch is
-// invalid, the second result gives the reason.
-func (s *Segment) readValidBatch(r *readAheadReader, pos, size int64) (b batch.Batch, why, err error) {
-	h, err := r.bytesAt(pos, batch.HeaderLen)
-	if err != nil {
-		return nil, s.convertEOFToCorruptError(pos, err), ignoreUnexpectedEOF(err)
-	}
-	if err := s.checkBatchHeader(h, pos, size); err != nil {
-		if old, ok := errors.AsType[*LegacyMessageFormatError](err); ok && s.isLegacyMessageAt(r, h, pos) {
-			return nil, nil, old
-		}
-		return nil, err, nil
-	}
-	whole, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))
-	if err != nil {
-		return nil, s.convertEOFToCorruptError(pos, err), ignoreUnexpectedEOF(err)
-	}
-	b = whole
-	if err := b.CheckCRC(); err != nil {
-		return nil, &CorruptBatchError{s.DataFilePath(), pos, err.Error()}, nil
-	}
-	return b, nil, nil
-}
-
-func (s *Segment) convertEOFToCorruptError(pos int64, err error) error {
-	if ignoreUnexpectedEOF(err) != nil {
-		return nil
-	}
-	return &CorruptBatchError{s.DataFilePath(), pos, "the file ends within a batch"}
 }
 
 func ignoreUnexpectedEOF(err error) error {
@@ -283,12 +250,4 @@ func ignoreUnexpectedEOF(err error) error {
 		return nil
 	}
 	return err
-}
-
-// isLegacyMessageAt reports whether the bytes at pos are a valid message of format 0 or 1. It returns
-// false for a format 2 batch whose magic byte is damaged.
-func (s *Segment) isLegacyMessageAt(r *readAheadReader, h batch.Batch, pos int64) bool {
-	const crcAt, coveredFrom = 12, 16
-	msg, err := r.bytesAt(pos, int64(h.Size()))
-	return err == nil && binary.BigEndian.Uint32(msg[crcAt:]) == crc32.ChecksumIEEE(msg[coveredFrom:])
 }

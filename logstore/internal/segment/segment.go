@@ -28,6 +28,7 @@ type Segment struct {
 	suffix atomic.Pointer[string] // Appended to the file names, for example ".deleted".
 	size   atomic.Int64           // Size of all batches in the data file.
 	dirty  atomic.Bool            // The index files have changes that are not synced.
+	sawOld atomic.Bool            // See HasSeenOldMessages.
 
 	holes  atomic.Pointer[[]Hole] // Changed under checks.
 	checks checkedBytes

@@ -79,8 +79,8 @@ func (s *Segment) findFirstMatchingRecord(start, limit int64, may func(batch.Bat
 			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
 				return TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
 			}
-			b := make(batch.Batch, size)
-			if _, err := w.f.ReadAt(b, pos); err != nil {
+			b, err := s.batchAt(w, pos, size)
+			if err != nil {
 				return TimestampAndOffset{}, false, err
 			}
 			offset, ts, ok, err := firstMatchingRecord(b, is)
@@ -108,7 +108,8 @@ func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset,
 }
 
 // ForEachBatch calls visit for each batch between the file positions start and limit. It does not
-// verify checksums. visit must not keep the batch after it returns.
+// verify checksums. visit must not keep the batch after it returns. It gets old messages converted, so a batch's
+// length need not be its size in the file.
 func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
@@ -121,21 +122,19 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 		if pos = s.endOfHoleAt(pos); pos >= limit {
 			break
 		}
-		h, err := r.bytesAt(pos, batch.HeaderLen)
+		h, err := s.headerAt(r, pos, limit)
 		if err != nil {
-			return s.wrapReadError(pos, err)
-		}
-		if err := s.checkBatchHeader(h, pos, limit); err != nil {
 			return err
 		}
-		b, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))
+		size := int64(h.Size())
+		b, err := s.batchAt(r, pos, size)
 		if err != nil {
-			return s.wrapReadError(pos, err)
+			return err
 		}
 		if goOn, err := visit(b, pos); err != nil || !goOn {
 			return err
 		}
-		pos += int64(len(b))
+		pos += size
 	}
 	return nil
 }
@@ -153,20 +152,15 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 			from = b.NextOffset()
 			return visit(b, pos)
 		})
-		at, why := int64(-1), err
-		if corrupt, is := errors.AsType[*CorruptBatchError](err); is {
-			at = corrupt.Position
-		} else if old, is := errors.AsType[*LegacyMessageFormatError](err); is {
-			at = old.Position
-		}
-		if at < 0 || !past {
+		why, is := errors.AsType[*CorruptBatchError](err)
+		if !is || !past {
 			return err
 		}
 		f, err := s.data.Pin(false)
 		if err != nil {
 			return err
 		}
-		start, err = s.skipDamagedRange(f, at, limit, from, why)
+		start, err = s.skipDamagedRange(f, why.Position, limit, from, why)
 		f.Unpin()
 		if _, is := errors.AsType[*CorruptBatchError](err); is {
 			return nil // No valid batch follows.
@@ -179,7 +173,7 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 
 func (s *Segment) wrapReadError(pos int64, err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // The reader returns them unwrapped.
-		return &CorruptBatchError{s.DataFilePath(), pos, "the file ends within the batch"}
+		return &CorruptBatchError{s.DataFilePath(), pos, "the file ends within a batch"}
 	}
 	return err
 }

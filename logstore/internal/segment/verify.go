@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-
-	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // CheckAllIndexEntries returns an error if the index files cannot be used. It is meant for files that
@@ -95,9 +93,9 @@ func (s *Segment) CheckLastBatch() error {
 		}
 		last, lastBytes = pos, int64(h.Size())
 	}
-	b := make(batch.Batch, lastBytes)
-	if _, err := w.f.ReadAt(b, last); err != nil {
-		return s.wrapReadError(last, err)
+	b, err := s.batchAt(w, last, lastBytes)
+	if err != nil {
+		return err
 	}
 	if err := b.CheckCRC(); err != nil {
 		return &CorruptBatchError{s.DataFilePath(), last, err.Error()}

@@ -279,7 +279,7 @@ func (r *recordCollector) isFull() bool {
 // transactions in p.AbortedTransactions. It returns the offset after the last batch that it has read.
 func (r *recordCollector) addBatches(p kmsg.FetchResponseTopicPartition, from int64) (int64, error) {
 	for in := p.RecordBatches; len(in) > 0 && !r.isFull(); {
-		b, rest, err := batch.ParseFirstBatch(in)
+		b, rest, err := batch.ParseStored(in)
 		if err != nil && len(in) < len(p.RecordBatches) && r.query.Topic != "" {
 			break // A Fetch response may end inside a batch. The next one begins with that batch.
 		}

@@ -118,7 +118,7 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 	position := 0
 	var errs []error
 	for len(in) > 0 {
-		b, rest, err := batch.ParseFirstBatch(in)
+		b, rest, err := batch.ParseStored(in)
 		if err != nil {
 			return errors.Join(append(errs, fmt.Errorf("at byte %d: %w", position, err))...)
 		}
@@ -126,15 +126,19 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 		if err := b.CheckCRC(); err != nil {
 			state = err.Error()
 		}
+		if batch.IsOldMessage(in) {
+			state += fmt.Sprintf(", message format %d", batch.Batch(in).Magic())
+		}
+		size := len(in) - len(rest)
 		fmt.Fprintf(w, "  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s\n",
 			b.BaseOffset(), b.LastOffset(), b.RecordCount(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
-			b.BaseSequence(), b.MaxTimestamp(), formatBatchFlags(b), b.Size(), position, state)
+			b.BaseSequence(), b.MaxTimestamp(), formatBatchFlags(b), size, position, state)
 		if records || decode != nil || b.IsControl() {
 			if err := dumpRecords(w, b, decode); err != nil {
 				errs = append(errs, fmt.Errorf("at byte %d: %w", position, err)) // The next batch may be fine.
 			}
 		}
-		position += b.Size()
+		position += size
 		in = rest
 	}
 	return errors.Join(errs...)

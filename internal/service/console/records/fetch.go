@@ -86,7 +86,7 @@ func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome T
 	})
 	abortingProducers := map[int64]bool{}
 	for data := got.RecordBatches; len(data) > 0; {
-		b, rest, err := batch.ParseFirstBatch(data)
+		b, rest, err := batch.ParseStored(data)
 		if err != nil && len(batches) == 0 {
 			return nil, err
 		} else if err != nil {
