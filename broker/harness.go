@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // These are the client ids of the web console and of `moldau health`. A test cannot predict when
@@ -34,6 +35,8 @@ type Harness struct {
 	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
 	// internal type.
 	Wrap func(server.Handler) server.Handler
+	// Remote, if not nil, replaces the store that moldau.remote.url names. The setting is still needed.
+	Remote objectstore.Store
 }
 
 // ApplySkippedTime runs the work that is due after a test has moved the clock forward (see

@@ -130,6 +130,9 @@ const (
 	BalancerThrottle     = "moldau.balancer.throttle"
 )
 
+// RemoteURL is the name of the setting that says where the object store is.
+const RemoteURL = "moldau.remote.url"
+
 // moldauOnlySettings lists the settings that only Moldau has.
 func moldauOnlySettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -176,6 +179,11 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: BalancerThrottle, Type: Long, Default: "52428800", Class: Works,
 			Doc: "How many bytes a second each broker copies for the balancer; 0 means no limit.", check: minValidator(0),
+		},
+		{
+			Name: RemoteURL, Type: String, Default: "", Class: Works,
+			Doc: "The object store of tiered topics and backups: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or file:///PATH. " +
+				"Give all brokers the same value. Credentials come from the AWS_ variables, their file, or the machine's role.",
 		},
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,

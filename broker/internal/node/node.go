@@ -31,6 +31,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -56,6 +57,7 @@ type Harness struct {
 	FirstProducerID int64
 	MountAdmin      func(http.Handler)
 	Wrap            func(server.Handler) server.Handler
+	Remote          objectstore.Store
 }
 
 // coordinatorClock returns the clock for groups and transactions, which includes the time that a test
@@ -81,6 +83,7 @@ type Node struct {
 	peers     peer.Options // For all connections to other nodes.
 	prober    *control.Prober
 	dir       *datadir.Dir
+	remote    objectstore.Store // Nil without moldau.remote.url, and on a node that is only a controller.
 
 	quotas           *quota.Manager
 	images           *control.Images

@@ -39,6 +39,7 @@ func (n *Node) steps() []step {
 		{n.startQuorum, n.stopQuorum, always},
 		{n.joinQuorum, nil, always},
 
+		{n.openRemote, n.closeRemote, broker && n.Settings.Remote.URL != ""},
 		{b.createReplicas, b.stopReplication, broker},
 		// The rows below start the loops. They stop here, because requests that still run wait for them,
 		// and because the loop that applies metadata starts fetchers and shards.

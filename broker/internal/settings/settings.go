@@ -49,6 +49,7 @@ type Settings struct {
 	Membership  Membership
 	Replication Replication
 	Requests    Requests
+	Remote      Remote
 
 	Groups       Groups
 	Transactions Transactions
@@ -141,6 +142,9 @@ func Parse(properties map[string]string, dir, listen string) (*Settings, error) 
 		if err := step(); err != nil {
 			return nil, err
 		}
+	}
+	if err := s.parseRemote(); err != nil {
+		return nil, err
 	}
 	s.warnUnusedSecuritySettings()
 	s.parseComponents()

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// usedStoreFile names the store that this node has used. If that store has no objects later, it is out
+// of order, and not new.
+const usedStoreFile = ".moldau_remote"
+
+// openRemote prepares the object store. It makes no request, so a store that is down cannot delay the start.
+func (n *Node) openRemote(context.Context) (err error) {
+	store := n.Harness.Remote
+	if store == nil {
+		if store, err = objectstore.Open(n.Settings.Remote.URL, n.FS); err != nil {
+			return err
+		}
+	}
+	place, _, _ := strings.Cut(n.Settings.Remote.URL, "?") // Another endpoint may lead to the same objects.
+	path, content := filepath.Join(n.dir.Path, usedStoreFile), n.dir.Meta.ClusterID+" "+place+"\n"
+	used, _ := vfs.ReadFile(n.FS, path) // The first call writes the file.
+	n.remote = objectstore.NewGuard(store, objectstore.GuardConfig{
+		ClusterID: n.dir.Meta.ClusterID, Used: string(used) == content,
+		OnFirstUse: func() error { return vfs.WriteFileAtomic(n.FS, path, []byte(content)) },
+		ReadOnly:   func() bool { return n.images.Newest().Restored().ReadOnly },
+	})
+	return nil
+}
+
+func (n *Node) closeRemote() { n.remote.(*objectstore.Guard).Close() }

@@ -1,0 +1,40 @@
+package controller
+
+import (
+	"strconv"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// Restored says how a cluster came out of a backup. It is zero for a cluster that was never restored.
+type Restored struct {
+	// Generation rises with each restore. Clusters of lower generations stop writing to the object store.
+	Generation int32
+	// ReadOnly is true for a drill, which must not write to the object store.
+	ReadOnly bool
+}
+
+// Restored is stored as settings of a broker id that no node can have, so that no request can change it.
+const (
+	restoredResource = "-1"
+	generationKey    = "moldau.restored.generation"
+	readOnlyKey      = "moldau.restored.read.only"
+)
+
+// Restored returns what the last restore has stored. The image may be nil.
+func (im *Image) Restored() Restored {
+	if im == nil {
+		return Restored{}
+	}
+	set := im.ResourceConfig(KindBroker, restoredResource)
+	generation, _ := strconv.ParseInt(set[generationKey], 10, 32) // Missing means 0.
+	return Restored{Generation: int32(generation), ReadOnly: set[readOnlyKey] == "true"}
+}
+
+// Records returns the records that store r.
+func (r Restored) Records() []metadata.Record {
+	set := func(key, value string) metadata.Record {
+		return &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: restoredResource, Name: key, Value: &value}
+	}
+	return []metadata.Record{set(generationKey, strconv.Itoa(int(r.Generation))), set(readOnlyKey, strconv.FormatBool(r.ReadOnly))}
+}

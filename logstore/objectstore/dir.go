@@ -1,0 +1,194 @@
+package objectstore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// Dir is a [Store] in a directory, with one file for each object. Several processes may share it.
+//
+// The directory must exist. Dir never creates it, because a missing directory may be a volume that is
+// not mounted. A call to a file system that hangs cannot be canceled.
+type Dir struct {
+	fs   vfs.FS
+	root string
+}
+
+// NewDir returns the store in the directory root.
+func NewDir(fsys vfs.FS, root string) *Dir { return &Dir{fsys, filepath.Clean(root)} }
+
+func (d *Dir) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
+
+// checkRoot returns an error if the directory is missing. The error does not wrap fs.ErrNotExist.
+func (d *Dir) checkRoot() error {
+	_, err := d.fs.Stat(d.root)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the directory %s does not exist; create it, or mount its volume", d.root)
+	}
+	return err
+}
+
+// Put implements [Store]. The object is durable when Put returns.
+func (d *Dir) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
+	if err := errors.Join(ctx.Err(), checkKey(key), d.checkRoot()); err != nil {
+		return err
+	}
+	name := d.path(key)
+	if err := d.fs.MkdirAll(filepath.Dir(name), 0o750); err != nil {
+		return err
+	}
+	// The dot hides the file from List.
+	tmp := filepath.Join(filepath.Dir(name), "."+rand.Text()+".tmp")
+	err := d.write(tmp, body, size)
+	if err == nil {
+		err = d.fs.Rename(tmp, name)
+	}
+	if err != nil {
+		_ = d.fs.Remove(tmp) // The first error says more.
+		return err
+	}
+	// Sync all folders, because another Put may have created them and not synced them yet.
+	for folder := key; folder != "."; {
+		folder = path.Dir(folder)
+		if err := d.fs.SyncDir(d.path(folder)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Dir) write(name string, body io.ReaderAt, size int64) (err error) {
+	f, err := d.fs.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	buf := make([]byte, min(size+1, 1<<20))
+	n, err := io.CopyBuffer(io.NewOffsetWriter(f, 0), io.NewSectionReader(body, 0, size), buf)
+	if err != nil {
+		return err
+	}
+	if n < size {
+		return io.ErrUnexpectedEOF
+	}
+	return f.Sync()
+}
+
+// Get implements [Store].
+func (d *Dir) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
+		return nil, err
+	}
+	f, err := d.fs.OpenFile(d.path(key), os.O_RDONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := d.checkRoot(); err != nil {
+			return nil, err
+		}
+		return nil, fmt.Errorf("get %s: %w", key, ErrNotFound)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if length, err = checkRange(key, offset, length, info.Size()); err != nil {
+		return nil, err
+	}
+	data := make([]byte, length)
+	if _, err := io.ReadFull(io.NewSectionReader(f, offset, length), data); err != nil {
+		return nil, fmt.Errorf("get %s: %w", key, err)
+	}
+	return data, nil
+}
+
+// List implements [Store].
+func (d *Dir) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
+	l := dirListing{Dir: d, prefix: prefix, after: after, limit: limit}
+	if err := l.walk(ctx, prefix[:strings.LastIndex(prefix, "/")+1]); err != nil {
+		return nil, err
+	}
+	return l.found, d.checkRoot()
+}
+
+type dirListing struct {
+	*Dir
+	prefix, after string
+	limit         int
+	found         []Object
+}
+
+// walk lists a folder, which is empty or ends with a slash.
+func (l *dirListing) walk(ctx context.Context, folder string) error {
+	entries, err := l.fs.ReadDir(l.path(folder))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return err
+	}
+	var keys []string
+	for _, e := range entries {
+		key := folder + e.Name()
+		if e.IsDir() {
+			key += "/" // The slash counts in the order of keys.
+		}
+		if keyPart.MatchString(e.Name()) && e.Name() != "lost+found" && strings.HasPrefix(key, l.prefix) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	for _, key := range keys {
+		if l.limit > 0 && len(l.found) == l.limit {
+			break
+		}
+		if err := l.visit(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *dirListing) visit(ctx context.Context, key string) error {
+	if strings.HasSuffix(key, "/") {
+		return l.walk(ctx, key)
+	}
+	if key <= l.after {
+		return nil
+	}
+	info, err := l.fs.Stat(l.path(key))
+	if err == nil {
+		l.found = append(l.found, Object{Key: key, Size: info.Size(), Modified: info.ModTime()})
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Delete implements [Store]. Empty folders stay, because a Put may be about to use them.
+func (d *Dir) Delete(ctx context.Context, key string) error {
+	if err := errors.Join(ctx.Err(), checkKey(key)); err != nil {
+		return err
+	}
+	err := d.fs.Remove(d.path(key))
+	if errors.Is(err, fs.ErrNotExist) {
+		return d.checkRoot()
+	}
+	if err != nil {
+		return err
+	}
+	return d.fs.SyncDir(filepath.Dir(d.path(key)))
+}

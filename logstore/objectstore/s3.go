@@ -1,0 +1,151 @@
+package objectstore
+
+import (
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// maxObjectBytes is the limit of S3 for an object that one PUT writes.
+const maxObjectBytes = 5 << 30
+
+// Put implements [Store]. It sends Content-MD5, the only checksum that all servers which we tried check.
+func (s *S3) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
+	if size > maxObjectBytes {
+		return fmt.Errorf("put %s: %d bytes are more than one object may have", key, size)
+	}
+	sum := md5.New()
+	if _, err := io.CopyN(sum, io.NewSectionReader(body, 0, size), size); err != nil {
+		return fmt.Errorf("put %s: %w", key, err)
+	}
+	header := http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum.Sum(nil))}, "Content-Type": {"application/octet-stream"}}
+	if s.cfg.Encryption != "" {
+		header.Set("X-Amz-Server-Side-Encryption", s.cfg.Encryption)
+	}
+	if s.cfg.EncryptionKeyID != "" {
+		header.Set("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id", s.cfg.EncryptionKeyID)
+	}
+	return s.do(ctx, s3Request{method: http.MethodPut, key: key, header: header, body: body, size: size}, nil)
+}
+
+// Get implements [Store].
+func (s *S3) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
+	if offset < 0 || length < ToEnd {
+		return nil, fmt.Errorf("get %s: %w", key, ErrRange)
+	}
+	// HTTP has no empty range, so a range that may be empty begins one byte earlier.
+	first, header := offset, http.Header{}
+	if length <= 0 && offset > 0 {
+		first--
+	}
+	if length == ToEnd && offset > 0 {
+		header.Set("Range", fmt.Sprintf("bytes=%d-", first))
+	} else if offset+length > 0 {
+		header.Set("Range", fmt.Sprintf("bytes=%d-%d", first, offset+length-1))
+	}
+	err = s.do(ctx, s3Request{method: http.MethodGet, key: key, header: header}, func(resp *http.Response) error {
+		from, size, err := parseContentRange(resp)
+		if err != nil {
+			return err
+		}
+		n, err := checkRange(key, offset, length, size)
+		if err != nil {
+			return err
+		}
+		if from != first || size > maxObjectBytes {
+			return fmt.Errorf("asked for byte %d on, and the server sent byte %d on of %d", first, from, size)
+		}
+		data = make([]byte, offset-first+n)
+		if _, err = io.ReadFull(resp.Body, data); err == nil {
+			data = data[offset-first:]
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+// parseContentRange returns the position of a response's first byte, and the size of the whole object.
+// The status does not matter, because rclone answers a range with 200.
+func parseContentRange(resp *http.Response) (from, size int64, err error) {
+	header := resp.Header.Get("Content-Range")
+	if header == "" && resp.StatusCode == http.StatusOK && resp.ContentLength >= 0 {
+		return 0, resp.ContentLength, nil
+	}
+	var last int64
+	if _, err := fmt.Sscanf(header, "bytes %d-%d/%d", &from, &last, &size); err != nil {
+		return 0, 0, fmt.Errorf("the response has no length, or the invalid Content-Range %q", header)
+	}
+	return from, size, nil
+}
+
+// listPage is the response to ListObjectsV2.
+type listPage struct {
+	XMLName               xml.Name `xml:"ListBucketResult"` // A proxy's page must not count as an empty bucket.
+	IsTruncated           bool
+	NextContinuationToken string
+	Contents              []struct {
+		Key          string
+		Size         int64
+		LastModified time.Time
+	}
+}
+
+// List implements [Store].
+func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
+	query := url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}
+	if after != "" {
+		query.Set("start-after", s.prefix+after)
+	}
+	var found []Object
+	for {
+		if limit > 0 {
+			query.Set("max-keys", strconv.Itoa(min(limit-len(found), 1000)))
+		}
+		var page listPage
+		err := s.do(ctx, s3Request{method: http.MethodGet, query: query}, func(resp *http.Response) error {
+			return xml.NewDecoder(io.LimitReader(resp.Body, 16<<20)).Decode(&page)
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range page.Contents {
+			key, ok := strings.CutPrefix(c.Key, s.prefix)
+			if !ok || !strings.HasPrefix(key, prefix) || key <= after || strings.HasSuffix(key, "/") {
+				continue
+			}
+			if len(found) > 0 && key <= found[len(found)-1].Key {
+				return nil, fmt.Errorf("list %s: the server does not sort keys, so it cannot be used", prefix)
+			}
+			if found = append(found, Object{Key: key, Size: c.Size, Modified: c.LastModified}); len(found) == limit {
+				return found, nil
+			}
+		}
+		if !page.IsTruncated {
+			return found, nil
+		}
+		if page.NextContinuationToken == query.Get("continuation-token") {
+			return nil, fmt.Errorf("list %s: the server cut the list and gave no way to continue", prefix)
+		}
+		query.Set("continuation-token", page.NextContinuationToken)
+	}
+}
+
+// Delete implements [Store].
+func (s *S3) Delete(ctx context.Context, key string) error {
+	if err := s.do(ctx, s3Request{method: http.MethodDelete, key: key}, nil); !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	return nil
+}
