@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -53,14 +54,14 @@ func (v *mover) takeWish(key logstore.PartitionDir) *logdir.Dir {
 
 // MoveReplica begins to move a replica to a directory, and cancels its move to another one. If this broker has
 // no such replica, it returns an *UnknownPartitionError, and creates the replica there if it gets one later.
-// Other errors are *OfflineError and logdir.ErrFull.
+// Other errors are *OfflineError and logdir.ErrFull if the replica does not fit.
 func (m *Manager) MoveReplica(topic string, n int32, to *logdir.Dir) error {
 	p, err := m.Partition(topic, n)
 	if err == nil {
 		err = p.Err()
 	}
-	if err == nil && to != p.Dir() && to.Usage().Full {
-		err = logdir.ErrFull
+	if err == nil && to != p.Dir() {
+		err = m.checkMoveFits(p, to)
 	}
 	if err == nil {
 		m.moves.request(p, to, nil)
@@ -74,6 +75,27 @@ func (m *Manager) MoveReplica(topic string, n int32, to *logdir.Dir) error {
 		m.moves.mu.wishes[logstore.PartitionDir{Topic: topic, Partition: n}] = to
 	}
 	return err
+}
+
+// checkMoveFits refuses a move that would fill its disk, because the producers of all replicas there would pay for
+// that. The response has only an error code, so the log says why.
+func (m *Manager) checkMoveFits(p *Partition, to *logdir.Dir) error {
+	needed := p.SizeBytes()
+	for _, mv := range m.Moves() {
+		if mv.To == to {
+			needed -= mv.SizeBytes
+			if mv.Replica != p {
+				needed += mv.Replica.SizeBytes()
+			}
+		}
+	}
+	u := to.Usage()
+	if !u.Full && (u.UsableBytes < 0 || needed <= u.UsableBytes-u.ReserveBytes) {
+		return nil
+	}
+	m.logger.LogAttrs(context.Background(), slog.LevelWarn, "move to another log directory refused, because it does not fit there with the other moves",
+		p.logAttrs(slog.String("to", to.Path), slog.Int64("needed_bytes", needed), slog.Int64("room_bytes", max(u.UsableBytes-u.ReserveBytes, 0)))...)
+	return logdir.ErrFull
 }
 
 func (v *mover) request(p *Partition, to *logdir.Dir, earlier *logstore.Future) {
@@ -127,20 +149,22 @@ const maxMoveStepBytes = 8 << 20
 // RunMoves does the moves, one after the other, until ctx ends. rate returns how many bytes a second they may
 // copy (replica.alter.log.dirs.io.max.bytes.per.second).
 func (m *Manager) RunMoves(ctx context.Context, rate func() int64) {
+	limiter := throttle.NewLimiter(time.Second)
 	for ctx.Err() == nil {
-		perSecond, began := rate(), time.Now()
-		copied, pending := m.StepMoves(min(perSecond, max(perSecond/int64(time.Second/movePoll), 1), maxMoveStepBytes))
+		limiter.SetRate(time.Now(), rate())
+		allowed, wait := limiter.Allowance(time.Now())
+		copied, pending := m.StepMoves(int64(min(allowed, maxMoveStepBytes)))
+		if copied > 0 {
+			limiter.Charge(time.Now(), int(copied))
+			continue
+		}
 		var due <-chan time.Time
-		news := m.moves.news
-		switch {
-		case copied > 0:
-			due, news = time.After(time.Duration(float64(copied)/float64(perSecond)*float64(time.Second))-time.Since(began)), nil
-		case pending:
-			due = time.After(movePoll)
+		if pending {
+			due = time.After(max(wait, movePoll))
 		}
 		select {
 		case <-due:
-		case <-news:
+		case <-m.moves.news:
 		case <-ctx.Done():
 		}
 	}
