@@ -57,6 +57,9 @@ func (r *DirReader) Has(name string) bool {
 // WasCleanShutdown reports whether the last shutdown was clean.
 func (r *DirReader) WasCleanShutdown() bool { return r.Has(checkpoint.CleanShutdown) }
 
+// HasServed reports whether a broker has registered with this directory (see Store.RecordStart).
+func (r *DirReader) HasServed() bool { return r.Has(lastStartName) }
+
 // MetaProperties returns the content of meta.properties.
 func (r *DirReader) MetaProperties() (MetaProperties, error) {
 	m, err := checkpoint.ReadMetaProperties(r.fs, filepath.Join(r.dir, checkpoint.MetaProperties))

@@ -3,8 +3,12 @@ package logstore
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
+	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -57,4 +61,40 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 			"offset %d with leader epoch %d follows offset %d with leader epoch %d", b.BaseOffset(), b.LeaderEpoch(), nextOffset-1, epoch)}
 	})
 	return position, nextOffset, reason
+}
+
+// DeleteSegmentsBelowStart begins a new segment, and at once deletes the segments that end at or below the start
+// offset. With it, the owner of the metadata log gets rid of a damaged segment.
+func (l *Log) DeleteSegmentsBelowStart(now time.Time) error {
+	if err := l.rollUnlessEmpty(now); err != nil {
+		return err
+	}
+	if _, err := l.ApplyRetention(now); err != nil {
+		return err
+	}
+	return l.deleteFilesOfRemovedSegments(l.Store(), now)
+}
+
+func (l *Log) rollUnlessEmpty(now time.Time) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil || l.state.Load().activeSegment().Size() == 0 {
+		return err
+	}
+	if err := l.roll(now, l.writer.tail); err != nil {
+		return l.wrapIOError("roll", err)
+	}
+	return nil
+}
+
+// LeaderEpochs lists the leader epochs of a log with the offsets of their first records, oldest first.
+type LeaderEpochs = checkpoint.LeaderEpochList
+
+// ReadLeaderEpochs reads the leader epoch file in the directory of a log. It returns nil if that fails.
+func ReadLeaderEpochs(fsys vfs.FS, dir string) LeaderEpochs {
+	epochs, err := checkpoint.ReadLeaderEpochs(fsys, filepath.Join(dir, checkpoint.LeaderEpochs))
+	if err != nil {
+		return nil
+	}
+	return epochs
 }

@@ -94,6 +94,8 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 			s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), path)
 		case reason != "":
 			s.logger.Warn("directory ignored: its name is not <topic>-<partition>", slog.String("path", path), slog.String("reason", reason))
+		case kind == strayDir && topic == metadataTopic:
+			s.logger.Info("an old copy of the metadata log is kept; delete it only while all controllers are well", slog.String("path", path))
 		case kind == strayDir:
 			s.logger.Warn("directory of an unassigned partition found, delete it if you do not need its records", slog.String("path", path))
 		case kind == futureDir:

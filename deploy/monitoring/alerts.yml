@@ -29,6 +29,19 @@ groups:
         annotations:
           summary: "The controllers of {{ $labels.job }} keep electing a leader."
           description: Check their network and the latency of their disks.
+      - alert: MoldauMetadataLogDamaged
+        expr: moldau_quorum_log_damaged > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The metadata log of {{ $labels.instance }} is damaged and not repaired."
+          description: Start all controllers, and do not restart this node. Its log names the file or the offsets.
+      - alert: MoldauMetadataLogRepaired
+        expr: increase(moldau_quorum_log_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired its metadata log."
+          description: Nothing is lost. Check the disk.
       - alert: MoldauBrokerFenced
         expr: max by (job) (moldau_controller_fenced_brokers) > 0
         for: 10m

@@ -39,7 +39,8 @@ func (p *Plane) warnNoQuorum() {
 	switch {
 	case p.settings.IsSingleNode(): // A single node is just replaying a long log.
 	case st.CatchingUp && (st.Epoch > 0 || p.dir.Findings.LostRecords):
-		p.log.Warn("this controller started with a missing or shortened metadata log and cannot vote until it has copied the log: start the other controllers. "+
+		p.log.Warn("this controller started with a missing or shortened metadata log and cannot vote until it has copied the log, "+
+			"except for a controller that has all of its lost records: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
 			others, slog.String("metadata_log", p.metadataLog.Dir()))
 	default:

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -89,6 +90,11 @@ func New(ctx context.Context, o Options) (*Plane, error) {
 		return nil, err
 	}
 	cfg.Bootstrap = o.Dir.BootstrapRecords() // Read them first, because a log that is replaced takes them along.
+	if o.Dir.Findings.LostRecords {
+		if err := quorum.KeepDamagedLog(o.Dir.FS, filepath.Join(o.Dir.Path, datadir.MetadataDir), o.Dir.Meta.DirectoryID); err != nil {
+			return nil, err
+		}
+	}
 	err = p.openMetadataLog(ctx, o.Peers)
 	if lost, ok := errors.AsType[*quorum.UnrecoverableLogError](err); ok {
 		if err = o.Dir.ReplaceMetadataLog(p.metadataLog, lost); err == nil {

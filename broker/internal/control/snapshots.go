@@ -2,7 +2,9 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"time"
 
@@ -12,27 +14,31 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
+// scrubInterval is much shorter than that of partitions, because the metadata log is small and all depends on it.
+const scrubInterval = time.Hour
+
 // WriteSnapshots writes snapshots of the metadata until ctx is done, so that the log before them can be
-// deleted.
+// deleted. It also scrubs the log, and repairs damage by a snapshot.
 func (p *Plane) WriteSnapshots(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
-	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images}
+	w := snapshotWriter{settings: p.settings.Metadata, quorum: p.Quorum, log: p.metadataLog, images: p.images, scrubbed: time.Now()}
 	for failing := false; ; {
 		select {
-		case now := <-tick.C:
-			err := w.writeIfDue(ctx, now)
-			switch {
-			case ctx.Err() != nil:
-			case err != nil && !failing:
-				p.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err))
-			case err == nil && failing:
-				p.log.Info("metadata snapshots are written again")
-			}
-			failing = err != nil
+		case <-tick.C:
+		case <-p.Quorum.DamageFound():
 		case <-ctx.Done():
 			return
 		}
+		err := w.step(ctx, time.Now(), failing)
+		switch {
+		case ctx.Err() != nil:
+		case err != nil && !failing:
+			p.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err))
+		case err == nil && failing:
+			p.log.Info("metadata snapshots are written again")
+		}
+		failing = err != nil
 	}
 }
 
@@ -42,10 +48,38 @@ type snapshotWriter struct {
 	quorum   *quorum.Node
 	log      *logstore.Log
 	images   *Images
+	scrubbed time.Time
 	// last describes the last snapshot: its offset, the size of the metadata log at that point, and the time.
 	last struct {
 		offset, bytes int64
 		at            time.Time
+	}
+}
+
+// step does what is due. failing says that the last step has failed.
+func (w *snapshotWriter) step(ctx context.Context, now time.Time, failing bool) (err error) {
+	if !w.quorum.NeedsRepair() {
+		err = w.writeIfDue(ctx, now)
+	}
+	if now.Sub(w.scrubbed) >= scrubInterval || err != nil && !failing { // Damage may be the cause.
+		w.scrubbed = now
+		err = errors.Join(err, w.quorum.Scrub(ctx))
+	}
+	if !w.quorum.NeedsRepair() {
+		return err
+	}
+	w.last.at = time.Time{} // Read it from the disk again.
+	im := w.images.Newest()
+	return w.quorum.Repair(ctx, im.Offset, now, snapshotRecords(im))
+}
+
+func snapshotRecords(im *controller.Image) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for r := range controller.SnapshotRecords(im) {
+			if !yield(r.Value) {
+				return
+			}
+		}
 	}
 }
 
@@ -61,17 +95,11 @@ func (w *snapshotWriter) writeIfDue(ctx context.Context, now time.Time) error {
 	logBytes := w.log.Size()
 	im := w.images.Newest()
 	old := every.SnapshotAge > 0 && now.Sub(last.at) >= every.SnapshotAge && im.Offset > last.offset
-	if logBytes-last.bytes < every.SnapshotBytes && !old {
+	// After damage, the log is behind the image until it is copied again.
+	if logBytes-last.bytes < every.SnapshotBytes && !old || im.Offset > w.quorum.Status().Committed {
 		return nil
 	}
-	records := func(yield func([]byte) bool) {
-		for r := range controller.SnapshotRecords(im) {
-			if !yield(r.Value) {
-				return
-			}
-		}
-	}
-	if err := w.quorum.TakeSnapshot(ctx, im.Offset, now, records); err != nil {
+	if err := w.quorum.TakeSnapshot(ctx, im.Offset, now, snapshotRecords(im)); err != nil {
 		return fmt.Errorf("metadata snapshot: %w", err)
 	}
 	// Read the log size again, because taking a snapshot may delete old log segments.

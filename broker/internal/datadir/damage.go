@@ -3,6 +3,7 @@ package datadir
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -41,6 +42,8 @@ func (d *directory) findLogDamage() string {
 	case len(d.partitions) > 0:
 		return "it has no records, but there are partitions such as " + d.partitions[0].Name +
 			" (it is elsewhere if the node ran with ZooKeeper, another metadata.log.dir or other log.dirs)"
+	case slices.ContainsFunc(d.readers, (*logstore.DirReader).HasServed):
+		return "it has no records, but another directory shows that the node has run"
 	}
 	return ""
 }

@@ -108,6 +108,9 @@ func (d *directory) close() {
 // isOnlyVoter reports whether no other node has a vote. The voters in the log take precedence over the
 // settings, as they do in the quorum.
 func (d *directory) isOnlyVoter() bool {
+	if d.log.CatchingUp && !d.Settings.IsSingleNode() {
+		return false // What is left of the log may end where the quorum still had one voter.
+	}
 	if v := d.log.Voters; v != nil {
 		return d.Settings.Roles.Controller && len(v.Voters) == 1 && v.Voters[0].ID == d.Meta.NodeID
 	}

@@ -146,7 +146,7 @@ func (h controllerHandler) Serve(ctx context.Context, call *rpc.Request) (rpc.Re
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
 			kmsg.UpdateRaftVoter, kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
 		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
-			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.quorum.Status().End > 0}.Serve(ctx, call)
+			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.quorum.Status().HasHadRecords}.Serve(ctx, call)
 		default:
 			return rpc.Response{}, errNoImage
 		}

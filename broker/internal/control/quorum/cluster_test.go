@@ -27,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -66,8 +67,8 @@ func (c *cluster) start(ids ...int32) {
 			}
 			c.disks[id] = disk
 		}
-		c.nodes[id] = startNode(c.t, disk, append([]func(*Options){func(o *Options) {
-			o.Quorum.Replica = kraft.ReplicaKey{ID: id, DirectoryID: [16]byte{15: byte(100 + id)}}
+		c.nodes[id] = c.repairAndStart(id, append([]func(*Options){func(o *Options) {
+			o.Quorum.Replica = kraft.ReplicaKey{ID: id, DirectoryID: directoryOf(id)}
 			o.Quorum.Controller = id <= 3
 			o.Quorum.Listener = listenerName
 			o.Quorum.Endpoints = endpoints(id)
@@ -84,6 +85,37 @@ func (c *cluster) start(ids ...int32) {
 		}}, c.change...)...)
 		c.serve(c.nodes[id], host(id)+":9093")
 	}
+}
+
+func directoryOf(id int32) [16]byte { return [16]byte{15: byte(100 + id)} }
+
+func (c *cluster) scan(id int32) LogScan {
+	scan, err := ScanLog(c.disks[id], metaDir, false, func(batch.Batch, bool) {})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return scan
+}
+
+// repairAndStart treats a damaged log as the packages datadir and control do.
+func (c *cluster) repairAndStart(id int32, change ...func(*Options)) *node {
+	disk, damaged := c.disks[id], c.scan(id).Damage != ""
+	change = append(change, func(o *Options) { o.LostRecords = damaged })
+	if damaged {
+		if err := KeepDamagedLog(disk, metaDir, directoryOf(id)); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	n, err := tryStartNode(c.t, disk, change...)
+	if _, lost := errors.AsType[*UnrecoverableLogError](err); lost {
+		const old = dataDir + "/old"
+		err = errors.Join(disk.Rename(metaDir, old), WriteBootstrapSnapshot(disk, metaDir, nil, nil, 1), CopyElectionStateFile(disk, old, metaDir), disk.RemoveAll(old))
+		n = startNode(c.t, disk, change...)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return n
 }
 
 // kill stops a node and simulates a power failure on its disk.

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -56,23 +57,32 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return out, err
 	}
-	// A diverged log may be longer than the snapshot that replaces it.
-	if err := n.lowerSyncedEnd(id.End); err != nil {
+	content, err := vfs.ReadFile(n.opts.FS, n.snapshotDownloadPath())
+	if err != nil {
 		return out, err
 	}
+	snap, err := decodeSnapshot(id, content)
+	if err != nil {
+		if n.refusedSnapshot != id {
+			n.refusedSnapshot = id
+			n.opts.Logger.Error("another controller has sent a damaged metadata snapshot; if this node does not catch up, restart the active controller",
+				slog.String("snapshot", snapshotFileName(id)), slog.Any("reason", err))
+		}
+		return kraft.SnapshotInstalled{Damaged: true}, nil
+	}
 	dir := n.log.Dir()
-	if err := n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id))); err != nil {
+	// A diverged log may be longer than the snapshot that replaces it.
+	err = n.synced.cut(kraft.EpochEndOffset{Epoch: id.Epoch, End: id.End}, func() error {
+		return n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id)))
+	})
+	if err != nil {
 		return out, err
 	}
 	if err := n.opts.FS.SyncDir(dir); err != nil {
 		return out, err
 	}
-	snap, err := readSnapshot(n.opts.FS, dir, id)
-	if err != nil {
-		return out, err
-	}
 	// If the process crashes before this truncation, recoverLogState completes it at the next startup.
-	if err := n.log.TruncateFully(id.End); err != nil {
+	if err := n.synced.emptyLog(id); err != nil {
 		return out, err
 	}
 	n.log.SetHighWatermark(id.End)
@@ -86,6 +96,8 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 	id := kraft.SnapshotID{End: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
 	size, bytes, err := readFileChunk(n.opts.FS, filepath.Join(n.log.Dir(), snapshotFileName(id)), p.Position, min(maxBytes, kraft.MaxFetchBytes))
 	switch {
+	case p.Position == 0 && n.isNewestAndDamaged(id):
+		p.ErrorCode = kerr.UnknownServerError.Code // After SNAPSHOT_NOT_FOUND, the follower would ask again without a pause.
 	case errors.Is(err, fs.ErrNotExist):
 		p.ErrorCode = kerr.SnapshotNotFound.Code
 	case err != nil:
@@ -97,6 +109,18 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 	default:
 		p.Size, p.Bytes = size, bytes
 	}
+}
+
+// isNewestAndDamaged checks a snapshot before it is sent, and asks for a repair if necessary.
+func (n *Node) isNewestAndDamaged(id kraft.SnapshotID) (damaged bool) {
+	if _, err := readSnapshot(n.opts.FS, n.log.Dir(), id); isDamage(err) {
+		_ = n.runOnEventLoop(context.Background(), func() { // If the node stops, the next start checks the file.
+			if damaged = id == n.state.Log().Newest; damaged { // Retention may have removed an older one.
+				n.noteDamage(err)
+			}
+		})
+	}
+	return damaged
 }
 
 // readFileChunk reads up to maxBytes of a file, starting at position. It also returns the size of

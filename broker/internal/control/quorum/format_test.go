@@ -116,6 +116,7 @@ func roundTripState(in []byte, n *formattest.FieldNameValueList) ([]byte, error)
 	n.Add("votedId", s.Voted.ID)
 	n.Add("votedDirectoryId", formatID(s.Voted.DirectoryID))
 	n.Add("data_version", maxStateVersion)
+	n.Add("storesSyncedEnd", true)
 	return encodeElectionState(s, maxStateVersion), err
 }
 

@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -67,9 +66,9 @@ type voterJSON struct {
 // without a majority of the old voters.
 func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
 	path := filepath.Join(dir, stateFile)
-	var stored electionStateJSON
-	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {
-		return nil // readElectionState reports a damaged file.
+	stored := peekElectionState(fsys, dir)
+	if len(stored.CurrentVoters) < 2 {
+		return nil
 	}
 	var before []int32
 	kept := 0
@@ -86,36 +85,47 @@ func checkAtMostOneVoterChanged(fsys vfs.FS, dir string, voters []metadata.Voter
 		"start it with its own settings; if the old list was wrong, delete %s", before, path)
 }
 
-// suspendVotingIfRecordsLost checks whether the log lost synced records while the node was stopped.
-// If so, it persists election.CatchingUp, so that the node does not vote until it has caught up. The
-// only voter cannot catch up, so it gets an error. The result is the offset in syncedEndFile afterwards.
-func suspendVotingIfRecordsLost(opts Options, log kraft.LogSummary, election *kraft.ElectionState) (syncedEnd int64, err error) {
-	dir := opts.Log.Dir()
-	if syncedEnd, err = readSyncedEnd(opts.FS, dir); err != nil {
-		return 0, err
+// recordLossAtStart checks whether the log lost synced records while the node was stopped. If so, it stores that in
+// the election state, and drops the records after the newest snapshot, as the state machine does for damage. The only
+// voter cannot copy them again, so it gets an error. The results describe the log and its synced end afterwards.
+func recordLossAtStart(opts Options, log kraft.LogSummary, election *kraft.ElectionState) (kraft.LogSummary, *syncedEnd, error) {
+	dir, synced := opts.Log.Dir(), &syncedEnd{fs: opts.FS, log: opts.Log}
+	had, err := readSyncedEnd(opts.FS, dir)
+	if synced.mu.at = had; err != nil {
+		return log, nil, err
 	}
-	if log.End >= syncedEnd && !opts.LostRecords {
-		if syncedEnd < 0 {
-			return 0, WriteSyncedEnd(opts.FS, dir, 0)
+	if log.End >= had.End && !opts.LostRecords {
+		if had.Epoch >= 0 {
+			return log, synced, nil
 		}
-		return syncedEnd, nil
+		// Another program may have acknowledged these records. The file must cover them before quorum-state says so.
+		if err := opts.Log.Flush(); err != nil {
+			return log, nil, err
+		}
+		log.Flushed = log.End
+		return log, synced, synced.store(log.SyncedEnd())
 	}
-	if voters := latestVoterSet(log, opts.Quorum); len(voters) == 1 && voters[0].ID == opts.Quorum.Replica.ID {
-		return 0, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d on are missing", log.End)}
+	if voters := latestVoterSet(log, opts.Quorum); len(voters) == 1 && voters[0].ID == opts.Quorum.Replica.ID && !election.LacksRecords() {
+		return log, nil, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d on are missing", log.End)}
 	}
 	opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
 		slog.String("dir", dir), slog.Int64("from_offset", log.End))
 	if opts.Quorum.Controller {
-		election.CatchingUp = true
+		if had.End == 0 {
+			had.Epoch = -1 // Only other files show that there were records.
+		}
+		election.RememberLoss(had)
 		var kraftVersion int16
 		if sets := log.VoterSets; len(sets) > 0 {
 			kraftVersion = sets[len(sets)-1].KRaftVersion
 		}
 		if err := writeElectionState(opts.FS, dir, *election, kraftVersion, opts.Quorum.StaticVoters...); err != nil {
-			return 0, err
+			return log, nil, err
 		}
 	}
-	// The offset stays above 0, so that the node remembers after a restart that its cluster is not new.
-	syncedEnd = max(log.Flushed, 1)
-	return syncedEnd, WriteSyncedEnd(opts.FS, dir, syncedEnd)
+	if err := synced.emptyLog(log.Newest); err != nil {
+		return log, nil, err
+	}
+	log, err = recoverLogState(opts.Log, opts.FS, opts.Logger)
+	return log, synced, err
 }

@@ -151,12 +151,12 @@ func (l *controllerLog) OnCommit(f func()) {
 
 // Replay implements coordinator.Log.
 func (l *controllerLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
-	log := l.node.log
-	for b, err := range log.Batches(l.from, log.EndPosition().Offset) {
-		if err == nil {
-			err = ctx.Err()
+	n := l.node
+	for b, err := range n.batches(l.from, n.log.EndPosition().Offset, false) {
+		if err != nil {
+			return firstError(n.onReadFailed(ctx, l.from, true), err)
 		}
-		if err == nil {
+		if err = ctx.Err(); err == nil {
 			err = f(b)
 		}
 		if err != nil {

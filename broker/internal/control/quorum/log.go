@@ -68,6 +68,15 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	return out, loadVoterSetsFromLog(&out, log)
 }
 
+// epochBefore returns the epoch of the record before an offset in [Start, End] of the log. It runs on the event loop.
+func (n *Node) epochBefore(offset int64) int32 {
+	log := n.state.Log()
+	if offset == log.Start {
+		return log.Oldest.Epoch
+	}
+	return log.EpochAt(offset - 1)
+}
+
 // latestVoterSet returns the latest voter set in the log, or the configured static voters if the
 // log has none.
 func latestVoterSet(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode {

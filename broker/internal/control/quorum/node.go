@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -78,6 +80,12 @@ type Node struct {
 	work     chan func() // Functions for the event loop to run, one at a time.
 	stopped  chan struct{}
 	activity RaftMetrics
+	synced   *syncedEnd
+
+	damaged       atomic.Bool  // See NeedsRepair.
+	emptied       atomic.Int64 // How often damage has emptied the log. It rises after Status shows that.
+	damageFound   chan struct{}
+	keptForRepair bool // Only Repair uses it.
 
 	// Only the event loop (Run) accesses these fields.
 	state      *kraft.StateMachine
@@ -92,9 +100,14 @@ type Node struct {
 	lastTicket kraft.RequestID
 	download   *snapshotDownload // Nil while no snapshot is being fetched.
 	failed     error             // The first error from applying effects; it stops the event loop.
-	syncedEnd  int64             // The offset in syncedEndFile.
+	hadRecords bool              // See Status.HasHadRecords.
+	repairing  bool              // The node catches up because of damage, and not because it is new.
+	restoring  bool              // A goroutine looks for lost records.
+	running    context.Context   // Ends with the event loop.
 	splitEpoch int32             // The last epoch for which a second leader was logged.
 	background sync.WaitGroup
+	// refusedSnapshot is the last snapshot that was logged as damaged when it arrived.
+	refusedSnapshot kraft.SnapshotID
 
 	mu struct {
 		sync.Mutex
@@ -122,8 +135,10 @@ type Status struct {
 	// the metadata log.
 	KRaftVersion int16
 	// CatchingUp is true if this node may have lost records and must copy them from a leader before it
-	// votes again (see kraft.ElectionState).
+	// takes its full part in elections again (see kraft.ElectionState).
 	CatchingUp bool
+	// HasHadRecords is true if the log has records, or has lost them.
+	HasHadRecords bool
 	// VoterTask is what this node must ask of the leader.
 	VoterTask kraft.VoterTask
 	// Leadership lets this node append to the metadata log. It is set only while this node is the
@@ -180,30 +195,33 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	syncedEnd, err := suspendVotingIfRecordsLost(opts, log, &stored)
+	log, synced, err := recordLossAtStart(opts, log, &stored)
 	if err != nil {
 		return nil, err
 	}
+	hadRecords := synced.mu.at.End > 0
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
-	if opts.Quorum.Controller && log.End == 0 && len(latestVoterSet(log, opts.Quorum)) != 1 {
+	if opts.Quorum.Controller && log.End == 0 && stored.Lost.End == 0 && (hadRecords || len(latestVoterSet(log, opts.Quorum)) != 1) {
 		stored.CatchingUp = true
 		// A node that once had records must not help to begin a new log, which would lack all ACLs.
-		opts.Quorum.OthersHaveLog = syncedEnd > 0 || opts.OthersHaveLog != nil && opts.OthersHaveLog()
+		opts.Quorum.OthersHaveLog = hadRecords || opts.OthersHaveLog != nil && opts.OthersHaveLog()
 	}
 	n := &Node{
 		opts: opts, log: opts.Log, wire: kraft.MessageCodec{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
-		foreign: map[kraft.Endpoint]bool{}, syncedEnd: syncedEnd,
+		foreign: map[kraft.Endpoint]bool{}, synced: synced, hadRecords: hadRecords, damageFound: make(chan struct{}, 1),
 	}
+	n.repairing = hadRecords && stored.LacksRecords()
 	n.opts.Peers.Traffic = &n.activity.Traffic
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log})
-	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // In epoch 0, the flag is persisted with the next epoch change.
+	// In epoch 0, these flags are persisted with the next epoch change.
+	n.begin.Persist = n.begin.Persist || stored.Epoch > 0 && (stored.CatchingUp || !peekElectionState(opts.FS, opts.Log.Dir()).StoresSyncedEnd)
 	// If this node is the only voter, it is already the leader. Otherwise it needs the address
 	// of another node, or it would wait for a leader forever.
-	if n.state.Role() != kraft.Leader && n.countKnownPeers() == 0 {
+	if n.state.Role() != kraft.Leader && n.countKnownPeers() == 0 && !n.repairing {
 		return nil, &LogOwnerMismatchError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
 	n.mu.changed = make(chan struct{})
@@ -239,15 +257,18 @@ var ErrNoHandover = errors.New("the node stops without handing over its leadersh
 //
 // In a single-voter quorum no timers are needed, so an idle node never wakes up.
 func (n *Node) Run(ctx context.Context) error {
+	running, cancel := context.WithCancel(context.Background())
+	n.running = running
 	defer func() {
+		cancel()
 		close(n.stopped)
 		for _, l := range n.links {
 			l.close()
 		}
 		n.background.Wait()
 		n.abortSnapshotDownload()
-		if n.failed == nil && !errors.Is(context.Cause(ctx), ErrNoHandover) && n.log.Flush() == nil { // An observer has not synced yet.
-			n.raiseSyncedEnd()
+		if n.failed == nil && !errors.Is(context.Cause(ctx), ErrNoHandover) {
+			_ = n.synced.syncLog() // An observer has not synced yet. Closing the log reports an error.
 		}
 	}()
 	n.failed = n.applyEffects(n.begin, fetchResponsePayload{})
@@ -329,22 +350,25 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	// The epoch and the vote reach the disk before any message leaves. Otherwise a restarted node could
 	// vote twice in one epoch (Raft paper, figure 2).
 	if eff.Persist {
-		if err := writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
+		if err := n.persistElectionState(); err != nil {
 			return err
 		}
 	}
 	if eff.Truncate != nil {
-		// In the other order, a crash in between would look like a loss of synced records.
-		if err := n.lowerSyncedEnd(*eff.Truncate); err != nil {
+		to := kraft.EpochEndOffset{Epoch: n.epochBefore(*eff.Truncate), End: *eff.Truncate}
+		if err := n.synced.cut(to, func() error { return n.log.Truncate(to.End) }); err != nil {
 			return err
 		}
-		if err := n.log.Truncate(*eff.Truncate); err != nil {
+	}
+	if eff.EmptyLog {
+		if err := n.synced.emptyLog(n.state.Log().Newest); err != nil {
 			return err
 		}
 	}
 	if err := n.applyWriteEffects(eff, in); err != nil {
 		return err
 	}
+	n.restoreIfLost()
 	if eff.Sync {
 		n.startLogSync()
 	}
@@ -377,6 +401,10 @@ func (n *Node) applyEffects(eff kraft.Effects, in fetchResponsePayload) error {
 	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), fetchResponsePayload{})
 }
 
+func (n *Node) persistElectionState() error {
+	return writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...)
+}
+
 // applyWriteEffects performs the writes that the KRaft state machine has requested. It appends
 // records to the log, or a chunk to the snapshot that is being downloaded.
 func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) error {
@@ -387,7 +415,14 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) err
 			return err
 		}
 	}
-	if eff.AppendFetched {
+	if eff.AppendFound > 0 {
+		size := 0
+		for range eff.AppendFound {
+			size += batch.Batch(in.records[size:]).Size()
+		}
+		in.records = in.records[:size]
+	}
+	if eff.AppendFetched || eff.AppendFound > 0 {
 		if err := n.log.AppendAsFollower(time.Now(), in.records); err != nil {
 			return err
 		}
@@ -402,13 +437,10 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in fetchResponsePayload) err
 // the next sync covers them all.
 func (n *Node) startLogSync() {
 	n.background.Go(func() {
-		err := n.log.Flush()
+		err := n.synced.syncLog()
 		n.postToEventLoop(func() {
 			if err != nil && n.failed == nil {
 				n.failed = err
-			}
-			if n.failed == nil {
-				n.raiseSyncedEnd() // Before the step, which may commit the records.
 			}
 			n.stepStateMachine(kraft.LogSynced{}, fetchResponsePayload{})
 		})
@@ -425,8 +457,10 @@ func (n *Node) buildStatus() Status {
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
 		Role: n.state.Role(), VotedFor: n.state.ElectionState().Voted.ID,
 		Committed: n.state.HighWatermark(), End: n.state.LogEndOffset(), Voters: n.state.Voters().Voters,
-		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp, VoterTask: n.state.VoterTask(),
+		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().LacksRecords(), VoterTask: n.state.VoterTask(),
 	}
+	n.hadRecords = n.hadRecords || st.End > 0
+	st.HasHadRecords = n.hadRecords
 	// The controller may start only when this epoch has a commit. Before that, the high watermark may
 	// be lower than what earlier leaders have committed.
 	if l := n.leadership; l != nil && st.Committed > l.begin {
@@ -457,6 +491,11 @@ func (n *Node) publishStatus() {
 	n.activity.observeStatusChange(time.Now(), last, next)
 	if next.LeaderID >= 0 && (next.LeaderID != last.LeaderID || next.Epoch != last.Epoch) && len(next.Voters) > 1 {
 		n.opts.Logger.Info("metadata quorum elected a leader", slog.Int("leader", int(next.LeaderID)), slog.Int("epoch", int(next.Epoch)))
+	}
+	if last.CatchingUp && !next.CatchingUp && n.repairing {
+		n.repairing = false
+		n.activity.Repairs.Add(1)
+		n.opts.Logger.Info("metadata log repaired", slog.String("dir", n.log.Dir()))
 	}
 	if watch != nil && next.Committed != last.Committed {
 		watch()

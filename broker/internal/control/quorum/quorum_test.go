@@ -146,7 +146,15 @@ type levelReader struct {
 
 func (s *levelReader) next(t *testing.T) Status {
 	t.Helper()
-	st, err := s.reader.Next(t.Context(), func() { s.levels = nil; s.resets++ }, func(b batch.Batch) error {
+	st, err := s.tryNext(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return st
+}
+
+func (s *levelReader) tryNext(ctx context.Context) (Status, error) {
+	return s.reader.Next(ctx, func() { s.levels = nil; s.resets++ }, func(b batch.Batch) error {
 		if b.IsControl() {
 			return nil
 		}
@@ -163,10 +171,6 @@ func (s *levelReader) next(t *testing.T) Status {
 		}
 		return it.Err()
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return st
 }
 
 // committedLevels reads the node's committed log, and returns the feature levels in it.

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
@@ -19,6 +20,7 @@ type RaftMetrics struct {
 	// or a follower.
 	ElectionLatency instrument.RollingHistogram
 	Traffic         peer.TrafficCounters
+	Repairs         atomic.Int64 // How often this node has repaired its files.
 
 	// Only the event loop uses these fields.
 	uncommitted   []uncommittedAppend

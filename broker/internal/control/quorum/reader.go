@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -26,50 +25,49 @@ func (n *Node) NewCommittedLogReader() *CommittedLogReader {
 //
 // In the returned Status, Committed is the offset after the last record that was read.
 func (r *CommittedLogReader) Next(ctx context.Context, reset func(), apply func(batch.Batch) error) (Status, error) {
-	st, err := r.node.WaitForStatus(ctx, func(st Status) bool {
-		return st.Committed > r.next && st.Committed >= 0 || st.Leadership != r.seen.Leadership || st.LeaderID != r.seen.LeaderID
-	})
-	if err != nil {
-		return st, err
-	}
-	if st.Committed > r.next {
-		if err := r.read(ctx, st.Committed, reset, apply); err != nil {
+	for {
+		st, err := r.node.WaitForStatus(ctx, func(st Status) bool {
+			return st.Committed > r.next && st.Committed >= 0 || st.Leadership != r.seen.Leadership || st.LeaderID != r.seen.LeaderID
+		})
+		if err == nil && st.Committed > r.next {
+			err = r.read(ctx, st.Committed, reset, apply)
+		}
+		if err != nil {
 			return st, err
 		}
+		if r.next >= st.Committed { // Otherwise the log was replaced meanwhile, and st is out of date.
+			st.Committed = r.next
+			r.seen = st
+			return st, nil
+		}
 	}
-	st.Committed = r.next
-	r.seen = st
-	return st, nil
 }
 
-// read calls the apply callback for each unread batch before the given end offset.
+// read calls the apply callback for each unread batch before the given end offset. It returns early if a snapshot
+// or a repair replaces the log.
 func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
-	log := r.node.log
-	for r.next < to {
-		if r.next < log.StartOffset() { // Always true on the first read.
-			if err := r.readSnapshot(ctx, reset, apply); err != nil {
-				return err
-			}
+	n := r.node
+	if r.next < n.log.StartOffset() { // Always true on the first read.
+		if err := r.readSnapshot(ctx, reset, apply); err != nil || r.next >= to {
+			return err
 		}
-		from := r.next
-		for b, err := range log.Batches(from, to) {
-			if err != nil && log.StartOffset() > r.next {
-				break // A snapshot has replaced these records in the meantime.
-			}
-			if err == nil {
-				err = ctx.Err()
-			}
-			if err == nil {
-				err = apply(b)
-			}
-			if err != nil {
-				return err
-			}
-			r.next = b.NextOffset()
+	}
+	emptied := n.emptied.Load()
+	to = min(to, n.Status().Committed)
+	for b, err := range n.batches(r.next, to, false) {
+		if n.emptied.Load() != emptied {
+			return nil // The records that have come since may not be committed.
 		}
-		if r.next == from && log.StartOffset() <= from && from < to {
-			return fmt.Errorf("the committed record at offset %d is missing", from)
+		if err != nil {
+			return n.onReadFailed(ctx, r.next, true)
 		}
+		if err = ctx.Err(); err == nil {
+			err = apply(b)
+		}
+		if err != nil {
+			return err
+		}
+		r.next = b.NextOffset()
 	}
 	return nil
 }

@@ -70,6 +70,9 @@ func copyFiles(fsys vfs.FS, from, to string, files []fs.DirEntry) error {
 			continue
 		}
 		content, err := vfs.ReadFile(fsys, filepath.Join(from, f.Name()))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // A running node has deleted it.
+		}
 		if err != nil {
 			return err
 		}

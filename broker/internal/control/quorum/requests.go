@@ -195,6 +195,9 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	if r == nil {
 		return refusal, nil
 	}
+	if answer, records := n.answerRestore(r); answer != nil {
+		return n.buildResponse(req, answer, records), nil
+	}
 	reply := make(chan kraft.OutboundResponse, 1)
 	var ticket kraft.RequestID
 	if err := n.runOnEventLoop(ctx, func() {
@@ -207,7 +210,7 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	}
 	select {
 	case a := <-reply:
-		return n.buildResponse(req, a)
+		return n.readAndBuildResponse(ctx, req, a)
 	case <-n.stopped:
 		return nil, ErrStopped
 	case <-ctx.Done():
@@ -216,36 +219,42 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	}
 }
 
-// buildResponse builds the Kafka response from the state machine's answer. It adds the log
-// records or snapshot bytes, which the state machine does not hold.
-func (n *Node) buildResponse(req kmsg.Request, a kraft.OutboundResponse) (kmsg.Response, error) {
-	resp := n.wire.EncodeResponse(req, a.Response)
+// readAndBuildResponse reads the records for the state machine's answer, and builds the Kafka response.
+func (n *Node) readAndBuildResponse(ctx context.Context, req kmsg.Request, a kraft.OutboundResponse) (kmsg.Response, error) {
+	if a.Read == (kraft.OffsetRange{}) {
+		return n.buildResponse(req, a.Response, nil), nil
+	}
+	records, err := n.readRecords(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
+	if err != nil {
+		return nil, firstError(n.onReadFailed(ctx, a.Read.From, false), err)
+	}
+	return n.buildResponse(req, a.Response, records), nil
+}
+
+// buildResponse encodes an answer with the records or the snapshot bytes, which the state machine does not hold.
+func (n *Node) buildResponse(req kmsg.Request, answer kraft.Response, records []byte) kmsg.Response {
+	resp := n.wire.EncodeResponse(req, answer)
 	switch r := resp.(type) {
 	case *kmsg.FetchResponse:
-		if a.Read == (kraft.OffsetRange{}) {
-			break
+		if len(records) > 0 {
+			r.Topics[0].Partitions[0].RecordBatches = records
 		}
-		records, err := n.readRecords(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
-		if err != nil {
-			return nil, err
-		}
-		r.Topics[0].Partitions[0].RecordBatches = records
 	case *kmsg.FetchSnapshotResponse:
-		if a.Response.(*kraft.FetchSnapshotResponse).Err == nil {
+		if kraft.ErrorFromResponse(answer) == nil {
 			n.addSnapshotChunkToResponse(&r.Topics[0].Partitions[0], int(req.(*kmsg.FetchSnapshotRequest).MaxBytes))
 		}
 	}
-	return resp, nil
+	return resp
 }
 
 // readRecords reads complete batches from the log, up to maxBytes. It returns the first batch even
-// if that batch is larger.
+// if that batch is larger. After an error, it returns the batches before it.
 func (n *Node) readRecords(r kraft.OffsetRange, maxBytes int) ([]byte, error) {
 	maxBytes = min(maxBytes, kraft.MaxFetchBytes)
 	var out []byte
-	for b, err := range n.log.Batches(r.From, r.To) {
+	for b, err := range n.batches(r.From, r.To, true) {
 		if err != nil {
-			return nil, err
+			return out, err
 		}
 		if len(out) > 0 && len(out)+len(b) > maxBytes {
 			break

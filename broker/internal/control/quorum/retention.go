@@ -23,19 +23,12 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 	if offset <= n.log.StartOffset() {
 		return nil // The log begins at a snapshot that has these records, for example a fetched one.
 	}
-	c := snapshotToWrite{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
-	var err error
-	derr := n.runOnEventLoop(ctx, func() {
-		if offset > n.state.HighWatermark() || offset < n.log.StartOffset() {
-			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.state.HighWatermark())
-			return
-		}
-		if set := n.state.VotersAtOffset(offset); set.KRaftVersion > 0 {
-			c.kraftVersion, c.voters = set.KRaftVersion, &metadata.VotersRecord{Voters: set.Voters}
-		}
-	})
-	if derr != nil || err != nil {
-		return firstError(derr, err)
+	c, ok, err := n.planSnapshot(ctx, offset, records)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.Status().Committed)
 	}
 	known, timestampMs, err := n.checkSnapshotEndOffset(c.id)
 	if known || err != nil {
@@ -47,10 +40,24 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 	if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, content); err != nil {
 		return err
 	}
-	derr = n.runOnEventLoop(ctx, func() { err = n.enforceRetention(now) })
+	derr := n.runOnEventLoop(ctx, func() { err = n.enforceRetention(now, false) })
 	n.opts.Logger.LogAttrs(ctx, slog.LevelDebug, "metadata snapshot written",
 		slog.Int64("offset", offset), slog.Int("size_bytes", len(content)), slog.Int64("took_us", time.Since(began).Microseconds()))
 	return firstError(derr, err)
+}
+
+// planSnapshot describes the snapshot that ends at an offset. ok is false unless the committed log reaches that offset.
+func (n *Node) planSnapshot(ctx context.Context, offset int64, records iter.Seq[[]byte]) (c snapshotToWrite, ok bool, err error) {
+	err = n.runOnEventLoop(ctx, func() {
+		if ok = offset > 0 && offset <= n.state.HighWatermark() && offset >= n.log.StartOffset(); !ok {
+			return
+		}
+		c = snapshotToWrite{id: kraft.SnapshotID{End: offset, Epoch: n.epochBefore(offset)}, records: records}
+		if set := n.state.VotersAtOffset(offset); set.KRaftVersion > 0 {
+			c.kraftVersion, c.voters = set.KRaftVersion, &metadata.VotersRecord{Voters: set.Voters}
+		}
+	})
+	return c, ok, err
 }
 
 // LastSnapshot returns the end offset of the newest snapshot, and the time when that snapshot was
@@ -87,11 +94,14 @@ func (n *Node) checkSnapshotEndOffset(id kraft.SnapshotID) (known bool, timestam
 }
 
 // enforceRetention deletes the oldest snapshots while the retention limits are exceeded, and deletes the
-// log records below the oldest remaining snapshot. It always keeps the newest snapshot.
-func (n *Node) enforceRetention(now time.Time) error {
+// log records below the oldest remaining snapshot. It always keeps the newest snapshot, and with onlyNewest no other.
+func (n *Node) enforceRetention(now time.Time, onlyNewest bool) error {
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())
-	if err != nil {
+	if err != nil || len(ids) == 0 {
 		return err
+	}
+	if newest := ids[len(ids)-1]; newest.End > max(n.state.HighWatermark(), n.state.Log().Newest.End) {
+		return removeSnapshot(n.opts.FS, n.log.Dir(), newest) // Damage has emptied the log while this one was written.
 	}
 	total := n.log.Size()
 	infos := make([]struct {
@@ -109,7 +119,7 @@ func (n *Node) enforceRetention(now time.Time) error {
 	large := func() bool { return n.opts.RetentionBytes >= 0 && total > n.opts.RetentionBytes }
 	old := func() bool { return n.opts.RetentionAge >= 0 && now.Sub(infos[0].made) > n.opts.RetentionAge }
 	// A fetched snapshot leaves older ones behind, from which the log does not go on.
-	for len(ids) > 1 && (ids[0].End < n.log.StartOffset() || large() || old()) {
+	for len(ids) > 1 && (onlyNewest || ids[0].End < n.log.StartOffset() || large() || old()) {
 		if err := removeSnapshot(n.opts.FS, n.log.Dir(), ids[0]); err != nil {
 			return err
 		}
@@ -123,6 +133,9 @@ func (n *Node) enforceRetention(now time.Time) error {
 			return err
 		}
 		total -= before - n.log.Size()
+	}
+	if err := n.log.AdvanceStartOffset(ids[0].End); err != nil { // Someone may have deleted the older snapshots.
+		return err
 	}
 	taken := kraft.SnapshotsChanged{Newest: ids[len(ids)-1]}
 	if n.log.StartOffset() > 0 {

@@ -2,16 +2,17 @@ package quorum
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -30,6 +31,7 @@ type LogScan struct {
 	SyncedEnd int64 // -1 if Moldau has not run on this log, or has lost that file.
 	Epoch     int32 // The highest leader epoch that any file mentions.
 
+	CatchingUp   bool                   // The node had not yet copied all records that it may have lost.
 	HasSnapshot  bool                   // An intact snapshot exists. It may be the bootstrap snapshot.
 	Voters       *metadata.VotersRecord // The newest readable voter set; nil with static voters.
 	StaticVoters []int32                // The static voters of the last run, from quorum-state.
@@ -40,14 +42,15 @@ type LogScan struct {
 // damaged byte on. clean says whether the node's last shutdown was clean.
 func ScanLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, intact bool)) (LogScan, error) {
 	s := logScanner{fs: fsys, dir: dir, visit: visit}
-	var err error
-	if s.SyncedEnd, err = readSyncedEnd(fsys, dir); err != nil {
+	synced, err := readSyncedEnd(fsys, dir)
+	if s.SyncedEnd, s.syncedEpoch = synced.End, synced.Epoch; err != nil {
 		return s.LogScan, err
 	}
 	bases, err := listSegments(fsys, dir)
 	if err != nil {
 		return s.LogScan, err
 	}
+	s.readElectionFile()
 	if err := s.scanSnapshots(bases); err != nil {
 		return s.LogScan, err
 	}
@@ -56,7 +59,6 @@ func ScanLog(fsys vfs.FS, dir string, clean bool, visit func(b batch.Batch, inta
 			return s.LogScan, err
 		}
 	}
-	s.readElectionFile()
 	s.conclude(clean)
 	return s.LogScan, nil
 }
@@ -71,6 +73,9 @@ type logScanner struct {
 
 	snapshotEnd int64  // The snapshot has replaced the records below this offset.
 	next        int64  // The offset that the next batch should have.
+	syncedEpoch int32  // Of the record before SyncedEnd; -1 if unknown.
+	maxEpoch    int32  // No batch can have a higher epoch.
+	wrongEpoch  bool   // The first defect is an epoch. Recovery would keep that batch, or the one before it.
 	lastEpoch   int32  // Of the previous batch.
 	defect      string // The first thing that is wrong in the files.
 	skipping    bool   // Bytes were skipped since the last readable batch.
@@ -187,7 +192,8 @@ func (s *logScanner) scanBatch(file string, b batch.Batch) {
 		return // A power failure can bring back a batch that was truncated.
 	case s.skipping:
 		s.skipTo(b.BaseOffset())
-	case b.BaseOffset() != s.next || b.LeaderEpoch() < s.lastEpoch:
+	case b.BaseOffset() != s.next || s.hasWrongEpoch(b):
+		s.wrongEpoch = s.wrongEpoch || s.defect == "" && b.BaseOffset() == s.next
 		// The checksum does not cover these two fields, so the records are still right.
 		s.defect = cmp.Or(s.defect, fmt.Sprintf("the batch at offset %d in %s has a wrong offset or leader epoch", s.next, file))
 	}
@@ -199,6 +205,13 @@ func (s *logScanner) scanBatch(file string, b batch.Batch) {
 	if s.defect == "" {
 		s.End = max(s.End, s.next)
 	}
+}
+
+// hasWrongEpoch compares a batch with the one before it and with the other files. With too high an epoch, a node
+// would win elections against longer logs.
+func (s *logScanner) hasWrongEpoch(b batch.Batch) bool {
+	endsSynced := b.NextOffset() == s.SyncedEnd && s.SyncedEnd > s.snapshotEnd && s.syncedEpoch > 0
+	return b.LeaderEpoch() < s.lastEpoch || b.LeaderEpoch() > s.maxEpoch || endsSynced && b.LeaderEpoch() != s.syncedEpoch
 }
 
 // useBatch passes a data batch to the caller, and takes the voters from a control batch.
@@ -215,11 +228,12 @@ func (s *logScanner) useBatch(b batch.Batch) {
 
 // readElectionFile takes the epoch and the static voters from quorum-state. Open reports a damaged file.
 func (s *logScanner) readElectionFile() {
-	var stored electionStateJSON
-	if in, err := vfs.ReadFile(s.fs, filepath.Join(s.dir, stateFile)); err != nil || json.Unmarshal(in, &stored) != nil {
-		return
+	stored := peekElectionState(s.fs, s.dir)
+	s.Epoch, s.CatchingUp = max(s.Epoch, stored.LeaderEpoch), stored.CatchingUp
+	if s.maxEpoch = math.MaxInt32; stored.StoresSyncedEnd { // A node stores an epoch before it appends records of it.
+		listed, _ := logstore.ReadLeaderEpochs(s.fs, s.dir).Latest()
+		s.maxEpoch = max(stored.LeaderEpoch, listed.Epoch)
 	}
-	s.Epoch = max(s.Epoch, stored.LeaderEpoch)
 	for _, v := range stored.CurrentVoters {
 		s.StaticVoters = append(s.StaticVoters, v.ID)
 	}
@@ -236,7 +250,7 @@ func (s *logScanner) conclude(clean bool) {
 	case s.End < synced:
 		s.Damage = cmp.Or(s.defect, fmt.Sprintf("it ends at offset %d", s.End)) + fmt.Sprintf(", but it had records up to offset %d", synced)
 	case s.defect == "":
-	case clean && s.SyncedEnd != s.End: // A clean shutdown leaves no unsynced end.
+	case s.wrongEpoch, clean && s.SyncedEnd != s.End: // A clean shutdown leaves no unsynced end.
 		s.Damage = s.defect
 	case s.SyncedEnd < 0 && (s.Highest > s.End || len(s.Lost) > 0):
 		// A power failure can leave a hole in the unsynced end, too. Without the synced end, it is

@@ -35,13 +35,19 @@ type electionStateJSON struct {
 	CurrentVoters    []voterJSON `json:"currentVoters,omitzero"`     // Version 0 only.
 	CatchingUp       bool        `json:"catchingUp,omitempty"`       // Kafka does not have this field, and ignores it.
 	DataVersion      *int16      `json:"data_version"`
+
+	// Kafka ignores these fields, too, and drops them when it starts.
+	LostEnd         int64 `json:"lostEnd,omitempty"`
+	LostEpoch       int32 `json:"lostEpoch,omitempty"`
+	StoresSyncedEnd bool  `json:"storesSyncedEnd,omitempty"` // The writer keeps syncedEndFile up to date.
 }
 
 // encodeElectionState returns the contents of the quorum-state file. For kraft.version 0, it includes
 // the additional fields that Kafka requires, such as the static voters.
 func encodeElectionState(e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) []byte {
 	j := electionStateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
-	j.CatchingUp = e.CatchingUp
+	j.CatchingUp = e.LacksRecords() // Release 0.1.0 knows only this field.
+	j.LostEnd, j.LostEpoch, j.StoresSyncedEnd = e.Lost.End, e.Lost.Epoch, true
 	if kraftVersion == 0 {
 		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), []voterJSON{}
 		for _, v := range static {
@@ -81,6 +87,9 @@ func decodeElectionState(in []byte) (kraft.ElectionState, error) {
 		return kraft.ElectionState{}, fmt.Errorf("leaderEpoch %d is negative", j.LeaderEpoch)
 	}
 	e := kraft.ElectionState{Epoch: j.LeaderEpoch, LeaderID: j.LeaderID, Voted: kraft.ReplicaKey{ID: j.VotedID}, CatchingUp: j.CatchingUp}
+	if j.CatchingUp && j.LostEnd > 0 {
+		e.CatchingUp, e.Lost = false, kraft.EpochEndOffset{Epoch: j.LostEpoch, End: j.LostEnd}
+	}
 	if j.VotedDirectoryID != nil && *j.VotedDirectoryID != "" {
 		id, err := base64.RawURLEncoding.DecodeString(*j.VotedDirectoryID)
 		if err != nil || len(id) != len(e.Voted.DirectoryID) {
@@ -110,6 +119,14 @@ func readElectionState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 		return kraft.ElectionState{}, &corruptFileError{path, err}
 	}
 	return e, nil
+}
+
+// peekElectionState returns the fields of the quorum-state file, or zeros. readElectionState reports a damaged file.
+func peekElectionState(fsys vfs.FS, dir string) (stored electionStateJSON) {
+	if in, err := vfs.ReadFile(fsys, filepath.Join(dir, stateFile)); err != nil || json.Unmarshal(in, &stored) != nil {
+		return electionStateJSON{}
+	}
+	return stored
 }
 
 // writeElectionState atomically writes and syncs the quorum-state file in dir.

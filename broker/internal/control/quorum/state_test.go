@@ -11,7 +11,7 @@ import (
 func TestState(t *testing.T) {
 	for version, e := range []kraft.ElectionState{
 		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1}},
-		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
+		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}, Lost: kraft.EpochEndOffset{Epoch: 6, End: 9}},
 	} {
 		got, err := decodeElectionState(encodeElectionState(e, int16(version)))
 		if diff := cmp.Diff(e, got); diff != "" || err != nil {
@@ -64,4 +64,18 @@ func FuzzDecodeState(f *testing.F) {
 			t.Fatalf("%+v became %+v, %v", s, again, err)
 		}
 	})
+}
+
+func TestSyncedEndFile(t *testing.T) {
+	now := kraft.EpochEndOffset{Epoch: 7, End: 42}
+	for text, want := range map[string]kraft.EpochEndOffset{
+		string(encodeSyncedEnd(now)):       now,
+		"00000000000000000042 4ee7e60b\n":  {Epoch: -1, End: 42}, // Of release 0.1.0.
+		"1" + string(encodeSyncedEnd(now)): {Epoch: -1, End: -1},
+		"":                                 {Epoch: -1, End: -1},
+	} {
+		if got := decodeSyncedEnd(text); got != want {
+			t.Errorf("%q: %v, want %v", text, got, want)
+		}
+	}
 }

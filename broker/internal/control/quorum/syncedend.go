@@ -5,71 +5,144 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
+	"sync"
 
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// syncedEndFile holds an offset up to which the metadata log was synced. It tells damage from a
-// crash: a crash can remove only records after this offset. The file is beside the log's directory,
-// so that it survives if that directory is deleted or replaced by an older copy.
+// syncedEndFile holds the offset up to which the metadata log was synced, and the epoch of the record before
+// it. It tells damage from a crash: a crash can remove only records after this offset. The file is beside the
+// log's directory, so that it survives if that directory is deleted or replaced by an older copy.
 //
-// A node raises the offset after each sync of the log and does not sync the file, because a value
-// that is too low is still true. It syncs the file when it lowers the offset.
+// The file is synced after the log, and before the records count. One sync cannot serve both, because a power
+// failure could then leave an offset that the log has never reached.
 const syncedEndFile = ".moldau_metadata_end"
 
 func syncedEndPath(logDir string) string { return filepath.Join(filepath.Dir(logDir), syncedEndFile) }
 
-// encodeSyncedEnd returns the offset and its checksum. The length is fixed, so that an overwrite needs no disk space.
-func encodeSyncedEnd(end int64) []byte {
-	digits := fmt.Appendf(nil, "%020d", end)
+// encodeSyncedEnd returns the content of the file. The length is fixed, so that an overwrite needs no disk space.
+func encodeSyncedEnd(at kraft.EpochEndOffset) []byte {
+	digits := fmt.Appendf(nil, "%020d %010d", at.End, at.Epoch)
 	return fmt.Appendf(digits, " %08x\n", crc32.ChecksumIEEE(digits))
 }
 
-// readSyncedEnd returns the offset in syncedEndFile, or -1 if the file is missing or damaged.
-func readSyncedEnd(fsys vfs.FS, logDir string) (int64, error) {
+// decodeSyncedEnd returns an End of -1 if the text is damaged. Epoch is -1 if the text has none, as that of
+// release 0.1.0.
+func decodeSyncedEnd(text string) kraft.EpochEndOffset {
+	at := kraft.EpochEndOffset{Epoch: -1, End: -1}
+	digits := text[:max(strings.LastIndexByte(text, ' '), 0)]
+	if text == fmt.Sprintf("%s %08x\n", digits, crc32.ChecksumIEEE([]byte(digits))) {
+		_, _ = fmt.Sscanf(digits, "%d %d", &at.End, &at.Epoch) // What is missing stays -1.
+	}
+	return at
+}
+
+// readSyncedEnd returns the content of syncedEndFile. End is -1 if the file is missing or damaged. Epoch is -1
+// unless End is known to cover all records that the node has acknowledged. That is not so if Apache Kafka or
+// an older release has run since.
+func readSyncedEnd(fsys vfs.FS, logDir string) (kraft.EpochEndOffset, error) {
 	text, err := vfs.ReadFile(fsys, syncedEndPath(logDir))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return -1, err
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
 	}
-	digits, _, _ := strings.Cut(string(text), " ")
-	if end, err := strconv.ParseInt(digits, 10, 64); err == nil && string(encodeSyncedEnd(end)) == string(text) {
-		return end, nil
+	at := decodeSyncedEnd(string(text))
+	if !peekElectionState(fsys, logDir).StoresSyncedEnd {
+		at.Epoch = -1
 	}
-	return -1, nil
+	return at, err
 }
 
 // WriteSyncedEnd durably records that the metadata log in logDir is synced up to the offset end.
 func WriteSyncedEnd(fsys vfs.FS, logDir string, end int64) error {
-	return vfs.WriteFileAtomic(fsys, syncedEndPath(logDir), encodeSyncedEnd(end))
+	return vfs.WriteFileAtomic(fsys, syncedEndPath(logDir), encodeSyncedEnd(kraft.EpochEndOffset{Epoch: -1, End: end}))
 }
 
-// raiseSyncedEnd stores the synced end of the log. A failure is not fatal, because the old offset is still true.
-func (n *Node) raiseSyncedEnd() {
-	end := min(n.log.FlushedOffset(), n.log.EndPosition().Offset)
-	if end <= n.syncedEnd {
-		return
-	}
-	n.syncedEnd = end // Also after an error, because the write may have reached the file.
-	f, err := n.opts.FS.OpenFile(syncedEndPath(n.log.Dir()), os.O_CREATE|os.O_WRONLY, 0o644)
-	if err == nil {
-		_, err = f.WriteAt(encodeSyncedEnd(end), 0)
-		err = errors.Join(err, f.Close())
-	}
-	if err != nil {
-		n.opts.Logger.Warn("the end offset of the metadata log was not stored, so a start may miss damage at its end", slog.Any("err", err))
+// syncedEnd keeps syncedEndFile in step with a log. Any goroutine may use it.
+type syncedEnd struct {
+	fs  vfs.FS
+	log *logstore.Log
+
+	mu struct {
+		sync.Mutex // Held over the writes of the file, and over truncations of the log, to order them.
+
+		at kraft.EpochEndOffset
 	}
 }
 
-// lowerSyncedEnd must precede a truncation of the log, or the next start would report lost records.
-func (n *Node) lowerSyncedEnd(end int64) error {
-	if end >= n.syncedEnd {
+// syncLog syncs the log, and then stores its end.
+func (s *syncedEnd) syncLog() error {
+	if err := s.log.Flush(); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	end := min(s.log.FlushedOffset(), s.log.EndPosition().Offset)
+	at := kraft.EpochEndOffset{Epoch: s.log.EpochForOffset(end - 1), End: end}
+	if end < s.mu.at.End || end == s.mu.at.End && at.Epoch <= s.mu.at.Epoch {
 		return nil
 	}
-	n.syncedEnd = end
-	return WriteSyncedEnd(n.opts.FS, n.log.Dir(), end)
+	return s.storeLocked(at)
+}
+
+// cut calls truncate, after which the log must end at "to". In the other order, a crash in between would look
+// like a loss of synced records.
+func (s *syncedEnd) cut(to kraft.EpochEndOffset, truncate func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if to.End < s.mu.at.End {
+		if err := s.storeLocked(to); err != nil {
+			return err
+		}
+	}
+	return truncate()
+}
+
+// emptyLog lets the log begin again after a snapshot that is on disk. A crash in between looks like a loss of
+// records, so the caller has stored the loss, or has called cut.
+func (s *syncedEnd) emptyLog(after kraft.SnapshotID) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.log.TruncateFully(after.End); err != nil {
+		return err
+	}
+	// The offset stays above 0, so that the node remembers after a restart that its cluster is not new.
+	return s.storeLocked(kraft.EpochEndOffset{Epoch: after.Epoch, End: max(after.End, 1)})
+}
+
+func (s *syncedEnd) store(at kraft.EpochEndOffset) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.storeLocked(at)
+}
+
+// rewriteIfDamaged reports whether the file had another content than was written.
+func (s *syncedEnd) rewriteIfDamaged() (damaged bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if text, _ := vfs.ReadFile(s.fs, syncedEndPath(s.log.Dir())); decodeSyncedEnd(string(text)) == s.mu.at {
+		return false, nil
+	}
+	return true, vfs.WriteFileAtomic(s.fs, syncedEndPath(s.log.Dir()), encodeSyncedEnd(s.mu.at))
+}
+
+// storeLocked overwrites the file in place, which takes one sync. A disk writes so few bytes at once.
+func (s *syncedEnd) storeLocked(at kraft.EpochEndOffset) error {
+	path, text, unusable := syncedEndPath(s.log.Dir()), encodeSyncedEnd(at), s.mu.at.End < 0
+	s.mu.at = at
+	f, err := s.fs.OpenFile(path, os.O_WRONLY, 0)
+	if err == nil {
+		if _, err = f.WriteAt(text, 0); err == nil {
+			err = f.Sync()
+		}
+		err = errors.Join(err, f.Close())
+	}
+	if unusable || errors.Is(err, fs.ErrNotExist) { // A damaged file may be too long.
+		return vfs.WriteFileAtomic(s.fs, path, text)
+	}
+	return err
 }

@@ -390,6 +390,19 @@ func quorumMetrics() []*metricDefinition {
 			own: "moldau_quorum_high_watermark", jmx: prefix + "metrics_high_watermark", help: "High watermark of the metadata log.",
 			from: unlabeledNodeMetric(func(s *scrapeState) int64 { return s.status.Committed }),
 		},
+		{
+			own: "moldau_quorum_log_damaged", help: "1 while this node's metadata log is damaged or lacks records that it has had.",
+			from: unlabeledNodeMetric(func(s *scrapeState) int {
+				if s.status.CatchingUp || s.Quorum.NeedsRepair() {
+					return 1
+				}
+				return 0
+			}),
+		},
+		{
+			own: "moldau_quorum_log_repairs_total", help: "Repairs of this node's metadata log.",
+			from: unlabeledNodeMetric(func(s *scrapeState) int64 { return s.Quorum.RaftMetrics().Repairs.Load() }),
+		},
 		{jmx: prefix + "metrics_log_end_offset", help: "End of the metadata log.", from: unlabeledNodeMetric(func(s *scrapeState) int64 { return s.status.End })},
 		{
 			jmx: prefix + "metrics_append_records_rate", help: "Recent metadata records per second appended as the leader.",

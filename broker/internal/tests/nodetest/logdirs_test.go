@@ -156,13 +156,18 @@ func TestOnlyNodeNoticesOlderDisk(t *testing.T) {
 // TestNewMetadataDisksFoundNoCluster replaces the metadata disks of a majority. Those two nodes would elect each
 // other with an empty log, and serve without topics and ACLs.
 func TestNewMetadataDisksFoundNoCluster(t *testing.T) {
+	t.Run("with records", func(t *testing.T) { replaceMetadataDisks(t, 5) })
+	t.Run("without records", func(t *testing.T) { replaceMetadataDisks(t, 0) }) // No partition has a directory.
+}
+
+func replaceMetadataDisks(t *testing.T, records int) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestCluster(t)
 		n.cluster = givenClusterID
 		maps.Copy(n.extra, withDirs("/one,/two"))
 		n.launchThreeNodes("broker,controller")
 		n.createTopic(1, "a", 1, 3)
-		produce(t, n.client(1), "a", 0, 5)
+		produce(t, n.client(1), "a", 0, records)
 		time.Sleep(time.Second)
 		for id := 1; id <= 3; id++ {
 			n.stopNode(id)
@@ -414,6 +419,24 @@ func TestFullDiskRefusesOnlyProducers(t *testing.T) {
 	})
 }
 
+func TestMoveThatCannotFitIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := measuredDisk{vfs.NewMemFS(), new(atomic.Int64)}
+		disk.free.Store(50 << 20)
+		w := startWithTwoTopics(t, disk)
+		mustSucceed(t, w.askForMove("b", "/one"))
+		time.Sleep(time.Second)
+		w.setBrokerConfig(moveThrottle, "1")
+		disk.free.Store(5<<20 + 2000) // Beside the reserve, one log of about 1,400 bytes fits.
+		time.Sleep(2 * time.Second)
+		mustSucceed(t, w.askForMove("a", "/two"), w.askForMove("a", "/two"))
+		if err := w.askForMove("b", "/two"); !errors.Is(err, kerr.KafkaStorageError) || !strings.Contains(w.log.String(), "does not fit") {
+			t.Errorf("the second move got %v:\n%s", err, w.log)
+		}
+		w.expectDirs(map[string]string{"/one": "a-0 b-0", "/two": "a-0(future)"})
+	})
+}
+
 // TestFollowerWithoutItsDiskDelaysNoProducer takes the disk of an idle follower. Its leader must not wait for it,
 // although it has all records and its broker runs.
 func TestFollowerWithoutItsDiskDelaysNoProducer(t *testing.T) {
@@ -429,8 +452,8 @@ func TestFollowerWithoutItsDiskDelaysNoProducer(t *testing.T) {
 			}}}).RequestWith(t.Context(), cl)
 			mustSucceed(t, err)
 			produce(t, cl, topic, 0, 10)
+			time.Sleep(time.Second) // If node 1 saw both topics in one image, b might get the other disk.
 		}
-		time.Sleep(time.Second)
 		mustSucceed(t, n.disks[1].Remove("/two/meta.properties"))
 		time.Sleep(6 * time.Second)
 		began := time.Now()

@@ -103,7 +103,7 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		{ReplicaProgress{}, 6},
 		{peerRequestState{}, 3},
 		{delayedFetch{}, 3},
-		{ElectionState{}, 4},
+		{ElectionState{}, 5},
 		{VoteRequest{}, 6},
 		{FetchRequest{}, 6},
 		{BeginQuorumEpochRequest{}, 4},

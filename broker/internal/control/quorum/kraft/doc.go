@@ -45,6 +45,7 @@
 //   - A voter that starts with an empty log votes only after it has caught up, unless the candidate's
 //     log is empty too. Kafka has no such check. It relies on the operator not to format a wiped disk
 //     too early.
+//   - A voter that has lost synced records votes as if it still had them (lost.go).
 //   - A leader refuses to remove a voter if the other voters that answer are no majority.
 //   - A removed voter stands for election until it knows that its removal is committed.
 //   - A controller that is removed while it runs does not join again by itself until it restarts.

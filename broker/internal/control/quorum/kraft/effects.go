@@ -15,6 +15,9 @@ type Effects struct {
 	// after this offset.
 	Truncate *int64
 
+	// EmptyLog tells the caller to remove all records, and to restart the log at the end of the newest snapshot.
+	EmptyLog bool
+
 	// AppendControl, if not nil, holds the control records of a new leader. The caller must append
 	// them as one batch with the leader epoch StateMachine.Epoch.
 	AppendControl []metadata.ControlRecord
@@ -23,9 +26,12 @@ type Effects struct {
 	// passed to Step.
 	AppendFetched bool
 
+	// AppendFound tells the caller to append this many of the batches of the RecordsFound event.
+	AppendFound int
+
 	// WriteSnapshot tells the caller to write the chunk from the FetchSnapshotResponse that
 	// was just passed to Step. The chunk goes into the snapshot's temporary file, at the
-	// response's Position. Position 0 starts a new file.
+	// response's Position. Position 0 starts a new file. After SnapshotFound, the chunk is the whole snapshot.
 	WriteSnapshot bool
 
 	// InstallSnapshot, if not nil, tells the caller to complete and sync this snapshot's file,
@@ -53,6 +59,9 @@ type Effects struct {
 	// SecondLeader, if not nil, is a node that another node has named as the leader of
 	// StateMachine.Epoch, although StateMachine.Leader leads that epoch. The caller tells the operator.
 	SecondLeader *int32
+
+	// Unrepairable answers RecordsDamaged if no other voter has a copy. The node must stop and change no file.
+	Unrepairable bool
 
 	// Fatal is an error after which this node must stop, because its log conflicts with the
 	// leader's log in a way that cannot be repaired.

@@ -58,7 +58,21 @@ type SnapshotInstalled struct {
 	// is 0.
 	KRaftVersion int16
 	Voters       *metadata.VotersRecord
+	// Damaged says that the snapshot was not installed, because its bytes are not valid.
+	Damaged bool
 }
+
+// RecordsDamaged reports that the caller needs records after the newest snapshot, and cannot read them.
+type RecordsDamaged struct{}
+
+// RecordsFound offers batches from the offset StateMachine.LogEndOffset on (see StateMachine.WantsRecords).
+type RecordsFound struct {
+	Batches []BatchSummary
+	Epochs  []EpochStartOffset // Those that this node's log had before the loss.
+}
+
+// SnapshotFound offers the snapshot of another node (see StateMachine.WantsRecords).
+type SnapshotFound struct{ ID SnapshotID }
 
 // ResignRequested asks this node to step down, so that the voters elect another leader. The event
 // is ignored unless this node is the leader and Epoch is the current epoch.
@@ -76,5 +90,8 @@ func (BatchesAppended) isEvent()          {}
 func (LogSynced) isEvent()                {}
 func (SnapshotsChanged) isEvent()         {}
 func (SnapshotInstalled) isEvent()        {}
+func (RecordsDamaged) isEvent()           {}
+func (RecordsFound) isEvent()             {}
+func (SnapshotFound) isEvent()            {}
 func (ResignRequested) isEvent()          {}
 func (StopRequested) isEvent()            {}

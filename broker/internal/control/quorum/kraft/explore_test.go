@@ -199,7 +199,7 @@ func (x *explorer) emptyCluster() clusterState {
 // overwritten after it reaches a majority.
 func (x *explorer) lostLeadersCluster() clusterState {
 	w := x.initialState([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
-		[nodes]ElectionState{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
+		[nodes]ElectionState{{Epoch: 2, LeaderID: -1, Voted: noReplica}, {Epoch: 2, LeaderID: -1, Voted: ReplicaKey{2, [16]byte{15: 3}}}, {Epoch: 3, LeaderID: -1, Voted: noReplica}})
 	w.leaders[1], w.leaders[2] = 1, 3
 	return w
 }
@@ -227,7 +227,7 @@ func (x *explorer) unsyncedCopyCluster() clusterState {
 // votersInLogCluster returns a cluster with kraft.version 1, whose first record names the voters.
 func (x *explorer) votersInLogCluster() clusterState {
 	log := []entry{{epoch: 1, value: 100, voters: x.voterSet(nodes)}}
-	w := x.initialState([nodes][]entry{log, log, log}, [nodes]ElectionState{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
+	w := x.initialState([nodes][]entry{log, log, log}, [nodes]ElectionState{{Epoch: 1, LeaderID: -1, Voted: noReplica}, {Epoch: 1, LeaderID: -1, Voted: noReplica}, {Epoch: 1, LeaderID: -1, Voted: noReplica}})
 	w.leaders[1], w.committed = 1, x.logs.intern(appendEntries(nil, log), log)
 	return w
 }

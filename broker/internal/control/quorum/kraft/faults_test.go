@@ -44,7 +44,7 @@ func TestPlantedFaults(t *testing.T) {
 			"TestExplore", "voters, but its log",
 		},
 		"a node votes for a candidate with an older last record": {
-			"vote.go", "upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0", "upToDate := cmp.Compare(r.End, s.log.End) >= 0",
+			"vote.go", "upToDate := s.isAsUpToDate(r)", "upToDate := r.End >= s.log.End",
 			"TestExplore", "could be elected",
 		},
 		"a node votes twice in an epoch": {
@@ -52,6 +52,25 @@ func TestPlantedFaults(t *testing.T) {
 		},
 		"a follower that has never reached its leader refuses pre-votes": {
 			"vote.go", "!(s.role == Follower && s.follower.fetched)", "s.role != Follower", "TestVotes", "a_leader_that_never_answered",
+		},
+		"lost: a voter votes as if it never had its lost records": {
+			"lost.go", " && theirs.compare(s.election.Lost) >= 0", "", "TestSimulation", "could be elected",
+		},
+		"lost: a voter stands for election without its lost records": {
+			"vote.go", " && !s.election.hasKnownLoss()", "", "TestSimulation", "seed",
+		},
+		"lost: a running voter does not remember its loss": {
+			"lost.go", "st.election.RememberLoss(st.log.SyncedEnd())", "", "TestSimulation", "could be elected",
+		},
+		"lost: a voter waits for its dead leader for ever": {
+			"state.go", "st.follower.fetched = false //", "//", "TestLostVoterOutlivesItsLeader", "refused",
+		},
+		"lost: the records of another leader are restored": {
+			"lost.go", " || b.Epoch != epochAt(ev.Epochs, b.Base)", "", "TestOnlyLostRecordsAreRestored", "another leader",
+		},
+		"lost: the loss is forgotten before the sync": {
+			"lost.go", "st.log.SyncedEnd().compare(st.election.Lost)", "(EpochEndOffset{st.log.lastEpoch(), st.log.End}).compare(st.election.Lost)",
+			"TestOnlyLostRecordsAreRestored", "before the sync",
 		},
 		"a follower fetches before its log is synced": {
 			"follower.go", "!s.isWaitingForSync()", "true", "TestExplore", "could be elected",

@@ -198,14 +198,22 @@ func (st *eventHandler) onSnapshotInstalled(ev SnapshotInstalled) {
 	if id == nil {
 		panic("BUG: a metadata snapshot was installed without being asked for")
 	}
+	st.follower.installing = nil
+	if ev.Damaged {
+		for i := range st.peers { // The leader needs time to repair its file.
+			st.peers[i].retryAt = st.now.Add(st.cfg.FetchTimeout / 4)
+		}
+		return
+	}
 	st.log = LogSummary{Start: id.End, End: id.End, Flushed: id.End, Newest: *id, Oldest: *id}
 	if ev.Voters != nil {
 		st.log.VoterSets = []VoterSet{{Offset: id.End - 1, KRaftVersion: ev.KRaftVersion, Voters: ev.Voters.Voters}}
 	}
 	st.syncing = min(st.syncing, id.End)
 	st.hw = max(st.hw, id.End)
-	st.follower.installing = nil
-	st.resetFetchTimeout()
+	if st.follower.fetched { // Otherwise the snapshot is not from the leader.
+		st.resetFetchTimeout()
+	}
 }
 
 // buildFetchSnapshotRequest builds the request for the next chunk of the snapshot that this node is

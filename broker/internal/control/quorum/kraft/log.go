@@ -151,6 +151,9 @@ func countEntriesBelowOffset[T any](all []T, offset int64, of func(T) int64) int
 	return n
 }
 
+// EpochAt returns the epoch of the record at an offset in [Start, End).
+func (l *LogSummary) EpochAt(offset int64) int32 { return epochAt(l.Epochs, offset) }
+
 // lastEpoch is the epoch of the last record; 0 if there has never been one.
 func (l *LogSummary) lastEpoch() int32 {
 	if n := len(l.Epochs); n > 0 {

@@ -17,7 +17,7 @@ var simSeeds = flag.Int("kraft.seeds", 50, "how many clusters to simulate")
 
 // TestSimulation runs clusters of 1 to 5 voters and up to 2 observers. The network drops, delays and
 // duplicates requests, or passes them in one direction only. Nodes pause, crash and lose unsynced
-// records. The test checks that:
+// records, and disks lose synced ones (simdamage_test.go). The test checks that:
 //   - Committed records are never lost, and an epoch has at most one leader.
 //   - A connected majority commits records within a bounded time, whatever the other nodes do.
 //   - After the network is repaired, all nodes follow one leader.
@@ -38,7 +38,7 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Logf("%+v", total)
 	if *simSeeds >= 50 && (total.Elections == 0 || total.Crashes == 0 || total.LostTails == 0 || total.Cuts == 0 ||
-		total.Snapshots == 0 || total.Appended == 0) {
+		total.Snapshots == 0 || total.Appended == 0 || total.SecondDamages == 0 || total.Restored == 0) {
 		t.Errorf("something never happened: %+v", total)
 	}
 }
@@ -47,6 +47,8 @@ func TestSimulation(t *testing.T) {
 // happened.
 type simStats struct {
 	Steps, Elections, Appended, Crashes, LostTails, Cuts, Snapshots int
+	// SecondDamages hit a voter while another lacks records. Restored counts records that came back without a leader.
+	Damages, SecondDamages, Restored int
 	// SlowestMajority is the longest time until a connected majority committed records. Slowest is
 	// the longest time until all nodes had the leader's whole log after the faults ended.
 	SlowestMajority, Slowest time.Duration
@@ -59,6 +61,9 @@ func (s *simStats) add(o simStats) {
 	s.Crashes += o.Crashes
 	s.LostTails += o.LostTails
 	s.Cuts += o.Cuts
+	s.Damages += o.Damages
+	s.SecondDamages += o.SecondDamages
+	s.Restored += o.Restored
 	s.Snapshots += o.Snapshots
 	s.Slowest = max(s.Slowest, o.Slowest)
 	s.SlowestMajority = max(s.SlowestMajority, o.SlowestMajority)
@@ -77,6 +82,7 @@ type simCluster struct {
 	values    uint32
 	stats     simStats
 	failure   string
+	lostAlone *simNode // It has lost records that no other voter may have.
 }
 
 // simLink describes the faults on the path of one node's requests to another node, and of their
@@ -103,6 +109,9 @@ type simNode struct {
 	wake     time.Time // The time of the next scheduled Tick.
 	tickets  map[RequestID]func(Response, []entry)
 	ticket   RequestID
+
+	kept      []keptLog
+	searching bool // See searchRecords.
 }
 
 // simEvent is an action that is scheduled for a simulated time.
@@ -185,7 +194,7 @@ func (c *simCluster) runFor(d time.Duration) {
 
 // startNode starts a node from the contents of its disk.
 func (c *simCluster) startNode(n *simNode) {
-	n.down = false
+	n.down, n.searching = false, false
 	n.tickets, n.wake = map[RequestID]func(Response, []entry){}, time.Time{}
 	if int64(len(n.log)) < n.newest.End {
 		// The log has lost records that a snapshot contains, so the node starts from the snapshot.
@@ -222,6 +231,16 @@ func (c *simCluster) applyEffects(n *simNode, eff Effects, entries []entry) {
 	if eff.Truncate != nil {
 		n.log = n.log[:*eff.Truncate]
 		c.stats.Cuts++
+	}
+	if eff.EmptyLog {
+		n.log, n.oldest = n.log[:n.newest.End], n.newest
+	}
+	if eff.AppendFound > 0 {
+		n.log = append(slices.Clip(n.log), entries[:eff.AppendFound]...)
+		c.stats.Restored += eff.AppendFound
+	}
+	if !n.searching {
+		c.searchRecords(n)
 	}
 	if eff.AppendControl != nil {
 		c.stats.Elections++
@@ -375,7 +394,10 @@ func (c *simCluster) crash(n *simNode) {
 func (c *simCluster) injectFaults(d time.Duration) {
 	for end := c.now.Add(d); c.now.Before(end) && c.failure == ""; c.runFor(c.randomDuration(500 * time.Millisecond)) {
 		n := c.nodes[c.rand.IntN(len(c.nodes))]
-		switch c.rand.IntN(13) {
+		c.checkNoUnfitCandidate()
+		switch c.rand.IntN(15) {
+		case 7, 8:
+			c.damage(n)
 		case 0:
 			for i := range c.links {
 				for j := range c.links[i] {
@@ -449,6 +471,7 @@ func (c *simCluster) takeSnapshot(n *simNode) {
 func (c *simCluster) checkMajorityCommits() {
 	c.heal()
 	c.runFor(5 * time.Second) // Wait until all crashed nodes have restarted.
+	c.waitForRepairs()
 	outside := c.rand.Perm(c.voters)[c.voters/2+1:]
 	for i := range c.links {
 		for j := range c.links[i] {
@@ -474,8 +497,8 @@ func (c *simCluster) checkMajorityCommits() {
 func (c *simCluster) describe() string {
 	var b strings.Builder
 	for i, n := range c.nodes {
-		fmt.Fprintf(&b, "\nnode %d is %v in epoch %d of leader %d, ends at %d, high watermark %d; cannot ask", n.id, n.state.Role(), n.state.Epoch(), n.state.Leader().ID,
-			n.state.LogEndOffset(), n.state.HighWatermark())
+		fmt.Fprintf(&b, "\nnode %d is %v in epoch %d of leader %d, ends at %d, high watermark %d, has lost %v; cannot ask", n.id, n.state.Role(), n.state.Epoch(), n.state.Leader().ID,
+			n.state.LogEndOffset(), n.state.HighWatermark(), n.election.Lost)
 		for j, l := range c.links[i] {
 			if l.cut {
 				fmt.Fprintf(&b, " %d", j)

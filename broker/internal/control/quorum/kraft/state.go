@@ -74,6 +74,9 @@ type ElectionState struct {
 	// has copied the committed records from a leader. The only exception is the first election of a
 	// new quorum.
 	CatchingUp bool
+	// Lost is where the synced log ended before it lost records, or zero. It is set instead of CatchingUp if the
+	// node knows that for sure (see lost.go).
+	Lost EpochEndOffset
 }
 
 // NoElection is the ElectionState of a node that has no quorum-state file.
@@ -187,7 +190,7 @@ func (st *eventHandler) chooseInitialRole() {
 	if last := st.log.lastEpoch(); last > st.election.Epoch {
 		// The log has a newer epoch than the quorum-state file, so the file was lost or restored from an
 		// old copy.
-		st.election = ElectionState{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
+		st.setEpochAndLeader(last, -1, Endpoint{})
 	}
 	switch {
 	case st.election.LeaderID == st.cfg.Replica.ID:
@@ -234,6 +237,13 @@ func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 		s.log.pruneHistoryBeforeLogStart()
 	case SnapshotInstalled:
 		st.onSnapshotInstalled(ev)
+	case RecordsDamaged:
+		st.onRecordsDamaged()
+		before.hw = s.hw // Only here may it fall.
+	case RecordsFound:
+		st.onRecordsFound(ev)
+	case SnapshotFound:
+		st.onSnapshotFound(ev.ID)
 	case ResignRequested:
 		if s.role == Leader && s.election.Epoch == ev.Epoch {
 			st.resign()
@@ -254,6 +264,7 @@ func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 // are due. It then records in the Effects result whether the election state, the high watermark or
 // the leader has changed.
 func (st *eventHandler) finishStep(before *StateMachine) {
+	st.forgetLossIfRestored()
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
 		}
@@ -281,13 +292,17 @@ func (st *eventHandler) handleTimeouts() bool {
 	}
 	// A follower becomes the only voter when its leader removes itself. It lets that leader commit the removal
 	// and resign. An election in this step would also append its record before the fetched ones.
-	if st.isOnlyVoter() && st.role != Leader && !st.follower.fetched {
+	// A log that has lost records may end where the quorum still had one voter.
+	if st.isOnlyVoter() && st.role != Leader && st.canStartElection() && !st.follower.fetched {
 		st.becomeProspective() // A sole voter goes straight on to Candidate and Leader.
 		return true
 	}
 	if !st.canStartElection() && (st.role == Unattached || st.role == Follower) {
 		// This node may not start an election now. Restart its expired timers anyway, because it may be
 		// allowed to start one later.
+		if st.election.hasKnownLoss() && st.isTimerExpired(fetchTimer) {
+			st.follower.fetched = false // Its leader is gone, so it must grant pre-votes.
+		}
 		for _, t := range []timerKind{electionTimer, fetchTimer} {
 			if st.isTimerExpired(t) {
 				st.setTimer(t, st.cfg.FetchTimeout)
@@ -407,7 +422,7 @@ func (s *StateMachine) NextDeadline() time.Time {
 			due = t
 		}
 	}
-	if s.role == Leader || !s.stopping && (s.role == Resigned || s.isVoter() || s.mustFinishOwnRemoval()) {
+	if s.role == Leader || !s.stopping && (s.role == Resigned || s.isVoter() || s.mustFinishOwnRemoval() || s.election.hasKnownLoss()) {
 		for _, t := range s.timers {
 			earlier(t)
 		}
@@ -438,8 +453,11 @@ func (s *StateMachine) Leader() Peer { return Peer{s.election.LeaderID, s.leader
 // LogEndOffset is the offset after the last record of the log.
 func (s *StateMachine) LogEndOffset() int64 { return s.log.End }
 
+// Log describes the log. The caller must not change the slices of the result.
+func (s *StateMachine) Log() LogSummary { return s.log }
+
 // HighWatermark returns the offset below which this node knows all records to be committed; -1
-// if not yet known. The value never decreases.
+// if not yet known. Only RecordsDamaged lowers it.
 func (s *StateMachine) HighWatermark() int64 { return s.hw }
 
 // CanFinishShutdown reports whether the node can finish its shutdown after a StopRequested event. It

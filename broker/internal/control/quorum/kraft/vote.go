@@ -1,7 +1,6 @@
 package kraft
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -83,9 +82,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 
 // canGrantVote says whether a candidate gets this node's vote in the current epoch.
 func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
-	// The epoch counts before the length: a longer log of an older epoch can lack committed records
-	// (Raft paper, section 5.4.1).
-	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
+	upToDate := s.isAsUpToDate(r)
 	// This node may have acknowledged records that it has lost since. Its log would then let a
 	// candidate win that lacks them too.
 	if s.election.CatchingUp && (r.End > 0 || s.cfg.OthersHaveLog) {
@@ -114,7 +111,7 @@ func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 // log is empty, and it knows of no other controller that has records. Such an election is safe,
 // because only nodes with empty logs would vote for this node.
 func (s *StateMachine) canStartElection() bool {
-	return (s.isVoter() || s.mustFinishOwnRemoval()) && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
+	return (s.isVoter() || s.mustFinishOwnRemoval()) && !s.election.hasKnownLoss() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
 // restartPreVote discards the pre-votes that this node has collected from other voters. It is called

@@ -25,15 +25,15 @@ func TestVotes(t *testing.T) {
 		role          Role
 		preVote, vote bool // Whether they are granted to a candidate with an equally long log.
 	}{
-		"no vote yet":                      {ElectionState{4, -1, noReplica, false}, same, Unattached, true, true},
-		"a vote for the candidate":         {ElectionState{4, -1, testKey(1), false}, same, Unattached, true, true},
-		"a vote for another node":          {ElectionState{4, -1, testKey(0), false}, same, Unattached, true, false},
-		"a leader that never answered":     {ElectionState{4, 0, noReplica, false}, same, Follower, true, false},
-		"a leader that answered":           {ElectionState{4, 0, noReplica, false}, fetched, Follower, false, false},
-		"no leader for a while":            {ElectionState{4, -1, noReplica, false}, timeout, Prospective, true, true},
-		"a leader that was lost":           {ElectionState{4, 0, noReplica, false}, timeout, Prospective, true, false},
-		"this node has led, and restarted": {ElectionState{4, 2, testKey(2), false}, same, Resigned, true, false},
-		"this node stood, and restarted":   {ElectionState{4, -1, testKey(2), false}, same, Unattached, true, false},
+		"no vote yet":                      {ElectionState{Epoch: 4, LeaderID: -1, Voted: noReplica}, same, Unattached, true, true},
+		"a vote for the candidate":         {ElectionState{Epoch: 4, LeaderID: -1, Voted: testKey(1)}, same, Unattached, true, true},
+		"a vote for another node":          {ElectionState{Epoch: 4, LeaderID: -1, Voted: testKey(0)}, same, Unattached, true, false},
+		"a leader that never answered":     {ElectionState{Epoch: 4, LeaderID: 0, Voted: noReplica}, same, Follower, true, false},
+		"a leader that answered":           {ElectionState{Epoch: 4, LeaderID: 0, Voted: noReplica}, fetched, Follower, false, false},
+		"no leader for a while":            {ElectionState{Epoch: 4, LeaderID: -1, Voted: noReplica}, timeout, Prospective, true, true},
+		"a leader that was lost":           {ElectionState{Epoch: 4, LeaderID: 0, Voted: noReplica}, timeout, Prospective, true, false},
+		"this node has led, and restarted": {ElectionState{Epoch: 4, LeaderID: 2, Voted: testKey(2)}, same, Resigned, true, false},
+		"this node stood, and restarted":   {ElectionState{Epoch: 4, LeaderID: -1, Voted: testKey(2)}, same, Unattached, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, preVote := range []bool{true, false} {

@@ -59,7 +59,7 @@ func (s *StateMachine) VoterTask() VoterTask {
 // mayJoinVoters reports whether this observer may make itself a voter. It must be able to vote at once,
 // because the quorum may need its vote.
 func (s *StateMachine) mayJoinVoters() bool {
-	return s.cfg.AutoJoin && !s.wasVoter && s.follower.upToDate && !s.election.CatchingUp
+	return s.cfg.AutoJoin && !s.wasVoter && s.follower.upToDate && !s.election.LacksRecords()
 }
 
 // rememberVoterRole sets wasVoter. An old log does not count, so that a controller that was removed while

@@ -1,0 +1,150 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"log/slog"
+	"syscall"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file handles damage that a running node finds.
+//
+// The node has the content of all records that it has applied. So it replaces those by a new snapshot, and needs
+// no other node, no election and no pause. Only if later records are damaged does it drop its log and copy it again.
+
+var errWrongHeader = errors.New("the batch has a wrong offset or leader epoch")
+
+// isDamage tells errors of the stored bytes from those of the process, such as too many open files.
+func isDamage(err error) bool {
+	_, system := errors.AsType[*fs.PathError](err)
+	return err != nil && (!system || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO))
+}
+
+// batches is like logstore.Log.Batches, but also checks the offsets, which no checksum covers. With epochs, it
+// checks those, too. Only a reader that sends the batches to another node depends on them.
+func (n *Node) batches(from, to int64, epochs bool) iter.Seq2[batch.Batch, error] {
+	return func(yield func(batch.Batch, error) bool) {
+		next := from
+		for b, err := range n.log.Batches(from, to) {
+			// A tool may ask for an offset within a batch.
+			if err == nil && (b.BaseOffset() > next || b.BaseOffset() < next && next > from || epochs && b.LeaderEpoch() != n.log.EpochForOffset(next)) {
+				err = fmt.Errorf("offset %d: %w", next, errWrongHeader)
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if next = b.NextOffset(); !yield(b, nil) {
+				return
+			}
+		}
+		if next < to {
+			yield(nil, fmt.Errorf("the record at offset %d is missing", next))
+		}
+	}
+}
+
+// onReadFailed reads from an offset on once more, and acts if the log is damaged there. The first read may have
+// met a truncation. unapplied says that the metadata of this node does not have those records yet. If the result is
+// nil, the caller may go on with the log as it is now.
+func (n *Node) onReadFailed(ctx context.Context, from int64, unapplied bool) (err error) {
+	loopErr := n.runOnEventLoop(ctx, func() {
+		if from < n.log.StartOffset() || from >= n.state.LogEndOffset() {
+			return
+		}
+		for b, readErr := range n.batches(from, n.state.LogEndOffset(), !unapplied) {
+			if err = readErr; err == nil {
+				from = b.NextOffset()
+			}
+		}
+		switch {
+		case !isDamage(err):
+		case unapplied || from >= n.state.HighWatermark():
+			n.dropLog(err)
+			err = n.failed
+		default: // If the record is not applied yet, its reader comes here, too.
+			n.noteDamage(err)
+		}
+	})
+	return firstError(loopErr, err)
+}
+
+// dropLog runs on the event loop.
+func (n *Node) dropLog(reason error) {
+	if n.failed != nil {
+		return
+	}
+	eff := n.state.Step(time.Now(), n.rand, kraft.RecordsDamaged{})
+	if eff.Unrepairable {
+		n.failed = fmt.Errorf("%w, and no other voter has a copy; restore the data directory from a backup, "+
+			"or see what can be saved with `moldau repair-metadata` and the node's --config", reason)
+		return
+	}
+	n.opts.Logger.Error("the metadata log is damaged, copying it from the other controllers; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason))
+	if n.failed = KeepDamagedLog(n.opts.FS, n.log.Dir(), n.opts.Quorum.Replica.DirectoryID); n.failed == nil {
+		n.failed = n.applyEffects(eff, fetchResponsePayload{})
+		n.emptied.Add(1)
+	}
+	if n.repairing = n.state.ElectionState().LacksRecords(); !n.repairing { // An observer only has to fetch.
+		n.activity.Repairs.Add(1)
+	}
+}
+
+// noteDamage asks for a call of Repair. Any goroutine may call it.
+func (n *Node) noteDamage(reason error) {
+	if n.damaged.Swap(true) {
+		return
+	}
+	n.opts.Logger.Error("the metadata log is damaged, replacing it by a snapshot; check the disk", slog.String("dir", n.log.Dir()), slog.Any("reason", reason))
+	select {
+	case n.damageFound <- struct{}{}:
+	default:
+	}
+}
+
+// NeedsRepair reports whether the files are known to be damaged.
+func (n *Node) NeedsRepair() bool { return n.damaged.Load() }
+
+// DamageFound gets a value when NeedsRepair becomes true. It is meant for one goroutine.
+func (n *Node) DamageFound() <-chan struct{} { return n.damageFound }
+
+// Repair replaces all snapshots, and the records before an offset, by one new snapshot. The arguments are those of
+// TakeSnapshot. A damaged segment stays until all its records are applied, so call Repair again with newer
+// metadata as long as NeedsRepair is true. Only one goroutine may call Repair and TakeSnapshot.
+func (n *Node) Repair(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
+	c, ok, err := n.planSnapshot(ctx, offset, records)
+	if err != nil || !ok {
+		return err
+	}
+	if !n.keptForRepair {
+		n.keptForRepair = true
+		if err := KeepDamagedLog(n.opts.FS, n.log.Dir(), n.opts.Quorum.Replica.DirectoryID); err != nil {
+			n.opts.Logger.Warn("no copy of the damaged metadata log was kept", slog.Any("err", errors.Unwrap(err)))
+		}
+	}
+	if _, err := readSnapshot(n.opts.FS, n.log.Dir(), c.id); err != nil {
+		c.lastTimestampMs = now.UnixMilli() // The last record may be damaged.
+		if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, c.encode(now.UnixMilli())); err != nil {
+			return err
+		}
+	}
+	loopErr := n.runOnEventLoop(ctx, func() {
+		if err = n.enforceRetention(now, true); err == nil {
+			err = n.log.DeleteSegmentsBelowStart(now)
+		}
+		if err == nil && n.checkFiles(n.state.Log()) == nil {
+			n.damaged.Store(false)
+			n.keptForRepair = false
+			n.activity.Repairs.Add(1)
+			n.opts.Logger.Info("metadata log repaired", slog.String("dir", n.log.Dir()), slog.Int64("snapshot_offset", offset))
+		}
+	})
+	return firstError(loopErr, err)
+}
