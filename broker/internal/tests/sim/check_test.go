@@ -27,7 +27,11 @@ type commitHistory struct {
 	topicIDs [partCount][16]byte              // Zero while the topic is deleted.
 	image    *controller.Image                // The last committed metadata.
 	// forced is true for a partition for which the operator has asked for an unclean election.
-	forced     [partCount]bool
+	forced [partCount]bool
+	// claimant is the leader if it was elected by claiming its directory again, or 0. durable has, by node, the end of
+	// the committed records that it has ever had on its disk. No power cut excuses a claimant that lacks those.
+	claimant   [partCount]int32
+	durable    [partCount][nodeCount]int64
 	controller int32           // The leader of the quorum that was elected last.
 	leaders    map[int32]int32 // The leaders of the quorum, by epoch.
 
@@ -165,6 +169,7 @@ func (w *simulation) onMetadataCommitted(b batch.Batch) {
 		}
 		if t.ID != h.topicIDs[k] {
 			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{}, nil
+			h.claimant[k], h.durable[k] = 0, [nodeCount]int64{}
 		}
 		now := t.Partitions[0]
 		if now == was {
@@ -194,6 +199,9 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 			failInvariant("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
 		}
 	}
+	if now.Leader != was.Leader && now.Leader >= 0 {
+		w.history.claimant[k] = 0
+	}
 	switch {
 	case now.Leader == was.Leader || now.Leader < 0:
 	case now.LeaderEpoch <= was.LeaderEpoch:
@@ -202,9 +210,11 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 		w.countCoverage(leaderFromISR)
 	case slices.Contains(was.ELR, now.Leader):
 		w.countCoverage(leaderFromELR)
-	// A replica that had only stepped aside claims its directory again, and the same record elects it.
-	case slices.Contains(was.LastKnownELR, now.Leader) && (w.hasDirectory(was, now.Leader) || !w.history.forced[k] && w.hasDirectory(now, now.Leader)):
+	case slices.Contains(was.LastKnownELR, now.Leader) && w.hasDirectory(was, now.Leader):
 		w.countCoverage(lastLeaderElected)
+	// A replica that had only stepped aside claims its directory again, and the same record elects it.
+	case slices.Contains(was.LastKnownELR, now.Leader) && !w.history.forced[k] && w.hasDirectory(now, now.Leader):
+		w.history.claimant[k] = now.Leader
 	case now.Recovering && w.history.forced[k]:
 		w.countCoverage(operatorElected)
 		if !w.hasDirectory(was, now.Leader) && slices.ContainsFunc(was.Replicas, func(id int32) bool { return w.hasDirectory(was, id) }) {
@@ -252,11 +262,16 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if !l.verifyAndExtend(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
 		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
 	}
+	durable := &w.history.durable[k][p.id-1]
+	*durable = max(*durable, min(c.end, log.FlushedOffset()))
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
 	}
 	if r := p.replica(k); r != nil && r.LacksRecords() && !p.confirmed && a.Leader != p.id {
 		return // It stays fenced until it has reported the loss, so it cannot be elected.
+	}
+	if w.history.claimant[k] == p.id && log.EndPosition().Offset < *durable {
+		failInvariant("complete leaders", "node %d has claimed its directory for %s, but has lost the synced records below offset %d", p.id, parts[k], *durable)
 	}
 	if a.Recovering && (p.hadPowerCut || w.history.forced[k]) {
 		panic(allowedLoss)
