@@ -35,10 +35,12 @@ type Cluster struct {
 	Files       []string                    // The port files.
 	Controllers []string                    // The addresses of the controller listeners. Empty for a node that is only a broker.
 	Configs     map[int]string              // The settings files of the nodes that have one.
-	Outside     map[int]bool                // The nodes that were removed from the cluster, or not added yet.
-	Login       []kgo.Opt                   // The TLS and SASL options that clients need.
-	Client      *kgo.Client
-	Admin       *kadm.Client
+	// SecondDirs has, by index, one more of log.dirs for a node without a settings file.
+	SecondDirs map[int]string
+	Outside    map[int]bool // The nodes that were removed from the cluster, or not added yet.
+	Login      []kgo.Opt    // The TLS and SASL options that clients need.
+	Client     *kgo.Client
+	Admin      *kadm.Client
 
 	// OnlyNodeRestarts makes the clients of a steady workload wait for a node that refuses connections.
 	OnlyNodeRestarts atomic.Bool
@@ -131,6 +133,9 @@ func (c *Cluster) StartNode(t *testing.T, i int) {
 		roles, listeners = "broker,controller", listeners+",CONTROLLER://"+c.Controllers[i]
 	}
 	settings := []string{"--data-dir", n.DataDir, "--set", "process.roles=" + roles, "--set", "listeners=" + listeners}
+	if dir, ok := c.SecondDirs[i]; ok {
+		settings[0], settings[1] = "--set", "log.dirs="+n.DataDir+","+dir
+	}
 	if file, ok := c.Configs[i]; ok {
 		settings = []string{"--config", file}
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/moldau-broker/moldau/integration"
@@ -88,4 +89,24 @@ func listStoredBatches(t *testing.T, dir string) (batches []storedBatch) {
 		}
 	}
 	return batches
+}
+
+// flipMetadata flips one bit in the metadata log of a node, or cuts its end off between two batches.
+func (r *faultRun) flipMetadata(nodes []int) {
+	i := nodes[0]
+	r.stopOrKill(i)
+	batches := listStoredBatches(r.t, filepath.Join(r.Nodes[i].DataDir, "__cluster_metadata-0"))
+	// The node may not have counted its newest batches yet. Their loss would be that of a crash.
+	b, logged := batches[r.random.IntN(len(batches))/2], len(r.Nodes[i].LogOutput())
+	if r.random.IntN(2) == 0 {
+		r.flipBit(b, true)
+	} else {
+		r.must(os.Truncate(b.file, int64(b.at)))
+		r.logf("  cut %s at byte %d", filepath.Base(b.file), b.at)
+	}
+	r.StartNode(r.t, i)
+	if r.Controllers[i] != "" { // Any other node has acknowledged nothing, and only fetches.
+		r.await("the report of the damage", func() bool { return strings.Contains(r.Nodes[i].LogOutput()[logged:], "metadata log") })
+	}
+	r.injectMishap(i)
 }

@@ -1,5 +1,5 @@
-// Package faults tests a cluster under faults that it draws from a seed: kills, pauses, network partitions, full
-// or slow disks and flipped bits. An operator replaces disks, moves replicas and adds nodes meanwhile. Package history
+// Package faults tests a cluster under faults that it draws from a seed: kills, pauses, network partitions, full,
+// slow or failing disks and flipped bits. An operator replaces disks, moves replicas and adds nodes meanwhile. Package history
 // judges what the clients saw. Run it with "make check WHAT=faults", or with queue-faults or registry-faults.
 package faults
 

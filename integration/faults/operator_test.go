@@ -25,6 +25,8 @@ var operatorTasks = map[string]func(r *faultRun, nodes []int){
 	"replace-disk":   (*faultRun).replaceDisk,
 	"roll-back-disk": (*faultRun).rollBackDisk,
 	"flip-bits":      (*faultRun).flipBits,
+	"flip-metadata":  (*faultRun).flipMetadata,
+	"fail-disk":      (*faultRun).failDisk,
 	"move-replicas":  (*faultRun).moveReplicas,
 	"throttled-move": (*faultRun).moveWithThrottle,
 	"readd-replica":  (*faultRun).readdReplicaDuringPause,

@@ -70,6 +70,13 @@ var plays = map[string]struct {
 	"data-centres.md: Three zones": {quick, playThreeZones},
 	"data-centres.md: Two sites":   {withJava, playTwoSites},
 
+	"disks.md: Several disks, and full ones": {quick, playSeveralDisks},
+	"disks.md: add a disk, or replace one":   {long, playAddAndReplaceDisk},
+	"disks.md: give up a failed disk":        {long, playGiveUpDisk},
+	"disks.md: remove a working disk":        {long, playRemoveDisk},
+	"disks.md: merge directories":            {long, playMergeDirectories},
+	"disks.md: go back to release 0.1.0":     {long, playBackToOneDirectory},
+
 	"operations.md: The admin listener":       {isolated, playAdminListener},
 	"operations.md: Health checks":            {quick, playRestartWithReadyz},
 	"operations.md: Logs":                     {isolated, playLogLevel},
@@ -93,6 +100,8 @@ var notPlayedHere = map[string]string{
 	"cluster.md: Remove nodes":                  "the same",
 	"cluster.md: spread the partitions evenly":  "the play of empty a broker, which does read its command",
 	"cluster.md: change the replication factor": "the same",
+
+	"disks.md: Move replicas": "the play of remove a working disk, which does read its commands",
 
 	"operations.md: add brokers":                                    "TestPods",
 	"operations.md: remove brokers":                                 "TestPods",
