@@ -286,13 +286,11 @@ func (v partitionLookup) authorizeDescribeProducers(topic string) (refusal int16
 	return 0, ""
 }
 
+// activeProducers also answers on a follower, so that kafka-transactions can look for hanging transactions in each replica.
 func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, int16) {
 	r, err := v.localReplicaByTopicName(topic, n)
 	if err == nil {
 		err = r.Err()
-	}
-	if err == nil {
-		err = r.LeaderAndISR().CheckIsLeader()
 	}
 	if err != nil {
 		return nil, errorCodeOf(err)

@@ -264,6 +264,10 @@ func TestDescribeProducers(t *testing.T) {
 	if got := describe("elsewhere"); got.ErrorCode != kerr.NotLeaderForPartition.Code || got.ErrorMessage != nil {
 		t.Errorf("another broker's: %+v", got)
 	}
+	n.createTopic("followed", 3, 1, 2, 1)
+	if got := describe("followed"); got.ErrorCode != 0 {
+		t.Errorf("on a follower: %+v", got)
+	}
 	if got := describe("nope"); got.ErrorCode != kerr.UnknownTopicOrPartition.Code || got.ErrorMessage == nil {
 		t.Errorf("unknown: %+v", got)
 	}
