@@ -55,6 +55,7 @@ func Operations() []*Operation {
 		newClusterOperation("topics delete", "DELETE /topics/{topic}", "Delete a topic", operationContext.deleteTopic),
 		newClusterOperation("produce", "POST /topics/{topic}/records", "Write records", operationContext.produceRecords),
 		newClusterOperation("records", "GET /topics/{topic}/records", "Read records", operationContext.readRecords),
+		newClusterOperation("groups", "GET /groups", "List the groups", operationContext.listGroups),
 		newClusterOperation("group", "GET /groups/{group}", "Show the state and the offsets of a group", operationContext.describeGroup),
 		newClusterOperation("request", "POST /requests", "Send any request of Kafka's protocol", operationContext.sendKafkaRequest),
 

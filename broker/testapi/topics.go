@@ -3,6 +3,8 @@ package testapi
 import (
 	"cmp"
 	"encoding/base64"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,12 +16,13 @@ import (
 const maxRecordsBytes = 64 << 20
 
 type jsonRecord struct {
-	Partition   int32        `json:"partition" default:"0" min:"0"`
-	Offset      int64        `json:"offset" default:"0" doc:"Ignored when writing."`
-	TimestampMs *int64       `json:"timestampMs,omitzero" doc:"Milliseconds since 1970. Default: now."`
-	Key         *string      `json:"key"`
-	Value       *string      `json:"value"`
-	Headers     []jsonHeader `json:"headers,omitzero"`
+	Partition   int32           `json:"partition" default:"0" min:"0"`
+	Offset      int64           `json:"offset" default:"0" doc:"Ignored when writing."`
+	TimestampMs *int64          `json:"timestampMs,omitzero" doc:"Milliseconds since 1970. Default: now."`
+	Key         *string         `json:"key"`
+	Value       *string         `json:"value"`
+	Headers     []jsonHeader    `json:"headers,omitzero"`
+	JSON        json.RawMessage `json:"json,omitzero" doc:"Only for writing, in place of value: any JSON. It is stored without spaces, and with sorted keys."`
 }
 
 type jsonHeader struct {
@@ -48,6 +51,11 @@ func (e recordEncodingInput) decodeRecords(in []jsonRecord) (out []testcluster.R
 	}
 	for i, r := range in {
 		record := testcluster.Record{Partition: r.Partition, Key: decode(r.Key), Value: decode(r.Value)}
+		if r.JSON != nil {
+			if record.Value = r.JSON; r.Value != nil {
+				err = errors.New("it has both value and json")
+			}
+		}
 		if r.TimestampMs != nil {
 			record.Time = time.UnixMilli(*r.TimestampMs)
 		}
@@ -74,7 +82,7 @@ func (e recordEncodingInput) encodeRecords(in []testcluster.Record) recordList {
 	}
 	out := make([]jsonRecord, len(in))
 	for i, r := range in {
-		out[i] = jsonRecord{r.Partition, r.Offset, new(r.Time.UnixMilli()), encode(r.Key), encode(r.Value), []jsonHeader{}}
+		out[i] = jsonRecord{r.Partition, r.Offset, new(r.Time.UnixMilli()), encode(r.Key), encode(r.Value), []jsonHeader{}, nil}
 		for _, h := range r.Headers {
 			out[i].Headers = append(out[i].Headers, jsonHeader{h.Key, encode(h.Value)})
 		}

@@ -43,6 +43,11 @@ type groupIDInput struct {
 	Group string `json:"group"`
 }
 
+func (c operationContext) listGroups(emptyPayload) (nameList, error) {
+	names, err := c.cluster.ListGroups(c.ctx)
+	return nameList{names}, err
+}
+
 func (c operationContext) describeGroup(in groupIDInput) (testcluster.GroupState, error) {
 	return c.cluster.DescribeGroup(c.ctx, in.Group)
 }

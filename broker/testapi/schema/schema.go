@@ -43,6 +43,9 @@ type Enum interface{ EnumValues() []string }
 
 // FromType returns the schema of a type.
 func FromType(t reflect.Type) *Schema {
+	if t == reflect.TypeFor[json.RawMessage]() {
+		return &Schema{}
+	}
 	switch t.Kind() {
 	case reflect.Pointer:
 		return FromType(t.Elem())

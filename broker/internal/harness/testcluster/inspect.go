@@ -126,6 +126,25 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 	return state, nil
 }
 
+// ListGroups returns the sorted names of the groups on all nodes that run.
+func (c *Cluster) ListGroups(ctx context.Context) ([]string, error) {
+	names := []string{}
+	for _, node := range c.availableNodeIDsOrNode1() {
+		resp, err := sendTypedRequest[*kmsg.ListGroupsResponse](ctx, c, node, kmsg.NewPtrListGroupsRequest())
+		if err == nil {
+			err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, listed := range resp.Groups {
+			names = append(names, listed.Group)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
 // DescribeGroup describes a group. It asks all nodes instead of sending FindCoordinator, because that
 // request would create the topic __consumer_offsets.
 func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, error) {
