@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"bytes"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -26,6 +28,47 @@ func ApacheToolPath(t testing.TB, name string) string {
 		t.Skipf("SKIP %s: Apache Kafka's tools are not in %s; compat/apache/control tools fetches them", name, ApacheHome())
 	}
 	return path
+}
+
+// InstallApacheKafka fetches a release such as 3.9.1, or that of the control if release is empty, and returns
+// its directory. It skips the test without Java and Maven.
+func InstallApacheKafka(t testing.TB, release string) string {
+	t.Helper()
+	for _, tool := range []string{"java", "mvn"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			t.Skipf("SKIP Apache Kafka: %s is not in PATH", tool)
+		}
+	}
+	home := filepath.Join(ApacheHome(), release)
+	cmd := exec.Command(RepoPath("compat/apache/control"), "tools")
+	cmd.Env = append(os.Environ(), "APACHE_HOME="+home, "APACHE_VERSION="+release)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return home
+}
+
+// DownloadJavaClientJars returns the class path of the jars that clients/java/pom.xml lists. It downloads them
+// with Maven if pom.xml has changed since the last download.
+func DownloadJavaClientJars() (string, error) {
+	dir := filepath.Join(ApacheHome(), "clients")
+	stamp := filepath.Join(dir, ".pom")
+	pom, err := os.ReadFile(RepoPath("integration/clients/java/pom.xml"))
+	if err != nil {
+		return "", err
+	}
+	if had, err := os.ReadFile(stamp); err == nil && bytes.Equal(had, pom) {
+		return filepath.Join(dir, "*"), nil
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		return "", err
+	}
+	cmd := exec.Command("mvn", "-q", "-B", "-f", RepoPath("integration/clients/java/pom.xml"), "dependency:copy-dependencies",
+		"-DoutputDirectory="+dir, "-DincludeScope=runtime")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("fetching Apache's clients with Maven: %w\n%s", err, out)
+	}
+	return filepath.Join(dir, "*"), os.WriteFile(stamp, pom, 0o644)
 }
 
 // KcatPath returns the path of kcat. It skips the test if kcat is missing.

@@ -26,6 +26,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(serveCommand(), repairMetadataCommand(), printEnvSettingsCommand(), healthCommand(), containerInitCommand(), versionCommand(), kafkaToolCommand())
 	root.AddCommand(remoteCommand())
 	root.AddCommand(cli.Commands()...)
+	root.AddCommand(cli.MigrateCommand(new(nodeToCheck)))
 	return root
 }
 

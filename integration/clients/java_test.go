@@ -2,7 +2,6 @@ package clients
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -24,9 +23,9 @@ var javaClasses = sync.OnceValues(func() (string, error) {
 			return "", javaUnavailableError(tool + " is not in PATH")
 		}
 	}
-	jars, err := downloadJavaClientJars()
+	jars, err := integration.DownloadJavaClientJars()
 	if err != nil {
-		return "", err
+		return "", javaUnavailableError(err.Error())
 	}
 	dir, err := os.MkdirTemp("", "moldau-java-")
 	if err != nil {
@@ -57,29 +56,6 @@ func TestMain(m *testing.M) {
 	if compiled != "" {
 		_ = os.RemoveAll(compiled) // Best effort: it is a temporary directory.
 	}
-}
-
-// downloadJavaClientJars returns the class path of the jars that java/pom.xml lists. It downloads them
-// with Maven if pom.xml has changed since the last download.
-func downloadJavaClientJars() (string, error) {
-	dir := filepath.Join(integration.ApacheHome(), "clients")
-	stamp := filepath.Join(dir, ".pom")
-	pom, err := os.ReadFile("java/pom.xml")
-	if err != nil {
-		return "", err
-	}
-	if had, err := os.ReadFile(stamp); err == nil && bytes.Equal(had, pom) {
-		return filepath.Join(dir, "*"), nil
-	}
-	if err := os.RemoveAll(dir); err != nil {
-		return "", err
-	}
-	cmd := exec.Command("mvn", "-q", "-B", "-f", "java/pom.xml", "dependency:copy-dependencies",
-		"-DoutputDirectory="+dir, "-DincludeScope=runtime")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", javaUnavailableError(fmt.Sprintf("Maven could not fetch Apache's clients: %v\n%s", err, out))
-	}
-	return filepath.Join(dir, "*"), os.WriteFile(stamp, pom, 0o644)
 }
 
 // javaProcess is a process of one of the Java programs. Its methods must be called from the test's

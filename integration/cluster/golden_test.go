@@ -29,7 +29,7 @@ var goldenSettings = []string{
 // single node that has stopped, and of three nodes that were killed. TestGoldenDirectories in
 // broker/internal/tests/nodetest expects what fillGoldenCluster has written.
 func TestWriteGoldenDirectories(t *testing.T) {
-	if *goldenArchive == "" {
+	if *goldenArchive == "" || *goldenKafka != "" {
 		t.Skip("needs -golden")
 	}
 	all := t.TempDir()

@@ -17,15 +17,18 @@ import (
 // NewSteadyWorkload returns a load whose clients run from beginning to end, unless they get an error. They
 // have the timeouts of applications, and pause for the interval between two operations.
 func (c *Cluster) NewSteadyWorkload(t *testing.T, interval time.Duration) *Workload {
+	connect := c.Login
+	if connect == nil { // franz-go takes either a dialer or TLS.
+		connect = []kgo.Opt{kgo.Dialer(c.dialPatiently)}
+	}
 	return newRecordedWorkload(t, workloadConfig{
 		addrs: c.Addrs(), seed: 1, interval: interval, session: 12 * time.Second, steady: true,
 		segment: 1 << 20, maxPoll: 200, readFrom: kgo.NewOffset().AtStart(),
 		common: append([]kgo.Opt{
 			// These are the pauses of the Java client. franz-go would ask for a new leader only every five seconds.
 			kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
-			kgo.Dialer(c.dialPatiently),
 			kgo.FetchMaxWait(500 * time.Millisecond), kgo.RetryTimeout(time.Minute), kgo.RequestRetries(600), kgo.RecordDeliveryTimeout(2 * time.Minute),
-		}, c.Login...),
+		}, connect...),
 	})
 }
 

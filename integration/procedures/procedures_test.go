@@ -77,6 +77,9 @@ var plays = map[string]struct {
 	"disks.md: merge directories":            {long, playMergeDirectories},
 	"disks.md: go back to release 0.1.0":     {long, playBackToOneDirectory},
 
+	"migrate.md: In place":     {withJava, playInPlace},
+	"migrate.md: By new nodes": {withJava, playNewNodes},
+
 	"operations.md: The admin listener":       {isolated, playAdminListener},
 	"operations.md: Health checks":            {quick, playRestartWithReadyz},
 	"operations.md: Logs":                     {isolated, playLogLevel},
@@ -102,6 +105,12 @@ var notPlayedHere = map[string]string{
 	"cluster.md: change the replication factor": "the same",
 
 	"disks.md: Move replicas": "the play of remove a working disk, which does read its commands",
+
+	"migrate.md: Check":               "the play of In place, which does read its commands",
+	"migrate.md: With systemd":        "the same, with a script in place of systemd",
+	"migrate.md: The way back":        "the same",
+	"migrate.md: With Docker Compose": "nothing: it needs the image of Apache Kafka",
+	"migrate.md: With Kubernetes":     "nothing: it needs Kubernetes",
 
 	"operations.md: add brokers":                                    "TestPods",
 	"operations.md: remove brokers":                                 "TestPods",

@@ -71,6 +71,42 @@ func (cl *Client) ReadSettings(ctx context.Context, broker int32, resources []Re
 	return found, nil
 }
 
+// SettingSource is the value of a setting in one of the layers from which a resource inherits.
+type SettingSource struct {
+	Resource Resource
+	Name     string
+	Value    *string // Nil if the broker hides it.
+	Source   kmsg.ConfigSource
+}
+
+// ReadSettingSources returns all layers of all settings of some resources, as one broker knows them.
+func (cl *Client) ReadSettingSources(ctx context.Context, broker int32, resources []Resource) (found []SettingSource, _ error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeSynonyms = true
+	for _, r := range resources {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: r.Type, ResourceName: r.Name})
+	}
+	resp, err := sendToBroker[*kmsg.DescribeConfigsResponse](ctx, cl, broker, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, described := range resp.Resources {
+		r := Resource{described.ResourceType, described.ResourceName}
+		if err := ErrorFromCode(described.ErrorCode, described.ErrorMessage); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, fmt.Errorf("reading the settings of %s: %w", r, err)
+		}
+		for _, c := range described.Configs {
+			if len(c.ConfigSynonyms) == 0 {
+				found = append(found, SettingSource{r, c.Name, c.Value, c.Source})
+			}
+			for _, s := range c.ConfigSynonyms {
+				found = append(found, SettingSource{r, s.Name, s.Value, s.Source})
+			}
+		}
+	}
+	return found, nil
+}
+
 // SettingChanges has new values by resource and name. A nil value deletes the setting.
 type SettingChanges map[Resource]map[string]*string
 

@@ -273,6 +273,9 @@ func reviewUnknownBrokerSetting(name, value string) (Finding, bool) {
 	if r, ok := removedSettings[name]; ok {
 		return Finding{name, Harmless, "it was taken out of Kafka, and " + r.instead}, !strings.EqualFold(strings.TrimSpace(value), r.same)
 	}
+	if name == "confluent.tier.enable" && !strings.EqualFold(strings.TrimSpace(value), "false") {
+		return Finding{name, Unsafe, "records that are only in Confluent's remote storage cannot be read"}, true
+	}
 	for _, p := range foreignPrefixes {
 		if strings.HasPrefix(name, p.prefix) {
 			return Finding{name, p.severity, p.instead}, true

@@ -90,6 +90,14 @@ func (l VersionLevel) String() string {
 	return "unknown level " + strconv.Itoa(int(l))
 }
 
+// Release returns the release of Kafka that brought the level, such as 4.2, or "" if the level is unknown.
+func (l VersionLevel) Release() string {
+	if l < Level33IV3 || l > NewestLevel {
+		return ""
+	}
+	return l.String()[:3]
+}
+
 // ParseVersionLevel parses a level's name (4.2-IV1), or a release (4.2 or 4.2.0), which means
 // its newest level.
 func ParseVersionLevel(s string) (VersionLevel, bool) {

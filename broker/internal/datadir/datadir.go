@@ -42,8 +42,17 @@ func (d *Dir) Check() (err error) {
 	}
 	defer func() { err = errors.Join(err, reader.Close()) }()
 	meta, err := reader.MetaProperties()
-	if err != nil || d.checkOwner(meta, slog.New(slog.DiscardHandler)) != nil {
-		return nil // Open formats the directory, or reports these errors.
+	if meta.OfZooKeeper && !reader.Has(MetadataDir) {
+		return ranWithZooKeeper(d.Path)
+	}
+	if _, tooNew := errors.AsType[*logstore.FormatTooNewError](err); tooNew {
+		return err
+	}
+	if err != nil {
+		return nil // Open formats the directory, or reports the error.
+	}
+	if err := d.checkOwner(meta, slog.New(slog.DiscardHandler)); err != nil {
+		return err // Open would find it too, but only after it has created the lock file.
 	}
 	d.Meta = meta
 	content, err := d.inspect(reader)
@@ -53,6 +62,9 @@ func (d *Dir) Check() (err error) {
 	}
 	if b, ok := content.metadata.image().Broker(meta.NodeID); ok {
 		d.Set.PreviousIDs, d.Set.PreviousEpoch = b.Dirs, b.Epoch
+	}
+	if d.preview || content.isFromKafka() {
+		d.Survey = content.survey()
 	}
 	d.Findings, err = content.check()
 	return err

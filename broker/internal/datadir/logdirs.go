@@ -34,6 +34,9 @@ func (d *Dir) checkAllEmpty() (err error) {
 			var meta logstore.MetaProperties
 			if meta, err = d.readMeta(o.Path); err == nil {
 				err = notFormatted(d.Path, meta.ClusterID)
+				if meta.OfZooKeeper {
+					err = ranWithZooKeeper(o.Path)
+				}
 			} else if errors.Is(err, fs.ErrNotExist) {
 				err = d.checkNoUnrelatedFiles(o.Path)
 			}
@@ -123,11 +126,15 @@ func isMistake(err error) bool {
 	_, misplaced := errors.AsType[*MisplacedError](err)
 	_, locked := errors.AsType[*logstore.DirLockedError](err)
 	_, tooNew := errors.AsType[*logstore.FormatTooNewError](err)
-	return foreign || misplaced || locked || tooNew
+	_, zooKeeper := errors.AsType[*ZooKeeperError](err)
+	return foreign || misplaced || locked || tooNew || zooKeeper
 }
 
 // checkSibling checks that a formatted directory belongs to the same node as that of the metadata log.
 func (d *directory) checkSibling(path string, meta logstore.MetaProperties, reader *logstore.DirReader) error {
+	if meta.OfZooKeeper && d.log.Highest == 0 {
+		return ranWithZooKeeper(path)
+	}
 	if err := checkSameNode(path, meta, d.Meta); err != nil {
 		return err
 	}

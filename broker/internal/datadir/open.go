@@ -42,6 +42,9 @@ type Dir struct {
 	Findings Findings                // Set by Check.
 	Meta     logstore.MetaProperties // Set by Open, and by Check if the directory is formatted.
 	Store    *logstore.Store         // Set by Open.
+	Survey   *Survey                 // Set by Preview, and by Check if Apache Kafka ran here last. Open drops it.
+
+	preview bool
 }
 
 // New returns a Dir. It touches no file.
@@ -105,6 +108,7 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(
 	if _, err := d.NeedsFormat(); err != nil {
 		return err
 	}
+	d.Survey = nil
 	opts := d.Settings.Log.Store
 	opts.Dir = d.Path
 	opts.FS, opts.Logger, opts.Metrics, opts.SkippedSince = d.FS, d.Logger, logstore.NewMetrics(metrics), skippedSince

@@ -17,6 +17,27 @@ const (
 	zkPreMigration = 2
 )
 
+// LeaveZooKeeper says what a cluster with ZooKeeper must do before Moldau can take over its data.
+const LeaveZooKeeper = "first finish the migration to KRaft with Apache Kafka 3.9 (docs/guide/migrate.md)"
+
+// A ZooKeeperError means that ZooKeeper still holds metadata of the cluster.
+type ZooKeeperError struct{ Dir, Reason string }
+
+func (e *ZooKeeperError) Error() string {
+	return fmt.Sprintf("data directory %s %s; %s", e.Dir, e.Reason, LeaveZooKeeper)
+}
+
+// ranWithZooKeeper is for a directory that has a meta.properties of version 0 and no metadata log. The version alone
+// proves nothing, because it can outlive a migration.
+func ranWithZooKeeper(dir string) error {
+	return &ZooKeeperError{dir, "belongs to a broker that keeps its metadata in ZooKeeper, so its topics would be lost"}
+}
+
+// An UnsupportedError means that the metadata has a feature level or a record of another release.
+type UnsupportedError struct{ error }
+
+func (e *UnsupportedError) Unwrap() error { return e.error }
+
 // TieredError means that the cluster has a topic with tiered storage.
 type TieredError struct{ Topic string }
 
@@ -26,8 +47,13 @@ func (e *TieredError) Error() string {
 		"or first turn tiered storage off for all topics", e.Topic)
 }
 
+// IsTiered reports whether the settings of a topic turn on Apache Kafka's tiered storage.
+func IsTiered(settings map[string]string) bool {
+	return strings.EqualFold(strings.TrimSpace(settings["remote.storage.enable"]), "true")
+}
+
 func isTiered(im *controller.Image, topic string) bool {
-	return strings.EqualFold(strings.TrimSpace(im.ResourceConfig(controller.KindTopic, topic)["remote.storage.enable"]), "true")
+	return IsTiered(im.ResourceConfig(controller.KindTopic, topic))
 }
 
 // CheckNoTieredTopic returns a *TieredError if any topic has tiered storage.
@@ -64,10 +90,10 @@ func CheckNoTieredReplica(im *controller.Image, broker int32) error {
 // checkSupported returns an error if the directory needs a feature that this release lacks.
 func (d *directory) checkSupported() error {
 	if err := d.metadata.unsupported; err != nil {
-		return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", d.metadataPath(), err)
+		return &UnsupportedError{fmt.Errorf("metadata log %s: %w; the broker cannot go on without it, so run the release that wrote it", d.metadataPath(), err)}
 	}
 	if s := d.metadata.zkMigration; s == zkMigration || s == zkPreMigration {
-		return fmt.Errorf("metadata log %s belongs to a cluster that is migrating from ZooKeeper; finish the migration with Apache Kafka 3.9", d.metadataPath())
+		return &ZooKeeperError{d.Path, "belongs to a cluster that is migrating from ZooKeeper"}
 	}
 	if d.Settings.Roles.Controller && d.metadata.builder.IsEmpty() {
 		if err := d.checkBootstrapRecords(); err != nil {
@@ -95,7 +121,7 @@ func (d *directory) checkBootstrapRecords() error {
 			continue
 		}
 		if err := trial.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(r, 0)}); err != nil {
-			return fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Path, err)
+			return &UnsupportedError{fmt.Errorf("data directory %s was formatted for another release: %w, or empty the directory and format it again", d.Path, err)}
 		}
 	}
 	return nil

@@ -31,6 +31,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
+	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -183,6 +184,11 @@ func (n *Node) openDataDir(ctx context.Context) error {
 	n.set(admin.Starting, "opening the data directory")
 	if err := n.dir.Check(); err != nil {
 		return err
+	}
+	if n.dir.Survey != nil {
+		if err := migration.CheckStart(n.dir); err != nil {
+			return err
+		}
 	}
 	if n.dir.Findings.OnlyVoter { // Before the quorum runs, because a leader with the same cluster id could overwrite this log.
 		if err := n.prober.CheckNoSecondCluster(ctx, n.dir.Meta.ClusterID); err != nil {

@@ -18,6 +18,11 @@ type listenerSettings struct {
 	static, dynamic map[string]string
 }
 
+// Settings returns a function that looks up a setting of the listener, or its default.
+func (l Listener) Settings(static map[string]string) func(name string) string {
+	return listenerSettings{Listener: l, static: static}.getOrDefault
+}
+
 func (s listenerSettings) withMechanism(name string) listenerSettings {
 	s.mechanism = name
 	return s

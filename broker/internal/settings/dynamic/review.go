@@ -58,7 +58,7 @@ type Watcher struct {
 func (w *Watcher) CheckAtStart(im *controller.Image) error {
 	for r := range im.ConfigResources() {
 		if err := config.RefuseUnsafe(w.review(im, r), w.Static[config.AcceptUnsupported]); err != nil {
-			return fmt.Errorf("the metadata log has dynamic settings for %s (kafka-configs shows and deletes them): %w", describe(r), err)
+			return fmt.Errorf("the metadata log has dynamic settings for %s (kafka-configs shows and deletes them): %w", Describe(r), err)
 		}
 	}
 	w.Observe(im)
@@ -99,7 +99,7 @@ func (w *Watcher) Observe(im *controller.Image) {
 }
 
 func (w *Watcher) log(f config.Finding, holders []controller.ConfigResource) {
-	of := describe(holders[0])
+	of := Describe(holders[0])
 	if len(holders) > 1 {
 		of += fmt.Sprintf(" and %d more", len(holders)-1)
 	}
@@ -112,7 +112,7 @@ func (w *Watcher) log(f config.Finding, holders []controller.ConfigResource) {
 }
 
 // review returns the findings for the settings of one resource, sorted by name.
-func (w *Watcher) review(im *controller.Image, r controller.ConfigResource) (findings []config.Finding) {
+func (w *Watcher) review(im *controller.Image, r controller.ConfigResource) []config.Finding {
 	if r.Kind == controller.KindBroker && r.Name != "" && r.Name != strconv.Itoa(int(w.NodeID)) {
 		return nil
 	}
@@ -120,19 +120,26 @@ func (w *Watcher) review(im *controller.Image, r controller.ConfigResource) (fin
 	if r.Kind == controller.KindBroker && w.Applied != nil {
 		static = w.Applied(im.ResourceConfig(r.Kind, strconv.Itoa(int(w.NodeID))))
 	}
+	if _, collects := set["metrics"]; r.Kind == controller.KindClientMetrics && collects && w.NoTelemetry {
+		return []config.Finding{{Name: "metrics", Instead: "clients are not asked for metrics, because " + config.AdminListener + " is not set"}}
+	}
+	return Review(r.Kind, set, static)
+}
+
+// Review returns the findings for the dynamic settings of one broker, topic or group, sorted by name. static has the
+// settings of the node.
+func Review(kind controller.ConfigResourceType, set, static map[string]string) (findings []config.Finding) {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		var f config.Finding
 		var found bool
-		switch r.Kind {
+		switch kind {
 		case controller.KindBroker:
 			f, found = config.ReviewDynamicBrokerSetting(name, set[name], static)
 		case controller.KindTopic:
 			f, found = config.ReviewTopicSetting(name, set[name])
 		case controller.KindGroup:
 			f, found = config.ReviewGroupSetting(name, set[name])
-		case controller.KindClientMetrics:
-			f = config.Finding{Name: name, Instead: "clients are not asked for metrics, because " + config.AdminListener + " is not set"}
-			found = w.NoTelemetry && name == "metrics"
+		case controller.KindClientMetrics: // They work if the node collects metrics.
 		}
 		if found {
 			findings = append(findings, f)
@@ -141,7 +148,8 @@ func (w *Watcher) review(im *controller.Image, r controller.ConfigResource) (fin
 	return findings
 }
 
-func describe(r controller.ConfigResource) string {
+// Describe names a resource for a person.
+func Describe(r controller.ConfigResource) string {
 	switch {
 	case r.Kind == controller.KindTopic:
 		return "topic " + r.Name

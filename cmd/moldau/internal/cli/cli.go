@@ -6,7 +6,7 @@
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
-// setting does not exist, 4 a cluster only looks well.
+// setting does not exist, 4 a cluster only looks well, 5 something stops a move from or to Apache Kafka.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
 // kafkatools.
@@ -35,6 +35,7 @@ const (
 	ExitUsage    = 2
 	ExitNotThere = 3
 	ExitAtRisk   = 4
+	ExitStopped  = 5
 )
 
 // UsageError means that the command line is wrong.
@@ -66,8 +67,11 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
 		return ExitNotThere
 	}
-	if errors.Is(err, errOnlyLooksWell) {
+	if errors.Is(err, errOnlyLooksWell) || errors.Is(err, errDiffers) {
 		return ExitAtRisk
+	}
+	if errors.Is(err, errMoveStopped) {
+		return ExitStopped
 	}
 	return ExitFailed
 }
@@ -89,13 +93,18 @@ func Commands() []*cobra.Command {
 		configsCommand(a), usersCommand(a), clusterCommand(a), doctorCommand(a),
 	}
 	for _, c := range cmds {
-		flags := c.PersistentFlags()
-		flags.StringVarP(&a.bootstrap, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
-		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
-		a.security.registerFlags(c)
-		acceptKafkaFlags(c)
+		a.addConnectionFlags(c)
 	}
 	return append(cmds, schemasCommand(), listSettingsCommand(a), dumpLogCommand(), testAPICommand())
+}
+
+// addConnectionFlags adds the flags that say how c and its subcommands reach a cluster.
+func (a *app) addConnectionFlags(c *cobra.Command) {
+	flags := c.PersistentFlags()
+	flags.StringVarP(&a.bootstrap, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
+	flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
+	a.security.registerFlags(c)
+	acceptKafkaFlags(c)
 }
 
 // addFormatFlag adds the flag --format.

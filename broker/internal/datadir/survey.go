@@ -1,0 +1,67 @@
+package datadir
+
+import (
+	"path/filepath"
+	"regexp"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// Survey is what package migration needs to know of the directories.
+type Survey struct {
+	Metadata     *controller.Image // As far as it can be read.
+	KRaftVersion int16
+
+	// Only Preview fills in the rest, because that reads a file of each partition.
+	OldFormats []string // The partitions that begin with a message of format 0 or 1.
+	Strangers  []string // The paths of folders whose names are not those of partitions.
+}
+
+// Preview returns the error with which a start would refuse the directories, and whether it would format them. It
+// changes no file. d is never nil, and has a Survey if the metadata log was read.
+func Preview(o Options) (d *Dir, empty bool, err error) {
+	d = New(o)
+	d.preview = true
+	if empty, err = d.NeedsFormat(); empty || err != nil {
+		return d, empty, err
+	}
+	if err = d.Check(); err == nil {
+		_, err = d.readMeta(d.Path) // Check leaves this error to Open.
+	}
+	return d, false, err
+}
+
+// isFromKafka reports whether Apache Kafka has written the metadata log last. Only Moldau records the synced end,
+// and after its clean stop that is the end.
+func (d *directory) isFromKafka() bool {
+	l := d.log
+	return l.End > 0 && (l.SyncedEnd < 0 || l.SyncedEnd < l.End && d.reader.WasCleanShutdown())
+}
+
+// kafkaFolder matches the folders that Apache Kafka accepts in a directory of log.dirs.
+const kafkaFolder = `^(.+-\d+(\..*-(delete|future|stray))?|remote-log-index-cache)$`
+
+func (d *directory) survey() *Survey {
+	s := &Survey{Metadata: d.metadata.image()}
+	if d.log.Voters != nil {
+		s.KRaftVersion = 1
+	}
+	if !d.preview {
+		return s
+	}
+	for _, p := range d.partitions {
+		if p.reader.BeginsWithOldMessage(p.FoundDir) {
+			s.OldFormats = append(s.OldFormats, p.Name)
+		}
+	}
+	accepted := regexp.MustCompile(kafkaFolder)
+	for _, o := range d.Set.Online() {
+		entries, _ := d.FS.ReadDir(o.Path) // inspect has just listed it.
+		for _, e := range entries {
+			if e.IsDir() && !accepted.MatchString(e.Name()) {
+				s.Strangers = append(s.Strangers, filepath.Join(o.Path, e.Name()))
+			}
+		}
+	}
+	return s
+}

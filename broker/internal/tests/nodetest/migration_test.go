@@ -1,0 +1,176 @@
+package nodetest
+
+import (
+	"archive/zip"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/migration"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// TestDirectoriesOfOlderKafka starts a node on the directory of each release of Apache Kafka that
+// TestDirectoriesOfApacheKafka lacks. TestWriteDirectoryOfKafka in integration/cluster makes an archive.
+func TestDirectoriesOfOlderKafka(t *testing.T) {
+	archives, err := filepath.Glob("testdata/kafka-*.zip")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no archives: %v", err)
+	}
+	for _, path := range archives {
+		t.Run(filepath.Base(path), func(t *testing.T) {
+			archive, err := zip.OpenReader(path)
+			mustSucceed(t, err)
+			defer archive.Close()
+			synctest.Test(t, func(t *testing.T) {
+				// The clock continues where the archive ends, so that the transaction has not expired.
+				time.Sleep(time.Until(slices.MaxFunc(archive.File, func(a, b *zip.File) int { return a.Modified.Compare(b.Modified) }).Modified))
+				n := newTestCluster(t)
+				n.disks[1] = copyToMemory(t, archive, "data")
+				maps.Copy(n.extra, map[string]string{
+					"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+					"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "controller.quorum.voters": "1@node-1:9093",
+				})
+				var r migration.Report
+				r.CheckDirs(n.disks[1], []string{"/data"})
+				if found := describeFindings(&r); r.Count(migration.Stops) > 0 || strings.Contains(found, "kafka-3") != strings.Contains(path, "kafka-3.") {
+					t.Errorf("the check has found:\n%s", found)
+				}
+				node := n.launch(1, "broker,controller")
+				n.awaitReady(1)
+				n.checkStateOfOlderKafka()
+				if log := node.log.String(); strings.Contains(log, "level=ERROR") || !strings.Contains(log, "takes over the data of Apache Kafka") {
+					t.Errorf("the log is:\n%s", log)
+				}
+				n.stopNode(1)
+				node = n.launch(1, "broker,controller")
+				if n.awaitReady(1); strings.Contains(node.log.String(), "takes over") {
+					t.Error("an ordinary start has run the check")
+				}
+			})
+		})
+	}
+}
+
+func (n *testCluster) checkStateOfOlderKafka() {
+	t, ctx, admin := n.t, n.t.Context(), n.admin(1)
+	offsets, err := admin.FetchOffsets(ctx, "classic")
+	if o, _ := offsets.Lookup("orders", 0); err != nil || o.At != 1 {
+		t.Errorf("the group has the offsets %v, %v", offsets, err)
+	}
+	acls, err := admin.DescribeACLs(ctx, kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
+	if err != nil || len(acls) != 1 || len(acls[0].Described) != 1 {
+		t.Errorf("the ACLs are %+v, %v", acls, err)
+	}
+	produceValue(t, n.client(1), "orders", "3")
+	open, err := admin.DescribeTransactions(ctx, "seller")
+	mustSucceed(t, err)
+	commit := &kmsg.EndTxnRequest{TransactionalID: "seller", ProducerID: open["seller"].ProducerID, ProducerEpoch: open["seller"].ProducerEpoch, Commit: true}
+	mustSucceed(t, kerr.ErrorForCode(mustRequest[*kmsg.EndTxnResponse](t, n.client(1), commit).ErrorCode))
+	if got, err := n.readUntilQuiet("orders", kgo.FetchIsolationLevel(kgo.ReadCommitted())); err != nil || strings.Join(got, " ") != "0 2 3" {
+		t.Errorf("the committed records are %v, %v", got, err)
+	}
+}
+
+func describeFindings(r *migration.Report) (text string) {
+	for _, f := range r.Findings() {
+		text += string(f.Level) + " " + string(f.Kind) + " " + f.String() + "\n"
+	}
+	return text
+}
+
+// TestCheckAndStartAgree gives a directory of Apache Kafka each thing that the check looks for there. The start must be
+// refused exactly if a finding stops the move, and neither may change a byte then.
+func TestCheckAndStartAgree(t *testing.T) {
+	appending := func(r metadata.Record) func(*testing.T, *vfs.MemFS) {
+		return func(t *testing.T, disk *vfs.MemFS) { appendMetadata(t, disk, encodeNewest(r)) }
+	}
+	setting := func(kind controller.ConfigResourceType, of, name, value string) func(*testing.T, *vfs.MemFS) {
+		return appending(&metadata.ConfigRecord{ResourceType: int8(kind), ResourceName: of, Name: name, Value: &value})
+	}
+	writing := func(path, content string) func(*testing.T, *vfs.MemFS) {
+		return func(t *testing.T, disk *vfs.MemFS) {
+			mustSucceed(t, disk.MkdirAll(filepath.Dir(path), 0o755), vfs.WriteFileAtomic(disk, path, []byte(content)))
+		}
+	}
+	oldFormats, err := os.ReadFile("../../../../logstore/testdata/old-formats/00000000000000000000.log")
+	mustSucceed(t, err)
+	const ofZooKeeper = "version=0\nbroker.id=7\ncluster.id=old\n"
+	for name, c := range map[string]struct {
+		change   func(*testing.T, *vfs.MemFS)
+		settings map[string]string
+		to       string
+		want     string
+	}{
+		"a newer Kafka":            {change: appending(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 99}), want: "stops feature /data"},
+		"a newer meta.properties":  {change: writing("/data/meta.properties", "version=2\n"), want: "stops feature /data"},
+		"an unfinished migration":  {change: appending(&metadata.ZkMigrationStateRecord{State: 1}), want: "stops zookeeper /data"},
+		"a tiered topic":           {change: setting(controller.KindTopic, "last", "remote.storage.enable", "true"), want: "stops tiered topic last"},
+		"a dynamic setting":        {change: setting(controller.KindBroker, "1", "ssl.client.auth", "required"), want: "stops setting broker 1"},
+		"another broker's setting": {change: setting(controller.KindBroker, "2", "ssl.client.auth", "required"), want: "differs single-replica"},
+		"a topic's old setting":    {change: setting(controller.KindTopic, "last", "message.timestamp.difference.max.ms", "5"), want: "differs setting topic last"},
+		"old records":              {change: writing("/data/last-0/00000000000000000000.log", string(oldFormats)), want: "note old-format partition last-0"},
+		"another node's directory": {settings: map[string]string{"node.id": "2"}, want: "stops directory /data: data directory /data has the node id 1"},
+		"a disk that is missing":   {settings: map[string]string{"log.dirs": "/data,/gone"}, want: "stops directory /gone"},
+		"an authorizer plugin":     {settings: map[string]string{"authorizer.class.name": "org.example.Authorizer"}, want: "stops plugin the settings"},
+		"a process that runs": {want: "stops running /data", change: func(t *testing.T, disk *vfs.MemFS) {
+			_, err := disk.Lock("/data/.lock")
+			mustSucceed(t, err)
+		}},
+		"ZooKeeper": {want: "stops zookeeper /data", change: func(t *testing.T, disk *vfs.MemFS) {
+			mustSucceed(t, disk.RemoveAll(metadataPath))
+			writing("/data/meta.properties", ofZooKeeper)(t, disk)
+		}},
+		"ZooKeeper beside a new metadata.log.dir": {
+			change: writing("/data/meta.properties", ofZooKeeper), settings: map[string]string{"log.dirs": "/data", "metadata.log.dir": "/new"}, want: "stops zookeeper",
+		},
+		"no data":               {settings: map[string]string{"log.dirs": "/typo"}, want: "differs directory /typo: it has no data"},
+		"back, small segments":  {to: "kafka", change: setting(controller.KindTopic, "last", "segment.bytes", "100000"), want: "stops setting topic last"},
+		"back, a stray folder":  {to: "kafka", change: writing("/data/last-0.bak/x", ""), want: "stops directory /data/last-0.bak"},
+		"back, a higher level":  {to: "kafka-4.2", want: "stops feature the cluster: metadata.version is at level 33"},
+		"back, changing voters": {to: "kafka-3.8", want: "stops feature the cluster: kraft.version is at level 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := fillNode(t).stopped
+				mustSucceed(t, disk.Remove(syncedEndPath), disk.Remove("/data/.lock")) // Apache Kafka leaves neither.
+				if c.change != nil {
+					c.change(t, disk)
+				}
+				before, cfg := readTree(t, disk, "/"), memConfig(disk, c.settings)
+				node := migration.Node{Settings: map[string]string{"log.dirs": "/data"}, FS: disk}
+				maps.Copy(node.Settings, cfg.Settings)
+				var r migration.Report
+				r.To, _ = migration.ParseTarget(c.to)
+				if r.CheckNode(node); !strings.Contains(describeFindings(&r), c.want) {
+					t.Errorf("no %q in:\n%s", c.want, describeFindings(&r))
+				}
+				if c.to == "" {
+					_, err := tryStartBroker(t, disk, c.settings)
+					if (err != nil) != (r.Count(migration.Stops) > 0) {
+						t.Errorf("the start has returned %v, but the check has found:\n%s", err, describeFindings(&r))
+					}
+					if err == nil {
+						return
+					}
+				}
+				if diff := cmp.Diff(before, readTree(t, disk, "/")); diff != "" {
+					t.Errorf("files have changed:\n%s", diff)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/broker/migration"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// errMoveStopped is the error of a check that has found something that stops the move.
+var errMoveStopped = errors.New("the move is not possible yet")
+
+// NodeFlags reads the settings of a node as `moldau serve` does.
+type NodeFlags interface {
+	// Define defines the flags, and sets the command's Args to take the name of a settings file.
+	Define(cmd *cobra.Command)
+	// Load returns the node that the command line names, and adds the findings about its environment. It returns
+	// nil if the command line names none.
+	Load(r *migration.Report) (*migration.Node, error)
+}
+
+// MigrateCommand returns `moldau migrate`.
+func MigrateCommand(node NodeFlags) *cobra.Command { return migrateCommand(&app{}, node) }
+
+func migrateCommand(a *app, node NodeFlags) *cobra.Command {
+	c := newParentCommand("migrate", "Move a cluster from Apache Kafka to Moldau, or back", migrateCheckCommand(a, node), migrateStatusCommand(a))
+	c.Long = "Check and follow a move from Apache Kafka to Moldau, or back. These commands change nothing.\nSee docs/guide/migrate.md."
+	a.addConnectionFlags(c)
+	return c
+}
+
+// addTargetFlag adds the flag --to, and returns the function that parses it.
+func addTargetFlag(c *cobra.Command) func() (migration.Target, error) {
+	text := c.Flags().String("to", "moldau", "where the cluster goes: `moldau`, kafka, or a release such as kafka-3.9")
+	return func() (migration.Target, error) {
+		to, err := migration.ParseTarget(*text)
+		if err != nil {
+			err = usageErrorf("--to %s: %w", *text, err)
+		}
+		return to, err
+	}
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+func migrateCheckCommand(a *app, node NodeFlags) *cobra.Command {
+	c := &cobra.Command{
+		Use: "check [server.properties | DIRECTORY...]", Short: "List what stops a move, and what will differ",
+		Long: "List what stops a move, what will differ afterwards, and what to do about each.\n\n" +
+			"  moldau migrate check -b HOST:PORT                    a running cluster\n" +
+			"  moldau migrate check server.properties               a stopped node: settings, keystores, data\n" +
+			"  moldau migrate check server.properties -b HOST:PORT  a running node, and its cluster\n" +
+			"  moldau migrate check DIRECTORY...                    all data directories of one stopped node\n\n" +
+			"Run it with the user and the variables of the node. In a container, use --from-environment.\n\n" +
+			"The exit code is 0 if nothing stops the move, 5 if something does, and 1 if the check has failed.\n" +
+			"With --strict it is 4 if something differs.",
+	}
+	node.Define(c)
+	takeFile := c.Args
+	c.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && !slices.ContainsFunc(args, func(path string) bool { return !isDir(path) }) {
+			return nil
+		}
+		return takeFile(cmd, args)
+	}
+	target, strict := addTargetFlag(c), c.Flags().Bool("strict", false, "also fail if something differs")
+	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		var r migration.Report
+		if r.To, err = target(); err != nil {
+			return err
+		}
+		if err := a.checkMove(cmd, &r, node, args); err != nil {
+			return err
+		}
+		if err := a.printReport(cmd.OutOrStdout(), &r); err != nil {
+			return err
+		}
+		switch {
+		case r.Count(migration.Stops) > 0:
+			return errMoveStopped
+		case *strict && r.Count(migration.Differs) > 0:
+			return errDiffers
+		}
+		return nil
+	}
+	return a.addFormatFlag(c)
+}
+
+// errDiffers is the error of a check with --strict that has found differences.
+var errDiffers = errors.New("the cluster would behave differently")
+
+func (a *app) checkMove(cmd *cobra.Command, r *migration.Report, flags NodeFlags, args []string) error {
+	if a.format != "table" && a.format != "json" {
+		return usageErrorf("--format %s: use table or json", a.format)
+	}
+	askCluster := cmd.Flags().Changed("bootstrap-server")
+	node, err := flags.Load(r)
+	switch dirs := len(args) > 0 && isDir(args[0]); {
+	case err != nil:
+		return err
+	case dirs && node != nil:
+		return usageErrorf("name either directories or settings; see %s --help", cmd.CommandPath())
+	case dirs:
+		r.CheckDirs(vfs.OS, args)
+	case node != nil:
+		node.SkipData = askCluster
+		r.CheckNode(*node)
+	case !askCluster:
+		return usageErrorf("name a cluster with --bootstrap-server, a server.properties or data directories; see %s --help", cmd.CommandPath())
+	}
+	if !askCluster {
+		return nil
+	}
+	return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+		c, err := readCluster(ctx, cl, r)
+		if err == nil {
+			r.CheckCluster(c)
+		}
+		return err
+	})
+}
+
+func (a *app) printReport(w io.Writer, r *migration.Report) error {
+	stops, differs := r.Count(migration.Stops), r.Count(migration.Differs)
+	if a.format == "json" {
+		return writeJSON(w, map[string]any{"to": r.To.String(), "stops": stops, "differs": differs, "findings": r.Findings()})
+	}
+	var text strings.Builder
+	for _, f := range r.Findings() {
+		fmt.Fprintf(&text, "%s [%s] %s\n    %s\n", strings.ToUpper(string(f.Level)), f.Kind, f.Places(), f.What)
+		if f.Do != "" {
+			fmt.Fprintf(&text, "    to do: %s\n", f.Do)
+		}
+		text.WriteString("\n")
+	}
+	fmt.Fprintf(&text, "to %s: %d stop the move, %d will differ\n", r.To, stops, differs)
+	_, err := w.Write(appendForTerminal(nil, []byte(text.String())))
+	return err
+}
