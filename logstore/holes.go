@@ -8,11 +8,12 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // This file finds holes while the log is open, and keeps readers from passing them unawares.
 // loadholes.go finds them at startup, lostmarkers.go ends the transactions whose markers they held, and
-// aside.go prepares the log for being copied again.
+// patch.go fills holes with the batches of other replicas.
 
 // errNewHole makes a reader begin again, because it has found a hole in what it was about to return.
 var errNewHole = errors.New("a hole was found")
@@ -247,6 +248,13 @@ func (l *Log) SkipDamage(from, to int64) error {
 		return err
 	}
 	st := l.state.Load()
+	if holes := l.Holes(); len(holes) > 0 && holes[len(holes)-1].To == st.end.Offset && st.end.Offset <= to {
+		// Only a sealed segment can grow by the batch that must end the log.
+		if err := l.sealActiveSegmentLocked(); err != nil {
+			return l.wrapIOError("roll", err)
+		}
+		st = l.state.Load()
+	}
 	for i, seg := range st.segments {
 		for _, h := range slices.Clone(seg.Holes()) {
 			if h.Skipped || max(h.From, from) >= min(h.To, to) {
@@ -264,17 +272,37 @@ func (l *Log) SkipDamage(from, to int64) error {
 				return err
 			}
 			if err == nil {
-				l.writer.touched = true
+				l.writer.touched, l.writer.patched = true, false
 				l.rewrites.Add(1)
-				err = seg.SkipHole(h, markers)
+				err = seg.SkipHole(h, l.withEndOfLog(markers, st, h))
 			}
 			if err != nil {
 				return l.wrapIOError("skip damage", err)
 			}
+			l.lost.Store(new(append(l.Lost(), h)))
 			l.logger.LogAttrs(context.Background(), slog.LevelError,
 				"records lost: they are damaged and no other replica has them, so readers skip them; only a backup can bring them back",
-				append(holeAttrs(seg, h), slog.Int("markers_rewritten", len(markers)))...)
+				append(holeAttrs(seg, h), slog.String("topic", l.topic), slog.Int("partition", int(l.partition)), slog.Int("markers_rewritten", len(markers)))...)
 		}
 	}
 	return nil
+}
+
+// withEndOfLog adds an empty batch to the markers of a hole that ends the log. Followers and consumers fetch from the
+// end of their last batch, so without it they would stay behind until the next append. With min.insync.replicas above
+// one, that append might never come.
+func (l *Log) withEndOfLog(markers []batch.Batch, st *logState, h segment.Hole) []batch.Batch {
+	if n := len(markers); h.To != st.end.Offset || n > 0 && markers[n-1].NextOffset() == h.To {
+		return markers
+	}
+	return append(markers, batch.NewEmptyBatch(batch.DefaultHeaderFields(h.To-1, l.EpochForOffset(h.To-1)), 0, batch.NoTimestamp))
+}
+
+// Lost returns the holes that SkipDamage has given up since the log was opened, unless retention has passed them.
+func (l *Log) Lost() []Hole {
+	lost := l.lost.Load()
+	if lost == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(*lost), func(h Hole) bool { return h.To <= l.StartOffset() })
 }

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -354,50 +352,8 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 		_, err := f.WriteAt([]byte{3}, 9) // The producer id.
 		return err
 	})
-	if found, err := l.AbortedTxns(0, 3); !errors.Is(err, errAbortSum) || l.Err() == nil {
+	if found, err := l.AbortedTxns(0, 3); !errors.Is(err, errAbortSum) || !l.NeedsRewrite() {
 		t.Errorf("got %v, %v", found, err)
-	}
-}
-
-// TestCopyKeepsWhatTheLeaderLacks damages two replicas in different places. The follower must end up with
-// all records.
-func TestCopyKeepsWhatTheLeaderLacks(t *testing.T) {
-	stopped := newStoppedLog(t, false)
-	open := func(f fetchedBatch) *Log {
-		_, l := stopped.open(t, f.segment, func(b []byte) []byte { b[f.position+30] ^= 1; return b })
-		if _, err := l.Read(f.base, 1, l.EndPosition(), true); l.Damage() == nil {
-			t.Fatalf("damage at %d is not found: %v", f.base, err)
-		}
-		return l
-	}
-	inner := stopped.batches[:len(stopped.batches)-1]
-	for i, own := range inner {
-		for j, other := range inner {
-			if i == j || (i+j)%3 != 0 {
-				continue
-			}
-			follower, leader := open(own), open(other)
-			if err := follower.SetAsideDamage(); err != nil || follower.Damage() != nil || follower.EndPosition().Offset > own.base {
-				t.Fatalf("%v; the log ends at %d", err, follower.EndPosition().Offset)
-			}
-			if err := copyLog(t, leader, follower); err != nil {
-				if err := errors.Join(follower.DeleteFilesAside(false), follower.AppendFromAside(t0, 3), copyLog(t, leader, follower)); err != nil {
-					t.Fatalf("damage at %d and %d: %v", own.base, other.base, err)
-				}
-			}
-			if diff := cmp.Diff(stopped.batches, readValidBatches(t, follower), cmp.Comparer(func(a, b fetchedBatch) bool {
-				return a.bytes == b.bytes && a.aborted == b.aborted
-			})); diff != "" {
-				t.Fatalf("damage at %d and %d: the copy differs", own.base, other.base)
-			}
-			if err := follower.DeleteFilesAside(true); err != nil {
-				t.Fatal(err)
-			}
-			files, _, _ := listFiles(follower.fs, follower.Dir())
-			if names := strings.Join(slices.Sorted(maps.Keys(files)), " "); strings.Contains(names, asideSuffix) {
-				t.Fatalf("files are left: %s", names)
-			}
-		}
 	}
 }
 

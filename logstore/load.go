@@ -32,7 +32,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 		return err
 	}
 	l.writer.snapshots = found.snapshots
-	l.setAsideFiles(found.aside)
+	l.expireDamagedBytes(found.files)
 	l.onDisk.Store(true)
 	l.writer.touched = true // Loading may write files.
 	l.requestFlushCheck()
@@ -40,6 +40,10 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	segs := found.openSegments(l, now)
 	list, complete := l.readSegmentList(found.files)
 	known.wrongSums = findWrongAbortSums(segs, list)
+	resumed, err := l.resumeInterruptedPatch(segs, found.files, known)
+	if err != nil {
+		return err
+	}
 	if complete && !clean && l.config.Load().Compact { // After a clean stop, the manifest tells.
 		known.listed = list
 	}
@@ -87,6 +91,11 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.updateAndPublishState(func(s *logState) { *s = *st })
+	if resumed {
+		if err := l.endPatchIntent(); err != nil {
+			return err
+		}
+	}
 	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
 	}
@@ -99,7 +108,6 @@ type logDirListing struct {
 	segments  map[int64]segment.FileSizes
 	bases     []int64 // Base offsets of the segments, ascending.
 	snapshots []int64 // Offsets of the producer snapshots, ascending.
-	aside     []int64 // Base offsets of the segments that are set aside, ascending.
 }
 
 // listDirectory lists the log's files. It also cleans up after an interrupted compaction and
@@ -135,10 +143,6 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 			f.snapshots = append(f.snapshots, base)
 			continue
 		}
-		if kind == asideSuffix {
-			f.aside = append(f.aside, base)
-			continue
-		}
 		files, known := f.segments[base]
 		if !known {
 			files = segment.FileSizes{Log: -1, Index: -1, TimeIndex: -1, TxnIndex: -1}
@@ -162,7 +166,6 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 	}
 	slices.Sort(f.bases)
 	slices.Sort(f.snapshots)
-	slices.Sort(f.aside)
 	return orphans
 }
 

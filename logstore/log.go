@@ -52,8 +52,9 @@ type Log struct {
 	moving   atomic.Bool  // A Move copies the files, so compaction must leave them alone.
 	rewrites atomic.Int64 // How often batches were changed in place or compacted; see rewriteCount.
 
-	doubtfulEnd *int64      // Set by the start if the last batch may have a damaged offset; see CheckEnd.
-	hasAside    atomic.Bool // writer.aside is not empty.
+	doubtfulEnd *int64                 // Set by the start if the last batch may have a damaged offset; see CheckEnd.
+	faulty      atomic.Bool            // A segment has needed a rewrite; see NeedsRewrite.
+	lost        atomic.Pointer[[]Hole] // See Lost.
 	// scanned is the highest leader epoch that a scan at the start has read, with an offset of its segment. Readers
 	// trust scanned batches, and the epoch file may lack a damaged epoch, so CheckEnd needs it.
 	scanned checkpoint.EpochEntry
@@ -65,11 +66,11 @@ type Log struct {
 
 		retired   []*segment.Segment // Removed by retention, but their files still exist.
 		snapshots []int64            // Offsets of the producer snapshots on disk, ascending.
-		aside     []int64            // Base offsets of the segments that are set aside, ascending; see aside.go.
 		lostEnd   *lostBatches       // What is known about batches that the start found missing at the end.
 		noRoom    segment.Hole       // The hole that SkipDamage has refused; each read at it asks again.
 		jitter    time.Duration
 		touched   bool // The files have changed since the last clean shutdown.
+		patched   bool // A Patch has begun, and none was installed since.
 		refused   bool // The last write failed, for example because the disk was full.
 		// tail is the offset after the last batch on disk. It can be below the log end offset,
 		// because a truncation in the middle of a batch removes the whole batch. A new segment starts

@@ -209,7 +209,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		return err
 	}
 	l.mu.epochs, l.writer.snapshots, l.writer.tail = r.epochs, found.snapshots, r.end
-	l.setAsideFiles(found.aside)
+	l.expireDamagedBytes(found.files)
 	// If the newest leader epoch has no batch yet, it may be missing from the leader epoch file.
 	// Remember that it still has to be written.
 	if e, ok := l.mu.epochs.Latest(); ok {

@@ -50,7 +50,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 		}
 	}
 	text := fmt.Sprintf("%d\n%s", l.cleaned.Load(), lines)
-	if len(lines) == 0 || l.list.changing > 0 || text == l.list.written {
+	if len(lines) == 0 || l.list.changing > 0 || text == l.list.written || l.Damage() != nil { // The old list is the evidence of a lost file.
 		return
 	}
 	l.list.exists = true
@@ -129,8 +129,8 @@ func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64
 	return wrong
 }
 
-// checkTxnIndex fails the log if the disk has changed a transaction index since this process wrote or first
-// read it. The next start rebuilds the index.
+// checkTxnIndex returns an error if the disk has changed a transaction index since this process wrote or first
+// read it. A Patch or the next start rebuilds the index.
 func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
 	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now()) {
 		return nil
@@ -138,5 +138,6 @@ func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
 	if now := l.state.Load(); now.cuts != st.cuts || !slices.Contains(now.segments, seg) || l.closed.Load() {
 		return nil // The index was truncated or removed on purpose.
 	}
-	return l.markFailed(fmt.Errorf("segment %d: %w", seg.BaseOffset(), errAbortSum))
+	l.markForRewrite(seg, errAbortSum)
+	return l.wrapIOError("read", fmt.Errorf("segment %d: %w", seg.BaseOffset(), errAbortSum))
 }

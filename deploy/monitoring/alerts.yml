@@ -87,7 +87,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have damaged records."
-          description: They are copied again when another replica is in sync. Check the disk.
+          description: They are repaired when another replica has the records. Check the disk.
+      - alert: MoldauRecordsLost
+        expr: moldau_replica_lost_offsets > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} offsets of {{ $labels.topic }}-{{ $labels.partition }} from {{ $labels.first_offset }} on are lost."
+          description: No replica has them intact, so readers skip them. Only a backup can bring them back.
       - alert: MoldauDiskOffline
         expr: moldau_logstore_disk_offline > 0
         labels: {severity: critical}

@@ -27,6 +27,7 @@ var operatorTasks = map[string]func(r *faultRun, nodes []int){
 	"flip-bits":      (*faultRun).flipBits,
 	"flip-metadata":  (*faultRun).flipMetadata,
 	"fail-disk":      (*faultRun).failDisk,
+	"rot-and-scrub":  (*faultRun).rotAndScrub,
 	"move-replicas":  (*faultRun).moveReplicas,
 	"throttled-move": (*faultRun).moveWithThrottle,
 	"readd-replica":  (*faultRun).readdReplicaDuringPause,

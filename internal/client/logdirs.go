@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/dirstate"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // LogDir describes one log directory of a broker.
@@ -25,6 +27,24 @@ type LogDir struct {
 	TotalBytes, FreeBytes int64
 	// UntilFull is negative if the disk does not fill, or if the broker does not tell, as Apache Kafka.
 	UntilFull time.Duration
+	Scrub     *scrubstate.Status // Nil if the broker does not tell.
+}
+
+// DescribeDamage returns a sentence for each range of records that a replica cannot serve. topic may be empty for all.
+func (d LogDir) DescribeDamage(topic string) (texts []string) {
+	if d.Scrub == nil {
+		return nil
+	}
+	for _, h := range d.Scrub.Damage {
+		state := "are damaged, and no other replica has supplied them yet"
+		if h.Lost {
+			state = "are lost, because no replica has them intact"
+		}
+		if topic == "" || h.Topic == topic {
+			texts = append(texts, fmt.Sprintf("Offsets %d to %d of %s-%d on node %d %s.", h.First, h.Last, h.Topic, h.Partition, d.Broker, state))
+		}
+	}
+	return texts
 }
 
 // UsedPercent returns how much of the volume is used, also by other programs; -1 if unknown.
@@ -38,12 +58,18 @@ func (d LogDir) UsedPercent() int {
 // LogDirs asks the brokers for their log directories. A broker that does not tell them gets one entry in the
 // state "unknown". It needs the right to describe the cluster.
 func (cl *Client) LogDirs(ctx context.Context, brokers []int32) []LogDir {
+	return cl.Scrub(ctx, brokers, scrubstate.Request{})
+}
+
+// Scrub is like LogDirs, and can also start a scrub.
+func (cl *Client) Scrub(ctx context.Context, brokers []int32, scrub scrubstate.Request) []LogDir {
 	answers := make([][]LogDir, len(brokers))
 	var asking sync.WaitGroup
 	for i, id := range brokers {
 		asking.Go(func() {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
 			dirstate.Ask(req)
+			scrubstate.Ask(req, scrub)
 			resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(id)))
 			if err == nil {
 				err = ErrorFromCode(resp.ErrorCode, nil)
@@ -66,6 +92,9 @@ func (cl *Client) LogDirs(ctx context.Context, brokers []int32) []LogDir {
 func toLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) LogDir {
 	state, _ := dirstate.Get(d)
 	dir := LogDir{Broker: broker, Path: d.Dir, State: "online", TotalBytes: d.TotalBytes, FreeBytes: d.UsableBytes, UntilFull: state.UntilFull}
+	if scrub, ok := scrubstate.Get(d); ok {
+		dir.Scrub = &scrub
+	}
 	switch err := ErrorFromCode(d.ErrorCode, nil); {
 	case err != nil:
 		dir.State, dir.Problem = "offline", cmp.Or(state.Failure, err.Error())

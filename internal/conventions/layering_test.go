@@ -155,6 +155,7 @@ var purePackages = []string{
 	"broker/internal/control/quorum/kraft",
 	"broker/internal/share/inflight",
 	"broker/internal/logdir/policy",
+	"broker/internal/replica/repair",
 	"broker/internal/observe/telemetry/clients",
 	"internal/operator/placement",
 	"internal/service/registry/record", "internal/service/registry/state",

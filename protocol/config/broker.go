@@ -121,6 +121,8 @@ const (
 	AcceptUnsupported   = "moldau.accept.unsupported"
 	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
 	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
+	ScrubInterval       = "moldau.scrub.interval.ms"
+	ScrubRate           = "moldau.scrub.bytes.per.second"
 )
 
 // Names of the settings of the balancer.
@@ -158,6 +160,14 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: DirReserveBytes, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
 			Doc: "The free space of each data directory that producers cannot use. -1 means 5 % of its volume, at most 256 MiB; 0 means none.",
+		},
+		{
+			Name: ScrubInterval, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
+			Doc: "How often a broker reads all its records from its disks and checks them; 0 means never.",
+		},
+		{
+			Name: ScrubRate, Type: Long, Default: "16777216", Class: Works, check: minValidator(0),
+			Doc: "How fast that scrub reads each data directory; 0 means no limit. The default reads 10 TB in a week.",
 		},
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,

@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // HandlerEnv holds the dependencies of the request handlers. The node fills it in once. It does not
@@ -161,6 +162,8 @@ type ReplicaManager interface {
 	Partitions() iter.Seq[*replica.Partition]
 	Dirs() []*logdir.Dir
 	Moves() []replica.MoveProgress
+	StartScrub(topic string, bytesPerSecond int64)
+	ScrubStatus(*logdir.Dir) scrubstate.Status
 	MoveReplica(topic string, n int32, to *logdir.Dir) error
 	TrafficHistory() []replica.TrafficSample
 	Throttles() replica.Throttles

@@ -94,6 +94,11 @@ const debugReplica = -2
 
 func (f *fetchOperation) isFromFollower() bool { return f.replicaID >= 0 }
 
+// isRepair reports whether another broker asks for the records of a hole.
+func (f *fetchOperation) isRepair() bool {
+	return f.replicaID == replica.RepairReplicaID && f.env.hasClusterActionPermission(f.call.Conn)
+}
+
 func (f *fetchOperation) initFromRequest() {
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
@@ -108,7 +113,7 @@ func (f *fetchOperation) initFromRequest() {
 		f.isolation = replica.Uncommitted
 	}
 	f.maxBytes = max(0, min(f.env.FetchMaxBytes, int(f.req.MaxBytes)))
-	if f.call.Meter != nil && f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn) {
+	if f.call.Meter != nil && (f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn) || f.isRepair()) {
 		f.call.Meter = nil
 	}
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
@@ -269,7 +274,7 @@ func (f *fetchOperation) findAndAuthorizePartition(a fetchsession.PartitionToRea
 		return refuse(kerr.TopicAuthorizationFailed.Code)
 	case f.req.Version >= 13 && name == "":
 		return refuse(kerr.UnknownTopicID.Code)
-	case !f.isFromFollower() && !f.env.mayAccessTopic(f.call.Conn, kmsg.ACLOperationRead, name):
+	case !f.isFromFollower() && !f.isRepair() && !f.env.mayAccessTopic(f.call.Conn, kmsg.ACLOperationRead, name):
 		return refuse(kerr.TopicAuthorizationFailed.Code)
 	case !ok || int(a.Partition) < 0 || int(a.Partition) >= len(r.topic.Partitions):
 		return refuse(kerr.UnknownTopicOrPartition.Code)
@@ -299,6 +304,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
 		Isolation:  f.isolation,
 		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
+		Repair:     f.isRepair(),
 	}
 	if f.isFromFollower() {
 		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
@@ -344,6 +350,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 // errorCodeForVersion returns the Kafka error code for err. Versions up to 5 do not support
 // KAFKA_STORAGE_ERROR and get NOT_LEADER_OR_FOLLOWER instead.
 func (f *fetchOperation) errorCodeForVersion(err error) int16 {
+	if f.isRepair() && isErrorOfType[*logstore.DamagedError](err) {
+		return kerr.CorruptMessage.Code // Unlike an offline disk, this shows that the replica lacks the records.
+	}
 	c := errorCodeOf(err)
 	if c == kerr.KafkaStorageError.Code && f.req.Version <= 5 {
 		return kerr.NotLeaderForPartition.Code

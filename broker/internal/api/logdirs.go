@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/dirstate"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // serveDescribeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this
@@ -23,9 +24,13 @@ import (
 // volume. Version 5 says whether the directory is cordoned.
 func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
+	scrub, asked := scrubstate.Asked(req)
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) || scrub.Start && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
+	}
+	if asked && scrub.Start {
+		env.Replicas.StartScrub(scrub.Topic, scrub.BytesPerSecond)
 	}
 	replicas, moves := env.replicasForDescribeLogDirs(req), map[*replica.Partition]replica.MoveProgress{}
 	for _, m := range env.Replicas.Moves() {
@@ -48,6 +53,9 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 		}
 		if dirstate.IsAsked(req) {
 			dirstate.Put(&d, state)
+		}
+		if asked {
+			scrubstate.Put(&d, env.Replicas.ScrubStatus(dir))
 		}
 		resp.Dirs = append(resp.Dirs, d)
 	}

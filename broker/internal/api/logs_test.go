@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/codec"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // offsetResult is the result of ListOffsets for one partition.
@@ -298,6 +299,15 @@ func TestDescribeLogDirs(t *testing.T) {
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: "b", Partitions: []int32{1, 7, 1}}, {Topic: "nope", Partitions: []int32{0}}}
 	if dirs := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse).Dirs; len(dirs[0].Topics) != 1 || len(dirs[0].Topics[0].Partitions) != 1 {
 		t.Errorf("asked for one: %+v", dirs)
+	}
+	n.Authorizer = authorizeFunc(func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+		return op == kmsg.ACLOperationDescribe
+	})
+	for _, start := range []bool{false, true} {
+		scrubstate.Ask(req, scrubstate.Request{Start: start})
+		if resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse); (resp.ErrorCode != 0) != start {
+			t.Errorf("without the right ALTER, starting a scrub: %t: %+v", start, resp)
+		}
 	}
 	n.Authorizer = authorizeFunc(func(*rpc.Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
 	if resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse); resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(resp.Dirs) != 0 {

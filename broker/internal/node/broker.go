@@ -35,6 +35,7 @@ type brokerRole struct {
 	fetchers     *replication.FetcherManager
 	proposals    *replication.ISRChangeSender
 	directories  *replication.DirectorySender
+	repairs      *peer.Brokers
 	coordinators *shards.Coordinators
 	member       *control.Membership
 	peers        []*peer.Brokers // All results of newBrokers.
@@ -86,6 +87,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 			}
 			return resp.(*kmsg.AlterPartitionResponse), nil
 		})
+	b.repairs = b.newBrokers()
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Throttles:       throttles,
@@ -95,6 +97,8 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		CheckSchemaID:   n.registry.checker(),
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
 		IsCordoned:      s.IsDirCordoned,
+		Scrub:           s.Log.Scrub,
+		AskReplica:      replication.NewRepairFetcher(b.repairs, n.images.Newest, n.Logger),
 	})
 	b.coordinators = shards.New(shards.Options{
 		Settings: s, Images: n.images, Controller: n.control.Controller, Replicas: b.replicas,
@@ -107,6 +111,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 // stopReplication stops the last writers of the partitions' logs. Node.closeDataDir closes the logs.
 func (b *brokerRole) stopReplication() {
 	b.fetchers.Close()
+	b.repairs.Close()
 	b.coordinators.Close()
 }
 

@@ -2,8 +2,11 @@ package replica
 
 import (
 	"errors"
+	"io"
+	"io/fs"
 	"log/slog"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -47,17 +50,19 @@ func (p *Partition) reportDamage(now time.Time) {
 }
 
 // handleDamage handles the error of a read. It reports whether the read hit a hole that is now skipped,
-// so that the caller can read again. follower is nil for other readers.
-func (p *Partition) handleDamage(now time.Time, err error, follower *FollowerFetchInfo) (again bool) {
-	hole, ok := errors.AsType[*logstore.DamagedError](err)
-	if !ok {
+// so that the caller can read again.
+func (p *Partition) handleDamage(now time.Time, err error) (again bool) {
+	if isErrorOfType[*logstore.StorageError](err) {
+		p.requestRepair()
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) {
+			p.unreadable.Store(true)
+		}
+	}
+	if !isErrorOfType[*logstore.DamagedError](err) {
 		return false
 	}
 	before := p.log.Damage()
 	p.reportDamage(now)
-	if follower != nil && !follower.Again {
-		p.stepStateMachine(now, state.FollowerBlocked{Replica: follower.ID, Offset: max(hole.From, p.log.StartOffset())})
-	}
 	return before != nil && p.log.Damage() == nil && p.LeaderAndISR().Role == state.Leader
 }
 
@@ -95,29 +100,16 @@ func (p *Partition) applyDamageEffectsLocked(now time.Time, eff *state.Effects) 
 			flush = true
 		}
 	}
-	if eff.Refill && p.log.HasFilesAside() {
-		if err := p.log.AppendFromAside(now, p.view.Load().LeaderEpoch); err != nil {
-			p.logger.Warn("records could not be taken from the files that are set aside", slog.String("dir", p.log.Dir()), slog.Any("err", p.handleLogErrorLocked(err)))
-		}
-		flush = p.stepStateMachineLocked(now, state.LogRefilled{End: p.LogEndOffset()}).Flush
-	}
 	if damaged := p.owner.state.Damaged(); damaged != p.damaged.Load() {
 		p.damaged.Store(damaged)
+		p.requestRepair()
 	}
 	return flush
 }
 
-// deleteFilesAside deletes the damaged files whose records a follower has copied again.
-func (p *Partition) deleteFilesAside() {
-	if !p.log.HasFilesAside() {
-		return
-	}
-	p.owner.Lock()
-	done := p.owner.state.Complete()
-	p.owner.Unlock()
-	if err := p.log.DeleteFilesAside(done); err != nil {
-		p.logger.Warn("damaged files could not be deleted", slog.String("dir", p.log.Dir()), slog.Any("err", p.handleLogError(err)))
-	} else if done {
-		p.logger.Info("damaged log was copied again", slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()))
+// requestRepair makes the caretaker of the directory look at the replica, if it needs that.
+func (p *Partition) requestRepair() {
+	if p.NeedsRepair() {
+		p.opt.caretakers[p.Dir()].mayNeedRepair.Store(true)
 	}
 }

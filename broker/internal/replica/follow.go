@@ -64,9 +64,6 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 	if flush {
 		_ = p.flush(now) // On failure, flush takes the replica offline.
 	}
-	if f.Failure == state.OK {
-		p.deleteFilesAside()
-	}
 	return eff.AskBounds
 }
 

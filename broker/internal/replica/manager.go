@@ -48,8 +48,14 @@ type Options struct {
 	// it is nil, topics that check schema ids take only null.
 	CheckSchemaID func(schemaid.Use) (allowed bool, err error)
 
-	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
-	traffic    *TrafficCounters // The counters of the whole broker.
+	// Scrub configures the periodic scrub. Default: none.
+	Scrub ScrubOptions
+	// AskReplica fetches the records for repairs. If it is nil, Run repairs nothing.
+	AskReplica AskReplica
+
+	caretakers map[*logdir.Dir]*caretaker // Not changed after New.
+	background *sync.WaitGroup            // Tracks the partitions' background goroutines.
+	traffic    *TrafficCounters           // The counters of the whole broker.
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -140,7 +146,9 @@ func New(o Options) *Manager {
 	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
 	m.apply.offset = -1
 	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
+	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
 	for _, d := range o.Dirs.Dirs {
+		m.opt.caretakers[d] = &caretaker{m: m, dir: d, started: time.Now()}
 		m.apply.flushes[d] = make(chan struct{}, maxFlushes)
 	}
 	m.moves.news, m.moves.mu.wishes = make(chan struct{}, 1), map[logstore.PartitionDir]*logdir.Dir{}

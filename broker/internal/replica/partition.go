@@ -47,6 +47,10 @@ type Partition struct {
 	// offlineReplicas goes with assigned, too. See state.PartitionMetadataReceived.Offline.
 	offlineReplicas []int32
 
+	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
+	repairing    atomic.Bool // A caretaker is in Repair, and owns repairFailed.
+	repairFailed time.Time   // When a failure was last logged.
+
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
 	leaderThrottled     atomic.Bool      // TopicConfig.ThrottledLeaders has this partition.
@@ -271,8 +275,6 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	switch t.Kind {
 	case state.Fully:
 		err = p.log.TruncateFully(t.Offset)
-	case state.BeforeDamage:
-		err = p.log.SetAsideDamage()
 	default:
 		err = p.log.Truncate(t.Offset)
 	}
@@ -281,8 +283,8 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 		return
 	}
 	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.EndPosition().Offset})
-	if t.Kind == state.To && p.log.Damage() != nil {
-		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: true})
+	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
+		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
 	}
 }
 
@@ -399,7 +401,7 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 		_ = p.handleLogError(err)
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
-	p.deleteFilesAside()
+	p.requestRepair()
 	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})

@@ -26,7 +26,13 @@ type ReadRequest struct {
 	AnyReplica bool
 	// Follower is set if another replica fetches.
 	Follower *FollowerFetchInfo
+	// Repair is set if another replica asks for the records of its hole. Isolation then does not count.
+	Repair bool
 }
+
+// RepairReplicaID is the replica id in the Fetch requests of a repair. Apache Kafka uses it for the copy between two
+// directories, and serves it on every replica, up to the log end.
+const RepairReplicaID = -3
 
 // FollowerFetchInfo describes the follower that fetches.
 type FollowerFetchInfo struct {
@@ -76,7 +82,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 
 func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
-		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) && !p.handleDamage(now, err, q.Follower) {
+		if r, err := p.readWithoutRetry(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) && !p.handleDamage(now, err) {
 			p.countFailedRequest(FailedFetches, err)
 			return r, err
 		}
@@ -84,6 +90,9 @@ func (p *Partition) read(now time.Time, q ReadRequest) (ReadResult, error) {
 }
 
 func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, error) {
+	if q.Repair {
+		return p.readForRepair(q)
+	}
 	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
 		return ReadResult{}, err
 	}

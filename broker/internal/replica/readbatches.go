@@ -46,7 +46,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	}
 	upTo := p.readableEndPosition(q.Isolation)
 	span, err := p.log.Read(q.Offset, q.MaxBytes, upTo, true)
-	if p.handleDamage(time.Now(), err, nil) {
+	if p.handleDamage(time.Now(), err) {
 		return p.ReadBatches(q)
 	}
 	if err != nil {

@@ -144,7 +144,7 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 		if next, err = l.replayFrom(ctx, next, end, f); !isErrorOfType[*logstore.DamagedError](err) {
 			return err
 		}
-		if l.p.handleDamage(time.Now(), err, nil) {
+		if l.p.handleDamage(time.Now(), err) {
 			continue
 		}
 		select {

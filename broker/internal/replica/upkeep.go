@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
@@ -33,6 +34,8 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 	defer every.Stop()
 	var refreshed, ticked time.Time
 	failing := false
+	var care sync.WaitGroup
+	defer care.Wait()
 	for {
 		select {
 		case <-ctx.Done():
@@ -44,6 +47,9 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 		case now := <-every.C:
 			d.Measure(now)
 			failing = m.runLogStoreMaintenance(d, now, failing)
+			if c := m.opt.caretakers[d]; c != nil && d.Err() == nil {
+				c.startWork(ctx, now, &care)
+			}
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
 				m.Refresh(now, d)
@@ -98,6 +104,7 @@ func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 	}
 	for p := range m.partitionsIn(d) {
 		p.handleBackgroundLogChanges(now)
+		m.opt.caretakers[d].scrubIfUnreadable(p)
 		if !full && p.full.Load() {
 			p.owner.Lock()
 			p.setFullLocked(now, false)
@@ -107,7 +114,7 @@ func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 }
 
 func (m *Manager) updateGauges() {
-	leaders, offline, damaged := 0, 0, 0
+	leaders, offline, damaged, lost := 0, 0, 0, []scrubstate.Damage(nil)
 	for p := range m.Partitions() {
 		if p.LeaderAndISR().Role == state.Leader {
 			leaders++
@@ -115,13 +122,15 @@ func (m *Manager) updateGauges() {
 		if p.Err() != nil {
 			offline++
 		}
-		if p.damaged.Load() || p.log.HasFilesAside() {
+		if p.damaged.Load() {
 			damaged++
 		}
+		lost = p.appendDamage(lost, p.log.Lost(), true)
 	}
 	m.table.Range(func(_, h any) bool { offline += len(h.(*topicReplicas).broken); return true })
 	m.opt.Metrics.Leaders.Set(float64(leaders))
 	m.opt.Metrics.Damaged.Set(float64(damaged))
+	m.opt.Metrics.lost.Store(&lost)
 	m.opt.Metrics.Offline.Set(float64(offline))
 }
 

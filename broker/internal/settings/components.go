@@ -47,6 +47,7 @@ type Log struct {
 	Store          logstore.Options // For each directory.
 	CleanerEnabled bool
 	CleanerThreads int
+	Scrub          replica.ScrubOptions
 }
 
 // Metadata holds the settings of the metadata log.
@@ -108,6 +109,7 @@ func (s parser) parseComponents() {
 	s.Security.ClientQuotas, s.Security.ControllerQuotas = parseWindow(v, "quota.window."), parseWindow(v, "controller.quota.window.")
 	s.Log = Log{
 		CleanerEnabled: v.Bool("log.cleaner.enable"), CleanerThreads: int(v.Int("log.cleaner.threads")),
+		Scrub: replica.ScrubOptions{Period: v.DurationFromMillis(config.ScrubInterval), BytesPerSecond: v.Int(config.ScrubRate)},
 		Dirs: logdir.Options{
 			Paths: s.LogDirs, MetadataPath: s.Dir, ReserveBytes: v.Int(config.DirReserveBytes), HangTimeout: v.DurationFromMillis(config.DirHangTimeout),
 		},

@@ -100,8 +100,8 @@ func (c diskCluster) wantRepaired(end int64, check func()) {
 	}
 	wait(5 * time.Second)
 	c.wantLogged("a segment is damaged")
-	if aside, _ := filepath.Glob(filepath.Join(c.root, "*", "*", "*.aside")); len(aside) > 0 || c.log.count("records lost") > 0 {
-		c.Errorf("records were given up, or files are left: %v", aside)
+	if left, _ := filepath.Glob(filepath.Join(c.root, "*", "*", "*repair*")); len(left) > 0 || c.log.count("records lost") > 0 {
+		c.Errorf("records were given up, or files are left: %v", left)
 	}
 }
 

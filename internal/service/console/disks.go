@@ -24,6 +24,9 @@ func (v *userRequest) loadDisks() (dirs []client.LogDir) {
 
 func renderDiskNotices(dirs []client.LogDir) (notices g.Group) {
 	for _, d := range dirs {
+		for _, text := range d.DescribeDamage("") {
+			notices = append(notices, ui.NoticeBox(ui.Bad, text))
+		}
 		switch d.State {
 		case "offline":
 			notices = append(notices, ui.NoticeBox(ui.Bad, fmt.Sprintf("The directory %s of node %d is offline: %s", d.Path, d.Broker, d.Problem)))

@@ -2,7 +2,6 @@ package segment
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 type checkedBytes struct {
 	trustedFrom atomic.Int64 // The bytes from this position on need no check.
 	suspect     atomic.Bool  // A reader has passed invalid bytes.
+	rewrite     atomic.Bool  // See MarkForRewrite.
 
 	sync.Mutex             // Also held while SkipHole writes.
 	ranges     []byteRange // Checked bytes below trustedFrom; ascending and apart.
@@ -124,72 +124,47 @@ func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err 
 		return nil, err
 	}
 	defer f.Unpin()
-	c := s.newScanner(f, 0, size, within)
-	defer c.r.close()
-	c.onHole = func(Hole) error { return nil }
-	valid, err := c.scan(0, size, func(batch.Batch, int64) error { return nil })
+	holes, _, err := s.scanForHoles(f, size, within, func(batch.Batch, int64) error { return nil })
 	if err != nil {
 		return nil, err
 	}
-	if valid < size {
+	return s.RecordHoles(holes, cuts), nil
+}
+
+// scanForHoles visits the valid batches in the first size bytes of f. It returns the holes, and the offset after the
+// last batch.
+func (s *Segment) scanForHoles(f *FileHandle, size int64, within Bounds, visit func(batch.Batch, int64) error) (holes []Hole, end int64, err error) {
+	c := s.newScanner(f, 0, size, within)
+	defer c.r.close()
+	c.onHole = func(Hole) error { return nil }
+	valid, err := c.scan(0, size, visit)
+	if err == nil && valid < size {
 		c.holes = append(c.holes, Hole{Position: valid, SizeBytes: size - valid, From: c.next, To: within.End, Reason: describe(c.reason)})
 	}
+	return c.holes, c.next, err
+}
+
+// IsWithin reports whether the bytes of h are among those of other.
+func (h Hole) IsWithin(other Hole) bool {
+	return other.Position <= h.Position && h.Position+h.SizeBytes <= other.Position+other.SizeBytes
+}
+
+// RecordHoles records the holes that a scan has found, and returns those that were not known. It records nothing if
+// the result of Cuts is no longer cuts.
+func (s *Segment) RecordHoles(scanned []Hole, cuts int64) (found []Hole) {
 	s.checks.Lock()
 	defer s.checks.Unlock()
 	if s.checks.cuts != cuts {
-		return nil, nil
+		return nil
 	}
 	holes := slices.Clone(s.Holes())
-	for _, h := range c.holes {
-		within := func(a, b Hole) bool {
-			return b.Position <= a.Position && a.Position+a.SizeBytes <= b.Position+b.SizeBytes
-		}
-		if !slices.ContainsFunc(holes, func(known Hole) bool { return within(h, known) }) {
-			holes = append(slices.DeleteFunc(holes, func(known Hole) bool { return within(known, h) }), h)
+	for _, h := range scanned {
+		if !slices.ContainsFunc(holes, h.IsWithin) {
+			holes = append(slices.DeleteFunc(holes, func(known Hole) bool { return known.IsWithin(h) }), h)
 			found = append(found, h)
 		}
 	}
 	slices.SortFunc(holes, func(a, b Hole) int { return cmp.Compare(a.Position, b.Position) })
 	s.setHoles(holes)
-	return found, nil
+	return found
 }
-
-// ForEachBatchFrom visits the unbroken run of valid batches that continues a log which ends at offset.
-// It visits nothing if those batches are damaged or missing, and it stops at a batch whose leader epoch is
-// outside [minEpoch, maxEpoch].
-func (s *Segment) ForEachBatchFrom(offset int64, minEpoch, maxEpoch int32, visit func(stored []byte) error) error {
-	f, err := s.data.Pin(false)
-	if err != nil {
-		return err
-	}
-	defer f.Unpin()
-	c := s.newScanner(f, 0, s.Size(), NoBounds)
-	defer c.r.close()
-	c.onHole = func(h Hole) error {
-		if h.To > offset {
-			return errStopScan
-		}
-		return nil
-	}
-	_, err = c.scan(0, s.Size(), func(b batch.Batch, pos int64) error {
-		switch {
-		case b.NextOffset() <= offset:
-			return nil
-		case b.BaseOffset() < offset, b.LeaderEpoch() < minEpoch:
-			return errStopScan // The two logs have diverged.
-		case b.LeaderEpoch() > maxEpoch, c.doubtful >= 0:
-			return errStopScan // This may be the damage for which the file was set aside.
-		}
-		stored, err := c.r.bytesAt(pos, int64(b.Size()))
-		if err != nil {
-			return err
-		}
-		return visit(stored)
-	})
-	if errors.Is(err, errStopScan) {
-		return nil
-	}
-	return err
-}
-
-var errStopScan = errors.New("the scan has gone far enough")

@@ -21,7 +21,6 @@ const (
 	DeletedSuffix = ".deleted" // To be deleted after a delay.
 	CleanedSuffix = ".cleaned" // Being written by compaction.
 	SwapSuffix    = ".swap"    // Complete, and about to replace older segments.
-	AsideSuffix   = ".aside"   // No longer part of the log; kept until its records are copied again.
 )
 
 // digits is the length of the zero-padded base offset in a segment's file names.

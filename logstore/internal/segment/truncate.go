@@ -21,6 +21,7 @@ func (s *Segment) Truncate(to int64, now time.Time) error {
 			return err
 		}
 	}
+	s.endHolesAt(to)
 	s.sinceEntry = 0 // As in Kafka; this may delay the next index entry.
 	if s.Size() == 0 {
 		s.created, s.firstTime = now, optionalInt64{}

@@ -66,15 +66,6 @@ type RecordsLost struct{}
 // DamageChanged reports whether the log has a hole that is not skipped. See damage.go.
 type DamageChanged struct{ Damaged bool }
 
-// FollowerBlocked reports that the leader refused a follower's fetch because of the hole at Offset.
-type FollowerBlocked struct {
-	Replica int32
-	Offset  int64
-}
-
-// LogRefilled reports the end of the log in response to Effects.Refill.
-type LogRefilled struct{ End int64 }
-
 // LeaderLogAppended reports the leader's new log end after an append.
 type LeaderLogAppended struct{ End int64 }
 
@@ -209,8 +200,7 @@ func (ConfigChanged) isEvent()                  {}
 func (LeaderLogAppended) isEvent()              {}
 func (RecordsLost) isEvent()                    {}
 func (DamageChanged) isEvent()                  {}
-func (FollowerBlocked) isEvent()                {}
-func (LogRefilled) isEvent()                    {}
+func (RepairAttempted) isEvent()                {}
 func (LogFlushed) isEvent()                     {}
 func (LogStartAdvanced) isEvent()               {}
 func (CommitWaitRequested) isEvent()            {}
@@ -255,9 +245,6 @@ type Effects struct {
 	// EndLostTxns tells the caller to append the markers that the end of the log has lost, and then to
 	// send a LeaderLogAppended event. No other replica will supply them.
 	EndLostTxns bool
-	// Refill tells the caller to continue the log from the files that are set aside, if there are any,
-	// and then to send a LogRefilled event.
-	Refill bool
 	// Propose is an ISR change that the caller must send to the controller.
 	Propose *ISRProposal
 	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
@@ -297,8 +284,6 @@ const (
 	// Fully is the truncation kind that removes all records. The empty log then starts at
 	// LogTruncationRequest.Offset.
 	Fully
-	// BeforeDamage is the truncation kind that sets aside the first damaged segment and all later ones.
-	BeforeDamage
 )
 
 // OffsetWaitResult is the answer to a CommitWaitRequested or LowWatermarkWaitRequested.

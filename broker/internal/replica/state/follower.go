@@ -23,8 +23,8 @@ type followerFetchState struct {
 	// detect a truncation that changed nothing.
 	cutEnd   int64
 	cutEpoch int32
-	// lossBefore is the state before a truncation that sets damage aside; nil for other truncations.
-	lossBefore *lossState
+	// compare lets a damaged follower fetch until the leader confirms its log. It appends nothing.
+	compare bool
 }
 
 // firstEarlyPause is the initial backoff after a fetch from a broker that does not know yet that it
@@ -83,7 +83,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 
 // NextFetchRequest returns the next request to the leader, if there is one.
 func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
-	if s.role != Follower || s.fetch.status != fetching || s.damaged || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
+	if s.role != Follower || s.fetch.status != fetching || s.damaged && !s.fetch.compare || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
 		return FetchRequest{}, false
 	}
 	return FetchRequest{
@@ -128,7 +128,6 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	default:
 		s.startFetchBackoff(now)
-		eff.Refill = !s.Complete() // The leader may have a hole here.
 		return eff
 	}
 	if ev.Diverging != nil {
@@ -138,7 +137,9 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	}
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
-	if ev.NoRoom {
+	if s.damaged {
+		s.fetch.compare = false
+	} else if ev.NoRoom {
 		s.startFetchBackoff(now)
 	} else if ev.Records {
 		s.fetch.status = writing
@@ -191,10 +192,10 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
 	}
-	if before := s.fetch.lossBefore; before != nil && ev.End == s.end {
-		s.loss = *before // Retention has removed the hole. Nothing must be copied, so no response may come.
+	if s.damaged && ev.End < s.end {
+		s.loss = lacking // A start cannot tell the epochs in a hole, so it may only have looked diverged.
 	}
-	s.start, s.end, s.fetch.lossBefore = ev.Start, ev.End, nil
+	s.start, s.end = ev.Start, ev.End
 	// Other records will get these offsets, and they are not synced.
 	s.flushed = min(s.flushed, s.end)
 	s.hw = max(min(s.hw, s.end), s.start)

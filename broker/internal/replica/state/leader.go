@@ -24,8 +24,6 @@ type FollowerProgress struct {
 	// until the follower's first fetch in this leader epoch, and again after it has left the ISR.
 	BrokerEpoch int64
 	HasEpoch    bool
-
-	blocked blockedFetches
 }
 
 // isCaughtUp reports whether the follower has all of the leader's records, or was last caught up
@@ -46,7 +44,7 @@ func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetchServed) {
 	}
 	p.End, p.LogStart = ev.Offset, ev.LogStart
 	p.LeaderEnd = max(p.LeaderEnd, ev.LeaderEnd)
-	p.LastFetch, p.blocked = now, blockedFetches{}
+	p.LastFetch = now
 	p.BrokerEpoch, p.HasEpoch = ev.BrokerEpoch, true
 }
 

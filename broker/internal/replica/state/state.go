@@ -84,6 +84,8 @@ type ReplicaStateMachine struct {
 	loss  lossState
 	// damaged is true if the log has a hole that is not skipped.
 	damaged bool
+	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole.
+	hopelessSince time.Time
 	// full is true if the replica has refused records, and its disk has had no room since.
 	full bool
 	// forced is true while this broker leads after an unclean election.
@@ -105,7 +107,7 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 // perform.
 func (s *ReplicaStateMachine) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
-	s.handleDamage(&eff)
+	s.skipDamageOfOnlyReplica(&eff)
 	s.endLossIfRepaired()
 	s.checkInvariants()
 	return eff
@@ -134,16 +136,12 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		eff.Flush = s.needsFlush()
 		return eff
 	case DamageChanged:
-		eff := newEmptyEffects()
-		s.damaged, eff.Fetch = ev.Damaged, s.damaged && !ev.Damaged
-		return eff
+		return s.onDamageChanged(ev)
 	case RoomChanged:
 		s.full = ev.Full
 		return newEmptyEffects()
-	case FollowerBlocked:
-		return s.onFollowerBlocked(now, ev)
-	case LogRefilled:
-		return s.onLogRefilled(ev)
+	case RepairAttempted:
+		return s.onRepairAttempted(now, ev)
 	case RecordsLost:
 		s.loss = lacking
 		return newEmptyEffects()

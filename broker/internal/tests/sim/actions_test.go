@@ -37,6 +37,8 @@ var actions = map[coveragePoint]func(action){
 	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 
 	"throttled move": action.moveWithThrottle,
+	"rot":            action.rot,
+	"scrub":          func(a action) { a.scrub(a.Part) },
 
 	// The following actions are in voters_test.go.
 	"raise kraft.version": func(a action) { a.w.changeVoters(nil) },

@@ -254,6 +254,9 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		return
 	}
 	must(log.Err())
+	if lost := log.Lost(); len(lost) > 0 {
+		failInvariant("repair", "node %d gives up the offsets from %d on in %s, which another replica has", p.id, lost[0].From, parts[k])
+	}
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
 	if log.FlushedOffset() > log.EndPosition().Offset {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
@@ -337,6 +340,8 @@ func (w *simulation) unhealthyReason() string {
 		for _, id := range a.Replicas {
 			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
+			} else if r.NeedsRepair() {
+				return fmt.Sprintf("node %d has not repaired %s", id, parts[k])
 			}
 		}
 	}

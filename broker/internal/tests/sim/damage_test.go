@@ -21,7 +21,7 @@ type bootedDisk struct {
 
 func (d bootedDisk) BootID() string { return fmt.Sprint("boot ", d.boots) }
 
-// flippedBatch is the committed batch of a replica in which a bit has flipped. It is zero if there is none.
+// flippedBatch is the range of committed batches of a replica that are damaged. It is zero if there is none.
 type flippedBatch struct {
 	topicID  [16]byte
 	from, to int64
@@ -48,7 +48,7 @@ func (a action) flipBit() {
 		}
 		b := pick(a.dice, batches...)
 		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false}
-		if !slices.Equal(b, w.history.parts[k].batches[hit.from]) || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.flipped[k].to == hit.to }) {
+		if !slices.Equal(b, w.history.parts[k].batches[hit.from]) || w.isDamagedAnywhere(k, hit) {
 			return
 		}
 		// The lowest byte of the leader epoch is spared. No checksum covers it, and a small change may
@@ -85,9 +85,6 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 	switch {
 	case f.to == 0:
 	case f.topicID != log.TopicID() || log.EndPosition().Offset <= f.from:
-		if log.HasFilesAside() {
-			p.w.countCoverage(damageSetAside)
-		}
 		*f = flippedBatch{}
 	case p.checked[k].log != log || p.checked[k].end < f.to:
 		if f.inOffset { // The batch could pass for a later one.
@@ -107,17 +104,5 @@ func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logs
 		}
 		failInvariant("no failure", "no bit has flipped on node %d, but %v", leader.id, hole)
 	}
-	for _, id := range w.history.assigned[k].Replicas {
-		p := w.nodes[id-1].running
-		if p == leader {
-			continue
-		}
-		if p.replica(k) == nil {
-			return
-		}
-		if log, ok := p.replica(k).Dir().Store.Log(parts[k], 0); !ok || log.EndPosition().Offset > hole.From || log.HasFilesAside() && !p.hadPowerCut {
-			return
-		}
-	}
-	panic(allowedLoss)
+	w.endRunIfNoCopyIsLeft(leader, k)
 }

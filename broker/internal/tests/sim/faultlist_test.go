@@ -184,10 +184,22 @@ var faults = []injectedBug{
 		{replicaDir + "apply.go", "if p.id != id {", "if !FAULT && p.id != id {"},
 	}},
 	{"a replica skips damaged records although others have them", []sourceEdit{
-		{stateDir + "damage.go", "case len(a.Replicas) == 1:", "case FAULT || len(a.Replicas) == 1:"},
+		{stateDir + "damage.go", "len(s.known.Replicas) == 1", "(FAULT || CODE)"},
 	}},
-	{"a damaged replica truncates its log while it can still be elected", []sourceEdit{
-		{stateDir + "damage.go", "case a.Directory == DirLost,", "case FAULT, a.Directory == DirLost,"},
+	{"a repair gives records up although a replica has not answered", []sourceEdit{
+		{stateDir + "damage.go", "!ev.Unanswered", "(FAULT || CODE)"},
+	}},
+	{"a damaged replica serves no repair", []sourceEdit{
+		{replicaDir + "read.go", "if q.Repair {", "CODE if err := p.checkNoDamage(); FAULT && err != nil { return ReadResult{}, err }"},
+	}},
+	{"a repaired segment gets no transaction index", []sourceEdit{
+		{"logstore/patchtxns.go", "done != nil && done.Aborted", "CODE && !FAULT"},
+	}},
+	{"a repaired segment is not synced", []sourceEdit{
+		{"logstore/patch.go", "if err := seg.Sync(true); err != nil {", "if FAULT { continue }; CODE"},
+	}},
+	{"a scrub does not compare leader epochs", []sourceEdit{
+		{"logstore/scrub.go", "want != b.LeaderEpoch()", "CODE && !FAULT"},
 	}},
 	{"a damaged leader does not hand over", []sourceEdit{
 		{stateDir + "damage.go", "s.damaged && s.known.Substitute", "!FAULT && CODE"},

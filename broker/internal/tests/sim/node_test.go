@@ -143,6 +143,7 @@ type process struct {
 
 	replicas  *replica.Manager // Nil until the logs are loaded.
 	fetching  [partCount]*state.FetchRequest
+	repairing [partCount]bool
 	parked    []*waitingFetch
 	confirmed bool // The broker has asked to be unfenced.
 	appended  []appendedBatch
@@ -298,6 +299,7 @@ func (p *process) runMaintenance() {
 		}
 	}
 	p.replicas.ShrinkISRsIfLagging(time.Now())
+	p.startRepairs()
 	p.after(lagTime/2, p.runMaintenance)
 }
 

@@ -133,6 +133,7 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	w.checkVotersElect()
 	w.checkEveryReplicaLeads()
+	w.checkScrubFindsNothing()
 	w.checkDisks()
 }
 

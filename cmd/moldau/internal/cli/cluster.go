@@ -25,7 +25,7 @@ func clusterCommand(a *app) *cobra.Command {
 		"well has the exit code 0. The commands that change a cluster show a preview, and act only\n" +
 		"with --apply. You can interrupt them and run them again. See docs/guide/cluster.md."
 	c.Args = newParentCommand("", "").Args
-	c.AddCommand(newStatusCommand(a, true), disksCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
+	c.AddCommand(newStatusCommand(a, true), disksCommand(a), scrubCommand(a), mayStopCommand(a), growCommand(a), balanceCommand(a), drainCommand(a),
 		removeCommand(a), replaceCommand(a), setReplicationCommand(a))
 	return c
 }

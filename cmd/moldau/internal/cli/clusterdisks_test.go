@@ -33,3 +33,28 @@ func TestClusterDisks(t *testing.T) {
 		})
 	}
 }
+
+func TestClusterScrub(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 3))
+		scrub := func(topic string) (string, error) {
+			var out strings.Builder
+			cmd := clusterCommand(&app{bootstrap: mb.Addrs()[0], timeout: 30 * time.Second, dial: mb.Dial})
+			cmd.SetArgs([]string{"scrub", topic})
+			cmd.SetOut(&out)
+			cmd.SetErr(&out)
+			err := cmd.ExecuteContext(t.Context())
+			return out.String(), err
+		}
+		if out, err := scrub("orders"); err != nil || !regexp.MustCompile(`100% +(3 of 3|9 of 9) replicas`).MatchString(out) {
+			t.Errorf("%v:\n%s", err, out)
+		}
+		if _, err := scrub("none"); err == nil {
+			t.Error("a topic that does not exist is scrubbed")
+		}
+		mb.Stop(3)
+		if out, err := scrub("orders"); err == nil || !strings.Contains(err.Error(), "broker 3 is not scrubbed") {
+			t.Errorf("with a stopped broker: %v:\n%s", err, out)
+		}
+	})
+}

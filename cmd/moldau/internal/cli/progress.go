@@ -47,11 +47,16 @@ func (b *progressBar) update(p operator.Progress) {
 		b.shrankAt = time.Time{}
 		b.printLine("the moves have not come closer to their end for a minute; if producers write faster than --throttle, raise it")
 	}
+	b.draw(p, "partitions")
+}
+
+// draw shows the bar. unit names what p.Moves counts.
+func (b *progressBar) draw(p operator.Progress, unit string) {
 	// Each partition counts as a mebibyte more, so that the bar also moves for empty ones.
 	part := float64(p.Copied+int64(p.Done)<<20) / float64(max(p.Bytes+int64(p.Moves)<<20, 1))
 	full := int(part * barWidth)
-	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %d of %d partitions, %s of %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full),
-		100*part, p.Done, p.Moves, placement.FormatBytes(p.Copied), placement.FormatBytes(p.Bytes))
+	b.line = fmt.Sprintf("[%s%s] %3.0f%%  %d of %d %s, %s of %s", strings.Repeat("#", full), strings.Repeat(".", barWidth-full),
+		100*part, p.Done, p.Moves, unit, placement.FormatBytes(p.Copied), placement.FormatBytes(p.Bytes))
 	if b.isTerminal {
 		fmt.Fprintf(b.w, "\r%-*s", len(b.printed), b.line)
 		b.printed = b.line

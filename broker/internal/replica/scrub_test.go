@@ -1,0 +1,132 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
+)
+
+// runFor runs the manager's periodic tasks for a while.
+func (h *testBroker) runFor(d time.Duration, scrub ScrubOptions) {
+	h.m.opt.Scrub, h.m.dirs.FS = scrub, h.fault
+	h.m.opt.AskReplica = func(context.Context, *Partition, repair.Request) repair.Answer { return repair.Answer{} }
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	defer cancel()
+	h.m.Run(ctx)
+}
+
+// newScrubbedBroker returns a broker whose only partition has one record of 600 kB in each of ten segments.
+func newScrubbedBroker(t *testing.T) *testBroker {
+	h := newSingleBroker(t)
+	cfg := defaultTopicConfig()
+	cfg.Log.SegmentBytes = 1 << 20
+	h.cfg["t"] = cfg
+	h.c.createTopic()
+	for range 10 {
+		mustProduce(t, h.partition(), strings.Repeat("x", 600_000))
+	}
+	return h
+}
+
+func TestPeriodicScrubKeepsItsRateAndItsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, options := newScrubbedBroker(t), ScrubOptions{Period: 2 * time.Hour, BytesPerSecond: 100_000}
+		var mu sync.Mutex
+		reads := 0
+		h.fault.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+			mu.Lock()
+			defer mu.Unlock()
+			if c.Op == vfs.OpRead && strings.HasSuffix(c.Path, ".log") && c.Len > 600_000 {
+				reads++
+			}
+		})
+		want := func(when string, low, high int) {
+			t.Helper()
+			if reads < low || reads > high {
+				t.Fatalf("%s: %d segments are read, want %d to %d", when, reads, low, high)
+			}
+		}
+		h.runFor(time.Hour-time.Second, options)
+		want("before the first pass", 0, 0)
+		h.runFor(30*time.Second, options)
+		want("after 30 s", 4, 5)
+		if err := h.m.Close(1); err != nil {
+			t.Fatal(err)
+		}
+		h.start()
+		h.runFor(time.Hour+50*time.Minute, options)
+		want("after a restart", 10, 11)
+		h.runFor(15*time.Minute, options)
+		want("in the next period", 20, 21)
+	})
+}
+
+func TestLostRecordsAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, registry := newScrubbedBroker(t), prometheus.NewRegistry()
+		h.m.opt.Metrics = NewMetrics(registry)
+		f, err := h.mem.OpenFile("/data/t-0/00000000000000000003.log", os.O_RDWR, 0)
+		if err == nil {
+			_, err = f.WriteAt([]byte("y"), 1000)
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.m.StartScrub("t", -1)
+		h.runFor(10*time.Second, ScrubOptions{})
+		got, want := h.m.ScrubStatus(h.m.Dirs()[0]), scrubstate.Damage{Topic: "t", First: 3, Last: 3, Lost: true}
+		if got.DoneReplicas != 1 || len(got.Damage) != 1 || got.Damage[0] != want {
+			t.Errorf("the status is %+v", got)
+		}
+		families, _ := registry.Gather()
+		series := ""
+		for _, family := range families {
+			if family.GetName() == "moldau_replica_lost_offsets" {
+				for _, label := range family.GetMetric()[0].GetLabel() {
+					series += label.GetName() + "=" + label.GetValue() + " "
+				}
+			}
+		}
+		if series != "first_offset=3 partition=0 topic=t " {
+			t.Errorf("the metric has the labels %q", series)
+		}
+	})
+}
+
+func TestFailedReadLeadsToARepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newSingleBroker(t)
+		h.c.createTopic()
+		p := h.partition()
+		if _, err := p.Append(time.Now(), txnBatch(1, 0, "aborted"), AppendOptions{Acks: AcksAll, Guard: producer.Trusted}); err != nil {
+			t.Fatal(err)
+		}
+		endTxn(t, p, 1, false)
+		f, err := h.mem.OpenFile("/data/t-0/00000000000000000000.txnindex", os.O_RDWR, 0)
+		if err == nil {
+			err = errors.Join(f.Truncate(0), f.Close())
+		}
+		q := ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed}
+		if _, refused := p.Read(time.Now(), q); err != nil || refused == nil {
+			t.Fatalf("a reader gets records without their transaction index: %v", err)
+		}
+		h.runFor(2*time.Second, ScrubOptions{})
+		r, err := p.Read(time.Now(), q)
+		if r.Span.Release(); err != nil || len(r.Aborted) != 1 {
+			t.Errorf("after the repair: %v, %v", r.Aborted, err)
+		}
+	})
+}

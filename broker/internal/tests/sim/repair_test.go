@@ -1,0 +1,211 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// rot harms committed batches in running replicas of a partition, other ones in each, and scrubs them.
+func (a action) rot() {
+	replicas := a.w.history.assigned[a.Part].Replicas
+	for _, id := range pick(a.dice, []int32{a.id}, replicas) {
+		if p := a.w.nodes[id-1].running; p.replica(a.Part) != nil && !p.hasOfflineDisk() && len(p.replicas.Moves()) == 0 {
+			action{a.operation, p, a.dice}.rotReplica()
+		}
+	}
+}
+
+func (a action) rotReplica() {
+	w, k := a.w, a.Part
+	log, ok := a.log(k)
+	if !ok || log.TopicID() != w.history.topicIDs[k] || a.flipped[k].to > 0 || a.repairing[k] || log.EndPosition().Offset == 0 {
+		return
+	}
+	file := pick(a.dice, a.dataFiles(log)...)
+	content, err := vfs.ReadFile(a.disk, file)
+	must(err)
+	batches := splitBatches(content)
+	if len(batches) == 0 {
+		return
+	}
+	how, first := pick(a.dice, "bit", "zeros", "cut", "deleted"), a.dice.IntN(len(batches))
+	harmed := map[string][]int{"bit": {first, first + 1}, "zeros": {first, min(first+3, len(batches))}, "cut": {first, len(batches)}, "deleted": {0, len(batches)}}[how]
+	last := batches[harmed[1]-1]
+	hit := flippedBatch{topicID: log.TopicID(), from: batches[harmed[0]].BaseOffset(), to: last.NextOffset()}
+	if !slices.Equal(last, w.history.parts[k].batches[last.BaseOffset()]) || w.isDamagedAnywhere(k, hit) {
+		return
+	}
+	w.tracef("node %d has %s at the offsets [%d, %d) in %s", a.id, how, hit.from, hit.to, file)
+	w.countCoverage(rotted)
+	switch how {
+	case "bit":
+		last[a.dice.IntN(pick(a.dice, 17, len(last)))] ^= 1 << a.dice.IntN(8)
+		a.overwrite(file, content)
+	case "zeros":
+		for _, b := range batches[harmed[0]:harmed[1]] {
+			clear(b)
+		}
+		a.overwrite(file, content)
+	case "cut":
+		f, err := a.disk.OpenFile(file, os.O_RDWR, 0)
+		must(err)
+		must(errors.Join(f.Truncate(int64(len(slices.Concat(batches[:first]...)))), f.Close()))
+	default:
+		must(a.disk.Remove(file))
+	}
+	a.flipped[k] = hit
+	a.scrub(k)
+	if a.flipped[k].to > 0 && log.Damage() == nil && !a.hasOfflineDisk() {
+		failInvariant("scrub", "node %d has not found the damage at the offsets [%d, %d) of %s", a.id, hit.from, hit.to, parts[k])
+	}
+}
+
+func (w *simulation) isDamagedAnywhere(k partitionIndex, hit flippedBatch) bool {
+	return slices.ContainsFunc(w.nodes, func(n *node) bool { return max(n.flipped[k].from, hit.from) < min(n.flipped[k].to, hit.to) })
+}
+
+func (n *node) dataFiles(log *logstore.Log) (paths []string) {
+	entries, _ := n.disk.ReadDir(log.Dir())
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".log") {
+			paths = append(paths, path.Join(log.Dir(), e.Name()))
+		}
+	}
+	return paths
+}
+
+// scrub checks a whole replica.
+func (p *process) scrub(k partitionIndex) {
+	r := p.replica(k)
+	for offset := int64(0); r != nil && r.Err() == nil && offset >= 0; {
+		var err error
+		offset, err = r.Scrub(offset, nil)
+		p.mustUnlessOffline(err)
+	}
+	p.noticeRepair(k)
+}
+
+// checkScrubFindsNothing scrubs a cluster whose replicas have all served all records.
+func (w *simulation) checkScrubFindsNothing() {
+	for _, n := range w.nodes {
+		for k := range partCount {
+			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() {
+				failInvariant("sound files", "a scrub finds a fault in %s on node %d", parts[k], n.id)
+			}
+		}
+	}
+}
+
+// startRepairs does what the caretakers of a replica.Manager do each second.
+func (p *process) startRepairs() {
+	for k := range partCount {
+		r := p.replica(k)
+		if r == nil || p.repairing[k] || !r.NeedsRepair() {
+			continue
+		}
+		p.w.endRunIfNoCopyIsLeft(p, k)
+		at, ok := p.image.Partition(parts[k], 0)
+		mustHandOver := ok && len(p.unapplied) == 0 && at.Leader == p.id &&
+			slices.ContainsFunc(at.ISR, func(id int32) bool { return id != p.id && p.image.IsReplicaDirOnline(at, id) })
+		p.repairing[k] = true
+		p.runBlocking(func() {
+			n, err := r.Repair(p.ctx, func(ctx context.Context, r *replica.Partition, req repair.Request) repair.Answer {
+				if mustHandOver {
+					failInvariant("repair", "node %d repairs %s before it has handed it over", p.id, parts[k])
+				}
+				return p.askReplica(ctx, r, req)
+			})
+			if !errors.Is(err, repair.ErrSourceLost) && !p.dead && r == p.replica(k) {
+				p.mustUnlessOffline(err)
+			}
+			if n > 0 {
+				p.w.tracef("node %d has replaced %d segments of %s", p.id, n, parts[k])
+				p.noticeRepair(k)
+			}
+		}, func() { p.repairing[k] = false })
+	}
+}
+
+// askReplica blocks until the simulated network has brought the answer.
+func (p *process) askReplica(ctx context.Context, r *replica.Partition, req repair.Request) repair.Answer {
+	k, answer := partitionIndexOf(r), make(chan repair.Answer, 1)
+	p.postToEventLoop(int(k), func() {
+		callNode(p, req.Replica, replicaTraffic, func(at *process, reply func(repair.Answer)) {
+			source := at.replica(k)
+			if source == nil || source.TopicID() != r.TopicID() {
+				reply(repair.Answer{})
+				return
+			}
+			res := readReplica(source, replica.ReadRequest{
+				Offset: req.Offset, LastFetchedEpoch: req.Epoch, MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Repair: true,
+			})
+			switch {
+			case isErrorType[*logstore.DamagedError](res.err):
+				reply(repair.Answer{Status: repair.Damaged})
+			case isErrorType[*replica.OffsetError](res.err), res.Diverging != nil:
+				reply(repair.Answer{Status: repair.Differs})
+			case res.err != nil:
+				reply(repair.Answer{})
+			default:
+				if at.flipped[k].to > 0 {
+					p.w.countCoverage(repairedFromDamaged)
+				}
+				reply(repair.Answer{Status: repair.Served, Records: res.records, HighWatermark: res.HighWatermark})
+			}
+		}, func(a repair.Answer) { answer <- a })
+	})
+	select {
+	case a := <-answer:
+		return a
+	case <-ctx.Done():
+		return repair.Answer{}
+	}
+}
+
+// noticeRepair makes the invariant checks read the whole replica again if its files have the damaged batches back.
+func (p *process) noticeRepair(k partitionIndex) {
+	log, ok := p.log(k)
+	f := p.flipped[k]
+	if !ok || f.to == 0 || f.topicID != p.w.history.topicIDs[k] || log.Damage() != nil {
+		return
+	}
+	var stored []byte
+	for _, file := range p.dataFiles(log) {
+		content, _ := vfs.ReadFile(p.disk, file)
+		stored = append(stored, content...)
+	}
+	for offset := f.from; offset < f.to; {
+		b := p.w.history.parts[k].batches[offset]
+		if !bytes.Contains(stored, b) {
+			return
+		}
+		offset = b.NextOffset()
+	}
+	p.w.countCoverage(damageRepaired)
+	p.flipped[k], p.checked[k] = flippedBatch{}, verifyCursor{}
+}
+
+// endRunIfNoCopyIsLeft ends the run if other faults have destroyed all other copies of a damaged batch.
+func (w *simulation) endRunIfNoCopyIsLeft(damaged *process, k partitionIndex) {
+	f := damaged.flipped[k]
+	if f.to == 0 || f.topicID != w.history.topicIDs[k] {
+		return
+	}
+	for _, id := range w.history.assigned[k].Replicas {
+		p := w.nodes[id-1].running
+		if r := p.replica(k); p != damaged && (r == nil || r.LogEndOffset() >= f.to) {
+			return
+		}
+	}
+	panic(allowedLoss)
+}

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/internal/operator"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
+)
+
+// scrubPollEvery is the time between two questions to the brokers.
+const scrubPollEvery = 500 * time.Millisecond
+
+func scrubCommand(a *app) *cobra.Command {
+	var mibPerSecond int64
+	var wait time.Duration
+	c := a.addFormatFlag(&cobra.Command{
+		Use: "scrub [TOPIC]", Short: "Check the stored records now, and repair them from other replicas", Args: cobra.MaximumNArgs(1),
+		Long: "Make each broker read its replicas from its disks and check them, as it does once a week. It repairs\n" +
+			"what is damaged from the other replicas. If you interrupt the command, the brokers go on. The exit code\n" +
+			"is 1 if records are lost or still damaged, or if a replica could not be checked. It needs the right\n" +
+			"ALTER on the cluster. See docs/guide/disks.md.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
+				s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: max(mibPerSecond<<20, -1)}}
+				if err := s.start(ctx); err != nil {
+					return err
+				}
+				bar := newProgressBar(cmd.ErrOrStderr())
+				err := s.await(cmd.Context(), bar, a.timeout, wait)
+				bar.close()
+				if err != nil {
+					return err
+				}
+				t, problems := s.tabulate()
+				return errors.Join(a.printTable(cmd, t), problems)
+			})
+		},
+	})
+	c.Flags().Int64Var(&mibPerSecond, "rate", 0, "MiB per second for each disk; 0 takes moldau.scrub.bytes.per.second, and -1 is no limit")
+	c.Flags().DurationVar(&wait, "wait", time.Minute, "how long to wait for repairs that make no progress")
+	return c
+}
+
+// scrubRun is one run of moldau cluster scrub.
+type scrubRun struct {
+	cl      *client.Client
+	request scrubstate.Request
+	brokers []int32
+	before  map[scrubbedDir]scrubstate.Status // When the scrub began.
+	dirs    []client.LogDir
+}
+
+type scrubbedDir struct {
+	broker int32
+	path   string
+}
+
+// start starts the scrub on all brokers that have replicas of the topics, also on those that are down.
+func (s *scrubRun) start(ctx context.Context) error {
+	req := kmsg.NewPtrMetadataRequest()
+	if s.request.Topic != "" {
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.request.Topic}}
+	}
+	m, err := req.RequestWith(ctx, s.cl.Raw)
+	if err != nil {
+		return err
+	}
+	seen := map[int32]bool{}
+	add := func(id int32) {
+		if !seen[id] {
+			seen[id], s.brokers = true, append(s.brokers, id)
+		}
+	}
+	for _, b := range m.Brokers {
+		if s.request.Topic == "" {
+			add(b.NodeID)
+		}
+	}
+	for _, t := range m.Topics {
+		if err := client.ErrorFromCode(t.ErrorCode, nil); err != nil && s.request.Topic != "" {
+			return fmt.Errorf("topic %s: %w", s.request.Topic, err)
+		}
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				add(id)
+			}
+		}
+	}
+	s.request.Start = true
+	s.dirs, s.before = s.cl.Scrub(ctx, s.brokers, s.request), map[scrubbedDir]scrubstate.Status{}
+	for _, d := range s.dirs {
+		if d.Scrub != nil {
+			s.before[scrubbedDir{d.Broker, d.Path}] = *d.Scrub
+		}
+	}
+	if len(s.before) == 0 {
+		_, problems := s.tabulate()
+		return problems
+	}
+	return nil
+}
+
+// await returns when all is read, and the repairs have ended or have made no progress for some time.
+func (s *scrubRun) await(ctx context.Context, bar *progressBar, timeout, patience time.Duration) error {
+	repaired, progressed := int64(0), time.Now()
+	for {
+		var p operator.Progress
+		var waiting int
+		var nowRepaired int64
+		for _, d := range s.dirs {
+			if was, ok := s.before[scrubbedDir{d.Broker, d.Path}]; ok && d.Scrub != nil && d.Scrub.Process == was.Process && d.State != "offline" {
+				p.Done, p.Moves, p.Copied, p.Bytes = p.Done+d.Scrub.DoneReplicas, p.Moves+d.Scrub.Replicas, p.Copied+d.Scrub.DoneBytes, p.Bytes+d.Scrub.Bytes
+				waiting, nowRepaired = waiting+d.Scrub.Waiting, nowRepaired+d.Scrub.Repaired
+			}
+		}
+		bar.draw(p, "replicas")
+		if p.Done < p.Moves || nowRepaired != repaired {
+			repaired, progressed = nowRepaired, time.Now()
+		}
+		if p.Done == p.Moves && (waiting == 0 || time.Since(progressed) >= patience) {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(scrubPollEvery):
+		}
+		asking, cancel := context.WithTimeout(ctx, timeout)
+		s.dirs = s.cl.Scrub(asking, s.brokers, scrubstate.Request{})
+		cancel()
+	}
+}
+
+func (s *scrubRun) tabulate() (t *table, problems error) {
+	t = newTable("BROKER", "DIRECTORY", "REPLICAS", "READ-MIB", "REPAIRED-SEGMENTS")
+	problem := func(format string, args ...any) { problems = errors.Join(problems, fmt.Errorf(format, args...)) }
+	for _, d := range s.dirs {
+		was, started := s.before[scrubbedDir{d.Broker, d.Path}]
+		switch {
+		case d.State == "unknown":
+			problem("broker %d is not scrubbed: %s", d.Broker, d.Problem)
+		case d.State == "offline":
+			problem("%s of broker %d is not scrubbed, because it is offline: %s", d.Path, d.Broker, d.Problem)
+		case d.Scrub == nil:
+			problem("%s of broker %d is not scrubbed, because that broker has no scrub", d.Path, d.Broker)
+		case !started || d.Scrub.Process != was.Process:
+			problem("broker %d has started during the scrub; run it again", d.Broker)
+		default:
+			t.addRow(d.Broker, d.Path, d.Scrub.DoneReplicas, d.Scrub.DoneBytes>>20, d.Scrub.Repaired-was.Repaired)
+			if n := d.Scrub.Unread; n > 0 {
+				problem("broker %d could not read %d replicas in %s; its log says why", d.Broker, n, d.Path)
+			}
+			if n := d.Scrub.Waiting; n > 0 && len(d.Scrub.Damage) == 0 {
+				problem("broker %d has not yet repaired %d replicas in %s; its log says why", d.Broker, n, d.Path)
+			}
+			for _, text := range d.DescribeDamage(s.request.Topic) {
+				problem("%s", text)
+			}
+		}
+	}
+	return t, problems
+}

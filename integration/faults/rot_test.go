@@ -1,0 +1,53 @@
+package faults
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration"
+)
+
+// rotAndScrub harms another batch in each replica of a partition while the nodes run, and then scrubs its topic.
+func (r *faultRun) rotAndScrub([]int) {
+	r.load.AwaitProgress()
+	all := r.Partitions(r.t)
+	r.random.Shuffle(len(all), func(a, b int) { all[a], all[b] = all[b], all[a] })
+	for _, p := range all {
+		// Only the older half is harmed. A consumer of the newest batches would get them before the scrub.
+		count := len(listStoredBatches(r.t, r.ReplicaDir(p, p.Leader))) / 2
+		if count < len(p.Replicas) || len(p.Replicas) < 2 || strings.HasPrefix(p.Topic, "__") {
+			continue
+		}
+		before, places := r.countLogged("log repaired"), r.random.Perm(count)
+		for n, id := range p.Replicas {
+			r.harmBatch(listStoredBatches(r.t, r.ReplicaDir(p, id))[places[n]])
+		}
+		req := kmsg.NewPtrDescribeLogDirsRequest() // That of moldau cluster scrub, with the login of the test's client.
+		req.UnknownTags.Set(0x4d53, fmt.Appendf(nil, `{"start":true,"topic":%q}`, p.Topic))
+		for _, id := range p.Replicas {
+			_, err := req.RequestWith(r.t.Context(), r.Client.Broker(int(id)))
+			r.must(err)
+		}
+		r.await("the repair of all replicas", func() bool { return r.countLogged("log repaired") >= before+len(p.Replicas) })
+		return
+	}
+	r.t.Fatal("no partition has enough batches")
+}
+
+// harmBatch flips a bit of a batch, or zeroes it.
+func (r *faultRun) harmBatch(b storedBatch) {
+	harm, how := make([]byte, b.bytes), "zeroed"
+	if r.random.IntN(2) == 0 {
+		harm, how = integration.ReadFile(r.t, b.file)[b.at:b.at+b.bytes], "flipped a bit of"
+		harm[r.random.IntN(b.bytes)] ^= 1 << r.random.IntN(8)
+	}
+	f, err := os.OpenFile(b.file, os.O_WRONLY, 0)
+	r.must(err)
+	defer f.Close()
+	_, err = f.WriteAt(harm, int64(b.at))
+	r.must(err)
+	r.logf("  %s the batch at %d in %s", how, b.at, b.file)
+}

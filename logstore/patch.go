@@ -1,0 +1,369 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A Patch mends a log. It writes new files for the segments that change, from their intact batches and from those
+// that the caller brings, and then puts them in place of the old files. patchtxns.go derives what depends on the
+// batches, and patchinstall.go replaces the files.
+//
+// Call Replace for ascending offsets, then Prepare, then Install, and always Close. Only one goroutine may use a
+// Patch, and a log has at most one. The log serves readers and its writer meanwhile.
+type Patch struct {
+	log *Log
+	st  *logState // The log when the patch began. Its sealed segments can be patched.
+	dir string
+
+	copies []*segmentCopy // Ascending. The last one may be open.
+	txns   txnReplay
+	// replacedTo is the offset after the last range that Replace has got.
+	replacedTo int64
+}
+
+// ErrPatchOutdated means that the log was truncated, compacted or moved while a Patch was being made, or that a new
+// hole was found. The log is unchanged, and the caller may begin again.
+var ErrPatchOutdated = errors.New("the log has changed during its repair")
+
+// Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
+// start offset.
+func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.StartOffset()) }
+
+func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
+	if !l.pool.HasSeenHoles() {
+		return nil
+	}
+	for _, seg := range segs {
+		for _, h := range seg.Holes() {
+			if h.From = max(h.From, start); !h.Skipped && h.From < h.To {
+				holes = append(holes, h)
+			}
+		}
+	}
+	return holes
+}
+
+// BeginPatch seals the active segment if that is needed, and returns an empty Patch. Like an append, it must not run
+// concurrently with other changes of the log.
+func (l *Log) BeginPatch() (*Patch, error) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return nil, err
+	}
+	st := l.state.Load()
+	if active := st.activeSegment(); active.NeedsRewrite() || len(l.holesOf([]*segment.Segment{active}, st.start)) > 0 || l.MayBeCompacted() && l.Damage() != nil && !l.writer.patched {
+		if err := l.sealActiveSegmentLocked(); err != nil {
+			return nil, l.wrapIOError("roll", err)
+		}
+	}
+	l.writer.patched = true // A repair that fails again and again must not leave a segment each time.
+	return &Patch{log: l, st: l.state.Load(), dir: l.Dir()}, nil
+}
+
+// sealActiveSegmentLocked begins a new segment, unless the active one is empty.
+func (l *Log) sealActiveSegmentLocked() error {
+	st := l.state.Load()
+	active, base := st.activeSegment(), l.writer.tail
+	if holes := active.Holes(); len(holes) > 0 {
+		base = max(base, min(holes[len(holes)-1].To, st.end.Offset))
+	}
+	if base <= active.BaseOffset() {
+		return nil
+	}
+	if _, err := active.RestoreFiles(); err != nil {
+		return err
+	}
+	l.writer.tail = base
+	return l.roll(l.store.now(), base)
+}
+
+// Range returns the offsets that the patch can replace.
+func (p *Patch) Range() (from, to int64) { return p.st.start, p.st.activeSegment().BaseOffset() }
+
+// Holes returns those of Log.Holes that the patch can fill.
+func (p *Patch) Holes() []Hole {
+	return p.log.holesOf(p.st.segments[:len(p.st.segments)-1], p.st.start)
+}
+
+// Replace puts a batch, or nothing if b is nil, in place of the batches and holes at the offsets [from, to). The range
+// must contain b, and must not cut through a batch of the log. The caller has checked b.
+func (p *Patch) Replace(from, to int64, b batch.Batch) error {
+	if from < p.st.segments[0].BaseOffset() {
+		return &batch.CorruptError{Offset: from, Reason: "the batch of another replica begins before the first segment"}
+	}
+	p.replacedTo = to
+	for from < to {
+		i := p.st.segmentIndexOf(from)
+		c, err := p.copyOf(i)
+		if err != nil {
+			return err
+		}
+		upTo := min(to, c.end)
+		var here batch.Batch
+		if b != nil && from <= b.BaseOffset() && b.BaseOffset() < upTo {
+			if here = b; b.NextOffset() > upTo {
+				return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch of another replica reaches into the next segment"}
+			}
+		}
+		if err := c.replace(from, upTo, here); err != nil {
+			return err
+		}
+		from = upTo
+	}
+	return nil
+}
+
+// copyOf returns the open copy of the i-th segment. It completes the copies of earlier segments.
+func (p *Patch) copyOf(i int) (*segmentCopy, error) {
+	if n := len(p.copies); n > 0 && p.copies[n-1].old == p.st.segments[i] {
+		return p.copies[n-1], nil
+	} else if n > 0 {
+		if err := p.copies[n-1].finish(); err != nil {
+			return nil, err
+		}
+	}
+	return p.newCopy(i)
+}
+
+// newCopy begins a copy of the i-th segment, which must be sealed.
+func (p *Patch) newCopy(i int) (*segmentCopy, error) {
+	old := p.st.segments[i]
+	c := &segmentCopy{patch: p, index: i, old: old, end: p.st.segments[i+1].BaseOffset(), oldHoles: old.Holes(), holes: old.Holes(), next: old.BaseOffset()}
+	at, _ := slices.BinarySearchFunc(p.copies, i, func(c *segmentCopy, i int) int { return cmp.Compare(c.index, i) })
+	p.copies = slices.Insert(p.copies, at, c)
+	return c, c.addFile(old.BaseOffset())
+}
+
+// findCopy returns the copy of a segment, or nil.
+func (p *Patch) findCopy(seg *segment.Segment) *segmentCopy {
+	if i := slices.IndexFunc(p.copies, func(c *segmentCopy) bool { return c.old == seg }); i >= 0 {
+		return p.copies[i]
+	}
+	return nil
+}
+
+// Prepare does the slow part of the work. It also copies the segments for which Log.NeedsRewrite is true.
+func (p *Patch) Prepare() error {
+	for i, seg := range p.st.segments[:len(p.st.segments)-1] {
+		c, err := p.findCopy(seg), error(nil)
+		if c == nil && seg.NeedsRewrite() {
+			c, err = p.newCopy(i)
+		}
+		if c != nil && err == nil {
+			err = c.finish()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(p.copies) == 0 {
+		return nil
+	}
+	if err := p.replayTxns(); err != nil {
+		return err
+	}
+	// The sync of a sealed segment uses its old files.
+	return errors.Join(p.syncCopies(), p.log.flushSealedSegments())
+}
+
+func (p *Patch) syncCopies() error {
+	for _, c := range p.copies {
+		for _, seg := range c.made {
+			if err := seg.Sync(true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Close deletes the files of a patch that was not installed.
+func (p *Patch) Close() {
+	for _, c := range p.copies {
+		for _, seg := range c.made {
+			_ = seg.Remove() // The next start removes what is left.
+		}
+	}
+	p.copies = nil
+}
+
+// segmentCopy writes the files that replace one segment.
+type segmentCopy struct {
+	patch    *Patch
+	index    int // Of old in Patch.st.
+	old      *segment.Segment
+	oldHoles []Hole // The holes of old when the copy began.
+	end      int64  // Base offset of the segment after old.
+
+	made     []*segment.Segment // More than one only if whole files were lost.
+	buf      []byte
+	pos      int64  // The bytes of old before this position are dealt with.
+	holes    []Hole // The holes of old from pos on.
+	next     int64  // The offsets below this one are dealt with.
+	written  int64  // Offset after the last batch of the copy.
+	finished bool
+	filled   int64                   // The size of the batches that the caller has brought.
+	epochs   []checkpoint.EpochEntry // Where the written batches differ from the log's list of epochs.
+}
+
+func (c *segmentCopy) addFile(base int64) error {
+	l := c.patch.log
+	seg := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, l.store.now())
+	seg.SetFileNameSuffix(segment.RepairSuffix)
+	c.made = append(c.made, seg)
+	return seg.CreateDataFile(0)
+}
+
+func (c *segmentCopy) last() *segment.Segment { return c.made[len(c.made)-1] }
+
+func (c *segmentCopy) replace(from, to int64, b batch.Batch) error {
+	if err := c.advance(from, true); err != nil {
+		return err
+	}
+	// Only beyond the batches of old, because after a crash old may still be there.
+	beyond := len(c.holes) == 1 && c.pos+c.holes[0].SizeBytes >= c.old.Size()
+	if size := c.last().Size() + int64(len(c.buf)); b != nil && beyond && size > 0 && size+int64(len(b)) > c.patch.log.config.Load().SegmentBytes {
+		if err := errors.Join(c.flush(), c.addFile(c.next)); err != nil {
+			return err
+		}
+	}
+	if err := c.advance(to, false); err != nil || b == nil {
+		return err
+	}
+	c.filled += int64(len(b))
+	return c.write(b)
+}
+
+// advance deals with the batches and holes of old below an offset. It copies them if keep is true.
+func (c *segmentCopy) advance(offset int64, keep bool) error {
+	for c.next < offset {
+		limit := c.old.Size()
+		if len(c.holes) > 0 {
+			limit = c.holes[0].Position
+		}
+		if err := c.advanceBatches(offset, limit, keep); err != nil {
+			return err
+		}
+		if c.pos < limit || len(c.holes) == 0 || c.holes[0].From >= offset {
+			break
+		}
+		h := c.holes[0]
+		if keep {
+			if err := c.keepHole(h, max(h.From, c.next), min(h.To, offset)); err != nil {
+				return err
+			}
+		}
+		if h.To > offset {
+			break
+		}
+		c.pos, c.holes, c.next = h.Position+h.SizeBytes, c.holes[1:], max(c.next, h.To)
+	}
+	c.next = max(c.next, offset)
+	return nil
+}
+
+// advanceBatches is advance for the batches before the file position limit.
+func (c *segmentCopy) advanceBatches(offset, limit int64, keep bool) error {
+	if c.pos >= limit {
+		return nil
+	}
+	from := c.pos
+	c.pos = limit
+	err := c.old.ForEachValidBatch(from, limit, false, func(b batch.Batch, pos int64) (bool, error) {
+		switch {
+		case b.BaseOffset() >= offset:
+			c.pos = pos
+			return false, nil
+		case b.BaseOffset() < c.next && keep:
+			return false, &CorruptSegmentError{Path: c.old.DataFilePath(), Position: pos, Reason: "its offset is too low"}
+		case keep:
+			return true, c.write(b)
+		}
+		return true, nil
+	})
+	return c.patch.explain(c.old, err)
+}
+
+// explain returns ErrPatchOutdated if the error of a read comes from a change of the log or from a hole that was not
+// known. Otherwise it returns err.
+func (p *Patch) explain(seg *segment.Segment, err error) error {
+	if err != nil && (!p.log.isUnchangedSince(p.st, seg) ||
+		errors.Is(p.log.checkSegment(p.st, p.st.segmentIndexOf(seg.BaseOffset()), seg.BaseOffset(), seg.Size()), errNewHole)) {
+		return ErrPatchOutdated
+	}
+	return err
+}
+
+// maxLostMarkers bounds the room for markers that is left in what remains of a hole; see Log.SkipDamage.
+const maxLostMarkers = 1024
+
+// keepHole carries the offsets [from, to) of a hole over to the copy.
+func (c *segmentCopy) keepHole(h Hole, from, to int64) error {
+	if from >= to {
+		return nil
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	if from == h.From && to == h.To { // Its bytes may tell which markers it held.
+		return c.last().AppendHole(h, func(w io.Writer) error { return c.old.CopyHole(w, h) })
+	}
+	// Zeros, so that the next start finds the hole again, also in a compacted log.
+	h.From, h.To, h.SizeBytes = from, to, min(to-from, maxLostMarkers)*markerBytes
+	return c.last().AppendHole(h, func(w io.Writer) error {
+		_, err := w.Write(make([]byte, h.SizeBytes))
+		return err
+	})
+}
+
+func (c *segmentCopy) write(b batch.Batch) error {
+	if c.last().Size()+int64(len(c.buf)+len(b)) > maxCleanedBytes || b.LastOffset()-c.last().BaseOffset() > maxRelative {
+		return &batch.CorruptError{Offset: b.BaseOffset(), Reason: "the batch does not fit into its segment"}
+	}
+	epoch := b.LeaderEpoch()
+	if n := len(c.epochs); epoch >= 0 && b.BaseOffset() >= c.patch.st.start &&
+		(n > 0 && c.epochs[n-1].Epoch != epoch || n == 0 && c.patch.log.EpochForOffset(b.BaseOffset()) != epoch) {
+		c.epochs = append(c.epochs, checkpoint.EpochEntry{Epoch: epoch, Start: b.BaseOffset()})
+	}
+	c.buf, c.written, c.next = append(c.buf, b...), b.NextOffset(), max(c.next, b.NextOffset())
+	if len(c.buf) >= cleanBufferBytes {
+		return c.flush()
+	}
+	return nil
+}
+
+func (c *segmentCopy) flush() error {
+	if len(c.buf) == 0 {
+		return nil
+	}
+	err := c.last().WriteBatches(c.buf)
+	c.buf = c.buf[:0]
+	return err
+}
+
+// finish copies the rest of old.
+func (c *segmentCopy) finish() error {
+	if c.finished {
+		return nil
+	}
+	c.finished = true
+	if err := errors.Join(c.advance(math.MaxInt64, true), c.flush()); err != nil {
+		return err
+	}
+	c.buf = nil
+	for _, seg := range c.made {
+		if err := seg.FinalizeIndexes(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

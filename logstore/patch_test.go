@@ -1,0 +1,239 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+func scrubAll(t testing.TB, l *Log) {
+	t.Helper()
+	for offset := int64(0); offset >= 0; {
+		var err error
+		if offset, err = l.Scrub(offset, ScrubOptions{Replicated: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// mend fills the holes of a log with the batches that it has had.
+func (s stoppedLog) mend(l *Log) error {
+	p, err := l.BeginPatch()
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	for _, h := range p.Holes() {
+		for _, f := range s.batches {
+			if b := batch.Batch(f.bytes); h.From <= f.base && f.base < h.To {
+				err = errors.Join(err, p.Replace(f.base, b.NextOffset(), b))
+			}
+		}
+	}
+	if err = errors.Join(err, p.Prepare()); err == nil {
+		_, err = p.Install()
+	}
+	return err
+}
+
+// wantWhole checks that a log is as it was before any damage.
+func (s stoppedLog) wantWhole(t *testing.T, when string, l *Log) {
+	t.Helper()
+	if scrubAll(t, l); l.Damage() != nil || l.NeedsRewrite() {
+		t.Fatalf("%s: the damage is %v, a rewrite is needed: %t", when, l.Damage(), l.NeedsRewrite())
+	}
+	l.SetHighWatermark(math.MaxInt64)
+	if got := readValidBatches(t, l); !slices.EqualFunc(got, s.batches, func(a, b fetchedBatch) bool { return a.bytes == b.bytes }) {
+		t.Fatalf("%s: the %d batches differ from the %d that were written", when, len(got), len(s.batches))
+	}
+	delivered := committedBatches(t, l)
+	for base, aborted := range s.aborted {
+		if slices.Contains(delivered, base) == aborted {
+			t.Fatalf("%s: batch %d is aborted: %t, and delivered are %v", when, base, aborted, delivered)
+		}
+	}
+	for _, f := range s.batches {
+		if got := l.EpochForOffset(f.base); got != f.epoch {
+			t.Fatalf("%s: offset %d has the leader epoch %d, want %d", when, f.base, got, f.epoch)
+		}
+	}
+	for _, e := range l.ProducerStates() {
+		if e.TxnFirst >= 0 || e.LastSequence != 19 {
+			t.Fatalf("%s: a producer has the state %+v", when, e)
+		}
+	}
+}
+
+var batchHarms = map[string]func(content []byte, f fetchedBatch) []byte{
+	"a bit of the records": func(b []byte, f fetchedBatch) []byte { b[f.position+69] ^= 1; return b },
+	"a bit of the offset":  func(b []byte, f fetchedBatch) []byte { b[f.position+7] ^= 1; return b },
+	"a bit of the epoch":   func(b []byte, f fetchedBatch) []byte { b[f.position+15] ^= 1; return b },
+	"zeros":                func(b []byte, f fetchedBatch) []byte { clear(b[f.position:min(int(f.position)+250, len(b))]); return b },
+	"a cut":                func(b []byte, f fetchedBatch) []byte { return b[:f.position+int64(f.base%2)*30] },
+}
+
+// TestScrubAndPatchOfOpenLog harms each batch of a log that trusts all its bytes.
+func TestScrubAndPatchOfOpenLog(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	for name, harm := range batchHarms {
+		for _, f := range stopped.batches {
+			disk := fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
+			_, l := openLog(t, disk, holesConfig)
+			stopped.wantWhole(t, "at first", l)
+			path := l.filePath(segment.FileName(f.segment, segment.LogSuffix))
+			content, _ := vfs.ReadFile(disk, path)
+			modifyFile(t, disk, path, func(file vfs.File) error {
+				content = harm(content, f)
+				_, err := file.WriteAt(content, 0)
+				return errors.Join(err, file.Truncate(int64(len(content))))
+			})
+			when := fmt.Sprintf("%s at offset %d", name, f.base)
+			if scrubAll(t, l); l.Damage() == nil {
+				t.Fatalf("%s is not found", when)
+			}
+			if err := stopped.mend(l); err != nil {
+				t.Fatalf("%s: %v", when, err)
+			}
+			stopped.wantWhole(t, when, l)
+			if files, _, _ := listFiles(disk, l.Dir()); !strings.Contains(fmt.Sprint(files), damagedPrefix) {
+				t.Fatalf("%s: the damaged bytes are not kept", when)
+			}
+		}
+	}
+}
+
+// TestPatchCorrectsWhatTheStartHasGuessed loses batches together with the transaction index, and cuts the power at each
+// step of the repair.
+func TestPatchCorrectsWhatTheStartHasGuessed(t *testing.T) {
+	stopped, random := newStoppedLog(t, true), rand.New(rand.NewPCG(1, 2))
+	newest, crashes := stopped.batches[len(stopped.batches)-1].segment, 0
+	for i, f := range stopped.batches {
+		if f.segment == newest {
+			break
+		}
+		harm := func(b []byte) []byte { return batchHarms["zeros"](b, f) }
+		if f.position == 0 {
+			harm = nil
+		}
+		s, _ := stopped.open(t, f.segment, harm, segment.TxnIndexSuffix)
+		closeStore(t, s)
+		disk := s.fs.(fixedBootIDFS)
+		watched := vfs.NewFaultFS(disk)
+		_, l := openLog(t, watched, holesConfig)
+		var after []*vfs.MemFS
+		watched.SetBeforeCallHook(func(c vfs.FileSystemCall) {
+			if c.IsMutation() && i%4 == 0 {
+				after = append(after, disk.SimulateCrash(random, vfs.CrashModes()[random.IntN(len(vfs.CrashModes()))]))
+			}
+		})
+		if err := stopped.mend(l); err != nil {
+			t.Fatalf("offset %d: %v", f.base, err)
+		}
+		watched.SetBeforeCallHook(nil)
+		stopped.wantWhole(t, fmt.Sprint("offset ", f.base), l)
+		for step, crashed := range append(after, disk.SimulateCrash(nil, vfs.CrashLoseAll)) {
+			_, l := openLog(t, crashed, holesConfig)
+			if scrubAll(t, l); l.Damage() != nil {
+				if err := stopped.mend(l); err != nil {
+					t.Fatal(err)
+				}
+			}
+			stopped.wantWhole(t, fmt.Sprintf("offset %d, power cut at step %d", f.base, step), l)
+			crashes++
+		}
+	}
+	if crashes < 100 {
+		t.Errorf("only %d power cuts", crashes)
+	}
+}
+
+// TestScrubMendsOtherFiles needs no other replica.
+func TestScrubMendsOtherFiles(t *testing.T) {
+	stopped := newStoppedLog(t, true)
+	listing, _, _ := listFiles(stopped.disk, stopped.dir)
+	for name, info := range listing {
+		if _, kind, _ := segment.ParseFileName(name); info.sizeBytes == 0 || !strings.HasSuffix(kind, "index") && name != checkpoint.LeaderEpochs {
+			continue
+		}
+		for at := int64(-2); at < info.sizeBytes; at++ {
+			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
+			_, l := openLog(t, disk, holesConfig)
+			path := l.filePath(name)
+			before, _ := vfs.ReadFile(disk, path)
+			modifyFile(t, disk, path, func(f vfs.File) (err error) {
+				switch at {
+				case -2:
+					return disk.Remove(path)
+				case -1:
+					return f.Truncate(0)
+				}
+				_, err = f.WriteAt([]byte{before[at] ^ 0x40}, at)
+				return err
+			})
+			when := fmt.Sprintf("byte %d of %s", at, name)
+			scrubAll(t, l)
+			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, segment.FileName(l.EndPosition().Segment, "")) {
+				t.Fatalf("%s is not found", when)
+			}
+			if err := stopped.mend(l); err != nil {
+				t.Fatalf("%s: %v", when, err)
+			}
+			if at < 0 || at%8 == 0 {
+				stopped.wantWhole(t, when, l)
+			}
+		}
+	}
+}
+
+// TestSkippedEndCanBeCopied checks that a follower reaches the end of a log whose last batch was given up.
+func TestSkippedEndCanBeCopied(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, Config{})
+	appendCopies(t, l, 3, plainBatch(2, t0, "value"))
+	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(f vfs.File) error {
+		_, err := f.WriteAt([]byte("?"), l.Size()-2)
+		return err
+	})
+	scrubAll(t, l)
+	_, follower := openLog(t, vfs.NewMemFS(), Config{})
+	if err := errors.Join(l.SkipDamage(0, math.MaxInt64), copyLog(t, l, follower)); err != nil || follower.EndPosition().Offset != 6 {
+		t.Errorf("the follower ends at %d: %v", follower.EndPosition().Offset, err)
+	}
+	if lost := l.Lost(); len(lost) != 1 || lost[0].From != 4 || lost[0].To != 6 {
+		t.Errorf("lost are %+v", lost)
+	}
+}
+
+// TestFilesOfApacheKafkaHaveNoFaults guards against a scrub that writes them all again.
+func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
+	byDir := map[string][]int64{}
+	err := filepath.WalkDir("testdata", func(path string, _ fs.DirEntry, err error) error {
+		if base, kind, _ := segment.ParseFileName(filepath.Base(path)); kind == segment.LogSuffix && !strings.Contains(path, "torn") {
+			byDir[filepath.Dir(path)] = append(byDir[filepath.Dir(path)], base)
+		}
+		return err
+	})
+	if err != nil || len(byDir) == 0 {
+		t.Fatalf("%d logs: %v", len(byDir), err)
+	}
+	for dir, bases := range byDir {
+		for i, base := range bases {
+			found, err := InspectSegment(vfs.OS, dir, base, append(bases, -1)[i+1], true, func(batch.Batch, int64) error { return nil })
+			found.Faults = slices.DeleteFunc(found.Faults, func(err error) bool { return strings.HasSuffix(err.Error(), "the file is missing") })
+			if err != nil || len(found.Holes)+len(found.Faults) > 0 {
+				t.Errorf("%s, segment %d: %+v, %v", dir, base, found, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,247 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// patchIntentName is the file that exists while a patch replaces files. It holds the base offset of the first changed
+// segment. One rename replaces a data file, so after a crash each is either the old or the new one. The next start then
+// derives the indexes and the snapshots from that offset on again.
+const patchIntentName = ".moldau_repair"
+
+const (
+	// damagedPrefix begins the name of a file with the bytes of a hole that was filled. Nothing reads it; it is
+	// evidence for those who look for the cause.
+	damagedPrefix = "damaged-"
+	keepDamaged   = 24 * time.Hour
+)
+
+// Install puts the prepared files in place, and returns the number of segments that it has replaced. Like an append, it
+// must not run concurrently with other changes of the log. After a *LogFailedError the next start completes the work.
+// After other errors the log is unchanged.
+func (p *Patch) Install() (segments int, err error) {
+	l := p.log
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil || len(p.copies) == 0 {
+		return 0, err
+	}
+	if err := p.catchUpLocked(); err != nil {
+		return 0, err
+	}
+	for _, c := range p.copies {
+		for _, seg := range c.made { // Readers find them while they are renamed.
+			release, err := seg.PinAllFiles()
+			if err != nil {
+				return 0, l.wrapIOError("repair", err)
+			}
+			defer release()
+		}
+		c.setDamagedBytesAside()
+	}
+	l.writer.touched = true
+	if err := vfs.WriteFileAtomic(l.fs, l.filePath(patchIntentName), strconv.AppendInt(nil, p.copies[0].old.BaseOffset(), 10)); err != nil {
+		return 0, l.wrapIOError("repair", err)
+	}
+	p.publishLocked()
+	copies := p.copies
+	p.copies = nil // Close must not delete them.
+	err = p.replaceFilesLocked(copies)
+	if err == nil {
+		err = l.endPatchIntent()
+	}
+	if err != nil {
+		return 0, l.markFailed(fmt.Errorf("repair: %w", err))
+	}
+	l.writer.patched = false
+	l.damaged.Store(false)
+	l.writeSegmentList(false)
+	return len(copies), nil
+}
+
+// catchUpLocked checks that the patch still fits the log, and replays what was appended meanwhile if that is needed.
+func (p *Patch) catchUpLocked() error {
+	l := p.log
+	sealed := p.st.segments[:len(p.st.segments)-1]
+	if l.Dir() != p.dir || slices.ContainsFunc(sealed[p.copies[0].index:], func(seg *segment.Segment) bool { return !l.isUnchangedSince(p.st, seg) }) ||
+		slices.ContainsFunc(p.copies, func(c *segmentCopy) bool { return !slices.Equal(c.oldHoles, c.old.Holes()) }) {
+		return ErrPatchOutdated
+	}
+	if p.txns.state == nil {
+		return nil
+	}
+	if err := l.sealActiveSegmentLocked(); err != nil {
+		return l.wrapIOError("roll", err)
+	}
+	now := l.state.Load()
+	longer := *now
+	longer.segments = slices.Concat(sealed, now.segments[now.segmentIndexOf(p.st.activeSegment().BaseOffset()):])
+	p.st = &longer
+	if err := p.replayTxns(); err != nil {
+		return err
+	}
+	return errors.Join(p.syncCopies(), l.flushSealedSegments())
+}
+
+// publishLocked makes readers and the writer use the new segments.
+func (p *Patch) publishLocked() {
+	l := p.log
+	next := *l.state.Load()
+	old := next.segments
+	next.segments = nil
+	for _, seg := range old {
+		if c := p.findCopy(seg); c != nil {
+			next.segments = append(next.segments, c.made...)
+		} else {
+			next.segments = append(next.segments, seg)
+		}
+	}
+	l.mu.Lock()
+	l.mu.recent.clear()
+	l.mu.Unlock()
+	hw, err := l.positionOfOffset(&next, next.hw.Offset)
+	if err != nil {
+		hw = LogPosition{Offset: next.hw.Offset, Segment: -1} // Consumers wait until it moves.
+	}
+	adopted := false
+	l.updateAndPublishState(func(s *logState) {
+		if !adopted { // The callback runs again after the last stable offset was looked up.
+			adopted, l.mu.located = true, false
+			p.adoptDerivedStateLocked(hw.Offset)
+		}
+		s.segments, s.hw = next.segments, hw
+		s.cuts++ // Positions are invalid, as after a truncation.
+	})
+	l.rewrites.Add(1)
+}
+
+// adoptDerivedStateLocked corrects the producers and the leader epochs. The caller holds l.mu.
+func (p *Patch) adoptDerivedStateLocked(hw int64) {
+	l := p.log
+	if state := p.txns.state; state != nil {
+		state.CopyVerificationGuardCounter(l.mu.producers)
+		state.RemoveTxnsBelowHighWatermark(hw)
+		l.mu.producers = state
+	}
+	for _, c := range p.copies {
+		if len(c.epochs) == 0 {
+			continue
+		}
+		var list checkpoint.LeaderEpochList
+		before := slices.DeleteFunc(l.mu.epochs.Clone(), func(e checkpoint.EpochEntry) bool { return e.Start >= c.epochs[0].Start })
+		// The last epoch of the copy may also begin in the list, too late.
+		after := slices.DeleteFunc(l.mu.epochs.Clone(), func(e checkpoint.EpochEntry) bool { return e.Epoch <= c.epochs[len(c.epochs)-1].Epoch })
+		for _, e := range slices.Concat(before, c.epochs) {
+			list.Assign(e.Epoch, e.Start)
+		}
+		for _, e := range after {
+			list.Assign(e.Epoch, max(e.Start, c.written))
+		}
+		l.mu.epochs, l.mu.epochsDirty = list, true
+	}
+}
+
+func (p *Patch) replaceFilesLocked(copies []*segmentCopy) error {
+	l := p.log
+	// Segments with holes come last, so that a compacted log is still known as damaged after a crash in between.
+	slices.SortStableFunc(copies, func(a, b *segmentCopy) int { return min(len(a.oldHoles), 1) - min(len(b.oldHoles), 1) })
+	for _, c := range copies {
+		for i, seg := range c.made {
+			rename := func() error { return seg.RenameFilesToSuffix("") }
+			if i == 0 {
+				rename = func() error { return seg.Replace(c.old) }
+			}
+			if err := cmp.Or(rename(), l.fs.SyncDir(l.Dir())); err != nil {
+				return err
+			}
+		}
+	}
+	err := l.removeProducerSnapshots(func(offset int64) bool {
+		return p.txns.snapshots[offset] != nil || slices.ContainsFunc(p.txns.outdated, func(r [2]int64) bool { return r[0] < offset && offset < r[1] })
+	})
+	if err != nil {
+		return err
+	}
+	for _, offset := range slices.Sorted(maps.Keys(p.txns.snapshots)) {
+		if err := l.writeProducerSnapshot(offset, p.txns.snapshots[offset]); err != nil {
+			return err
+		}
+		at, _ := slices.BinarySearch(l.writer.snapshots, offset)
+		l.writer.snapshots = slices.Insert(l.writer.snapshots, at, offset)
+		l.queueProducerSnapshotSync(offset)
+	}
+	return nil
+}
+
+// endPatchIntent removes patchIntentName once all that was derived from the batches is durable.
+func (l *Log) endPatchIntent() error {
+	l.sync.names.recordChange()
+	if err := l.syncAuxiliaryFiles(); err != nil {
+		return err
+	}
+	if err := l.fs.Remove(l.filePath(patchIntentName)); err != nil {
+		return err
+	}
+	return l.fs.SyncDir(l.Dir())
+}
+
+// setDamagedBytesAside keeps the bytes of the holes of the old segment for a while.
+func (c *segmentCopy) setDamagedBytesAside() {
+	l, now := c.patch.log, c.patch.log.store.now()
+	for _, h := range c.oldHoles {
+		if h.SizeBytes == 0 || c.filled == 0 && h.From < h.To {
+			continue
+		}
+		path := l.filePath(fmt.Sprintf("%s%d-at-%d", damagedPrefix, c.old.BaseOffset(), h.Position))
+		f, err := l.fs.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+		if err == nil {
+			l.Store().scheduleFileDeletion(now.Add(keepDamaged), path)
+			err = errors.Join(c.old.CopyHole(io.NewOffsetWriter(f, 0), h), f.Close())
+		}
+		if err != nil {
+			l.logger.Warn("damaged bytes could not be kept", slog.String("path", path), slog.Any("err", err))
+		}
+	}
+}
+
+// expireDamagedBytes schedules the deletion of the files that an earlier process has set aside.
+func (l *Log) expireDamagedBytes(files fileStatsByName) {
+	for name, info := range files {
+		if strings.HasPrefix(name, damagedPrefix) {
+			l.Store().scheduleFileDeletion(time.Unix(0, info.modTimeNs).Add(keepDamaged), l.filePath(name))
+		}
+	}
+}
+
+// resumeInterruptedPatch makes the start scan the segments that a patch may have changed, and all later ones. It
+// reports whether there was such a patch. The caller then calls endPatchIntent.
+func (l *Log) resumeInterruptedPatch(segs []*segment.Segment, files fileStatsByName, known *earlierState) (bool, error) {
+	if _, ok := files[patchIntentName]; !ok {
+		return false, nil
+	}
+	text, _ := vfs.ReadFile(l.fs, l.filePath(patchIntentName))
+	from, _ := strconv.ParseInt(string(text), 10, 64) // If the file is unreadable, all segments are scanned.
+	if known.wrongSums == nil {
+		known.wrongSums = map[int64]error{}
+	}
+	for _, seg := range segs {
+		if seg.BaseOffset() >= from {
+			known.wrongSums[seg.BaseOffset()] = errors.New("a repair was interrupted")
+		}
+	}
+	return true, l.removeProducerSnapshots(func(offset int64) bool { return offset > from })
+}

@@ -1,0 +1,190 @@
+package logstore
+
+import (
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A start that finds a hole must guess which transactions began and ended in it. The guess goes into the transaction
+// indexes and the producer snapshots of later segments, and into the state of the producers. So a patch replays the log
+// from its first changed segment on, until it arrives at a snapshot that agrees. That is usually the next one.
+
+// txnReplay is the progress of that replay.
+type txnReplay struct {
+	index int // The next segment of Patch.st.
+	// state is that of the producers before this segment. It is nil if the log's own snapshots are right.
+	state     *producer.StateManager
+	patched   map[int64]bool   // The producers that have batches in the copies.
+	snapshots map[int64][]byte // The new snapshots, by offset.
+	outdated  [][2]int64       // The old snapshots strictly between these offsets are wrong.
+}
+
+// replayTxns gives the copies their transaction indexes, and adds copies of the sealed segments whose index is wrong.
+// It can be called again after Patch.st has got more segments.
+func (p *Patch) replayTxns() error {
+	r, segs := &p.txns, p.st.segments
+	for ; r.index+1 < len(segs); r.index++ {
+		seg, c := segs[r.index], p.findCopy(segs[r.index])
+		if r.state == nil && c == nil {
+			continue
+		}
+		if r.state == nil && c.filled == 0 && len(c.made[0].Holes()) > 0 && seg.TxnIndexIsIntact(p.log.store.now()) {
+			// A replay would have to guess, and the old index may be from before the damage.
+			if err := addAbortedTxns(c.made[0], abortedTxnsOf(seg)); err != nil {
+				return err
+			}
+			continue
+		}
+		if r.state == nil {
+			if err := p.beginReplay(); err != nil {
+				return err
+			}
+		}
+		if err := p.replaySegmentOrCopy(seg, c); err != nil {
+			return err
+		}
+		end := segs[r.index+1].BaseOffset()
+		r.state.SetAppliedEndOffset(end)
+		r.state.RemoveTxnsBelowHighWatermark(min(end, p.st.hw.Offset))
+		r.outdated = append(r.outdated, [2]int64{seg.BaseOffset(), end})
+		if !p.snapshotAgrees(end) {
+			r.snapshots[end] = r.state.EncodeSnapshot()
+		} else if !p.log.MayBeCompacted() || p.hasReplayedAllChanges() {
+			r.state = nil
+		}
+	}
+	return nil
+}
+
+// hasReplayedAllChanges reports whether the replay of a compacted log has passed all copies, and the ends of the
+// transactions in them. A snapshot is older than the compaction, which may have removed the index entry of such a
+// transaction together with its records. The patch can bring some of these back.
+func (p *Patch) hasReplayedAllChanges() bool {
+	return p.copies[len(p.copies)-1].index <= p.txns.index &&
+		!slices.ContainsFunc(p.txns.state.ListProducers(), func(e producer.SnapshotEntry) bool { return 0 <= e.TxnFirst && e.TxnFirst < p.replacedTo })
+}
+
+// beginReplay rebuilds the state of the producers before the next segment.
+func (p *Patch) beginReplay() error {
+	l, r := p.log, &p.txns
+	if r.patched == nil {
+		r.patched, r.snapshots = map[int64]bool{}, map[int64][]byte{}
+	}
+	r.state = producer.New(l.config.Load().ProducerIDExpiry)
+	from := r.index
+	if l.MayBeCompacted() {
+		from = 0 // A snapshot may have an open transaction whose marker has been removed since.
+	}
+	for ; from >= 0; from-- {
+		base := p.st.segments[from].BaseOffset()
+		if entries, err := l.readProducerSnapshot(base); err == nil && !l.MayBeCompacted() {
+			r.state.LoadSnapshot(entries, base, l.store.now().UnixMilli())
+			break
+		}
+	}
+	for _, seg := range p.st.segments[max(from, 0):r.index] {
+		made := []*segment.Segment{seg}
+		if c := p.findCopy(seg); c != nil {
+			made = c.made
+		}
+		for _, m := range made {
+			if _, err := p.replaySegment(m, seg, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// replaySegmentOrCopy replays the next segment, or its copy c if that is not nil.
+func (p *Patch) replaySegmentOrCopy(seg *segment.Segment, c *segmentCopy) error {
+	if c == nil {
+		aborted, err := p.replaySegment(seg, seg, false)
+		if err != nil || slices.Equal(aborted, abortedTxnsOf(seg)) {
+			return err
+		}
+		if c, err = p.newCopy(p.txns.index); err != nil {
+			return err
+		}
+		if err := c.finish(); err != nil {
+			return err
+		}
+		return addAbortedTxns(c.made[0], aborted)
+	}
+	for i, made := range c.made {
+		if i > 0 {
+			p.txns.snapshots[made.BaseOffset()] = p.txns.state.EncodeSnapshot()
+		}
+		aborted, err := p.replaySegment(made, seg, c.filled > 0)
+		if err != nil {
+			return err
+		}
+		if err := addAbortedTxns(made, aborted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
+	for _, a := range aborted {
+		if err := seg.AddAbortedTxn(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaySegment applies the batches of seg to the state, and returns its transaction index. The index of old is the
+// evidence for the markers in holes.
+func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
+	r := &p.txns
+	apply := func(b batch.Batch, _ int64) (bool, error) {
+		m, _ := parseTxnMarker(b) // As in a recovery, a marker that cannot be parsed ends nothing.
+		if done := r.state.ApplyBatch(b, m); done != nil && done.Aborted {
+			aborted = append(aborted, done.ToAbortedTxn())
+		}
+		if patched && b.ProducerID() >= 0 {
+			r.patched[b.ProducerID()] = true
+		}
+		return true, nil
+	}
+	pos := int64(0)
+	for _, h := range seg.Holes() {
+		if err := seg.ForEachValidBatch(pos, h.Position, false, apply); err != nil {
+			return nil, p.explain(old, err)
+		}
+		var index []producer.AbortedTxn
+		if old.TxnIndexIsIntact(p.log.store.now()) {
+			index = abortedTxnsOf(old)
+		}
+		lost, err := inspectHole(seg, h, index)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range p.log.lostMarkers(lost, r.state.ListProducers()) {
+			_, _ = apply(m, 0) // It cannot fail.
+		}
+		pos = h.Position + h.SizeBytes
+	}
+	if err := seg.ForEachValidBatch(pos, seg.Size(), false, apply); err != nil {
+		return nil, p.explain(old, err)
+	}
+	return aborted, nil
+}
+
+// snapshotAgrees reports whether the log's producer snapshot at an offset has what the replay has found.
+func (p *Patch) snapshotAgrees(offset int64) bool {
+	stored, err := p.log.readProducerSnapshot(offset)
+	relevant := func(list []producer.SnapshotEntry) []producer.SnapshotEntry {
+		return slices.DeleteFunc(list, func(e producer.SnapshotEntry) bool { return e.TxnFirst < 0 && !p.txns.patched[e.ProducerID] })
+	}
+	stored, replayed := relevant(stored), relevant(p.txns.state.ListProducers())
+	return err == nil && len(stored) == len(replayed) && !slices.ContainsFunc(stored, func(e producer.SnapshotEntry) bool {
+		have, ok := p.txns.state.LookupProducer(e.ProducerID)
+		return !ok || have.TxnFirst != e.TxnFirst || have.Epoch != e.Epoch || have.LastOffset != e.LastOffset
+	})
+}
