@@ -2,6 +2,9 @@ module github.com/moldau-broker/moldau
 
 go 1.26.0
 
+// Java accepts certificates with a negative serial number, and older authorities have issued them.
+godebug x509negativeserial=1
+
 require (
 	github.com/go-jose/go-jose/v4 v4.1.9
 	github.com/google/go-cmp v0.7.0

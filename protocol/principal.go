@@ -35,8 +35,8 @@ func ReadPrincipal(data []byte) (principal string, byToken bool, err error) {
 	if err := b.Complete(); err != nil {
 		return "", false, fmt.Errorf("principal of %d bytes: %w", len(data), err)
 	}
-	if kind == "" || name == "" {
-		return "", false, errors.New("principal without a type or a name")
+	if kind == "" { // The name is empty for a certificate without a subject.
+		return "", false, errors.New("principal without a type")
 	}
 	return kind + ":" + name, byToken, nil
 }

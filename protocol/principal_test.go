@@ -19,6 +19,9 @@ func TestPrincipal(t *testing.T) {
 	if got, _, err := ReadPrincipal(AppendPrincipal(nil, "User:CN=a:b", false)); err != nil || got != "User:CN=a:b" {
 		t.Errorf("%q, %v", got, err)
 	}
+	if got, _, err := ReadPrincipal(AppendPrincipal(nil, "User:", false)); err != nil || got != "User:" {
+		t.Errorf("without a name: %q, %v", got, err)
+	}
 	for _, bad := range []string{"", "0001" + alice[4:], alice[:12], "0000" + "01" + "01" + "00" + "00"} {
 		b, _ := hex.DecodeString(bad)
 		if got, _, err := ReadPrincipal(b); err == nil {

@@ -298,7 +298,7 @@ func securitySettings() []*SettingDefinition {
 		},
 		{
 			Name: "sasl.server.max.receive.size", Type: Int, Default: "524288", Class: Works,
-			Doc: "The largest request before authentication, in bytes. Moldau allows at most 32768.",
+			Doc: "The largest request before authentication, in bytes. Moldau allows at most 81920.",
 		},
 		{
 			Name: "security.inter.broker.protocol", Type: String, Default: "PLAINTEXT", Class: Works,

@@ -6,6 +6,8 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -18,11 +20,43 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, error) {
-	key, certs, err := s.decodeKeyAndCerts(true, keyPassword)
-	if err != nil {
-		return nil, err
+// storeContent is what a keystore or truststore holds.
+type storeContent struct {
+	key     any
+	certs   []*x509.Certificate
+	skipped []error // One for each certificate that package x509 cannot read.
+}
+
+// addCertificate adds a certificate, or notes why it is skipped. Java reads more kinds of certificates, and
+// an unrelated one must not make the store unusable. Skipping it can only reduce what is trusted.
+func (c *storeContent) addCertificate(der []byte) {
+	cert, err := x509.ParseCertificate(der)
+	if err == nil {
+		c.certs = append(c.certs, cert)
+		return
 	}
+	var outer struct {
+		Signed struct {
+			Version                             int `asn1:"optional,explicit,tag:0"`
+			Serial, Algorithm, Issuer, Validity asn1.RawValue
+			Subject                             pkix.RDNSequence
+		}
+	}
+	_ = unmarshal(der, &outer) // The subject only helps to find the certificate.
+	c.skipped = append(c.skipped, fmt.Errorf("certificate %d (%s): %w", len(c.certs)+len(c.skipped)+1, outer.Signed.Subject, err))
+}
+
+// lacks returns the error for a missing certificate, which may be among the skipped ones.
+func (c *storeContent) lacks(text string) error {
+	if len(c.skipped) > 0 {
+		return fmt.Errorf("%s; skipped %w", text, c.skipped[0])
+	}
+	return errors.New(text)
+}
+
+// ownCertificate returns the private key with its chain.
+func (c *storeContent) ownCertificate() (*tls.Certificate, error) {
+	key, certs := c.key, c.certs
 	signer, ok := key.(crypto.Signer)
 	if !ok {
 		return nil, errors.New("there is no private key of the type RSA, ECDSA or Ed25519")
@@ -32,7 +66,7 @@ func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, erro
 		return ok && public.Equal(signer.Public())
 	})
 	if leaf < 0 {
-		return nil, errors.New("no certificate belongs to the private key")
+		return nil, c.lacks("no certificate belongs to the private key")
 	}
 	// Build the chain by following the issuers from the leaf certificate. A keystore may list
 	// certificates in any order, and may contain unrelated certificates.
@@ -46,25 +80,10 @@ func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, erro
 	return out, nil
 }
 
-func (s unparsedStore) parseTruststore() (*x509.CertPool, error) {
-	_, certs, err := s.decodeKeyAndCerts(false, "")
-	if err != nil {
-		return nil, err
-	}
-	if len(certs) == 0 {
-		return nil, errors.New("there is no certificate")
-	}
-	pool := x509.NewCertPool()
-	for _, c := range certs {
-		pool.AddCert(c)
-	}
-	return pool, nil
-}
-
-// decodeKeyAndCerts returns the certificates of a store and, if withKey is set, its first private key.
-func (s unparsedStore) decodeKeyAndCerts(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+// decode returns the certificates of a store and, if withKey is set, its first private key.
+func (s unparsedStore) decode(withKey bool, keyPassword string) (c storeContent, err error) {
 	defer func() {
-		if recover() != nil { // Package pkcs8 panics if the encrypted data has a wrong length.
+		if recover() != nil { // Decryption panics if the encrypted data has a wrong length.
 			err = errors.New("the content is damaged")
 		}
 	}()
@@ -77,7 +96,7 @@ func (s unparsedStore) decodeKeyAndCerts(withKey bool, keyPassword string) (key 
 	case strings.HasPrefix(s.content, asn1Sequence):
 		return s.decodePKCS12(withKey)
 	}
-	return nil, nil, errors.New("the format is not PEM, JKS or PKCS12")
+	return c, errors.New("the format is not PEM, JKS or PKCS12")
 }
 
 // pemBlock matches a PEM block, even if the block has no line breaks. encoding/pem cannot read such a
@@ -85,10 +104,10 @@ func (s unparsedStore) decodeKeyAndCerts(withKey bool, keyPassword string) (key 
 // the lines.
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END`)
 
-func (s unparsedStore) decodePEM(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodePEM(withKey bool, keyPassword string) (c storeContent, err error) {
 	blocks := pemBlock.FindAllStringSubmatch(s.content, -1)
 	if len(blocks) != strings.Count(s.content, "-----BEGIN") {
-		return nil, nil, errors.New("a PEM block has no end; the file may be incomplete")
+		return c, errors.New("a PEM block has no end; the file may be incomplete")
 	}
 	for _, block := range blocks {
 		label := block[1]
@@ -98,29 +117,24 @@ func (s unparsedStore) decodePEM(withKey bool, keyPassword string) (key any, cer
 			err = errors.New("the key has OpenSSL's old encryption; convert it with: openssl pkcs8 -topk8 -v2 aes256")
 		case err != nil:
 		case label == "CERTIFICATE":
-			certs, err = appendCertificate(certs, der)
-		case !withKey || key != nil:
+			c.addCertificate(der)
+		case !withKey || c.key != nil:
 		case label == "PRIVATE KEY":
-			key, err = x509.ParsePKCS8PrivateKey(der)
+			c.key, err = x509.ParsePKCS8PrivateKey(der)
 		case label == "RSA PRIVATE KEY":
-			key, err = x509.ParsePKCS1PrivateKey(der)
+			c.key, err = x509.ParsePKCS1PrivateKey(der)
 		case label == "EC PRIVATE KEY":
-			key, err = x509.ParseECPrivateKey(der)
+			c.key, err = x509.ParseECPrivateKey(der)
 		case label == "ENCRYPTED PRIVATE KEY":
-			if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(keyPassword)); err != nil {
+			if c.key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(keyPassword)); err != nil {
 				err = errors.New("ssl.key.password is wrong, or the encryption is not PBES2 (convert with: openssl pkcs8 -topk8 -v2 aes256)")
 			}
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("PEM block %s: %w", label, err)
+			return c, fmt.Errorf("PEM block %s: %w", label, err)
 		}
 	}
-	return key, certs, nil
-}
-
-func appendCertificate(certs []*x509.Certificate, der []byte) ([]*x509.Certificate, error) {
-	c, err := x509.ParseCertificate(der)
-	return append(certs, c), err
+	return c, nil
 }
 
 // encodeJKSPassword encodes a password as Latin-1, because the JKS library takes one byte per character.
@@ -131,13 +145,13 @@ func encodeJKSPassword(password string) (latin1 []byte) {
 	return latin1
 }
 
-func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (c storeContent, err error) {
 	ks := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
 	// If a truststore has no password, ignore an invalid digest (the file's integrity check), because
 	// Java does not check the digest in that case.
 	if err := ks.Load(strings.NewReader(s.content), encodeJKSPassword(s.password)); err != nil &&
 		(withKey || s.password != "" || !strings.Contains(err.Error(), "invalid digest")) {
-		return nil, nil, fmt.Errorf("the password is wrong, or the JKS file is damaged: %w", err)
+		return c, fmt.Errorf("the password is wrong, or the JKS file is damaged: %w", err)
 	}
 	var found []jks.Certificate
 	for _, alias := range ks.Aliases() {
@@ -148,42 +162,54 @@ func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (key any, cer
 			} else if chain, err := ks.GetPrivateKeyEntryCertificateChain(alias); err == nil && len(chain) > 0 {
 				found = append(found, chain[0]) // Java trusts the certificate of a key, but not its issuers.
 			}
-		case key == nil && ks.IsPrivateKeyEntry(alias):
+		case c.key == nil && ks.IsPrivateKeyEntry(alias):
 			entry, err := ks.GetPrivateKeyEntry(alias, encodeJKSPassword(keyPassword))
 			if err != nil {
-				return nil, nil, fmt.Errorf("ssl.key.password is wrong for the key %s: %w", alias, err)
+				return c, fmt.Errorf("ssl.key.password is wrong for the key %s: %w", alias, err)
 			}
-			if key, err = x509.ParsePKCS8PrivateKey(entry.PrivateKey); err != nil {
-				return nil, nil, fmt.Errorf("key %s: %w", alias, err)
+			if c.key, err = x509.ParsePKCS8PrivateKey(entry.PrivateKey); err != nil {
+				return c, fmt.Errorf("key %s: %w", alias, err)
 			}
 			found = entry.CertificateChain
 		}
 	}
-	for _, c := range found {
-		if certs, err = appendCertificate(certs, c.Content); err != nil {
-			return nil, nil, err
-		}
+	for _, entry := range found {
+		c.addCertificate(entry.Content)
 	}
-	return key, certs, nil
+	return c, nil
 }
 
-func (s unparsedStore) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodePKCS12(withKey bool) (c storeContent, err error) {
 	if !withKey {
-		if certs, err = pkcs12.DecodeTrustStore([]byte(s.content), s.password); err == nil {
-			return nil, certs, nil
+		if c.certs, err = pkcs12.DecodeTrustStore([]byte(s.content), s.password); err == nil {
+			return c, nil
+		}
+		if strings.HasPrefix(err.Error(), "x509: ") { // The password and the MAC are right, but a certificate is odd.
+			return s.decodeOddPKCS12(err)
 		}
 	}
 	// Decode the file as a keystore. This is also the fallback for a truststore, because users may
 	// configure a keystore file as their truststore.
 	key, first, others, chainErr := pkcs12.DecodeChain([]byte(s.content), s.password)
 	if chainErr != nil {
-		return nil, nil, cmp.Or(err, chainErr)
+		return c, cmp.Or(err, chainErr)
 	}
-	certs = append([]*x509.Certificate{first}, others...)
+	c.key, c.certs = key, append([]*x509.Certificate{first}, others...)
 	if !withKey {
-		certs = removeIssuersOfLeafCert(certs)
+		c.certs = removeIssuersOfLeafCert(c.certs)
 	}
-	return key, certs, nil
+	return c, nil
+}
+
+func (s unparsedStore) decodeOddPKCS12(odd error) (c storeContent, err error) {
+	certs, err := readTrustedBags([]byte(s.content), s.password)
+	if err != nil {
+		return c, fmt.Errorf("%w, and this certificate cannot be skipped, because %w; write the file again with keytool -importkeystore of Java 17", odd, err)
+	}
+	for _, der := range certs {
+		c.addCertificate(der)
+	}
+	return c, nil
 }
 
 // removeIssuersOfLeafCert removes the issuer chain of certs[0] from certs. certs[0] is the certificate

@@ -2,7 +2,8 @@
 // keystores and truststores in the formats PEM, JKS and PKCS12, from files or from the settings.
 // The format is detected from the content, because keytool writes PKCS12 even to a file named .jks.
 //
-// Begin with ReadUnparsedStores. Errors name the setting and the file, but never a password or key.
+// Begin with ReadUnparsedStores. verify.go checks the certificates of peers as Java does.
+// Errors name the setting and the file, but never a password or key.
 package keystore
 
 import (
@@ -37,6 +38,10 @@ type unparsedStore struct {
 type KeyAndTrustStores struct {
 	Certificate *tls.Certificate
 	Trusted     *x509.CertPool
+	// Skipped says which certificates of the stores are not used, because Go cannot read them.
+	Skipped []error
+
+	authorities []*x509.Certificate // The certificates in Trusted.
 }
 
 // ReadUnparsedStores loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
@@ -103,16 +108,36 @@ func readSmallFile(path string) ([]byte, error) {
 // Parse decrypts and parses the stores.
 func (s UnparsedStores) Parse() (out KeyAndTrustStores, err error) {
 	if s.keys.origin != "" {
-		if out.Certificate, err = s.keys.parseKeystore(s.keyPassword); err != nil {
+		c, err := s.keys.decode(true, s.keyPassword)
+		if err == nil {
+			out.Certificate, err = c.ownCertificate()
+		}
+		if err != nil {
 			return KeyAndTrustStores{}, fmt.Errorf("%s: %w", s.keys.origin, err)
 		}
+		out.noteSkipped(s.keys.origin, c)
 	}
 	if s.trusted.origin != "" {
-		if out.Trusted, err = s.trusted.parseTruststore(); err != nil {
+		c, err := s.trusted.decode(false, "")
+		if err == nil && len(c.certs) == 0 {
+			err = c.lacks("there is no certificate")
+		}
+		if err != nil {
 			return KeyAndTrustStores{}, fmt.Errorf("%s: %w", s.trusted.origin, err)
+		}
+		out.noteSkipped(s.trusted.origin, c)
+		out.Trusted, out.authorities = x509.NewCertPool(), c.certs
+		for _, cert := range c.certs {
+			out.Trusted.AddCert(cert)
 		}
 	}
 	return out, nil
+}
+
+func (s *KeyAndTrustStores) noteSkipped(origin string, c storeContent) {
+	for _, err := range c.skipped {
+		s.Skipped = append(s.Skipped, fmt.Errorf("%s: %w", origin, err))
+	}
 }
 
 // Load reads and parses the stores that the settings name.

@@ -22,19 +22,29 @@ func (s KeyAndTrustStores) ServerTLSConfig(get SettingLookup) (*tls.Config, erro
 		return nil, err
 	}
 	c.ClientCAs = s.Trusted
-	// Ask for client certificates only if a truststore is configured. Otherwise crypto/tls would
-	// accept a certificate from any public certificate authority.
+	// This replaces the check of crypto/tls, which refuses certificates that Java accepts. It also runs when a session is resumed.
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		if len(state.PeerCertificates) == 0 {
+			return nil // ClientAuth decides.
+		}
+		if s.Trusted == nil {
+			return errors.New("the client has a certificate, but there is no truststore")
+		}
+		return s.verifyChain(state.PeerCertificates, x509.ExtKeyUsageClientAuth)
+	}
+	// Ask for client certificates only if a truststore is configured. Without one, only the public
+	// certificate authorities could vouch for them.
 	switch auth := get("ssl.client.auth"); strings.ToLower(auth) {
 	case "", "none":
 	case "requested":
 		if s.Trusted != nil {
-			c.ClientAuth = tls.VerifyClientCertIfGiven
+			c.ClientAuth = tls.RequestClientCert
 		}
 	case "required":
 		if s.Trusted == nil {
 			return nil, errors.New("ssl.client.auth=required needs the issuers of client certificates; set ssl.truststore.location")
 		}
-		c.ClientAuth = tls.RequireAndVerifyClientCert
+		c.ClientAuth = tls.RequireAnyClientCert
 	default:
 		return nil, fmt.Errorf("ssl.client.auth cannot be %q; use none, requested or required", auth)
 	}
@@ -70,11 +80,7 @@ func (s KeyAndTrustStores) ClientTLSConfig(get SettingLookup, host string) (*tls
 	c.InsecureSkipVerify = true // VerifyConnection replaces the built-in check, which has other rules for names.
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
-		opts := x509.VerifyOptions{Roots: s.Trusted, Intermediates: x509.NewCertPool()}
-		for _, issuer := range state.PeerCertificates[1:] {
-			opts.Intermediates.AddCert(issuer)
-		}
-		if _, err := leaf.Verify(opts); err != nil || !checkHost {
+		if err := s.verifyChain(state.PeerCertificates, x509.ExtKeyUsageServerAuth); err != nil || !checkHost {
 			return err
 		}
 		if len(leaf.DNSNames) == 0 && net.ParseIP(host) == nil {

@@ -1,4 +1,5 @@
-// Package pattern compiles the regular expressions that clients send in requests.
+// Package pattern compiles the regular expressions that clients send in requests. It also replaces
+// matches as Java does, for the rules that give users their names (replace.go).
 //
 // Go's package regexp matches in linear time, but compiling can be expensive. It accepts expressions
 // of a few KiB that need seconds and hundreds of MiB to compile. This package rejects such

@@ -80,7 +80,7 @@ func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err
 	if err != nil {
 		return false, err
 	}
-	l.current.Store(loaded)
+	l.use(loaded)
 	return true, nil
 }
 

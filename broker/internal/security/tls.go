@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync/atomic"
 
@@ -20,6 +21,7 @@ type listenerTLSConfig struct {
 	settings  listenerSettings // Without dynamic settings.
 	rules     certs.PrincipalMappingRules
 	generated *generatedCertificate
+	log       *slog.Logger
 	current   atomic.Pointer[loadedTLSStores]
 
 	// Only ReloadCertificates uses these fields.
@@ -38,14 +40,25 @@ func (n *Manager) newListenerTLSConfig(s listenerSettings) (*listenerTLSConfig, 
 	if err != nil {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
-	l := &listenerTLSConfig{settings: s, rules: rules, generated: &n.generated}
+	l := &listenerTLSConfig{settings: s, rules: rules, generated: &n.generated, log: n.cfg.Logger}
 	l.settings.dynamic = nil
 	if l.lastSource, err = keystore.ReadUnparsedStores(s.getOrDefault); err != nil {
 		return nil, err
 	}
 	loaded, err := l.parseKeyAndTrustStores(l.lastSource)
-	l.current.Store(loaded)
+	if err == nil {
+		l.use(loaded)
+	}
 	return l, err
+}
+
+// use gives the stores to new connections.
+func (l *listenerTLSConfig) use(loaded *loadedTLSStores) {
+	for _, err := range loaded.stores.Skipped {
+		l.log.Warn("a certificate was skipped, because Go cannot read it; peers that depend on it are refused",
+			slog.String("listener", l.settings.Name), slog.Any("err", err))
+	}
+	l.current.Store(loaded)
 }
 
 func (l *listenerTLSConfig) parseKeyAndTrustStores(source keystore.UnparsedStores) (*loadedTLSStores, error) {
@@ -99,7 +112,7 @@ func (l *listenerTLSConfig) principalOf(chain []*x509.Certificate) (string, erro
 		return "", err
 	}
 	user, err := l.rules.UserName(name)
-	if err == nil && user == "" {
+	if err == nil && user == "" && name != "" { // As in Kafka, all certificates without a subject are "User:".
 		err = fmt.Errorf("the certificate of %q yields an empty user name", name)
 	}
 	return "User:" + user, err
@@ -110,5 +123,7 @@ func (l *listenerTLSConfig) principalOf(chain []*x509.Certificate) (string, erro
 // permissions.
 func (n *Manager) AnonymousClientTLSConfig(listener, host string) (*tls.Config, error) {
 	l := n.listener(listener).tls
-	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.getOrDefault, host)
+	stores := l.current.Load().stores
+	stores.Certificate = nil
+	return stores.ClientTLSConfig(l.settings.getOrDefault, host)
 }

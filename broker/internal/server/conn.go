@@ -38,6 +38,7 @@ type conn struct {
 	iovArray net.Buffers             // The array behind iov.
 	call     rpc.Request             // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
+	forLogin int                     // Bytes reserved in Server.logins for the read buffer.
 	reserved int                     // Bytes reserved in Server.frames for the read buffer.
 	made     memoryReservation       // Memory reserved for decoding the current request.
 	small    memoryReservation       // Memory reserved in the decoding budget for small requests.

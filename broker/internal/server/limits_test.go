@@ -175,6 +175,28 @@ func TestLimitsFollowLogin(t *testing.T) {
 	})
 }
 
+// TestLargeLoginsHaveTheirOwnBudget checks that a large request before the login takes no memory from authenticated clients.
+func TestLargeLoginsHaveTheirOwnBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startServer(t, func(_ context.Context, call *rpc.Request) (rpc.Response, error) {
+			call.Conn.Authenticated = true
+			return newResponse(call, nil), nil
+		}, func(c *Config) { c.Listeners[0].Protocol = "SASL_PLAINTEXT" })
+		c, frame := r.dial(), requestFrame(kmsg.SASLAuthenticate, 1, strings.Repeat("x", 70<<10))
+		c.sendAsync(frame[:len(frame)-1])
+		synctest.Wait()
+		if logins, frames := r.logins.usedBytes(), r.frames.usedBytes(); logins == 0 || frames != 0 {
+			t.Errorf("the request holds %d bytes for logins and %d for other requests", logins, frames)
+		}
+		c.sendAsync(frame[len(frame)-1:])
+		c.wantResponse(1, "")
+		synctest.Wait()
+		if left := r.logins.usedBytes(); left != 0 {
+			t.Errorf("%d bytes are not released", left)
+		}
+	})
+}
+
 func TestBudgetIsSharedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newMemoryBudget(100, time.Minute, NewMetrics(nil).QueuedBytes.WithLabelValues("frames"))

@@ -203,7 +203,14 @@ func (c *conn) reserveDecodingMemory(size int) error {
 // before allocating a buffer (n > 0) and after releasing a buffer (n < 0). It reserves either
 // all n bytes or none, so that the amount released later equals the amount reserved.
 func (c *conn) reserveReadBuffer(n int) error {
+	if n > 0 && !c.info.Authenticated {
+		return c.reserveLoginBuffer(n)
+	}
 	if n < 0 {
+		if c.forLogin > 0 { // The reader releases its whole buffer, which may have grown since the login.
+			c.server.logins.release(int64(c.forLogin))
+			n, c.forLogin = n+c.forLogin, 0
+		}
 		c.reserved += n
 		spare := min(int64(-n), c.spare)
 		if spare > 0 {

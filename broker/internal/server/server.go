@@ -22,6 +22,7 @@ import (
 // controller, but it must not serve clients until it is ready.
 type Server struct {
 	cfg       Config
+	logins    *memoryBudget          // The same as frames, for clients that are not authenticated.
 	frames    *memoryBudget          // Memory for the bytes of large requests.
 	spare     spareMemory            // More of that memory, with a share for each client.
 	decoding  *memoryBudget          // Memory for decoded requests.
@@ -68,6 +69,7 @@ func New(cfg Config) (*Server, error) {
 	// could not be decoded. The frames budget is always large enough for the largest buffer.
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
 	s.frames = newMemoryBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
+	s.logins = newMemoryBudget(loginBudgetBytes, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("logins"))
 	s.spare.total = frames / 4
 	s.decoding = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
 	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))

@@ -22,9 +22,8 @@ import (
 // Network holds the settings of connections. A buffer size of 0 lets the operating system choose.
 type Network struct {
 	MaxRequestBytes int
-	// MaxBytesBeforeAuth is sasl.server.max.receive.size, but at most 32 KiB. That is enough for the
-	// largest bearer token (16 KiB). With a higher limit, unauthenticated clients could take memory that
-	// authenticated clients need.
+	// MaxBytesBeforeAuth is sasl.server.max.receive.size, but at most 80 KiB. That is enough for the
+	// largest bearer token (64 KiB), and bounds what an unauthenticated client can make the broker parse.
 	MaxBytesBeforeAuth                  int
 	QueuedBytes                         int64 // 0 selects the server's default.
 	SendBufferBytes, ReceiveBufferBytes int
@@ -94,7 +93,7 @@ func (s parser) parseComponents() {
 	v := s.Values
 	s.Network = Network{
 		MaxRequestBytes:    int(v.Int("socket.request.max.bytes")),
-		MaxBytesBeforeAuth: int(min(v.Int("sasl.server.max.receive.size"), 32<<10)),
+		MaxBytesBeforeAuth: int(min(v.Int("sasl.server.max.receive.size"), 80<<10)),
 		QueuedBytes:        max(v.Int("queued.max.request.bytes"), 0),
 		SendBufferBytes:    s.socketBufferBytes("socket.send.buffer.bytes"),
 		ReceiveBufferBytes: s.socketBufferBytes("socket.receive.buffer.bytes"),

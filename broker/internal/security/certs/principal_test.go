@@ -16,6 +16,7 @@ func TestMappingRules(t *testing.T) {
 		"a missing group is text":             {"RULE:^CN=(.*),.*$/$1$2/", "Duke$2"},
 		"a named group":                       {"RULE:^CN=(?<cn>.*),.*$/${cn}/", "Duke"},
 		"a lazy pattern replaces only a part": {"RULE:CN=(.*?)/$1/", "Duke,OU=a/b"},
+		"Java also replaces the empty rest":   {"RULE:.*/guest/", "guestguest"},
 		"no rule matches":                     {"RULE:^O=.*$/x/", ""},
 		"there is no rule":                    {"", ""},
 	} {

@@ -11,10 +11,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-jose/go-jose/v4"
 )
 
 const (
@@ -39,12 +38,13 @@ type KeySet struct {
 	turn    chan struct{} // Holds a value while a goroutine fetches.
 	started atomic.Int64  // The number of fetches that have begun.
 	cached  atomic.Pointer[cachedSigningKeys]
+	skipped map[string]bool // The text of each key that the last fetch has skipped. The holder of turn owns it.
 }
 
 // cachedSigningKeys holds the signing keys loaded from the JWKS endpoint, and the time at which they
 // become stale. It is immutable.
 type cachedSigningKeys struct {
-	keys               []jose.JSONWebKey
+	keys               []signingKey
 	fetchedAt, staleAt time.Time
 }
 
@@ -57,15 +57,15 @@ func NewKeySet(at *url.URL, client *http.Client, maxAge time.Duration, log *slog
 }
 
 // findByKeyID returns the keys with the given id, or all keys if the id is empty.
-func (f *cachedSigningKeys) findByKeyID(id string) []jose.JSONWebKey {
+func (f *cachedSigningKeys) findByKeyID(id string) []signingKey {
 	if id == "" {
 		return f.keys
 	}
-	return (&jose.JSONWebKeySet{Keys: f.keys}).Key(id)
+	return slices.DeleteFunc(slices.Clone(f.keys), func(k signingKey) bool { return k.KeyID != id })
 }
 
 // keysForID returns the keys that may have signed a token with the given key id.
-func (s *KeySet) keysForID(ctx context.Context, id string) []jose.JSONWebKey {
+func (s *KeySet) keysForID(ctx context.Context, id string) []signingKey {
 	started, cached := s.started.Load(), s.cached.Load()
 	if keys := cached.findByKeyID(id); len(keys) > 0 && time.Now().Before(cached.staleAt) {
 		return keys
@@ -103,7 +103,7 @@ func (s *KeySet) refresh(ctx context.Context) {
 	s.cached.Store(&cachedSigningKeys{keys: keys, fetchedAt: now, staleAt: now.Add(lifetime)})
 }
 
-func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
+func (s *KeySet) fetch(ctx context.Context) ([]signingKey, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	body, err := s.openURL(ctx)
@@ -118,14 +118,29 @@ func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 	if document.Keys == nil {
 		return nil, errors.New(`the document has no member "keys"`)
 	}
-	var keys []jose.JSONWebKey
-	for _, text := range document.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(text) == nil && key.Use != "enc" { // The RFC says to skip keys of unknown types.
-			keys = append(keys, key.Public())
+	return s.parseKeys(document.Keys), nil
+}
+
+// parseKeys returns the usable keys, as RFC 7517 demands. It logs each other key once.
+func (s *KeySet) parseKeys(texts []json.RawMessage) (keys []signingKey) {
+	skipped := map[string]bool{}
+	for _, text := range texts {
+		key, err := parseSigningKey(text)
+		if err == nil {
+			keys = append(keys, key)
+			continue
+		}
+		level := slog.LevelWarn
+		if errors.Is(err, errNotForSignatures) {
+			level = slog.LevelInfo // Most providers publish such a key.
+		}
+		if skipped[string(text)] = true; !s.skipped[string(text)] {
+			s.log.Log(context.Background(), level, "a key of the identity provider was skipped, so tokens that it signs are refused",
+				slog.String("url", s.url.Redacted()), slog.String("key_id", key.KeyID), slog.Any("err", err))
 		}
 	}
-	return keys, nil
+	s.skipped = skipped
+	return keys
 }
 
 func (s *KeySet) openURL(ctx context.Context) (io.ReadCloser, error) {

@@ -33,7 +33,7 @@ type TokenValidator struct {
 }
 
 // maxTokenBytes limits the token size, so that an unauthenticated client cannot cause much work.
-const maxTokenBytes = 16 << 10
+const maxTokenBytes = 64 << 10
 
 // algorithms lists the accepted signature algorithms. HMAC is excluded, because an attacker could
 // sign a token by using the provider's public key as the HMAC secret.
@@ -81,7 +81,7 @@ func (v *TokenValidator) verifyAndDecodeClaims(ctx context.Context, token string
 		return errors.New("the broker has no key with the token's key id (sasl.oauthbearer.jwks.endpoint.url)")
 	}
 	for _, key := range keys {
-		if key.Algorithm != "" && key.Algorithm != header.Algorithm || parsed.Claims(key) != nil {
+		if !key.mayHaveSigned(header) || parsed.Claims(key.Key) != nil {
 			continue
 		}
 		if parsed.UnsafeClaimsWithoutVerification(claims...) != nil { // parsed.Claims has checked the signature.

@@ -77,9 +77,9 @@ func (f *AuthenticationError) Error() string {
 
 var errOtherAuthorizationID = &AuthenticationError{Message: "Authentication failed: Client requested an authorization id that is different from username"}
 
-// maxMessageBytes limits the size of a client's SASL message. In practice, the largest messages
-// carry a JWT of a few KiB.
-const maxMessageBytes = 64 << 10
+// maxMessageBytes limits the size of a client's SASL message. The largest messages carry a JWT or
+// a Kerberos ticket of up to 64 KiB, which lists the user's groups.
+const maxMessageBytes = 72 << 10
 
 // minReauthInterval is the shortest time between two re-authentications, as in Kafka.
 const minReauthInterval = time.Second

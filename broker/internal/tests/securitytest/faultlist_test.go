@@ -153,8 +153,13 @@ var faults = []fault{
 	},
 	{
 		"forged certificate", "client certificates are not verified",
-		keystoreDir + "/tlsconfig.go", "c.ClientAuth = tls.RequireAndVerifyClientCert", "CODE; if FAULT { c.ClientAuth = tls.RequireAnyClientCert }",
+		keystoreDir + "/tlsconfig.go", "len(state.PeerCertificates) == 0", "FAULT || CODE",
 		thisDir, "TestClientCertificates",
+	},
+	{
+		"forged certificate", "any RSA-PSS signature is valid",
+		keystoreDir + "/verify.go", "rsa.VerifyPSS(key,", "FAULT || CODE",
+		keystoreDir, "TestChainsAsJavaJudgesThem",
 	},
 	{
 		"connection flood", "an address may open any number of connections",
