@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/protocol/kerberos"
 	"github.com/moldau-broker/moldau/protocol/keystore"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
@@ -100,9 +102,9 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 }
 
 func newSASLMechanism(get keystore.SettingLookup) (sasl.Mechanism, error) {
-	name := cmp.Or(get("sasl.mechanism"), "GSSAPI") // Kafka's default.
-	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" && name != "OAUTHBEARER" {
-		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", name)
+	name := cmp.Or(get("sasl.mechanism"), kerberos.Mechanism) // Kafka's default.
+	if !slices.Contains([]string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", kerberos.Mechanism}, name) {
+		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", name)
 	}
 	module, err := readJAASLoginModule(get("sasl.jaas.config"))
 	if err != nil {
@@ -112,6 +114,8 @@ func newSASLMechanism(get keystore.SettingLookup) (sasl.Mechanism, error) {
 		User: module.Options["username"], Pass: module.Options["password"], IsToken: strings.EqualFold(module.Options["tokenauth"], "true"),
 	}
 	switch {
+	case name == kerberos.Mechanism:
+		return newKerberosMechanism(module, get("sasl.kerberos.service.name"))
 	case name == "OAUTHBEARER" && module.Class == jaas.OAuthBearerModule:
 		return oauthlogin.NewMechanism(get, module.Options)
 	case name == "OAUTHBEARER":
@@ -126,6 +130,26 @@ func newSASLMechanism(get keystore.SettingLookup) (sasl.Mechanism, error) {
 		return auth.AsSha256Mechanism(), nil
 	}
 	return auth.AsSha512Mechanism(), nil
+}
+
+// newKerberosMechanism reads the krb5.conf that KAFKA_OPTS names, as Kafka's tools do, or that of kinit.
+func newKerberosMechanism(module jaas.LoginModule, serviceName string) (sasl.Mechanism, error) {
+	if module.Class != jaas.KerberosModule {
+		return nil, fmt.Errorf("sasl.mechanism is GSSAPI by default, which needs the login module %s; for %s, set sasl.mechanism", jaas.KerberosModule, module.Class)
+	}
+	path := cmp.Or(os.Getenv("KRB5_CONFIG"), kerberos.DefaultConfigFile)
+	if option := regexp.MustCompile(`-Djava\.security\.krb5\.conf=(\S+)`).FindStringSubmatch(os.Getenv("KAFKA_OPTS")); option != nil {
+		path = option[1]
+	}
+	c, err := kerberos.LoadConfig(path)
+	if err != nil {
+		return nil, fmt.Errorf("GSSAPI needs a krb5.conf (KRB5_CONFIG): %w", err)
+	}
+	login, err := kerberos.NewLogin(c, module.Options)
+	if err != nil {
+		return nil, err
+	}
+	return kerberos.NewInitiator(login, serviceName)
 }
 
 var jaasFileOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?(\S+)`)
@@ -167,7 +191,7 @@ func IsTLSError(err error) bool {
 // IsLoginError reports whether err is a failure of the TLS handshake or of SASL authentication. A
 // retry does not fix such an error.
 func IsLoginError(err error) bool {
-	return IsTLSError(err) || errors.Is(err, oauthlogin.ErrNoToken) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
+	return IsTLSError(err) || errors.Is(err, oauthlogin.ErrNoToken) || errors.Is(err, kerberos.ErrNoTicket) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
 		errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
 }
 

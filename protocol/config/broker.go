@@ -43,7 +43,7 @@ func stripListenerPrefix(name string) string {
 // What the broker does instead, for families of settings.
 const (
 	noTiering    = "there is no tiered storage: all records stay in the data directory until retention.ms or retention.bytes deletes them"
-	noKerberos   = "there is no Kerberos: a SASL listener offers sasl.enabled.mechanisms, by default PLAIN and SCRAM"
+	newTickets   = "a node gets a new Kerberos ticket with its keytab, at the first login after 80% of the old one's lifetime"
 	noAssertions = "a node requests its bearer tokens with a client id and secret, or reads them from a file"
 	noReporters  = "metrics are served only at /metrics of " + AdminListener
 	noWarmup     = "tasks move at once, without warm-up tasks"
@@ -109,6 +109,7 @@ const (
 	FirstUsers          = "moldau.users"
 	GenerateTLS         = "moldau.tls"
 	JAASFile            = "moldau.jaas.file"
+	KerberosFile        = "moldau.krb5.file"
 	UnsignedTokens      = "moldau.oauthbearer.unsafe"
 	AllowedOAuthURLs    = "moldau.oauthbearer.allowed.urls"
 	AdminHosts          = "moldau.admin.hosts"
@@ -240,6 +241,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: JAASFile, Type: String, Default: "", Class: Works,
 			Doc: "The JAAS file with the section KafkaServer, which Kafka gets from -Djava.security.auth.login.config.",
+		},
+		{
+			Name: KerberosFile, Type: String, Default: "", Class: Works,
+			Doc: "The krb5.conf for GSSAPI, which Kafka gets from -Djava.security.krb5.conf. If it is not set: /etc/krb5.conf.",
 		},
 		{
 			Name: AllowedOAuthURLs, Type: List, Default: "", Class: Works,

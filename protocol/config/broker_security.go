@@ -62,7 +62,7 @@ func securitySettings() []*SettingDefinition {
 		},
 		{
 			Name: "sasl.enabled.mechanisms", Type: List, Default: "GSSAPI", Update: PerBroker, Class: Works, FileOnly: true,
-			Doc: "The SASL mechanisms of a listener. If it is not set: PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.",
+			Doc: "The SASL mechanisms of a listener. If it is not set: GSSAPI with settings for Kerberos, otherwise PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.",
 		},
 		{
 			Name: "sasl.jaas.config", Type: Password, NoDefault: true, Update: PerBroker, Class: Works, FileOnly: true,
@@ -70,33 +70,31 @@ func securitySettings() []*SettingDefinition {
 		},
 		{
 			Name: "sasl.kerberos.kinit.cmd", Type: String, Default: "/usr/bin/kinit", Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Doc:     "How Kafka renews its Kerberos tickets.",
+			Instead: newTickets,
 		},
 		{
 			Name: "sasl.kerberos.min.time.before.relogin", Type: Long, Default: "60000", Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Doc:     "How Kafka renews its Kerberos tickets.",
+			Instead: newTickets,
 		},
 		{
-			Name: "sasl.kerberos.principal.to.local.rules", Type: List, Default: "DEFAULT", Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Name: "sasl.kerberos.principal.to.local.rules", Type: List, Default: "DEFAULT", Update: PerBroker, Class: Works, FileOnly: true,
+			Doc: "The rules that map a Kerberos principal to a user.",
 		},
 		{
-			Name: "sasl.kerberos.service.name", Type: String, NoDefault: true, Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Name: "sasl.kerberos.service.name", Type: String, NoDefault: true, Update: PerBroker, Class: Works, FileOnly: true,
+			Doc: "The first part of the principals of the other nodes, usually kafka.",
 		},
 		{
 			Name: "sasl.kerberos.ticket.renew.jitter", Type: Double, Default: "0.05", Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Doc:     "How Kafka renews its Kerberos tickets.",
+			Instead: newTickets,
 		},
 		{
 			Name: "sasl.kerberos.ticket.renew.window.factor", Type: Double, Default: "0.8", Class: Ignored, Update: PerBroker,
-			Doc:     "Setting of GSSAPI, which Moldau does not support.",
-			Instead: noKerberos,
+			Doc:     "How Kafka renews its Kerberos tickets.",
+			Instead: newTickets,
 		},
 		{
 			Name: "sasl.login.callback.handler.class", Type: ClassRef, NoDefault: true, Class: Rejected,
@@ -156,11 +154,11 @@ func securitySettings() []*SettingDefinition {
 		},
 		{
 			Name: "sasl.mechanism.controller.protocol", Type: String, Default: "GSSAPI", Class: Works,
-			Doc: "The SASL mechanism for connections to controllers. If it is not set: SCRAM-SHA-512.",
+			Doc: "The SASL mechanism for connections to controllers. If it is not set: GSSAPI if that is enabled, otherwise SCRAM-SHA-512.",
 		},
 		{
 			Name: "sasl.mechanism.inter.broker.protocol", Type: String, Default: "GSSAPI", Update: PerBroker, Class: Works, FileOnly: true,
-			Doc: "The SASL mechanism between brokers. If it is not set: SCRAM-SHA-512.",
+			Doc: "The SASL mechanism between brokers. If it is not set: GSSAPI if that is enabled, otherwise SCRAM-SHA-512.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.algorithm", Type: String, Default: "RS256", Class: Ignored,

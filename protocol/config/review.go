@@ -158,7 +158,7 @@ func (d *SettingDefinition) isStaticValue(name, value string, static map[string]
 	if !set {
 		have = d.Default
 		if have == "GSSAPI" {
-			return false // Moldau uses other mechanisms than this default says.
+			return false // Moldau may use other mechanisms than this default says.
 		}
 	}
 	if d.Type == List || d.Name == protocolMap {
@@ -188,8 +188,8 @@ func reviewListenerPrefix(name string, d *SettingDefinition, static map[string]s
 	case !slices.Contains(listenerNames(static), listener):
 		return "no listener has the prefix listener.name." + listener + "; write the name of a listener in lower case"
 	case mechanism != "" && (d.Name == "sasl.enabled.mechanisms" ||
-		!slices.Contains([]string{"plain", "scram-sha-256", "scram-sha-512", "oauthbearer"}, mechanism)):
-		return "no listener reads it with the mechanism " + mechanism + "; the mechanisms are plain, scram-sha-256, scram-sha-512 and oauthbearer"
+		!slices.Contains([]string{"plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"}, mechanism)):
+		return "no listener reads it with the mechanism " + mechanism + "; the mechanisms are plain, scram-sha-256, scram-sha-512, oauthbearer and gssapi"
 	}
 	return ""
 }

@@ -153,7 +153,7 @@ func TestReviewBrokerSettings(t *testing.T) {
 		"log.local.retention.ms=1":        {config.Harmless, config.Harmless},
 		"group.consumer.assignors=range":  {silent, config.Harmless},
 		"group.consumer.assignors=a.B":    {config.Misleading, config.Misleading},
-		"sasl.kerberos.service.name=k":    {config.Misleading, config.Misleading},
+		"sasl.kerberos.kinit.cmd=k":       {config.Misleading, config.Misleading},
 		"no.such.setting=1":               {config.Harmless, config.Harmless},
 		"offsets.commit.required.acks=1":  {config.Harmless, config.Harmless},
 		"offsets.commit.required.acks=-1": {silent, silent},

@@ -13,11 +13,12 @@ import (
 	"strings"
 )
 
-// The classes of Kafka's own login modules.
+// The classes of Kafka's own login modules, and of Java's for Kerberos.
 const (
 	PlainModule       = "org.apache.kafka.common.security.plain.PlainLoginModule"
 	SCRAMModule       = "org.apache.kafka.common.security.scram.ScramLoginModule"
 	OAuthBearerModule = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
+	KerberosModule    = "com.sun.security.auth.module.Krb5LoginModule"
 )
 
 // StoredUsersOption is Moldau's own option of PlainModule. With the value "true", the users in the

@@ -58,7 +58,7 @@ func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, a
 		return fmt.Errorf("the node offers the mechanisms %v, not %s: %w", r.SupportedMechanisms, mechanism.Name(), kerr.ErrorForCode(r.ErrorCode))
 	}
 	session, message, err := mechanism.Authenticate(ctx, address)
-	for done := false; err == nil && !done; {
+	for done := false; err == nil && (!done || len(message) > 0); { // GSSAPI is done before its last message.
 		if resp, _, err = c.roundTrip(ctx, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message}, 2); err != nil {
 			return err
 		}
@@ -69,7 +69,9 @@ func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, a
 		if lifetimeMs := min(r.SessionLifetimeMillis, math.MaxInt32); lifetimeMs > 0 {
 			c.replaceAt = began.Add(time.Duration(lifetimeMs) * time.Millisecond * 4 / 5)
 		}
-		done, message, err = session.Challenge(r.SASLAuthBytes)
+		if message = nil; !done {
+			done, message, err = session.Challenge(r.SASLAuthBytes)
+		}
 	}
 	return err
 }

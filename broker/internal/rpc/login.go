@@ -17,6 +17,9 @@ func (c *Conn) ServeRawSASLMessage(ctx context.Context, message []byte) Response
 	if failure != nil {
 		return c.FailLogin(ctx, Response{None: true}, failure)
 	}
+	if c.SASL.OmitsRawReply() {
+		return Response{None: true}
+	}
 	return Response{Parts: []Part{{Bytes: kbin.AppendBytes(nil, reply)}}}
 }
 

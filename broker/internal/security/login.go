@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/kerberos"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
@@ -36,16 +37,20 @@ func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err er
 	if s.Controller {
 		setting = "sasl.mechanism.controller.protocol"
 	}
-	s = s.withMechanism(cmp.Or(s.static[setting], scram.SHA512.String()))
+	s = s.withMechanism(cmp.Or(s.static[setting], s.defaultNodeMechanism()))
 	m, isSCRAM := scram.ParseMechanism(s.mechanism)
-	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism {
-		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use %s or %s", setting, s.mechanism, defaultMechanisms, oauthMechanism)
+	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism && s.mechanism != kerberos.Mechanism {
+		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use %s, GSSAPI or %s", setting, s.mechanism, defaultMechanisms, oauthMechanism)
 	}
-	if enabled := cmp.Or(s.getOrEmpty("sasl.enabled.mechanisms"), defaultMechanisms); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
+	if enabled := s.enabledMechanisms(); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
 		return l, fmt.Errorf("%s is %s; use one of sasl.enabled.mechanisms, which has %s", setting, s.mechanism, enabled)
 	}
 	options, err := s.jaasOptions()
 	if err != nil {
+		return l, err
+	}
+	if s.mechanism == kerberos.Mechanism {
+		l.mechanism, err = s.newKerberosInitiator(options)
 		return l, err
 	}
 	if s.mechanism == oauthMechanism {

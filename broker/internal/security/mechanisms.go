@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/protocol/kerberos"
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
@@ -21,16 +22,13 @@ import (
 const (
 	plainMechanism = "PLAIN"
 	oauthMechanism = "OAUTHBEARER"
-	// defaultMechanisms is the default of sasl.enabled.mechanisms. Kafka's default is GSSAPI, which
-	// Moldau does not support.
+	// defaultMechanisms is the default of sasl.enabled.mechanisms without settings for Kerberos.
+	// Kafka's default is GSSAPI.
 	defaultMechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 )
 
 func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
-	names, ok := s.lookup("sasl.enabled.mechanisms")
-	if !ok {
-		names = defaultMechanisms
-	}
+	names := s.enabledMechanisms()
 	c := &sasl.Config{FailureDelay: config.SettingValueGetter(s.getOrDefault).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
@@ -59,11 +57,13 @@ func (n *Manager) newMechanism(s listenerSettings) (sasl.Mechanism, error) {
 	case s.mechanism == plainMechanism:
 		check := n.newPasswordVerifier(options)
 		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewPlainExchange(check) }, CheckPassword: check}, nil
+	case s.mechanism == kerberos.Mechanism:
+		return n.newKerberosMechanism(s, options)
 	case s.mechanism == oauthMechanism:
 		check, err := n.newOAuthTokenVerifier(s, options)
 		return sasl.Mechanism{NewExchange: func() sasl.AuthExchange { return sasl.NewOAuthBearerExchange(check) }, CheckToken: check}, err
 	}
-	return sasl.Mechanism{}, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
+	return sasl.Mechanism{}, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s, GSSAPI or %s", s.mechanism, defaultMechanisms, oauthMechanism)
 }
 
 // newPasswordVerifier returns the function that verifies PLAIN passwords. The passwords come from the

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/kerberos"
 )
 
 // Protocol is one of Kafka's security protocols: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
@@ -76,6 +77,7 @@ type Manager struct {
 	warnings  *ratelog.Logger
 	users     *sasl.UserAuthenticator
 	generated generatedCertificate
+	replays   kerberos.ReplayCache
 	reloading chan struct{} // Holds a value while ReloadCertificates runs.
 	watching  atomic.Bool   // WatchCertificates runs.
 

@@ -55,6 +55,7 @@ func TestSettingsErrors(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeTestFile(t, "broken.conf", "KafkaServer {\n a.B required password=my hunter2; };")
 	writeTestFile(t, "ldap.conf", "KafkaServer { a.Ldap required password=hunter2; };")
+	writeTestFile(t, "kerberos.conf", "KafkaServer { "+jaas.KerberosModule+" required useKeyTab=true; };")
 	const bearer = "sasl.enabled.mechanisms=OAUTHBEARER|sasl.oauthbearer.jwks.endpoint.url="
 	const (
 		keys    = bearer + "https://a/keys|sasl.oauthbearer.expected.issuer=a|sasl.oauthbearer.expected.audience=a|sasl.mechanism.inter.broker.protocol=OAUTHBEARER"
@@ -74,7 +75,10 @@ func TestSettingsErrors(t *testing.T) {
 		"broken mapping rules":             {"ssl.principal.mapping.rules=RULE:a", "ssl.principal.mapping.rules"},
 		"client auth without a truststore": {"listener.name.in.ssl.client.auth=required", "ssl.truststore.location"},
 		"client auth needs the prefix":     {"ssl.client.auth=required", ""},
-		"Kerberos":                         {"sasl.enabled.mechanisms=PLAIN,GSSAPI", "GSSAPI"},
+		"an unknown mechanism":             {"sasl.enabled.mechanisms=PLAIN,NTLM", "NTLM"},
+		"Kerberos without a login module":  {"sasl.enabled.mechanisms=PLAIN,GSSAPI", "listener.name.in.gssapi.sasl.jaas.config"},
+		"a service name means Kerberos":    {"sasl.kerberos.service.name=kafka", "GSSAPI needs the login module"},
+		"its login module means Kerberos":  {"moldau.jaas.file=kerberos.conf|moldau.krb5.file=missing.conf", "GSSAPI needs a krb5.conf"},
 		"the listener's setting wins":      {"sasl.enabled.mechanisms=GSSAPI|listener.name.in.sasl.enabled.mechanisms=SCRAM-SHA-512", ""},
 		"no mechanism":                     {"sasl.enabled.mechanisms=", "is empty"},
 		"unsigned tokens":                  {bearer, "moldau.oauthbearer.unsafe"},
@@ -88,7 +92,7 @@ func TestSettingsErrors(t *testing.T) {
 		"a prefix allows no URL":           {keys + allowed + "https://a/,file:/hunter2", "jwks.endpoint.url is not allowed"},
 		"the token URL is not allowed":     {keys + allowed + "https://a/keys", "token.endpoint.url is not allowed"},
 		"a listener has another URL":       {keys + allowed + "https://a/keys,file:/hunter2|listener.name.in.sasl.oauthbearer.token.endpoint.url=file:/b", "is not allowed"},
-		"GSSAPI between nodes":             {"sasl.mechanism.inter.broker.protocol=GSSAPI", "cannot use with each other"},
+		"NTLM between nodes":               {"sasl.mechanism.inter.broker.protocol=NTLM", "cannot use with each other"},
 		"the nodes' mechanism is off":      {"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol"},
 		"no user for other nodes":          {"moldau.users=", "listener.name.in.scram-sha-512.sasl.jaas.config"},
 		"a comma in a password":            {"moldau.users=a:my,hunter2", "entry 2"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/protocol/kerberos"
 )
 
 // listenerSettings looks up the settings of one listener. If the mechanism field is set, it also
@@ -78,6 +79,8 @@ func (s listenerSettings) jaasOptions() (map[string]string, error) {
 		class = jaas.PlainModule
 	case oauthMechanism:
 		class = jaas.OAuthBearerModule
+	case kerberos.Mechanism:
+		class = jaas.KerberosModule
 	}
 	name := s.mechanismPrefix() + "sasl.jaas.config"
 	if s.static[name] == "" {
@@ -94,7 +97,7 @@ func (s listenerSettings) jaasOptions() (map[string]string, error) {
 }
 
 func isBuiltInLoginModule(class string) bool {
-	return class == jaas.PlainModule || class == jaas.SCRAMModule || class == jaas.OAuthBearerModule
+	return class == jaas.PlainModule || class == jaas.SCRAMModule || class == jaas.OAuthBearerModule || class == jaas.KerberosModule
 }
 
 // jaasFileOptions returns the options of a login module in the listener's section of the JAAS file.

@@ -66,7 +66,7 @@ func TestParse(t *testing.T) {
 		"the user accepts it": {
 			map[string]string{"principal.builder.class": "a.B", "moldau.accept.unsupported": "principal.builder.class"}, "", "its SASL user",
 		},
-		"a file that relies on Kerberos":    {map[string]string{"listeners": "SASL_PLAINTEXT://:9092", "sasl.kerberos.service.name": "kafka"}, "", "no Kerberos"},
+		"a command that renews tickets":     {map[string]string{"listeners": "SASL_PLAINTEXT://:9092", "sasl.kerberos.kinit.cmd": "k"}, "", "with its keytab"},
 		"the classic protocol is required":  {map[string]string{"group.coordinator.rebalance.protocols": "consumer"}, "must contain classic", ""},
 		"a misspelled migration policy":     {map[string]string{"group.consumer.migration.policy": "both"}, "must be one of", ""},
 		"super users without an authorizer": {map[string]string{"super.users": "User:a"}, "", "every client may do everything"},

@@ -1,7 +1,7 @@
 // Package sasl authenticates clients with PLAIN, SCRAM and OAUTHBEARER. Session has the state of one
 // connection, including re-authentication (KIP-368). Each mechanism has its own file.
 //
-// GSSAPI is not supported. Package api handles the requests that carry the SASL messages, and package
+// Package protocol/kerberos has GSSAPI. Package api handles the requests that carry the SASL messages, and package
 // security reads the settings.
 package sasl
 
@@ -37,6 +37,8 @@ type Mechanism struct {
 	Name        string
 	MaxSession  time.Duration // 0 for no limit. Kafka's connections.max.reauth.ms.
 	NewExchange func() AuthExchange
+	// EndsWithoutReply is true if a client that sends raw messages reads no reply to its last one.
+	EndsWithoutReply bool
 	// One of these checks the credentials of the mechanism without an exchange, for HTTP.
 	CheckPassword PasswordVerifier
 	CheckToken    TokenVerifier
@@ -137,6 +139,9 @@ func (s *Session) ExpectsAuthMessage() bool { return s != nil && s.exchange != n
 
 // ExpectsRawAuthMessage reports whether the client's next frame is a SASL message instead of a request.
 func (s *Session) ExpectsRawAuthMessage() bool { return s.ExpectsAuthMessage() && s.raw }
+
+// OmitsRawReply reports whether the login has just succeeded, and the client reads no reply to its raw message.
+func (s *Session) OmitsRawReply() bool { return s.authenticated && s.mechanism.EndsWithoutReply }
 
 // Handshake selects the SASL mechanism that the client asked for. It can fail with ILLEGAL_SASL_STATE
 // or UNSUPPORTED_SASL_MECHANISM. s may be nil, which means that the listener does not use SASL.

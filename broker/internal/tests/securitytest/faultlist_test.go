@@ -12,6 +12,7 @@ const (
 	aclDir      = "coordinator/controller/acl"
 	adminDir    = "broker/internal/observe/admin"
 	apiDir      = "broker/internal/api"
+	kerberosDir = "protocol/kerberos"
 	keystoreDir = "protocol/keystore"
 	oauthDir    = "broker/internal/security/oauth"
 	saslDir     = "broker/internal/security/sasl"
@@ -140,6 +141,16 @@ var faults = []fault{
 		"flood of JWT key ids", "each unknown key id fetches the keys",
 		oauthDir + "/keyset.go", "s.started.Load() > started", "!FAULT && CODE",
 		oauthDir, "TestUnknownKeyIDsShareOneFetch",
+	},
+	{
+		"forged Kerberos realm", "the client's own claim of its name is not compared",
+		kerberosDir + "/acceptor.go", "!(Principal{t.CName.NameString, t.CRealm})", "!FAULT && CODE",
+		kerberosDir, "TestTickets",
+	},
+	{
+		"Kerberos replay", "a recorded login is valid again",
+		kerberosDir + "/replay.go", "isCurrent || isOlder", "!FAULT && (CODE)",
+		kerberosDir, "TestReplay",
 	},
 	{
 		"endless TLS handshake", "the handshake may take an hour",

@@ -23,7 +23,8 @@ const (
 
 // propertySettings maps the Java system properties that work to the broker settings that they set.
 var propertySettings = map[string]string{
-	jaasProperty: config.JAASFile,
+	jaasProperty:              config.JAASFile,
+	"java.security.krb5.conf": config.KerberosFile,
 	"org.apache.kafka.sasl.oauthbearer.allowed.urls": config.AllowedOAuthURLs,
 }
 
@@ -97,7 +98,7 @@ var jvmOptionClasses = []struct {
 	{prefixes: []string{"com.sun.management.jmxremote"}, instead: noJMX},
 	{prefixes: []string{"-javaagent", "-agent"}, instead: "no Java agent runs, and metrics are served at /metrics of " + config.AdminListener},
 	{prefixes: []string{"log4j", "kafka.logs.dir"}, instead: oneLogger},
-	{prefixes: []string{"java.security.krb5."}, instead: "there is no Kerberos"},
+	{prefixes: []string{"java.security.krb5."}, instead: "only the krb5.conf of " + config.KerberosFile + " names realms and KDCs"},
 	{
 		prefixes: []string{"javax.net.ssl.", "jdk.tls.", "jdk.certpath.", "com.sun.net.ssl.", "com.sun.security.", "ocsp.", "java.security.properties"},
 		instead:  onlySettings, severity: config.Unsafe, needsTLS: true,
@@ -106,7 +107,7 @@ var jvmOptionClasses = []struct {
 	{prefixes: []string{"org.apache.kafka.automatic.config.providers"}, instead: "every provider in config.providers is used", severity: config.Unsafe},
 	{
 		prefixes: []string{"org.apache.kafka.allowed.login.modules", "org.apache.kafka.disallowed.login.modules"},
-		instead:  "exactly Kafka's login modules for PLAIN, SCRAM and OAUTHBEARER are allowed",
+		instead:  "exactly the usual login modules for PLAIN, SCRAM, OAUTHBEARER and GSSAPI are allowed",
 	},
 }
 

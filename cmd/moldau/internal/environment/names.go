@@ -34,7 +34,7 @@ func bitnamiEnvVarToSettingName(variable string) string {
 
 var (
 	nameSeparators  = regexp.MustCompile(`[._-]+`)
-	mechanismPrefix = regexp.MustCompile(`^(plain|oauthbearer|scram\.sha\.\d+)\.`)
+	mechanismPrefix = regexp.MustCompile(`^(plain|oauthbearer|gssapi|scram\.sha\.\d+)\.`)
 	// mechanismSetting matches the listener settings whose full name must include a SASL mechanism, as
 	// in listener.name.LISTENER.MECHANISM.sasl.jaas.config.
 	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)

@@ -85,7 +85,7 @@ func TestToolsReportFailedLogin(t *testing.T) {
 		"a producer has a wrong password":    {"kafka-console-producer $C --topic orders", "", "SaslAuthenticationException"},
 		"a consumer has a wrong password":    {"kafka-console-consumer $C --topic orders --timeout-ms 0", "", "SaslAuthenticationException"},
 		"the certificate is not trusted":     {"kafka-broker-api-versions $C", "ssl.truststore.location=", "TLS handshake failed"},
-		"the mechanism is not supported":     {"kafka-topics $C --list", "sasl.mechanism=GSSAPI", "GSSAPI is not supported"},
+		"the mechanism is not supported":     {"kafka-topics $C --list", "sasl.mechanism=NTLM", "NTLM is not supported"},
 		"the protocol is unknown":            {"kafka-topics $C --list", "security.protocol=TLS", "security.protocol cannot be"},
 	} {
 		t.Run(name, func(t *testing.T) {

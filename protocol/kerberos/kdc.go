@@ -1,0 +1,119 @@
+package kerberos
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jcmturner/gokrb5/v8/client"
+	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/jcmturner/gokrb5/v8/messages"
+	"github.com/jcmturner/gokrb5/v8/types"
+)
+
+// ticket is a ticket with what its holder must know. It is immutable.
+type ticket struct {
+	messages.Ticket
+	client           Principal
+	key              types.EncryptionKey
+	renewAt, expires time.Time
+}
+
+func newTicket(holder Principal, reply messages.KDCRepFields) *ticket {
+	part := reply.DecryptedEncPart
+	return &ticket{reply.Ticket, holder, part.Key, part.EndTime.Add(-time.Until(part.EndTime) / 5), part.EndTime}
+}
+
+// fetchTicket asks the KDC for a ticket for SERVICE/HOST. It begins with a new login each time, because tickets
+// last for hours. So nothing has to be renewed in the background.
+func (l *Login) fetchTicket(service, host string) (t *ticket, err error) {
+	if net.ParseIP(host) != nil { // Kafka's clients also use the name of an address.
+		if names, _ := net.LookupAddr(host); len(names) > 0 {
+			host = strings.TrimSuffix(names[0], ".")
+		}
+	}
+	host = strings.ToLower(host)
+	err = withoutPanic(func() error {
+		if t, err = l.grantingTicket(); err != nil {
+			return err
+		}
+		realm := cmp.Or(l.config.forLibrary().ResolveRealm(host), t.client.Realm)
+		if realm != t.client.Realm {
+			if t, err = l.exchange(t, t.client.Realm, "krbtgt", realm); err != nil {
+				return err
+			}
+		}
+		t, err = l.exchange(t, realm, service, host)
+		return err
+	})
+	return t, err
+}
+
+func (l *Login) newClient(p Principal, keys *keytab.Keytab) *client.Client {
+	// Active Directory does not answer the library's question about FAST.
+	return client.NewWithKeytab(strings.Join(p.Name, "/"), p.Realm, keys, l.config.forLibrary(), client.DisablePAFXFAST(true))
+}
+
+// exchange shows a ticket-granting ticket to the KDC of a realm, and returns a ticket for the named service.
+func (l *Login) exchange(granting *ticket, realm string, name ...string) (*ticket, error) {
+	cl, service := l.newClient(granting.client, keytab.New()), Principal{name, realm}
+	defer cl.Destroy()
+	_, reply, err := cl.TGSREQGenerateAndExchange(service.forLibrary(), realm, granting.Ticket, granting.key, false)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", service, err)
+	}
+	return newTicket(granting.client, reply.KDCRepFields), nil
+}
+
+func (l *Login) grantingTicket() (*ticket, error) {
+	if l.keytab == "" {
+		t, err := l.cachedGrantingTicket()
+		if err != nil {
+			return nil, fmt.Errorf("ticket cache %s: %w; run kinit -c FILE:PATH, and name PATH in KRB5CCNAME", l.ticketCache, err)
+		}
+		return t, nil
+	}
+	keys, err := l.readKeys()
+	if err != nil {
+		return nil, err
+	}
+	// The library takes the key with the latest time, but the KDC wants the one with the highest version.
+	var held []int32
+	for i, e := range keys.Entries {
+		keys.Entries[i].Timestamp, held = time.Unix(int64(e.KVNO), 0), append(held, e.Key.KeyType)
+	}
+	cl := l.newClient(l.principal, keys)
+	defer cl.Destroy()
+	req, err := messages.NewASReqForTGT(l.principal.Realm, cl.Config, l.principal.forLibrary())
+	if err != nil {
+		return nil, err
+	}
+	req.ReqBody.EType = slices.DeleteFunc(slices.Clone(l.config.keyTypes), func(id int32) bool { return !slices.Contains(held, id) })
+	reply, err := cl.ASExchange(l.principal.Realm, req, 0)
+	if err != nil {
+		return nil, fmt.Errorf("login as %s with %s: %w", l.principal, l.keytab, err)
+	}
+	return newTicket(l.principal, reply.KDCRepFields), nil
+}
+
+func (l *Login) cachedGrantingTicket() (*ticket, error) {
+	cache, err := credentials.LoadCCache(l.ticketCache)
+	if err != nil {
+		return nil, err
+	}
+	t := &ticket{client: Principal{cache.GetClientPrincipalName().NameString, cache.GetClientRealm()}}
+	entry, ok := cache.GetEntry(Principal{Name: []string{"krbtgt", t.client.Realm}}.forLibrary())
+	switch {
+	case l.principal.Name != nil && !l.principal.equal(t.client):
+		return nil, fmt.Errorf("it belongs to %s, not to %s", t.client, l.principal)
+	case !ok || time.Now().After(entry.EndTime):
+		return nil, errors.New("it has no valid ticket")
+	}
+	t.key = entry.Key
+	return t, t.Unmarshal(entry.Ticket)
+}
