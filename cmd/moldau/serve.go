@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -19,10 +20,12 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 	"github.com/moldau-broker/moldau/internal/service/balancer"
 	"github.com/moldau-broker/moldau/internal/service/console"
 	"github.com/moldau-broker/moldau/internal/service/registry"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // serveFlags holds the command-line flags of `moldau serve`.
@@ -134,6 +137,11 @@ func serve(ctx context.Context, f serveFlags) error {
 	if err != nil {
 		return err
 	}
+	if f.fromEnvironment {
+		if warning := environment.AdvertisePublishedPort(ctx, os.Environ(), cfg.Settings); warning != "" {
+			f.warnings = append(f.warnings, warning)
+		}
+	}
 	cfg.LogLevel = new(slog.LevelVar)
 	if cfg.Logger, err = f.newLogger(os.Stdout, cfg.LogLevel); err != nil {
 		return err
@@ -150,6 +158,37 @@ func serve(ctx context.Context, f serveFlags) error {
 	if f.testAPI.enabled {
 		return serveWithTestAPI(ctx, f, cfg)
 	}
+	discovery := cmp.Or(cfg.Settings[config.ZooKeeperDiscovery], strconv.FormatBool(f.fromEnvironment))
+	if cfg.Settings["zookeeper.connect"] != "" && strings.EqualFold(strings.TrimSpace(discovery), "true") {
+		return f.meetAndRun(ctx, cfg)
+	}
+	return f.run(ctx, cfg)
+}
+
+// meetAndRun runs a broker that may find its cluster through ZooKeeper.
+func (f *serveFlags) meetAndRun(ctx context.Context, cfg broker.Config) error {
+	meeting, err := zookeeper.Meet(ctx, &cfg)
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case err != nil:
+		return err
+	case meeting == nil:
+		return f.run(ctx, cfg)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	refused := make(chan error, 1)
+	go func() {
+		defer stop()
+		refused <- meeting.Run(ctx)
+	}()
+	err = f.run(ctx, cfg)
+	stop()
+	return errors.Join(<-refused, err)
+}
+
+// run runs a broker until ctx is done or the broker fails.
+func (f *serveFlags) run(ctx context.Context, cfg broker.Config) error {
 	b, err := broker.New(cfg)
 	if err != nil {
 		return err

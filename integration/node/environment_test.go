@@ -39,7 +39,7 @@ func TestEnvironment(t *testing.T) {
 					"KAFKA_LISTENERS=HOST://127.0.0.1:" + port + ",CONTROLLER://127.0.0.1:0", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
 					"KAFKA_ADVERTISED_LISTENERS=HOST://127.0.0.1:" + port + ",",
 					"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,HOST:PLAINTEXT",
-					"KAFKA_INTER_BROKER_LISTENER_NAME=HOST", "KAFKA_CREATE_TOPICS=numbers:1:1",
+					"KAFKA_INTER_BROKER_LISTENER_NAME=HOST", "KAFKA_CREATE_TOPICS=numbers:1:1", "MOLDAU_ZOOKEEPER_DISCOVERY=false",
 				}
 			},
 			serve: func(string) []string { return []string{"serve", "--from-environment"} },

@@ -91,6 +91,7 @@ var plays = map[string]struct {
 
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
+	"security.md: Kerberos":                 {withJava, playKerberos},
 	"security.md: A cluster":                {quick, playSecuredCluster},
 
 	"security.md: Replace the password between nodes": {quick, playReplaceNodePassword},

@@ -125,6 +125,7 @@ var restrictedImports = []importRestriction{
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
 	{[]string{"github.com/minio/minio-go/v7/pkg"}, []string{"logstore/objectstore"}, false},
 	{[]string{"github.com/jcmturner"}, []string{"protocol/kerberos", "integration"}, false},
+	{[]string{"github.com/go-zookeeper/zk"}, []string{"cmd/moldau/internal/zookeeper", "integration"}, false},
 	{[]string{"maragu.dev/gomponents"}, []string{"internal/service/console"}, false},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator", "internal/service/registry/state"}, false},
 	{[]string{"github.com/zeebo/xxh3"}, []string{"coordinator"}, false},

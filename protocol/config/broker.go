@@ -119,6 +119,7 @@ const (
 	ConsoleRemote       = "moldau.console.remote"
 	ConsoleListener     = "moldau.console.listener"
 	ConsoleRegistry     = "moldau.console.registry"
+	ZooKeeperDiscovery  = "moldau.zookeeper.discovery"
 	AcceptUnsupported   = "moldau.accept.unsupported"
 	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
 	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
@@ -241,6 +242,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: JAASFile, Type: String, Default: "", Class: Works,
 			Doc: "The JAAS file with the section KafkaServer, which Kafka gets from -Djava.security.auth.login.config.",
+		},
+		{
+			Name: ZooKeeperDiscovery, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether brokers with the same zookeeper.connect meet there and form one cluster. With --from-environment, the default is true.",
 		},
 		{
 			Name: KerberosFile, Type: String, Default: "", Class: Works,

@@ -100,6 +100,9 @@ const unknownName = "the name is unknown, and `moldau config` lists the known na
 // name may be unknown, and it may have a listener prefix. static has all settings of the file.
 func ReviewStaticBrokerSetting(name, value string, static map[string]string) (Finding, bool) {
 	d, known := LookupBrokerSetting(name)
+	if name == "zookeeper.connect" && static[ZooKeeperDiscovery] == "true" {
+		return Finding{}, false
+	}
 	if !known {
 		return reviewUnknownBrokerSetting(name, value)
 	}

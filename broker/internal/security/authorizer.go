@@ -6,9 +6,12 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker/internal/observe/ratelog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // standardAuthorizer is the value of authorizer.class.name that enables ACLs.
@@ -19,8 +22,11 @@ const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthori
 type Authorizer struct {
 	superUsers   map[string]bool // Kafka's super.users.
 	allowIfNoACL bool            // Kafka's allow.everyone.if.no.acl.found.
-	image        func() *controller.Image
-	audit        *ratelog.Logger
+	// openQuorum lets controllers elect a leader before they know the ACLs, without being super users.
+	// Files for ZooKeeper had no need for that, and everybody who reaches their ZooKeeper is trusted anyway.
+	openQuorum bool
+	image      func() *controller.Image
+	audit      *ratelog.Logger
 }
 
 // newAuthorizer returns nil if the settings do not enable ACLs.
@@ -37,6 +43,7 @@ func newAuthorizer(cfg Config) (*Authorizer, error) {
 		superUsers: map[string]bool{}, allowIfNoACL: cfg.Settings["allow.everyone.if.no.acl.found"] == "true",
 		image: cfg.Image, audit: ratelog.New(cfg.Logger.With(slog.String("logger", "kafka.authorizer.logger"))),
 	}
+	a.openQuorum = a.allowIfNoACL && cfg.Settings[config.ZooKeeperDiscovery] == "true"
 	for principal := range strings.SplitSeq(cfg.Settings["super.users"], ";") {
 		switch principal = strings.TrimSpace(principal); {
 		case principal == "":
@@ -58,7 +65,7 @@ func (a *Authorizer) Allows(action acl.AccessRequest, name string) bool {
 	}
 	im := a.image()
 	if im == nil {
-		return false
+		return a.openQuorum && action.Operation == kmsg.ACLOperationClusterAction
 	}
 	decision := im.ACLIndex().Authorize(&action, name)
 	return decision == acl.Allowed || decision == acl.NoACLs && a.allowIfNoACL

@@ -127,7 +127,7 @@ func (s parser) parseCoordinators() {
 func (s parser) internalTopic(name, prefix, timeout string, configs ...[2]string) InternalTopic {
 	t := InternalTopic{
 		CreateTopicsRequestTopic: kmsg.NewCreateTopicsRequestTopic(),
-		FewerReplicas:            s.IsSingleNode() && s.Static[prefix+"replication.factor"] == "",
+		FewerReplicas:            (s.IsSingleNode() || s.Values.Bool(config.ZooKeeperDiscovery)) && s.Static[prefix+"replication.factor"] == "",
 		CommitTimeout:            s.Values.DurationFromMillis(timeout),
 	}
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(s.Values.Int(prefix+"num.partitions")), int16(s.Values.Int(prefix+"replication.factor"))

@@ -5,13 +5,15 @@ import (
 	"context"
 	"fmt"
 	"net"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/zookeeper"
 )
 
 const noZooKeeper = "moldau works without ZooKeeper, so no ZooKeeper was started or stopped"
 
 // runZooKeeperStartStub is a stub for zookeeper-server-start. Scripts written for Kafka 3 or older
 // start ZooKeeper and may wait until its port is open. The stub therefore listens on that port. It
-// closes each connection that it accepts.
+// tells one broker to run alone, and closes other connections without an answer.
 func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 	if len(args) > 0 && args[0] == "-daemon" {
 		return startDaemon("zookeeper-server-start", "zookeeper.out", args[1:])
@@ -31,6 +33,7 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 	}
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	fmt.Fprintln(e.Out, noZooKeeper)
+	var standIn zookeeper.StandIn
 	for {
 		c, err := l.Accept()
 		if ctx.Err() != nil {
@@ -39,7 +42,7 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 		if err != nil {
 			return exitWithMessage(e, "zookeeper-server-start: %v", err)
 		}
-		_ = c.Close()
+		go standIn.Serve(c)
 	}
 }
 

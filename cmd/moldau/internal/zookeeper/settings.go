@@ -1,0 +1,160 @@
+package zookeeper
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// stateFile is in the data directory of each broker that has come to a meeting.
+	stateFile = ".moldau_zookeeper"
+	// quorumListener is not named CONTROLLER, because files for ZooKeeper may use that name for another purpose.
+	quorumListener = "QUORUM"
+	// laterBrokers is a bootstrap server that never answers. It stands for the brokers that may still come. So
+	// the founder does not act as a single node, and no other broker can decide to found a cluster.
+	laterBrokers = "later-brokers.invalid:9093"
+)
+
+// state is the content of stateFile.
+type state struct {
+	Token  string `json:"token"`
+	ID     int32  `json:"id"`
+	Name   string `json:"name"`
+	Roster roster `json:"roster"`
+}
+
+func (st state) save(dir string) error {
+	data, err := json.Marshal(st)
+	if err = cmp.Or(err, os.MkdirAll(dir, 0o755)); err == nil {
+		err = vfs.WriteFileAtomic(vfs.OS, filepath.Join(dir, stateFile), data)
+	}
+	if err != nil {
+		return fmt.Errorf("data directory %s is not writable by uid %d, gid %d: %w", dir, os.Getuid(), os.Getgid(), err)
+	}
+	return nil
+}
+
+// loadState returns a state without a token if there is no file.
+func loadState(dir string) (state, error) {
+	st, path := state{ID: noID}, filepath.Join(dir, stateFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return st, nil
+	}
+	if err := cmp.Or(err, json.Unmarshal(data, &st)); err != nil {
+		return st, fmt.Errorf("%s cannot be read: %w; restore it, or empty the data directory so that the broker copies its replicas again", path, err)
+	}
+	return st, nil
+}
+
+// dataDirs returns the data directories, that of the metadata log first.
+func dataDirs(cfg *broker.Config, get config.SettingValueGetter) []string {
+	dirs := config.SplitList(cmp.Or(cfg.Dir, get("log.dirs"), get("log.dir")))
+	if own := get("metadata.log.dir"); own != "" {
+		dirs = slices.Insert(dirs, 0, own)
+	}
+	return dirs
+}
+
+// readMeta returns the first meta.properties of the directories, or nil if none is formatted.
+func readMeta(dirs []string) (map[string]string, error) {
+	for _, dir := range dirs {
+		path := filepath.Join(dir, "meta.properties")
+		if text, err := os.ReadFile(path); err == nil {
+			return config.ParseProperties(path, text)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// findInterBrokerListener validates the settings, and returns the listener on which brokers reach each other. ok
+// is false if the settings rule a meeting out.
+func findInterBrokerListener(cfg broker.Config, get config.SettingValueGetter) (l broker.ClientListener, ok bool, err error) {
+	if _, err := broker.New(cfg); err != nil {
+		return l, false, err
+	}
+	// Look at the listeners as they are without Moldau's shortcuts for a single node.
+	cfg.Settings = maps.Clone(cfg.Settings)
+	delete(cfg.Settings, config.FirstUsers)
+	b, err := broker.New(cfg)
+	if err != nil {
+		return l, false, err
+	}
+	all := b.ClientListeners()
+	hasSASL := slices.ContainsFunc(all, func(l broker.ClientListener) bool { return strings.HasPrefix(l.Protocol, "SASL") })
+	if cfg.Listen != "" || strings.EqualFold(get(config.GenerateTLS), "true") || get(config.FirstUsers) != "" && !hasSASL {
+		return l, false, nil
+	}
+	name := cmp.Or(get("inter.broker.listener.name"), get("security.inter.broker.protocol"))
+	return all[max(0, slices.IndexFunc(all, func(l broker.ClientListener) bool { return strings.EqualFold(l.Name, name) }))], true, nil
+}
+
+// choosePort returns a free port for the quorum: that of name, or else one below the range of outgoing connections.
+func choosePort(host, name string) (port string, err error) {
+	random := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), uint64(os.Getpid())))
+	_, port, _ = net.SplitHostPort(name)
+	for range 100 {
+		port = cmp.Or(port, strconv.Itoa(20000+random.IntN(9000)))
+		var l net.Listener
+		if l, err = net.Listen("tcp", net.JoinHostPort(host, port)); err == nil {
+			return port, l.Close()
+		}
+		port = ""
+	}
+	return "", fmt.Errorf("there is no port for the metadata quorum: %w", err)
+}
+
+// addQuorumSettings turns the settings into those of a broker and controller in a quorum that can change. The
+// controller listener gets the address, TLS and SASL of the inter-broker listener, so it lets nobody else in.
+func (m *Meeting) addQuorumSettings(s map[string]string, get config.SettingValueGetter) {
+	servers := []string{laterBrokers}
+	for _, id := range m.state.Roster.ids() {
+		if id != m.state.ID {
+			servers = append(servers, m.state.Roster.Brokers[id].Name)
+		}
+	}
+	inherited := "listener.name." + strings.ToLower(m.peers.Name) + "."
+	for name, value := range maps.Clone(s) {
+		if rest, ok := strings.CutPrefix(name, inherited); ok {
+			s["listener.name."+strings.ToLower(quorumListener)+"."+rest] = value
+		}
+	}
+	if mechanism := s["sasl.mechanism.inter.broker.protocol"]; mechanism != "" {
+		s["sasl.mechanism.controller.protocol"] = mechanism
+	}
+	if m.brokers >= 3 { // Otherwise these topics get as many replicas as there are brokers when they are created.
+		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
+			s[topic+".replication.factor"] = get(topic + ".replication.factor")
+		}
+	}
+	delete(s, "broker.id")
+	maps.Copy(s, map[string]string{
+		config.ZooKeeperDiscovery:             "true",
+		"node.id":                             strconv.Itoa(int(m.state.ID)),
+		"controller.listener.names":           quorumListener,
+		"controller.quorum.bootstrap.servers": strings.Join(servers, ","),
+		"controller.quorum.auto.join.enable":  "true",
+		"inter.broker.listener.name":          m.peers.Name,
+		"listeners":                           cmp.Or(s["listeners"], "PLAINTEXT://localhost:9092") + "," + quorumListener + "://" + net.JoinHostPort(m.peers.Host, m.port),
+		"advertised.listeners":                get("advertised.listeners") + "," + quorumListener + "://" + m.state.Name,
+		"listener.security.protocol.map":      get("listener.security.protocol.map") + "," + quorumListener + ":" + m.peers.Protocol,
+	})
+}
