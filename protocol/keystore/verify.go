@@ -21,6 +21,7 @@ const maxChainLength = 10
 var (
 	oidSubjectAltName  = asn1.ObjectIdentifier{2, 5, 29, 17}
 	oidNameConstraints = asn1.ObjectIdentifier{2, 5, 29, 30}
+	oidNetscapeType    = asn1.ObjectIdentifier{2, 16, 840, 1, 113730, 1, 1}
 	oidMGF1            = asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 8}
 	oidRSAPSS          = asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 10}
 )
@@ -58,6 +59,8 @@ func checkLeaf(c *x509.Certificate, usage x509.ExtKeyUsage) error {
 		return errors.New("a certificate without a subject needs a critical subjectAltName (RFC 5280)")
 	case usage == x509.ExtKeyUsageClientAuth && c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
 		return errors.New("the keyUsage of the certificate does not allow digital signatures")
+	case usage == x509.ExtKeyUsageClientAuth && slices.ContainsFunc(c.Extensions, isNotForClients):
+		return errors.New("the nsCertType of the certificate does not allow clients")
 	}
 	return nil
 }
@@ -66,12 +69,34 @@ func checkLeaf(c *x509.Certificate, usage x509.ExtKeyUsage) error {
 func withJavaExtensions(c *x509.Certificate) *x509.Certificate {
 	out := *c
 	// Alternative names count as unknown if all are of a type such as otherName. No decision uses these names.
-	out.UnhandledCriticalExtensions = slices.DeleteFunc(slices.Clone(c.UnhandledCriticalExtensions), oidSubjectAltName.Equal)
+	if out.UnhandledCriticalExtensions = slices.Clone(c.UnhandledCriticalExtensions); slices.ContainsFunc(c.Extensions, hasOnlyRareNames) {
+		out.UnhandledCriticalExtensions = slices.DeleteFunc(out.UnhandledCriticalExtensions, oidSubjectAltName.Equal)
+	}
 	// Java enforces constraints on such names even if they are not critical. Package x509 would skip them.
 	if slices.ContainsFunc(c.Extensions, constrainsUnknownNames) {
 		out.UnhandledCriticalExtensions = append(out.UnhandledCriticalExtensions, oidNameConstraints)
 	}
 	return &out
+}
+
+// hasOnlyRareNames reports whether e has alternative names, and each is a valid otherName, directoryName or registeredID.
+func hasOnlyRareNames(e pkix.Extension) bool {
+	var names []asn1.RawValue
+	if !e.Id.Equal(oidSubjectAltName) || unmarshal(e.Value, &names) != nil || len(names) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(names, func(name asn1.RawValue) bool {
+		var directory pkix.RDNSequence
+		_, notOther := asn1.UnmarshalWithParams(name.FullBytes, new(tagged[asn1.RawValue]), "tag:0")
+		_, notDirectory := asn1.UnmarshalWithParams(name.FullBytes, &directory, "explicit,tag:4")
+		_, notID := asn1.UnmarshalWithParams(name.FullBytes, new(asn1.ObjectIdentifier), "tag:8")
+		return notOther != nil && (notDirectory != nil || len(directory) == 0) && notID != nil
+	})
+}
+
+func isNotForClients(e pkix.Extension) bool {
+	var uses asn1.BitString
+	return e.Id.Equal(oidNetscapeType) && (unmarshal(e.Value, &uses) != nil || uses.At(0) == 0)
 }
 
 func constrainsUnknownNames(e pkix.Extension) bool {

@@ -84,6 +84,8 @@ func TestChainsAsJavaJudgesThem(t *testing.T) {
 		"no subject, uncritical names": {chain{leaf(x509.Certificate{ExtraExtensions: extension(oidSubjectAltName, false, dnsName)})}, root, "critical"},
 		"no name at all":               {chain{leaf(x509.Certificate{})}, root, "critical"},
 		"a critical otherName":         {chain{leaf(x509.Certificate{ExtraExtensions: extension(oidSubjectAltName, true, otherName)})}, root, "<nil>"},
+		"an empty list of names":       {chain{leaf(x509.Certificate{ExtraExtensions: extension(oidSubjectAltName, true, "\x30\x00")})}, root, "critical"},
+		"Netscape's type for servers":  {chain{leaf(x509.Certificate{Subject: ann, ExtraExtensions: extension(oidNetscapeType, false, "\x03\x02\x06\x40")})}, root, "nsCertType"},
 		"another critical extension":   {chain{leaf(x509.Certificate{Subject: ann, ExtraExtensions: extension(oidMGF1, true, dnsName)})}, root, "critical"},
 		"a key only for encryption":    {chain{leaf(x509.Certificate{Subject: ann, KeyUsage: x509.KeyUsageKeyEncipherment})}, root, "keyUsage"},
 		"a constraint on subjects":     {below(leaf(authority("middle", extension(oidNameConstraints, false, onlyCNx)...))), root, "critical"},
