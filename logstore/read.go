@@ -177,11 +177,16 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (
 // If compaction replaces the files and they are deleted before the caller has read them all,
 // Batches continues in the new files.
 func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
+	return l.batches(from, to, func(st *logState) int64 { return st.start })
+}
+
+// batches is Batches for a reader that may begin at the offset that lowest returns.
+func (l *Log) batches(from, to int64, lowest func(*logState) int64) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) {
 		next := from
 		for tries := 0; ; tries++ {
 			st := l.state.Load()
-			if next < st.start || next > st.end.Offset {
+			if next < lowest(st) || next > st.end.Offset {
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}

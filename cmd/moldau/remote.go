@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 func remoteCommand() *cobra.Command {
@@ -21,19 +20,12 @@ func remoteCommand() *cobra.Command {
 		Long: "These commands talk to the object store, and need no running broker. They take the value of\n" +
 			"moldau.remote.url as their argument, or from MOLDAU_REMOTE_URL.",
 	}
-	cmd.AddCommand(remoteCheckCommand())
+	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand())
 	return cmd
 }
 
 // openStore opens the store of the first argument, or else that of the environment.
-func openStore(args []string) (objectstore.Store, error) {
-	url := cmp.Or(append(args, os.Getenv("MOLDAU_REMOTE_URL"))...)
-	store, err := objectstore.Open(url, vfs.OS)
-	if err != nil {
-		return nil, &cli.UsageError{Err: fmt.Errorf("the URL of the store: %w", err)}
-	}
-	return store, nil
-}
+func openStore(args []string) (objectstore.Store, error) { return cli.OpenStore(cmp.Or(args...)) }
 
 func remoteCheckCommand() *cobra.Command {
 	return &cobra.Command{
@@ -63,4 +55,47 @@ func remoteCheckCommand() *cobra.Command {
 			return nil
 		},
 	}
+}
+
+func remoteVerifyCommand() *cobra.Command {
+	var choice restore.Choice
+	cmd := &cobra.Command{
+		Use:   "verify [URL]",
+		Short: "Read all objects of a cut of the backup, and name those that are missing or damaged",
+		Args:  cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			store, err := openStore(args)
+			if err != nil {
+				return err
+			}
+			return restore.Verify(cmd.Context(), store, choice, cmd.OutOrStdout())
+		},
+	}
+	cli.AddChoiceFlags(cmd, &choice)
+	return cmd
+}
+
+func remoteGCCommand() *cobra.Command {
+	var keep time.Duration
+	var apply bool
+	cmd := &cobra.Command{
+		Use:   "gc [URL]",
+		Short: "Delete the objects of the backup that no restore needs any more",
+		Long: "A running cluster does this by itself. Use the command for the backup of a cluster that is gone,\n" +
+			"or to erase records sooner. The newest whole cut always stays.",
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if keep < time.Minute {
+				return &cli.UsageError{Err: errors.New("--keep must be at least 1m")}
+			}
+			store, err := openStore(args)
+			if err != nil {
+				return err
+			}
+			return restore.CollectGarbage(cmd.Context(), store, keep, apply, cmd.OutOrStdout())
+		},
+	}
+	cmd.Flags().DurationVar(&keep, "keep", 24*time.Hour, "how far back a restore must be able to go")
+	cmd.Flags().BoolVar(&apply, "apply", false, "delete the objects")
+	return cmd
 }

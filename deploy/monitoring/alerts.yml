@@ -161,6 +161,13 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for over ten minutes."
           description: It blocks consumers with read_committed. Find it with kafka-transactions.sh list.
+      - alert: MoldauBackupLate
+        expr: min by (job) (moldau_backup_age_seconds) > 300
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disaster would lose the last {{ $value | humanizeDuration }}, because the backup has no newer whole cut."
+          description: moldau cluster status names the reason.
       - alert: MoldauInternalError
         expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0
         labels: {severity: warning}

@@ -36,6 +36,8 @@ type Health struct {
 	Moves       []MoveProgress       `json:"moves"`    // Empty if the user may not describe the cluster.
 	// Risks says why a cluster without problems only looks well: it would not survive the loss of a node.
 	Risks []string `json:"risks"`
+	// Backup is nil if the cluster has no backup, or the user may not describe the cluster.
+	Backup *BackupStatus `json:"backup,omitempty"`
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 }
@@ -100,6 +102,7 @@ func (cl *Client) readHealth(ctx context.Context) (*Health, error) {
 
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(cl.QuorumTimeout, quorumSilence))
 	defer cancel()
+	h.Backup = cl.backupStatus(ctx)
 	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
 	case err == nil:
 		h.Quorum = q
@@ -118,6 +121,9 @@ func (cl *Client) readHealth(ctx context.Context) (*Health, error) {
 		h.Nodes = append(h.Nodes, *nodes[id])
 	}
 	h.addRisks(m.Topics)
+	if b := h.Backup; b != nil && b.Late {
+		h.Risks = append(h.Risks, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"))
+	}
 	return h, nil
 }
 

@@ -158,6 +158,7 @@ var purePackages = []string{
 	"broker/internal/share/inflight",
 	"broker/internal/logdir/policy",
 	"broker/internal/replica/repair",
+	"broker/internal/backup/catalog",
 	"broker/internal/observe/telemetry/clients",
 	"internal/operator/placement",
 	"internal/service/registry/record", "internal/service/registry/state",

@@ -137,6 +137,13 @@ const (
 // RemoteURL is the name of the setting that says where the object store is.
 const RemoteURL = "moldau.remote.url"
 
+// Names of the settings of the backup.
+const (
+	BackupEnable    = "moldau.backup.enable"
+	BackupInterval  = "moldau.backup.interval.ms"
+	BackupRetention = "moldau.backup.retention.ms"
+)
+
 // moldauOnlySettings lists the settings that only Moldau has.
 func moldauOnlySettings() []*SettingDefinition {
 	return []*SettingDefinition{
@@ -178,6 +185,19 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: AdminHosts, Type: List, Default: "", Class: Works,
 			Doc: "Further public host names under which the admin listener serves metrics. *.example.com allows a domain, and * all names.",
+		},
+		{
+			Name: BackupEnable, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether the cluster copies its records, groups and metadata to the store of moldau.remote.url, for moldau restore. " +
+				"Give all brokers the same value.",
+		},
+		{
+			Name: BackupInterval, Type: Long, Default: "10000", Class: Works, check: minValidator(100),
+			Doc: "How often the backup takes a cut. A disaster loses this time, plus that of one upload.",
+		},
+		{
+			Name: BackupRetention, Type: Long, Default: "86400000", Class: Works, check: minValidator(60_000),
+			Doc: "How far back a restore can go. Deleted records and topics stay in the store for this time.",
 		},
 		{
 			Name: Balancer, Type: String, Default: "off", Class: Works,

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 	"github.com/moldau-broker/moldau/protocol/traffic"
 )
@@ -38,7 +39,7 @@ func (t endpointType) String() string {
 // serveDescribeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
 // advertised addresses for the client's listener. From version 1 on, the request asks for either
 // brokers or controllers; the choice must match the type of the listener. Version 2 can include
-// fenced brokers. Package traffic describes a field that only Moldau has.
+// fenced brokers. Packages traffic and backupstate describe fields that only Moldau has.
 func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
@@ -76,6 +77,9 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 	}
 	if traffic.IsRequested(req) && env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
 		traffic.SetSamples(resp, env.Replicas.TrafficHistory())
+	}
+	if env.Backup != nil && backupstate.IsAsked(req) && env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
+		backupstate.Put(resp, env.Backup.State())
 	}
 	im := env.Image()
 	resp.ClusterID, resp.ControllerID = im.ClusterID, env.controllerIDForClients(env.liveBrokers(call.Conn, im))

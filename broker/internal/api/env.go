@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
@@ -64,6 +65,7 @@ type HandlerEnv struct {
 	Replicas        ReplicaManager
 	Fetches         *FetchSessions
 	SharePartitions *share.Manager
+	Backup          Backup // Nil unless moldau.backup.enable is true.
 
 	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
 	// authorizer. Handlers call IsAuthorized.
@@ -172,4 +174,11 @@ type ReplicaManager interface {
 // brokerSettings returns the current settings of this broker.
 func (e *HandlerEnv) brokerSettings() config.SettingValueGetter {
 	return e.Settings.Layers(e.Image()).BrokerSettingGetter()
+}
+
+// Backup is a broker's part of the cluster's backup.
+type Backup interface {
+	// ServeStep runs a step of a round for the broker that leads it.
+	ServeStep(ctx context.Context, request []byte) (reply []byte)
+	State() backupstate.State
 }

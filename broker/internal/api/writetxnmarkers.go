@@ -13,13 +13,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // serveWriteTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It writes commit or abort markers
 // to partitions of this broker. The request comes from the transaction coordinator, or from an
 // administrator who aborts a hanging transaction. Version 2 adds the transaction version
-// (KIP-1228).
+// (KIP-1228). Package backupstate describes a field that only Moldau has.
 func serveWriteTxnMarkers(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	if !env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
@@ -28,7 +29,11 @@ func serveWriteTxnMarkers(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 		}
 		return resp, nil
 	}
-	return WriteTxnMarkers(ctx, env.Replicas, env.Groups, req), ctx.Err()
+	resp := WriteTxnMarkers(ctx, env.Replicas, env.Groups, req)
+	if step := backupstate.Step(&req.UnknownTags); step != nil && env.Backup != nil && env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+		backupstate.SetStep(&resp.UnknownTags, env.Backup.ServeStep(ctx, step))
+	}
+	return resp, ctx.Err()
 }
 
 // markersWait is how long to wait until markers are committed. It is the default of

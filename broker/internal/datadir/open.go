@@ -181,6 +181,9 @@ func (d *Dir) checkOwner(meta logstore.MetaProperties, log *slog.Logger) error {
 	return nil
 }
 
+// UnfinishedRestore is the name of a file in the directory of the metadata log while package restore fills it.
+const UnfinishedRestore = "moldau-restore-is-unfinished"
+
 // checkNoUnrelatedFiles returns an error if dir has no meta.properties file but contains a metadata
 // log or unrelated files. Such a directory must not be formatted.
 func (d *Dir) checkNoUnrelatedFiles(dir string) error {
@@ -191,11 +194,13 @@ func (d *Dir) checkNoUnrelatedFiles(dir string) error {
 	if err != nil {
 		return fmt.Errorf("data directory %s cannot be read: %w", dir, err)
 	}
-	other, log := "", false
+	other, log, restoring := "", false, false
 	for _, f := range files {
 		switch name := f.Name(); {
 		case name == "meta.properties":
 			return nil
+		case name == UnfinishedRestore:
+			restoring = true
 		case strings.HasPrefix(name, "."), name == "lost+found", strings.HasSuffix(name, ".tmp"):
 		case d.leadsToOwnDir(filepath.Join(dir, name)):
 		case name == MetadataDir:
@@ -213,6 +218,8 @@ func (d *Dir) checkNoUnrelatedFiles(dir string) error {
 		}
 	}
 	switch {
+	case restoring:
+		return fmt.Errorf("data directory %s has an unfinished restore; run the same moldau restore again, or empty the data directories", dir)
 	case log:
 		return &MetaPropertiesError{dir, "is missing"}
 	case other != "":

@@ -42,6 +42,7 @@ type brokerRole struct {
 
 	sharePartitions *share.Manager
 	deadLetters     deadLetterWriter
+	backup          backupRole          // Unused without moldau.backup.enable.
 	telemetry       *telemetry.Receiver // Nil without an admin listener.
 	env             *api.HandlerEnv
 	server          atomic.Pointer[server.Server] // Of the client listeners.
@@ -135,6 +136,7 @@ func (b *brokerRole) createHandlers(context.Context) error {
 	e.Replicas, e.SharePartitions, e.Telemetry = b.replicas, b.sharePartitions, b.telemetry
 	e.Fetches = api.NewFetchSessions(s.Requests.FetchSessions, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	b.env = e
+	b.backup.create(b)
 	return nil
 }
 

@@ -59,6 +59,8 @@ func (n *Node) steps() []step {
 		{n.registry.start, n.registry.stop, broker},
 		// Leadership moves away while all rows above still serve, so that producers lose nothing.
 		{b.openToClients, b.leaveCluster, broker},
+		// Below the last row, so that the last cut is taken while this broker still leads.
+		{b.backup.start, b.backup.stop, n.Settings.Remote.Backup},
 		{n.startControllerLoops, nil, !broker},
 
 		{n.startServices, n.services.stop, always},

@@ -1,6 +1,7 @@
 package shards
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -101,4 +102,22 @@ func (m *txnMarkerSender) close() {
 	if m.mu.alarm != nil {
 		m.mu.alarm.Stop()
 	}
+}
+
+// HoldMarkers holds back the markers of transactions that end from now on; see marker.HoldEvent.
+func (t *Transactions) HoldMarkers(until time.Time) {
+	t.markers.handleEvent(marker.HoldEvent{Until: until})
+}
+
+// HoldState returns the state of the last hold.
+func (t *Transactions) HoldState() marker.HoldState {
+	t.markers.mu.Lock()
+	defer t.markers.mu.Unlock()
+	return t.markers.mu.sender.HoldState()
+}
+
+// AwaitShard returns when a shard has asked for the markers of all transactions that it has decided or loaded so far.
+func (t *Transactions) AwaitShard(ctx context.Context, partition int32) error {
+	_, err := t.Runtime.SubmitAndWait(ctx, partition, txn.ShardStatsRequest{}) // Its reply follows all earlier messages.
+	return err
 }

@@ -104,6 +104,7 @@ type Sender struct {
 	lastID   uint64
 	// retries holds the markers that wait for a retry, sorted by time.
 	retries []delayedMarkers
+	hold    hold
 	eff     SenderActions
 }
 
@@ -116,7 +117,8 @@ type pendingTxnKey struct {
 // pendingTxn is a transaction that waits for its markers.
 type pendingTxn struct {
 	SendMarkersEvent
-	left map[topicPartition]struct{} // Partitions whose marker is not confirmed.
+	left  map[topicPartition]struct{} // Partitions whose marker is not confirmed.
+	since time.Time
 }
 
 type topicPartition struct {
@@ -169,13 +171,20 @@ func New(cfg Config) *Sender {
 }
 
 // Step handles one event: SendMarkersEvent, CoordinatorResignedEvent, ResponseEvent,
-// LeadersChangedEvent or TimerEvent.
+// LeadersChangedEvent, HoldEvent or TimerEvent.
 func (s *Sender) Step(now time.Time, event any) SenderActions {
 	s.eff = SenderActions{}
 	switch ev := event.(type) {
 	case SendMarkersEvent:
-		s.addPendingTxn(now, ev)
+		if s.hold.until.IsZero() {
+			s.addPendingTxn(now, ev)
+		} else {
+			s.hold.waiting = append(s.hold.waiting, ev)
+		}
+	case HoldEvent:
+		s.setHold(now, ev)
 	case CoordinatorResignedEvent:
+		s.hold.waiting = slices.DeleteFunc(s.hold.waiting, func(w SendMarkersEvent) bool { return w.Partition == ev.Partition && w.Epoch <= ev.Epoch })
 		maps.DeleteFunc(s.jobs, func(k pendingTxnKey, j *pendingTxn) bool {
 			return k.partition == ev.Partition && j.Epoch <= ev.Epoch
 		})
@@ -188,9 +197,10 @@ func (s *Sender) Step(now time.Time, event any) SenderActions {
 	default:
 		panic(fmt.Sprintf("BUG: marker sender was given a %T", event))
 	}
+	s.releaseIfDue(now)
 	s.retryDelayedMarkers(now, func(d delayedMarkers) bool { return !d.at.After(now) })
 	s.buildRequestsFromQueues()
-	if len(s.retries) > 0 {
+	if s.eff.Wake = s.hold.until; len(s.retries) > 0 && (s.eff.Wake.IsZero() || s.retries[0].at.Before(s.eff.Wake)) {
 		s.eff.Wake = s.retries[0].at
 	}
 	return s.eff
@@ -206,7 +216,7 @@ func (s *Sender) addPendingTxn(now time.Time, o SendMarkersEvent) {
 	if old := s.jobs[key]; old != nil && old.Epoch > o.Epoch {
 		return
 	}
-	j := &pendingTxn{SendMarkersEvent: o, left: make(map[topicPartition]struct{})}
+	j := &pendingTxn{SendMarkersEvent: o, left: make(map[topicPartition]struct{}), since: now}
 	all := queuedMarkers{job: j}
 	for _, t := range o.Markers.Topics {
 		for _, n := range t.Partitions {

@@ -90,6 +90,9 @@ func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node 
 		addIf(true, ui.Warning, "The cluster only looks well: "+strings.ReplaceAll(risk, "`", "")+".")
 	}
 	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
+	if b := health.Backup; b != nil {
+		notices = append(notices, ui.MutedText("Backup: "+b.Summary+"."))
+	}
 	return notices
 }
 

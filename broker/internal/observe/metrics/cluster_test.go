@@ -19,6 +19,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -46,6 +47,7 @@ type cluster struct {
 func startCluster(t testing.TB, roles ...string) *cluster {
 	c := &cluster{t: t, net: memnet.New(), configs: map[int]broker.Config{}, running: map[int]func(){}}
 	var voters []string
+	store := objectstore.NewMem()
 	for i, role := range roles {
 		if role != "broker" {
 			voters = append(voters, fmt.Sprintf("%d@node-%[1]d:9093", i+1))
@@ -61,6 +63,8 @@ func startCluster(t testing.TB, roles ...string) *cluster {
 		}}
 		if _, ok := t.(*testing.B); ok {
 			cfg.Dir, cfg.FS = t.TempDir(), vfs.OS
+		} else {
+			cfg.Settings[config.RemoteURL], cfg.Settings[config.BackupEnable], cfg.Harness.Remote = "s3://test", "true", store
 		}
 		c.configs[i+1] = cfg
 	}

@@ -50,7 +50,7 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 				if watch {
 					return a.watchClusterHealth(cmd, cl, interval)
 				}
-				switch h, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl); {
+				switch h, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl, false); {
 				case err != nil:
 					return err
 				case h.WorstProblem() != "":
@@ -74,7 +74,7 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval
 	ctx := cmd.Context()
 	for last := ""; ; {
 		var state bytes.Buffer
-		_, err := a.printClusterHealth(ctx, &state, cl)
+		_, err := a.printClusterHealth(ctx, &state, cl, true)
 		text, to := state.String(), cmd.OutOrStdout()
 		if err != nil {
 			text, to = a.addErrorHint(err).Error()+"\n", cmd.ErrOrStderr()
@@ -96,12 +96,15 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval
 	}
 }
 
-func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client) (*client.Health, error) {
+func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client, watching bool) (*client.Health, error) {
 	h, err := cl.Health(ctx)
 	if err != nil {
 		return nil, err
 	}
 	cl.ProbeBrokers(ctx, h)
+	if watching {
+		h.Backup = nil // Its age changes all the time. A late backup is among the risks.
+	}
 	if a.format == "json" {
 		return h, writeJSON(w, h)
 	}
@@ -116,6 +119,9 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	}
 	if h.QuorumError != "" {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
+	}
+	if h.Backup != nil {
+		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}
 	for _, risk := range h.Risks {
 		fmt.Fprintln(w, "warning:", risk)

@@ -1,0 +1,327 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"time"
+)
+
+// Expected is a partition as the metadata has it at the end of a round.
+type Expected struct {
+	ID          ID
+	Topic       string
+	Leader      int32 // -1 for none.
+	LeaderEpoch int32
+}
+
+// Note is what a leader has noted about a partition during a round. It has led in one epoch all that time.
+type Note struct {
+	ID          ID
+	LeaderEpoch int32
+	// Start is the first offset on the disk that consumers may read, LogStart is Kafka's log start offset, and End
+	// is the high watermark.
+	Start, LogStart, End int64
+	Tiered               bool         `json:",omitzero"`
+	Epochs               []EpochStart `json:",omitempty"`
+	// Compaction is nil unless the log is compacted, or once was.
+	Compaction *Compaction `json:",omitempty"`
+}
+
+// EpochStart is a leader epoch and its first offset.
+type EpochStart struct {
+	Epoch int32
+	Start int64
+}
+
+// epochAt returns the leader epoch of an offset, or -1.
+func (n *Note) epochAt(offset int64) int32 {
+	if i := sort.Search(len(n.Epochs), func(i int) bool { return n.Epochs[i].Start > offset }); i > 0 {
+		return n.Epochs[i-1].Epoch
+	}
+	return -1
+}
+
+// Compaction describes a compacted log.
+type Compaction struct {
+	Cleaning
+	SizeBytes       int64
+	DeleteRetention time.Duration // Kafka's delete.retention.ms.
+}
+
+// Cleaning tells what the cleaner may have done to a replica.
+type Cleaning struct {
+	// Count changes when batches are removed. It is -1 while that happens, and counts only within a leader epoch.
+	Count int64
+	// Below is an offset that the cleaner has not passed.
+	Below int64
+}
+
+func (c Cleaning) isAsAt(earlier Cleaning) bool { return c.Count >= 0 && c.Count == earlier.Count }
+
+// Job asks a leader to upload the batches from From to To.
+type Job struct {
+	ID          ID
+	Topic       string
+	LeaderEpoch int32
+	From, To    int64
+	Kind        JobKind
+}
+
+// JobKind says what the extents of a job are for.
+type JobKind int8
+
+// The kinds of jobs.
+const (
+	Append JobKind = iota // They follow the partition's extents.
+	Merge                 // They replace its last extents. A part of them is of no use.
+	Rebase                // They replace all its extents, as soon as they have caught up.
+)
+
+// Result is the outcome of a job. The extents begin at Job.From, may end before Job.To, and lack their epochs.
+type Result struct {
+	Job      Job
+	Extents  []Extent
+	Cleaning Cleaning // After the last read.
+	Failure  string   // Why the log could not be read further.
+}
+
+// Catalog is what the backup has now, including uploads that are in no cut yet. Only its owner may call it.
+//
+// A round is Observe, then Jobs and Apply until no job is left, then Cut.
+type Catalog struct {
+	tracks  map[ID]*track
+	noted   time.Time // Of the round.
+	trouble string    // The first reason why the round cannot give a whole cut.
+}
+
+// track follows one partition.
+type track struct {
+	Partition // Without Extents and Unfinished, which are in main.
+
+	main   chain
+	rebase *chain // Nil unless a smaller copy of a compacted log is being uploaded.
+
+	at        Expected
+	note      *Note // Nil if this round can do nothing more for the partition.
+	mergeFrom int64 // A merge below this offset has failed.
+}
+
+// chain is a copy of a log.
+type chain struct {
+	extents    []Extent // Cuts share the array, so never change an element, and clip before an append.
+	unfinished bool
+	// since is when the chain last reached the high watermark, or when it was begun if it is unfinished.
+	since time.Time
+	// leaderEpoch and cleaning describe the replica at the last read.
+	leaderEpoch int32
+	cleaning    Cleaning
+}
+
+// New returns a catalog that continues a cut, which may be nil. All its finished partitions were complete at lastWhole.
+func New(from *Cut, lastWhole time.Time) *Catalog {
+	c := &Catalog{tracks: map[ID]*track{}}
+	if from != nil {
+		for id, p := range from.Partitions {
+			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, since: lastWhole, leaderEpoch: -1}}
+		}
+	}
+	return c
+}
+
+// Missing returns why notes do not show the partitions at one moment, or "".
+func Missing(expected []Expected, notes map[ID]*Note) string {
+	for _, e := range expected {
+		switch n := notes[e.ID]; {
+		case e.Leader < 0:
+			return fmt.Sprintf("%s-%d has no leader", e.Topic, e.ID.Index)
+		case n == nil || n.LeaderEpoch != e.LeaderEpoch:
+			return fmt.Sprintf("%s-%d is offline, or its leader is new", e.Topic, e.ID.Index)
+		}
+	}
+	return ""
+}
+
+// Observe begins a round with the notes that were taken at the given time. trouble is not empty if they do not show
+// one moment.
+func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*Note, trouble string) {
+	old := c.tracks
+	c.tracks, c.noted, c.trouble = make(map[ID]*track, len(expected)), noted, cmp.Or(trouble, Missing(expected, notes))
+	for _, e := range expected {
+		t := cmp.Or(old[e.ID], &track{Partition: Partition{LeaderEpoch: -1}})
+		c.tracks[e.ID], t.at, t.note = t, e, nil
+		if n := notes[e.ID]; n != nil && n.LeaderEpoch == e.LeaderEpoch {
+			t.observe(noted, n)
+		}
+	}
+}
+
+func (t *track) observe(noted time.Time, n *Note) {
+	t.note, t.LeaderEpoch, t.HighWatermark = n, n.LeaderEpoch, n.End
+	// After an unclean election or a power cut, the log may have other records at offsets that the backup has.
+	extents := t.main.extents
+	for len(extents) > 0 {
+		if last := extents[len(extents)-1]; last.End <= n.Start || last.End <= n.End && last.Epoch == n.epochAt(last.End-1) {
+			break
+		}
+		extents = extents[:len(extents)-1]
+	}
+	diverged := len(extents) < len(t.main.extents)
+	if diverged {
+		t.rebase, t.mergeFrom = nil, 0
+	}
+	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil {
+		t.begin(noted, n)
+	} else {
+		// A new leader may have an older start. The backup does not fetch again what it has dropped.
+		t.Start = max(t.Start, n.Start)
+		t.main.extents = extents[sort.Search(len(extents), func(i int) bool { return extents[i].End > t.Start }):]
+	}
+	if t.LogStart = n.LogStart; !n.Tiered {
+		t.LogStart = t.Start
+	}
+	t.noteProgress(noted)
+}
+
+// begin drops the copy, so that the next job reads the log from its start.
+func (t *track) begin(now time.Time, n *Note) {
+	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newChain(now, n), nil
+}
+
+func newChain(now time.Time, n *Note) chain {
+	c := chain{unfinished: true, since: now, leaderEpoch: n.LeaderEpoch}
+	if n.Compaction != nil {
+		c.cleaning = n.Compaction.Cleaning
+	}
+	return c
+}
+
+func (t *track) end() int64 { return endOf(t.main.extents, t.Start) }
+
+func (t *track) noteProgress(noted time.Time) {
+	if t.end() == t.HighWatermark {
+		t.main.since, t.main.unfinished = noted, false
+	}
+}
+
+func (t *track) job(kind JobKind, from int64) Job {
+	return Job{ID: t.at.ID, Topic: t.at.Topic, LeaderEpoch: t.LeaderEpoch, From: from, To: t.HighWatermark, Kind: kind}
+}
+
+// noting returns the tracks with a note, in the order of their ids.
+func (c *Catalog) noting() []*track {
+	tracks := slices.DeleteFunc(slices.Collect(maps.Values(c.tracks)), func(t *track) bool { return t.note == nil })
+	slices.SortFunc(tracks, func(a, b *track) int { return a.at.ID.Compare(b.at.ID) })
+	return tracks
+}
+
+// Jobs returns what the round still needs, by the node that must upload it.
+func (c *Catalog) Jobs() map[int32][]Job {
+	jobs := map[int32][]Job{}
+	for _, t := range c.noting() {
+		if t.end() < t.HighWatermark {
+			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Append, t.end()))
+		}
+	}
+	for _, list := range jobs {
+		// A large log must not delay the small ones. Their records may expire or be compacted meanwhile.
+		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
+	}
+	return jobs
+}
+
+// GiveUp ends the jobs of a node for this round.
+func (c *Catalog) GiveUp(node int32, why string) {
+	for _, t := range c.tracks {
+		if t.at.Leader == node && t.note != nil {
+			if t.note = nil; t.end() < t.HighWatermark {
+				c.trouble = cmp.Or(c.trouble, why)
+			}
+		}
+	}
+}
+
+// Apply takes the result of a job.
+func (c *Catalog) Apply(now time.Time, r Result) {
+	t := c.tracks[r.Job.ID]
+	if t == nil || t.note == nil {
+		return
+	}
+	for i, e := range r.Extents {
+		r.Extents[i].Epoch = t.note.epochAt(e.End - 1)
+	}
+	switch r.Job.Kind {
+	case Merge:
+		t.applyMerge(r)
+	case Rebase:
+		t.applyRebase(now, r)
+	case Append:
+		if why := t.applyAppend(now, c.noted, r); why != "" {
+			c.trouble = cmp.Or(c.trouble, fmt.Sprintf("%s-%d: %s", t.at.Topic, t.at.ID.Index, why))
+		}
+	}
+}
+
+func (t *track) applyAppend(now, noted time.Time, r Result) (trouble string) {
+	n := t.note
+	if !t.main.extend(now, n, r) {
+		t.begin(now, n)
+		t.note = nil
+		return "compaction has passed the backup, so the log is copied again"
+	}
+	t.noteProgress(noted)
+	if r.Failure != "" {
+		t.note = nil
+		return r.Failure
+	}
+	// The cleaner may have removed a record because of a newer one that is beyond the cut. The next cut has that one.
+	if n.Compaction != nil && !r.Cleaning.isAsAt(n.Compaction.Cleaning) && r.Cleaning.Below > n.End {
+		return "compaction has passed the cut"
+	}
+	return ""
+}
+
+// extend appends the extents of a result. It refuses them if the cleaner may have removed a tombstone or a
+// transaction's marker there: the chain would then keep the deleted key, or the aborted records, for good.
+func (c *chain) extend(now time.Time, n *Note, r Result) bool {
+	if len(r.Extents) == 0 {
+		return true
+	}
+	if n.Compaction != nil {
+		sameReplica := c.leaderEpoch == n.LeaderEpoch
+		untouched := r.Job.From >= r.Cleaning.Below || sameReplica && r.Cleaning.isAsAt(c.cleaning)
+		// This is Kafka's promise to any consumer. It does not hold from one replica to another for old records,
+		// because each cleans by itself. The half allows for clocks, and for the time that a cleaning takes.
+		inTime := now.Sub(c.since) < n.Compaction.DeleteRetention/2 && (sameReplica || !c.unfinished)
+		if !untouched && !inTime {
+			return false
+		}
+	}
+	c.extents, c.leaderEpoch, c.cleaning = slices.Concat(c.extents, r.Extents), n.LeaderEpoch, r.Cleaning
+	return true
+}
+
+// Cut returns the state of the backup, without a name and without metadata.
+func (c *Catalog) Cut() *Cut {
+	cut := &Cut{Time: c.noted, Trouble: c.trouble, Partitions: make(map[ID]Partition, len(c.tracks))}
+	for id, t := range c.tracks {
+		p := t.Partition
+		p.Extents, p.Unfinished = t.main.extents, t.main.unfinished
+		if cut.Partitions[id] = p; !p.isValid() {
+			panic(fmt.Sprintf("BUG: the backup of %s-%d is %+v", t.at.Topic, id.Index, p))
+		}
+		if p.End() != p.HighWatermark {
+			cut.Trouble = cmp.Or(cut.Trouble, "the upload has not caught up yet")
+		}
+		if t.rebase != nil {
+			for _, e := range t.rebase.extents {
+				cut.Pending = append(cut.Pending, e.Pack)
+			}
+		}
+	}
+	slices.Sort(cut.Pending)
+	cut.Pending = slices.Compact(cut.Pending)
+	return cut
+}

@@ -1,0 +1,139 @@
+package catalog
+
+import (
+	"bytes"
+	"compress/gzip"
+	"flag"
+	"io"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+)
+
+var update = flag.Bool("update", false, "write testdata/cuts.json")
+
+var (
+	partition = ID{Topic: [16]byte{1}, Index: 2}
+	noon      = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+)
+
+// TestFormat holds the format of cuts, which later releases must still read.
+func TestFormat(t *testing.T) {
+	a, b, c := Extent{0, 5, 1, "p", 0, 70, 7}, Extent{5, 9, 1, "q", 10, 80, 8}, Extent{9, 12, 2, "r", 0, 90, 9}
+	full := &Cut{
+		Name: Name{Stamp{1, noon.UnixMilli()}, 3, true, true}, Time: noon, Metadata: &Metadata{Offset: 40, Records: [][]byte{{1, 2}}},
+		Partitions: map[ID]Partition{partition: {HighWatermark: 9, LeaderEpoch: 1, Extents: []Extent{a, b}}, {}: {}},
+	}
+	next := &Cut{
+		Name: Name{Stamp{1, noon.UnixMilli() + 1}, 3, false, false}, Time: noon, Trouble: "why", Metadata: full.Metadata, Pending: []string{"s"},
+		Partitions: map[ID]Partition{partition: {Start: 6, LogStart: 1, HighWatermark: 20, LeaderEpoch: 2, Unfinished: true, Extents: []Extent{b, c}}},
+	}
+	var text bytes.Buffer
+	var parent, read *Cut
+	for _, cut := range []*Cut{full, next} {
+		data := cut.Encode(parent)
+		zip, _ := gzip.NewReader(bytes.NewReader(data))
+		io.Copy(&text, zip)
+		o, err := Decode(cut.Name, data)
+		if err == nil {
+			read, err = o.Apply(read)
+		}
+		if diff := cmp.Diff(cut, read, cmpopts.EquateEmpty()); err != nil || diff != "" {
+			t.Fatal(err, diff)
+		}
+		parent = cut
+	}
+	if *update {
+		os.WriteFile("testdata/cuts.json", text.Bytes(), 0o644)
+	}
+	if want, _ := os.ReadFile("testdata/cuts.json"); text.String() != string(want) {
+		t.Errorf("the format has changed:\n%s", &text)
+	}
+}
+
+// round runs a round of one partition, whose job gets one extent and the given state of the cleaner.
+func round(c *Catalog, at time.Time, n Note, after Cleaning) (Job, *Cut) {
+	n.ID = partition
+	c.Observe(at, []Expected{{ID: partition, Topic: "t", Leader: 1, LeaderEpoch: n.LeaderEpoch}}, map[ID]*Note{partition: &n}, "")
+	var job Job
+	for _, job = range c.Jobs()[1] {
+		c.Apply(at, Result{Job: job, Extents: []Extent{{Base: job.From, End: job.To, Pack: "p", Size: 100}}, Cleaning: after})
+	}
+	return job, c.Cut()
+}
+
+func TestWhereAnUploadGoesOn(t *testing.T) {
+	for name, tc := range map[string]struct {
+		note Note
+		from int64
+	}{
+		"the log has grown":               {Note{End: 30, Epochs: []EpochStart{{0, 0}}}, 20},
+		"a new leader has all records":    {Note{LeaderEpoch: 1, End: 30, Epochs: []EpochStart{{0, 0}, {1, 20}}}, 20},
+		"a new leader has other records":  {Note{LeaderEpoch: 1, End: 30, Epochs: []EpochStart{{0, 0}, {1, 19}}}, 10},
+		"a new leader has fewer records":  {Note{LeaderEpoch: 1, End: 15, Epochs: []EpochStart{{0, 0}, {1, 15}}}, 10},
+		"retention has passed the backup": {Note{Start: 25, LogStart: 25, End: 30, Epochs: []EpochStart{{0, 25}}}, 25},
+	} {
+		c := New(nil, time.Time{})
+		for _, end := range []int64{10, 20} {
+			round(c, noon, Note{End: end, Epochs: []EpochStart{{0, 0}}}, Cleaning{})
+		}
+		if job, cut := round(c, noon, tc.note, Cleaning{}); job.From != tc.from || cut.Trouble != "" {
+			t.Errorf("%s: the job is %+v, the cut %+v", name, job, cut)
+		}
+	}
+}
+
+func TestCompactionDuringTheBackup(t *testing.T) {
+	for name, tc := range map[string]struct {
+		later time.Duration
+		after Cleaning // The first round has ended at 10, and the second ends at 20.
+		whole bool
+		end   int64
+	}{
+		"the cleaner has not reached the new records": {time.Hour, Cleaning{1, 10}, true, 20},
+		"the cleaner has not run":                     {time.Hour, Cleaning{0, 30}, true, 20},
+		"tombstones are too young to be gone":         {time.Second, Cleaning{1, 20}, true, 20},
+		"a tombstone may be gone":                     {time.Hour, Cleaning{1, 11}, false, 0},
+		"a newer record may have replaced one":        {time.Second, Cleaning{1, 21}, false, 20},
+	} {
+		c, compaction := New(nil, time.Time{}), &Compaction{DeleteRetention: time.Minute}
+		round(c, noon, Note{End: 10, Compaction: compaction}, Cleaning{})
+		_, cut := round(c, noon.Add(tc.later), Note{End: 20, Compaction: compaction}, tc.after)
+		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
+			t.Errorf("%s: the cut is %+v", name, cut)
+		}
+	}
+}
+
+func TestMergeKeepsWhatTheDiskHasLost(t *testing.T) {
+	for size, want := range map[int64]int{3200: 1, 3100: 32} {
+		c := New(nil, time.Time{})
+		for end := range int64(32) {
+			round(c, noon, Note{End: end + 1}, Cleaning{})
+		}
+		c.Apply(noon, Result{Job: c.Upkeep(noon, DefaultLimits)[1][0], Extents: []Extent{{End: 32, Pack: "merged", Size: size}}})
+		if got := len(c.Cut().Partitions[partition].Extents); got != want || len(c.Upkeep(noon, DefaultLimits)) > 0 {
+			t.Errorf("a merge to %d bytes leaves %d extents, or is due again", size, got)
+		}
+	}
+}
+
+func TestSweepKeepsTheLastWholeCut(t *testing.T) {
+	name := func(ms int64, whole, full bool) Name { return Name{Stamp{0, ms}, 1, whole, full} }
+	l := Listing{Cuts: []Name{name(10, true, true), name(20, true, true), name(30, true, false), name(40, false, false), name(50, false, true), name(60, false, true)}}
+	s := NewSweep(l, 1000)
+	if want := []Name{l.Cuts[4], l.Cuts[3], l.Cuts[0]}; !slices.Equal(s.Expired, want) {
+		t.Errorf("expired are %v, want %v", s.Expired, want)
+	}
+	pack := func(ms int64) string { return PackName(Stamp{0, ms}, 1, 0) }
+	s.Keep(&Cut{Partitions: map[ID]Partition{partition: {Extents: []Extent{{Pack: pack(9)}}}}, Pending: []string{pack(8)}})
+	for ms, garbage := range map[int64]bool{8: false, 9: false, 10: true, 20: false, 30: false, 40: true, 59: true, 60: false, 61: false} {
+		if s.IsGarbage(pack(ms)) != garbage {
+			t.Errorf("the pack of %d is garbage: %v", ms, !garbage)
+		}
+	}
+}

@@ -1,0 +1,273 @@
+// Package catalog describes what a backup has of each partition, and decides what to upload and what to delete.
+// It is pure.
+//
+// A pack is an object with Kafka's batches of many partitions, one after the other. An [Extent] is the part of a
+// pack that belongs to one partition. A [Cut] is an object that lists the extents of all partitions at one
+// moment, with the cluster's metadata. docs/internals/format/backup.md has the bytes.
+//
+// Begin with cut.go, then catalog.go. upkeep.go keeps the number of extents and the dead bytes small, and
+// sweep.go chooses the objects to delete.
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// ID names a partition. A topic that is created again has another id.
+type ID struct {
+	Topic [16]byte
+	Index int32
+}
+
+// MarshalText returns the topic id as Kafka prints it, a slash and the index.
+func (id ID) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%s/%d", base64.RawURLEncoding.EncodeToString(id.Topic[:]), id.Index), nil
+}
+
+// UnmarshalText is the reverse of MarshalText.
+func (id *ID) UnmarshalText(text []byte) error {
+	topic, index, _ := bytes.Cut(text, []byte("/"))
+	raw, err := base64.RawURLEncoding.DecodeString(string(topic))
+	if err != nil || len(raw) != len(id.Topic) {
+		return fmt.Errorf("%q is no partition", text)
+	}
+	id.Topic = [16]byte(raw)
+	return json.Unmarshal(index, &id.Index)
+}
+
+// Compare orders ids by topic, then by index.
+func (id ID) Compare(other ID) int {
+	return cmp.Or(bytes.Compare(id.Topic[:], other.Topic[:]), cmp.Compare(id.Index, other.Index))
+}
+
+// Extent is a range of bytes in a pack, with all batches that a partition had from Base to End.
+type Extent struct {
+	Base     int64  `json:"base"` // The first batch may begin below it, if the log began there.
+	End      int64  `json:"end"`
+	Epoch    int32  `json:"epoch"`         // The leader epoch of the offset End-1.
+	Pack     string `json:"pack,omitzero"` // Empty if the offsets have no batch.
+	Position int64  `json:"position"`
+	Size     int64  `json:"size"`
+	CRC      uint32 `json:"crc"` // CRC-32C. Unlike that of a batch, it covers offsets and epochs.
+}
+
+// Checksum returns the value of Extent.CRC.
+func Checksum(data []byte) uint32 { return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) }
+
+// SizeOf returns the bytes of some extents.
+func SizeOf(extents []Extent) (n int64) {
+	for _, e := range extents {
+		n += e.Size
+	}
+	return n
+}
+
+// Partition is what a cut has of one partition. It is immutable.
+//
+// Invariants: each extent begins where the one before ends, and the first one holds Start.
+type Partition struct {
+	// Start is the first offset that a restore writes to the disks. LogStart is lower if the topic is tiered.
+	Start    int64 `json:"start"`
+	LogStart int64 `json:"log_start"`
+	// HighWatermark is the newest that is known. In a whole cut it equals End.
+	HighWatermark int64 `json:"high_watermark"`
+	LeaderEpoch   int32 `json:"leader_epoch"`
+	// Unfinished is true until the extents have reached the high watermark for the first time.
+	Unfinished bool     `json:"unfinished,omitzero"`
+	Extents    []Extent `json:"extents,omitempty"`
+}
+
+// End returns the offset after the last one in the backup.
+func (p Partition) End() int64 { return endOf(p.Extents, p.Start) }
+
+func endOf(extents []Extent, start int64) int64 {
+	if len(extents) == 0 {
+		return start
+	}
+	return extents[len(extents)-1].End
+}
+
+func (p Partition) equal(o Partition) bool {
+	return p.Start == o.Start && p.LogStart == o.LogStart && p.HighWatermark == o.HighWatermark && p.LeaderEpoch == o.LeaderEpoch &&
+		p.Unfinished == o.Unfinished && slices.Equal(p.Extents, o.Extents)
+}
+
+// Metadata is a snapshot of the metadata log.
+type Metadata struct {
+	Offset  int64                `json:"offset"`
+	Records [][]byte             `json:"records"`
+	Voters  []metadata.VoterNode `json:"voters,omitempty"` // Only if the log has the voters (KIP-853).
+}
+
+// Cut is the state of a cluster at one moment. It is immutable.
+type Cut struct {
+	Name Name
+	Time time.Time // When the offsets were noted. Name.Ms may be a little higher.
+	// Trouble says why the cut is not whole; it is empty for a whole cut.
+	Trouble    string
+	Metadata   *Metadata
+	Partitions map[ID]Partition
+	// Pending lists packs that no extent names yet, and that a later cut may need.
+	Pending []string
+}
+
+// SameAs reports whether a restore of both cuts would give the same cluster.
+func (c *Cut) SameAs(o *Cut) bool {
+	return c.Metadata == o.Metadata && maps.EqualFunc(c.Partitions, o.Partitions, Partition.equal)
+}
+
+// Packs returns the names of the packs that the cut needs, with the bytes that it needs of each.
+func (c *Cut) Packs() map[string]int64 {
+	live := map[string]int64{}
+	for _, p := range c.Partitions {
+		for _, e := range p.Extents {
+			live[e.Pack] += e.Size
+		}
+	}
+	delete(live, "")
+	return live
+}
+
+// formatVersion rises when an older release must not read a cut.
+const formatVersion = 1
+
+// Object is a cut as the store has it. A full cut stands alone. Any other has only its changes to Parent.
+type Object struct {
+	Version    int           `json:"version"`
+	Name       string        `json:"name"`
+	Parent     string        `json:"parent,omitzero"`
+	Time       time.Time     `json:"time"`
+	Trouble    string        `json:"trouble,omitzero"`
+	Metadata   *Metadata     `json:"metadata,omitzero"`
+	Partitions map[ID]change `json:"partitions"`
+	Removed    []ID          `json:"removed,omitempty"`
+	Pending    []string      `json:"pending,omitempty"`
+}
+
+// change replaces a partition. Its extents follow those of the parent's from index Keep[0] up to Keep[1].
+type change struct {
+	Partition
+	Keep [2]int `json:"keep,omitzero"`
+}
+
+// Encode returns the object of a cut. The parent must be nil exactly if c.Name.Full is true.
+func (c *Cut) Encode(parent *Cut) []byte {
+	o := Object{
+		Version: formatVersion, Name: c.Name.String(), Time: c.Time.UTC(), Trouble: c.Trouble, Partitions: map[ID]change{}, Pending: c.Pending,
+	}
+	if parent == nil {
+		parent = new(Cut)
+	} else {
+		o.Parent = parent.Name.String()
+	}
+	if c.Metadata != parent.Metadata {
+		o.Metadata = c.Metadata
+	}
+	for id, p := range c.Partitions {
+		if old, ok := parent.Partitions[id]; !ok || !p.equal(old) {
+			o.Partitions[id] = diff(old.Extents, p)
+		}
+	}
+	for id := range parent.Partitions {
+		if _, ok := c.Partitions[id]; !ok {
+			o.Removed = append(o.Removed, id)
+		}
+	}
+	slices.SortFunc(o.Removed, ID.Compare)
+	var out bytes.Buffer
+	zip, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // The level is valid.
+	if err := errors.Join(json.NewEncoder(zip).Encode(o), zip.Close()); err != nil {
+		panic(fmt.Sprintf("BUG: cut %v cannot be encoded: %v", c.Name, err))
+	}
+	return out.Bytes()
+}
+
+func diff(old []Extent, p Partition) change {
+	if len(p.Extents) == 0 {
+		return change{Partition: p}
+	}
+	from, n := slices.Index(old, p.Extents[0]), 0
+	if from < 0 {
+		return change{Partition: p}
+	}
+	for from+n < len(old) && n < len(p.Extents) && old[from+n] == p.Extents[n] {
+		n++
+	}
+	p.Extents = p.Extents[n:]
+	return change{p, [2]int{from, from + n}}
+}
+
+// ErrDamaged means that an object does not have the bytes that were stored.
+var ErrDamaged = errors.New("the object is damaged")
+
+// ErrNewerFormat means that a newer release has written a cut.
+var ErrNewerFormat = errors.New("a newer release of Moldau has written it; use that release")
+
+// Decode checks and parses the object of the named cut.
+func Decode(name Name, data []byte) (*Object, error) {
+	zip, err := gzip.NewReader(bytes.NewReader(data))
+	if err == nil {
+		data, err = io.ReadAll(zip) // Only the end of the stream has its checksum.
+	}
+	var o Object
+	if err == nil {
+		err = json.Unmarshal(data, &o)
+	}
+	switch {
+	case o.Version > formatVersion:
+		return nil, fmt.Errorf("%s: %w", name.Key(), ErrNewerFormat)
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w: %w", name.Key(), ErrDamaged, err)
+	case o.Name != name.String() || name.Full != (o.Parent == "") || name.Whole != (o.Trouble == "") || name.Full && o.Metadata == nil:
+		return nil, fmt.Errorf("%s: %w: its content does not fit its name", name.Key(), ErrDamaged)
+	}
+	return &o, nil
+}
+
+// Apply returns the cut that an object from Decode describes. The parent is nil for a full cut. Apply uses it up.
+func (o *Object) Apply(parent *Cut) (*Cut, error) {
+	name, _ := ParseName(o.Name)
+	if name.Full {
+		parent = &Cut{Partitions: map[ID]Partition{}}
+	} else if parent == nil || parent.Name.String() != o.Parent {
+		return nil, fmt.Errorf("%s: %w: it needs %s%s, which is missing", name.Key(), ErrDamaged, CutsFolder, o.Parent)
+	}
+	c := &Cut{Name: name, Time: o.Time, Trouble: o.Trouble, Metadata: cmp.Or(o.Metadata, parent.Metadata), Partitions: parent.Partitions, Pending: o.Pending}
+	for _, id := range o.Removed {
+		delete(c.Partitions, id)
+	}
+	for id, ch := range o.Partitions {
+		old := c.Partitions[id].Extents
+		if ch.Keep[0] < 0 || ch.Keep[0] > ch.Keep[1] || ch.Keep[1] > len(old) {
+			return nil, fmt.Errorf("%s: %w: it does not fit its parent", name.Key(), ErrDamaged)
+		}
+		ch.Extents = append(old[ch.Keep[0]:ch.Keep[1]], ch.Extents...)
+		if !ch.isValid() {
+			return nil, fmt.Errorf("%s: %w: the extents of a partition have a gap", name.Key(), ErrDamaged)
+		}
+		c.Partitions[id] = ch.Partition
+	}
+	return c, nil
+}
+
+func (p Partition) isValid() bool {
+	for i, e := range p.Extents {
+		if e.End <= e.Base || e.Size < 0 || i == 0 && (e.Base > p.Start || e.End <= p.Start) || i > 0 && e.Base != p.Extents[i-1].End {
+			return false
+		}
+	}
+	return p.LogStart >= 0 && p.LogStart <= p.Start
+}

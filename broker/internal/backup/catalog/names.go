@@ -1,0 +1,168 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// These folders of the store have the objects of the backup.
+const (
+	CutsFolder  = "backup/cuts/"
+	PacksFolder = "backup/packs/"
+)
+
+// Stamp orders the objects of a backup. A pack has the stamp of the first cut that may need it, or an older one.
+type Stamp struct {
+	Generation int32 // See controller.Restored.
+	Ms         int64 // A Unix time. It rises from cut to cut, even if the clocks do not.
+}
+
+// Compare orders stamps by generation, then by time.
+func (s Stamp) Compare(o Stamp) int {
+	return cmp.Or(cmp.Compare(s.Generation, o.Generation), cmp.Compare(s.Ms, o.Ms))
+}
+
+const stampTime = "20060102T150405.000Z"
+
+// String returns a text whose order is that of Compare.
+func (s Stamp) String() string {
+	return fmt.Sprintf("%04d-%s", s.Generation, time.UnixMilli(s.Ms).UTC().Format(stampTime))
+}
+
+var stampPattern = regexp.MustCompile(`^(\d{4})-(\d{8}T\d{6}\.\d{3}Z)-(.+)$`)
+
+// parseStamp splits the name of a cut or a pack.
+func parseStamp(name string) (s Stamp, rest string, ok bool) {
+	m := stampPattern.FindStringSubmatch(name)
+	if m == nil {
+		return s, "", false
+	}
+	generation, _ := strconv.Atoi(m[1]) // Four digits.
+	at, err := time.Parse(stampTime, m[2])
+	return Stamp{int32(generation), at.UnixMilli()}, m[3], err == nil
+}
+
+// PackName returns the name of a pack. The parameter unique must differ for each pack of a node.
+func PackName(s Stamp, node int32, unique uint64) string {
+	return fmt.Sprintf("%v-%d-%016x", s, node, unique)
+}
+
+// Name identifies a cut, and says what a listing must know about it.
+type Name struct {
+	Stamp
+	Node int32 // Has led the round.
+	// Whole is true if the cut has no torn transaction, and no group that is ahead of its records.
+	Whole bool
+	// Full is true if the object needs no other cut. Otherwise its parent is the previous cut of the same node.
+	Full bool
+}
+
+// String returns a name such as 0000-20260102T030405.678Z-1-whole-full.
+func (n Name) String() string {
+	whole, full := "loose", "diff"
+	if n.Whole {
+		whole = "whole"
+	}
+	if n.Full {
+		full = "full"
+	}
+	return fmt.Sprintf("%v-%d-%s-%s", n.Stamp, n.Node, whole, full)
+}
+
+// Key returns the key of the cut's object.
+func (n Name) Key() string { return CutsFolder + n.String() }
+
+// ParseName is the reverse of Name.String.
+func ParseName(text string) (Name, bool) {
+	stamp, rest, ok := parseStamp(text)
+	node, _, _ := strings.Cut(rest, "-")
+	id, _ := strconv.ParseInt(node, 10, 32) // The comparison below finds all errors.
+	n := Name{stamp, int32(id), strings.Contains(rest, "-whole-"), strings.HasSuffix(rest, "-full")}
+	return n, ok && n.String() == text
+}
+
+// A Restore is an empty object among the cuts. It says that a restore has begun a generation, and so stops the
+// backup of older ones.
+type Restore struct {
+	Generation int32
+	From       Name
+	// Node is the node that has finished the restore, or -1 for the object that marks its beginning.
+	Node int32
+}
+
+// Key returns the key of the object. It follows all cuts of older generations.
+func (r Restore) Key() string {
+	key := fmt.Sprintf("%s%04d-restore=%v", CutsFolder, r.Generation, r.From)
+	if r.Node >= 0 {
+		key += fmt.Sprintf("=%d", r.Node)
+	}
+	return key
+}
+
+func parseRestore(key string) (Restore, bool) {
+	parts := append(strings.Split(strings.TrimPrefix(key, CutsFolder), "="), "-1", "")
+	generation, _ := strconv.ParseInt(strings.TrimSuffix(parts[0], "-restore"), 10, 32) // The comparison below finds all errors.
+	from, _ := ParseName(parts[1])
+	node, _ := strconv.ParseInt(parts[2], 10, 32)
+	r := Restore{int32(generation), from, int32(node)}
+	return r, r.Key() == key
+}
+
+// Listing is the content of CutsFolder, oldest first.
+type Listing struct {
+	Cuts     []Name
+	Restores []Restore
+}
+
+// ParseListing parses sorted keys. It ignores objects of others.
+func ParseListing(keys []string) (l Listing) {
+	for _, key := range keys {
+		if n, ok := ParseName(strings.TrimPrefix(key, CutsFolder)); ok {
+			l.Cuts = append(l.Cuts, n)
+		} else if r, ok := parseRestore(key); ok {
+			l.Restores = append(l.Restores, r)
+		}
+	}
+	return l
+}
+
+// Generation returns the highest generation in the listing, or 0.
+func (l Listing) Generation() (g int32) {
+	if n := len(l.Cuts); n > 0 {
+		g = l.Cuts[n-1].Generation
+	}
+	if n := len(l.Restores); n > 0 {
+		g = max(g, l.Restores[n-1].Generation)
+	}
+	return g
+}
+
+// Newest returns the newest cut that fits.
+func (l Listing) Newest(fits func(Name) bool) (Name, bool) {
+	for i := len(l.Cuts) - 1; i >= 0; i-- {
+		if fits(l.Cuts[i]) {
+			return l.Cuts[i], true
+		}
+	}
+	return Name{}, false
+}
+
+// Chain returns the objects that make up a cut: a full cut, the changes after it, and last the cut itself.
+// If objects are missing, Object.Apply notices it.
+func (l Listing) Chain(cut Name) []Name {
+	var chain []Name
+	for _, n := range l.Cuts {
+		if n.Generation != cut.Generation || n.Node != cut.Node || n.Ms > cut.Ms {
+			continue
+		}
+		if n.Full {
+			chain = chain[:0]
+		}
+		chain = append(chain, n)
+	}
+	return chain
+}

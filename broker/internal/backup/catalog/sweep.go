@@ -1,0 +1,70 @@
+package catalog
+
+import "slices"
+
+// Sweep decides which objects no cut needs any more. It needs only the full cuts: a cut that lists changes can name
+// a pack only if its full cut names it, too, or if the pack's stamp lies between those of the two cuts.
+type Sweep struct {
+	// Expired are the cuts to delete. A cut comes before its parent, so that no cut is ever left without one.
+	Expired []Name
+	// Full are the full cuts that stay. Pass each of them to Keep before asking IsGarbage.
+	Full []Name
+
+	spans  [][2]Stamp // Of each chain that stays: its full cut, and the last one that stays.
+	open   Stamp      // Packs from here on may be waiting for their cut.
+	oldest int64
+	kept   map[string]bool
+}
+
+// NewSweep plans a sweep after which the cluster can be restored as it was at any time from oldestMs on.
+func NewSweep(l Listing, oldestMs int64) *Sweep {
+	s := &Sweep{oldest: oldestMs, kept: map[string]bool{}}
+	if len(l.Cuts) == 0 {
+		return s
+	}
+	// The state at oldestMs is that of the last cut before it, however old that is.
+	floor, _ := l.Newest(func(n Name) bool { return n.Whole && n.Ms < oldestMs })
+	newest := l.Cuts[len(l.Cuts)-1]
+	s.open = newest.Stamp
+	type writer struct{ generation, node int32 }
+	last := map[writer]Stamp{} // Of the chains whose full cut is still to come.
+	for _, n := range slices.Backward(l.Cuts) {
+		w := writer{n.Generation, n.Node}
+		// A restore that is under way needs its cut, and so does a second try if the first one fails.
+		restoring := slices.ContainsFunc(l.Restores, func(r Restore) bool { return r.From == n && r.Generation > floor.Generation })
+		if _, needed := last[w]; !needed {
+			if n.Ms < oldestMs && n != floor && n != newest && !restoring {
+				s.Expired = append(s.Expired, n)
+				continue
+			}
+			last[w] = n.Stamp
+		}
+		if n.Full {
+			s.Full, s.spans = append(s.Full, n), append(s.spans, [2]Stamp{n.Stamp, last[w]})
+			delete(last, w)
+		}
+	}
+	for w, stamp := range last { // The full cut is lost. Keep what somebody may want to rescue by hand.
+		s.spans = append(s.spans, [2]Stamp{{w.generation, 0}, stamp})
+	}
+	return s
+}
+
+// Keep notes the packs of a full cut.
+func (s *Sweep) Keep(full *Cut) {
+	for pack := range full.Packs() {
+		s.kept[pack] = true
+	}
+	for _, pack := range full.Pending {
+		s.kept[pack] = true
+	}
+}
+
+// IsGarbage reports whether a pack can be deleted, after the expired cuts are.
+func (s *Sweep) IsGarbage(pack string) bool {
+	stamp, _, ok := parseStamp(pack)
+	if !ok || s.kept[pack] || stamp.Ms >= s.oldest || stamp.Compare(s.open) >= 0 {
+		return false
+	}
+	return !slices.ContainsFunc(s.spans, func(span [2]Stamp) bool { return stamp.Compare(span[0]) >= 0 && stamp.Compare(span[1]) <= 0 })
+}

@@ -1,0 +1,179 @@
+package catalog
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Limits are the sizes that upkeep works with.
+type Limits struct {
+	// PackBytes is the size at which a pack is closed. An extent of a quarter of it is never merged.
+	PackBytes int64
+	// SmallExtents is how many smaller extents in a row make a merge due.
+	SmallExtents int
+}
+
+// DefaultLimits suit S3, where a request costs as much as about 200 MB stored for a day. A partition with
+// 400 KB/s or more is uploaded once. A slower one is uploaded again for a merge, at first every five minutes.
+var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
+
+// Upkeep returns the jobs that make the backup smaller, by node. They may run after the round's cut. Their results
+// belong to the next cut, whose offsets are noted after the cleanings that these jobs may see.
+func (c *Catalog) Upkeep(now time.Time, l Limits) map[int32][]Job {
+	jobs := map[int32][]Job{}
+	for _, t := range c.noting() {
+		if t.end() != t.HighWatermark {
+			continue
+		}
+		if t.rebase != nil && endOf(t.rebase.extents, -1) < t.Start {
+			t.rebase = nil
+		}
+		if t.rebase == nil && t.needsRebase(l) {
+			t.rebase = new(newChain(now, t.note))
+		}
+		if t.rebase != nil {
+			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Rebase, endOf(t.rebase.extents, t.Start)))
+		} else if from, due := t.mergeIsDue(l); due {
+			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Merge, from))
+		}
+	}
+	for _, list := range jobs {
+		slices.SortStableFunc(list, func(a, b Job) int { return cmp.Compare(a.Kind, b.Kind) }) // A rebase may use up the time.
+	}
+	return jobs
+}
+
+// needsRebase reports whether a new copy of a compacted log would have half the bytes, or far fewer extents.
+func (t *track) needsRebase(l Limits) bool {
+	if t.note.Compaction == nil {
+		return false
+	}
+	size := t.note.Compaction.SizeBytes
+	return SizeOf(t.main.extents) > 2*size+l.PackBytes/1024 || int64(len(t.main.extents)) > 4*int64(l.SmallExtents)+64*size/l.PackBytes
+}
+
+func (t *track) applyRebase(now time.Time, r Result) {
+	if t.rebase == nil || r.Failure != "" || !t.rebase.extend(now, t.note, r) {
+		t.rebase = nil
+		return
+	}
+	if endOf(t.rebase.extents, t.Start) == t.end() {
+		t.rebase.extents = slices.DeleteFunc(t.rebase.extents, func(e Extent) bool { return e.End <= t.Start })
+		t.rebase.since, t.rebase.unfinished = t.main.since, false
+		t.main, t.rebase = *t.rebase, nil
+	}
+}
+
+// mergeIsDue returns the offset from which the last extents should become one.
+func (t *track) mergeIsDue(l Limits) (from int64, due bool) {
+	floor := max(t.note.Start, t.mergeFrom)
+	if t.note.Compaction != nil {
+		floor = max(floor, t.note.Compaction.Below)
+	}
+	small := t.main.extents
+	for i, e := range slices.Backward(small) {
+		if e.Size >= l.PackBytes/4 || e.Base < floor {
+			small = small[i+1:]
+			break
+		}
+	}
+	rest := SizeOf(small)
+	if rest >= l.PackBytes {
+		return small[0].Base, true
+	}
+	if len(small) < l.SmallExtents {
+		return 0, false
+	}
+	// An extent joins a merge only if that makes it five times as large, so no byte is uploaded often.
+	for _, e := range small[:len(small)-1] {
+		if rest -= e.Size; 4*e.Size <= rest {
+			return e.Base, true
+		}
+	}
+	return 0, false
+}
+
+func (t *track) applyMerge(r Result) {
+	i := slices.IndexFunc(t.main.extents, func(e Extent) bool { return e.Base == r.Job.From })
+	complete := endOf(r.Extents, -1) == t.end()
+	if i < 0 || !complete && r.Failure == "" {
+		return // The store has failed, and the next round tries again.
+	}
+	// If the disk has lost a batch since the first upload, the backup has the only copy.
+	if !complete || SizeOf(r.Extents) != SizeOf(t.main.extents[i:]) || t.note.Compaction != nil && r.Job.From < r.Cleaning.Below {
+		t.mergeFrom = t.end()
+		return
+	}
+	t.main.extents = slices.Concat(t.main.extents[:i], r.Extents)
+}
+
+// Inventory is a listing of the packs.
+type Inventory struct {
+	Sizes map[string]int64 // In bytes, by name.
+	// Before is a stamp below which no more packs were on their way when the listing began.
+	Before Stamp
+}
+
+// isSettled reports whether the inventory must have a pack.
+func (inv Inventory) isSettled(pack string) bool {
+	s, _, ok := parseStamp(pack)
+	return ok && s.Compare(inv.Before) < 0
+}
+
+// DropLost forgets the extents whose packs the store has lost, so that the next round uploads them again if the
+// disks have them. It returns the names of these packs.
+func (c *Catalog) DropLost(inv Inventory) []string {
+	lost := map[string]bool{}
+	isLost := func(e Extent) bool { return inv.Sizes[e.Pack] < e.Position+e.Size && inv.isSettled(e.Pack) }
+	for _, t := range c.tracks {
+		if t.rebase != nil && slices.ContainsFunc(t.rebase.extents, isLost) {
+			t.rebase = nil
+		}
+		if i := slices.IndexFunc(t.main.extents, isLost); i >= 0 {
+			lost[t.main.extents[i].Pack] = true
+			t.main, t.rebase, t.note = chain{extents: t.main.extents[:i], unfinished: true, leaderEpoch: -1}, nil, nil
+		}
+	}
+	return slices.Sorted(maps.Keys(lost))
+}
+
+// Sparse returns the extents of packs that are more than half dead, by pack. Together they fill at most about one pack.
+// It skips packs from the stamp young on, because merges will soon replace most of those.
+func (c *Catalog) Sparse(inv Inventory, young Stamp, l Limits) map[string][]Extent {
+	cut := c.Cut()
+	live, chosen, total := cut.Packs(), map[string][]Extent{}, int64(0)
+	for _, pack := range slices.Sorted(maps.Keys(live)) {
+		if s, _, _ := parseStamp(pack); 2*live[pack] < inv.Sizes[pack] && s.Compare(young) < 0 {
+			if total += live[pack]; len(chosen) > 0 && (total > l.PackBytes || len(chosen) == l.SmallExtents) {
+				break
+			}
+			chosen[pack] = nil
+		}
+	}
+	for _, p := range cut.Partitions {
+		for _, e := range p.Extents {
+			if list, ok := chosen[e.Pack]; ok {
+				chosen[e.Pack] = append(list, e)
+			}
+		}
+	}
+	for _, list := range chosen {
+		slices.SortFunc(list, func(a, b Extent) int { return cmp.Compare(a.Position, b.Position) })
+	}
+	return chosen
+}
+
+// Move replaces extents by their copies in another pack.
+func (c *Catalog) Move(copies map[Extent]Extent) {
+	isCopied := func(e Extent) bool { return copies[e] != Extent{} }
+	for _, t := range c.tracks {
+		if slices.ContainsFunc(t.main.extents, isCopied) {
+			t.main.extents = slices.Clone(t.main.extents)
+			for i, e := range t.main.extents {
+				t.main.extents[i] = cmp.Or(copies[e], e)
+			}
+		}
+	}
+}

@@ -1,0 +1,293 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// UploadTimeout is how long a leader waits for the uploads of one request. On a slow link, the packs that have begun
+// need much longer than the request's budget. A store or a broker that does not answer fails earlier.
+const UploadTimeout = 10 * time.Minute
+
+// maxDiffs limits the cuts between two full ones, because a restore reads them all.
+const maxDiffs = 360
+
+// Leader runs the rounds while this broker is the live one with the lowest id. Only one goroutine at a time may call it.
+type Leader struct {
+	cfg  Config
+	term *term // Nil until the leader has read the store, and after it has lost its role.
+
+	whole   time.Time // When the cluster was last as the newest whole cut has it; zero if unknown.
+	trouble string    // Of the last round.
+	warned  time.Time // When a trouble was last logged; zero if all is well.
+	sweeper sweeper
+}
+
+// term is what a leader knows as long as no other broker writes cuts.
+type term struct {
+	*catalog.Catalog
+	// head is the newest name that this leader has seen or tried to store. The next cut follows it.
+	head catalog.Name
+	// last is the cut named head, if this leader has stored it. If it is nil, the next cut is a full one.
+	last     *catalog.Cut
+	fullMs   int64 // The stamp of the last full cut.
+	diffs    int
+	metadata *catalog.Metadata
+	offset   int64 // The offset of the image that metadata was last compared with.
+}
+
+// NewLeader returns a leader that has not read the store yet.
+func NewLeader(cfg Config) *Leader { return &Leader{cfg: cfg} }
+
+// Run runs a round in each interval, until ctx is done. It waits for the sweep that it may have begun.
+func (l *Leader) Run(ctx context.Context) {
+	defer l.sweeper.wait()
+	for {
+		began := time.Now()
+		if l.Round(ctx) {
+			l.keepUp(ctx, began.Add(l.cfg.Interval/2))
+		}
+		if sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
+			return
+		}
+	}
+}
+
+// Round takes a cut if this broker leads the backup, and tells all brokers the result. It reports whether the store has
+// all that the catalog has.
+func (l *Leader) Round(ctx context.Context) (stored bool) {
+	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
+		l.term = nil
+		return false
+	}
+	trouble, err := l.cut(ctx)
+	if err != nil {
+		trouble = err.Error()
+	}
+	if ctx.Err() == nil {
+		l.announce(ctx, trouble)
+	}
+	return err == nil
+}
+
+// cut runs a round. trouble says why its cut is loose. After an error, no cut was stored.
+func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
+	if l.term == nil {
+		if err := l.load(ctx); err != nil {
+			return "", err
+		}
+	}
+	m := l.observe(ctx)
+	for try := 1; try < 3 && m.trouble != "" && sleep(ctx, l.cfg.Interval/20) == nil; try++ {
+		m = l.observe(ctx) // A new topic or leader spoils only one try, and a try costs no request to the store.
+	}
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	l.term.Observe(m.at, m.expected, m.notes, m.trouble)
+	l.term.setMetadata(m.image, l.cfg.Cluster)
+	for saved, jobs := time.Now(), l.term.Jobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = l.term.Jobs() {
+		// A first upload may take hours. A loose cut now and then keeps it from beginning anew after a restart.
+		if time.Since(saved) > 3*l.cfg.Interval {
+			if trouble, err = l.save(ctx); err != nil {
+				return "", err
+			}
+			l.announce(ctx, trouble)
+			saved = time.Now()
+		}
+		l.upload(ctx, jobs, l.term.nextStamp(m.at), l.cfg.Interval)
+	}
+	return l.save(ctx)
+}
+
+// nextStamp returns the stamp of the next cut, whose offsets were noted at the given time.
+func (t *term) nextStamp(noted time.Time) catalog.Stamp {
+	return catalog.Stamp{Generation: t.head.Generation, Ms: max(noted.UnixMilli(), t.head.Ms+1)}
+}
+
+// upload has each broker work on its jobs for about the given time, and applies the results.
+func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp catalog.Stamp, budget time.Duration) {
+	nodes := slices.Sorted(maps.Keys(jobs))
+	replies, trouble := l.callAll(ctx, UploadTimeout, nodes, func(node int32) request {
+		return request{Step: stepUpload, Jobs: jobs[node], Stamp: stamp, Budget: budget}
+	})
+	for _, node := range nodes {
+		r, answered := replies[node]
+		for _, result := range r.Results {
+			l.term.Apply(time.Now(), result)
+		}
+		if !answered || r.Trouble != "" || len(r.Results) == 0 {
+			l.term.GiveUp(node, cmp.Or(r.Trouble, trouble, fmt.Sprintf("broker %d uploads nothing", node)))
+		}
+	}
+}
+
+// setMetadata takes a snapshot of an image. It keeps the old one if nothing has changed, so that no cut repeats it.
+func (t *term) setMetadata(im *controller.Image, cluster Cluster) {
+	voters := cluster.Voters()
+	sameVoters := t.metadata != nil && reflect.DeepEqual(voters, t.metadata.Voters)
+	if sameVoters && t.offset == im.Offset {
+		return
+	}
+	next := &catalog.Metadata{Offset: im.Offset, Voters: voters}
+	for r := range controller.SnapshotRecords(im) {
+		next.Records = append(next.Records, r.Value)
+	}
+	if t.offset = im.Offset; !sameVoters || !slices.EqualFunc(next.Records, t.metadata.Records, bytes.Equal) {
+		t.metadata = next
+	}
+}
+
+// load continues the newest cut of this generation that can be read.
+func (l *Leader) load(ctx context.Context) error {
+	r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
+	listing, err := r.List(ctx, "")
+	if err != nil {
+		return err
+	}
+	generation := l.cfg.Cluster.Image().Restored().Generation
+	if err := checkGeneration(listing, generation); err != nil {
+		return err
+	}
+	t := &term{Catalog: catalog.New(nil, time.Time{}), head: catalog.Name{Stamp: catalog.Stamp{Generation: generation}}}
+	if newest, ok := listing.Newest(func(n catalog.Name) bool { return n.Generation == generation }); ok {
+		t.head = newest
+	}
+	for bound := t.head; ; {
+		name, ok := listing.Newest(func(n catalog.Name) bool { return n.Generation == generation && n.Ms <= bound.Ms })
+		if !ok {
+			break
+		}
+		cut, err := r.Load(ctx, listing, name)
+		if err == nil && isStranger(cut, l.cfg.Cluster.Image()) {
+			return errors.New("the store has the backup of an earlier cluster with this id, and this cluster began on empty disks; " +
+				"stop it, empty its directories and run moldau restore, or give moldau.remote.url another prefix")
+		}
+		if err == nil {
+			var since time.Time
+			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Generation == generation && n.Ms <= name.Ms }); ok {
+				since = time.UnixMilli(min(whole.Ms, cut.Time.UnixMilli()))
+			}
+			if t.Catalog = catalog.New(cut, since); since.After(l.whole) {
+				l.whole = since
+			}
+			break
+		}
+		if !errors.Is(err, catalog.ErrDamaged) && !errors.Is(err, objectstore.ErrNotFound) {
+			return err
+		}
+		l.cfg.Logger.Error("a cut of the backup cannot be read, so the backup continues an older one; run moldau remote verify", slog.Any("err", err))
+		bound.Ms = listing.Chain(name)[0].Ms - 1
+	}
+	l.term = t
+	return nil
+}
+
+// isStranger reports whether a cut has topics, but shares neither a topic nor a disk with the cluster. Nodes that start
+// on empty disks after a disaster may derive the old cluster id. Their cuts would let the only copy of the records expire.
+func isStranger(cut *catalog.Cut, im *controller.Image) bool {
+	for id := range cut.Partitions {
+		if _, ok := im.TopicByID(id.Topic); ok {
+			return false
+		}
+	}
+	for _, value := range cut.Metadata.Records {
+		record, _ := metadata.DecodeRecord(value) // A record that cannot be read proves nothing.
+		if then, ok := record.(*metadata.RegisterBrokerRecord); ok {
+			if now, ok := im.Broker(then.BrokerID); ok && slices.ContainsFunc(now.Dirs, func(d [16]byte) bool { return slices.Contains(then.LogDirs, d) }) {
+				return false
+			}
+		}
+	}
+	return len(cut.Partitions) > 0
+}
+
+// A ReplacedError means that the store belongs to a restored copy of this cluster.
+type ReplacedError struct{ Ours, Newest int32 }
+
+func (e *ReplacedError) Error() string {
+	return fmt.Sprintf("this cluster has been restored elsewhere, as generation %d, so generation %d no longer writes to the store; "+
+		"stop this cluster, or see \"The old cluster is still alive\" in docs/guide/backup.md", e.Newest, e.Ours)
+}
+
+func checkGeneration(l catalog.Listing, ours int32) error {
+	if newest := l.Generation(); newest > ours {
+		return &ReplacedError{ours, newest}
+	}
+	return nil
+}
+
+// save stores the catalog as a cut, unless the last cut says the same.
+func (l *Leader) save(ctx context.Context) (trouble string, err error) {
+	t := l.term
+	cut := t.Cut()
+	cut.Metadata, cut.Name = t.metadata, catalog.Name{Stamp: t.nextStamp(cut.Time), Node: l.cfg.NodeID, Whole: cut.Trouble == ""}
+	if t.last == nil || !cut.SameAs(t.last) || cut.Name.Whole && !t.last.Name.Whole {
+		if err := l.checkNoRival(ctx); err != nil {
+			return "", err
+		}
+		parent := t.last
+		if parent == nil || t.diffs >= maxDiffs || cut.Name.Ms-t.fullMs > l.cfg.chore().Milliseconds() {
+			parent, cut.Name.Full, t.fullMs, t.diffs = nil, true, cut.Name.Ms, 0
+		}
+		t.head, t.last, t.diffs = cut.Name, nil, t.diffs+1 // A cut whose upload fails may exist or not, so it cannot be a parent.
+		if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {
+			return "", err
+		}
+		t.last = cut
+	}
+	if cut.Name.Whole {
+		l.whole = cut.Time
+	}
+	return cut.Trouble, nil
+}
+
+// checkNoRival fails if somebody else has written a newer cut. That broker's sweeps do not know which packs this
+// catalog still names.
+func (l *Leader) checkNoRival(ctx context.Context) error {
+	head := l.term.head
+	newer, err := Reader{Store: l.cfg.Store, Tries: 3}.List(ctx, head.Key())
+	if err != nil {
+		return err
+	}
+	if err := checkGeneration(newer, head.Generation); err != nil {
+		l.term = nil
+		return err
+	}
+	if len(newer.Cuts) > 0 {
+		l.term = nil
+		return fmt.Errorf("broker %d has stored a cut, too; if this repeats, a copy of this cluster's disks is running", newer.Cuts[0].Node)
+	}
+	return nil
+}
+
+// announce tells all brokers the age of the backup, and logs a trouble that lasts.
+func (l *Leader) announce(ctx context.Context, trouble string) {
+	s := backupstate.State{Age: time.Since(l.whole), Known: !l.whole.IsZero(), Trouble: trouble}
+	switch {
+	case trouble != "" && l.trouble != "" && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
+		l.cfg.Logger.Error("the backup has no new whole cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole))
+		l.warned = time.Now()
+	case trouble == "" && !l.warned.IsZero():
+		l.cfg.Logger.Info("the backup has whole cuts again")
+		l.warned = time.Time{}
+	}
+	if l.trouble = trouble; trouble != "" {
+		l.cfg.Metrics.FailedRounds.Inc()
+	}
+	l.callAll(ctx, stepTimeout, liveBrokers(l.cfg.Cluster.Image()), func(int32) request { return request{Step: stepAnnounce, State: s} })
+}

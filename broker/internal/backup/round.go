@@ -1,0 +1,107 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// stepTimeout is how long a leader waits for a step of a round. It is longer than any wait in an agent.
+const stepTimeout = holdLimit + time.Second
+
+// moment is the result of the five steps of a round.
+type moment struct {
+	at       time.Time
+	image    *controller.Image
+	expected []catalog.Expected
+	notes    map[catalog.ID]*catalog.Note
+	trouble  string // Why the notes may not show one moment; empty if they do.
+}
+
+// leaderOf returns the broker that leads the backup, or -1.
+func leaderOf(im *controller.Image) int32 {
+	return append(liveBrokers(im), -1)[0]
+}
+
+// liveBrokers returns the ids of the brokers that may lead partitions, in order.
+func liveBrokers(im *controller.Image) (ids []int32) {
+	for b := range im.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// observe takes all live brokers through the steps of a round.
+func (l *Leader) observe(ctx context.Context) moment {
+	m := moment{at: time.Now(), notes: map[catalog.ID]*catalog.Note{}}
+	nodes, round := liveBrokers(l.cfg.Cluster.Image()), l.cfg.Random()|1
+	var replies map[int32]reply
+	for _, s := range []step{stepBegin, stepHold, stepGroups, stepRecords, stepFinish} {
+		if s == stepHold && m.trouble != "" {
+			continue // The cut cannot be whole, so no transaction needs to wait for it.
+		}
+		var trouble string
+		replies, trouble = l.callAll(ctx, stepTimeout, nodes, func(int32) request { return request{Step: s, Round: round} })
+		m.trouble, nodes = cmp.Or(m.trouble, trouble), slices.Sorted(maps.Keys(replies))
+	}
+	var newest int64
+	for _, r := range replies {
+		newest = max(newest, r.MetadataOffset)
+		for _, n := range r.Notes {
+			if other := m.notes[n.ID]; other == nil || other.LeaderEpoch < n.LeaderEpoch {
+				m.notes[n.ID] = n
+			}
+		}
+	}
+	for until := time.Now().Add(stepTimeout); l.cfg.Cluster.Image().Offset < newest; {
+		if time.Now().After(until) || sleep(ctx, 5*time.Millisecond) != nil {
+			m.trouble = cmp.Or(m.trouble, fmt.Sprintf("broker %d lacks the newest metadata", l.cfg.NodeID))
+			break
+		}
+	}
+	m.image = l.cfg.Cluster.Image()
+	for t := range m.image.Topics() {
+		for _, p := range t.Partitions {
+			m.expected = append(m.expected, catalog.Expected{ID: catalog.ID{Topic: t.ID, Index: p.ID}, Topic: t.Name, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch})
+		}
+	}
+	m.trouble = cmp.Or(m.trouble, catalog.Missing(m.expected, m.notes))
+	return m
+}
+
+// callAll sends a request to several brokers at once. It returns the replies of those that have answered, and the
+// first trouble.
+func (l *Leader) callAll(ctx context.Context, timeout time.Duration, nodes []int32, to func(node int32) request) (map[int32]reply, string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	replies, errs := make([]reply, len(nodes)), make([]error, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		message := encode(to(node))
+		calls.Go(func() {
+			if message, errs[i] = l.cfg.Cluster.Call(ctx, node, message); errs[i] == nil {
+				errs[i] = json.Unmarshal(message, &replies[i])
+			}
+		})
+	}
+	calls.Wait()
+	answered, trouble := map[int32]reply{}, ""
+	for i, node := range nodes {
+		if errs[i] != nil {
+			trouble = cmp.Or(trouble, fmt.Sprintf("broker %d takes no part: %v", node, errs[i]))
+			continue
+		}
+		answered[node], trouble = replies[i], cmp.Or(trouble, replies[i].Trouble)
+	}
+	return answered, trouble
+}

@@ -1,0 +1,218 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// Reader reads the backup in a store, and deletes what has expired. It needs no cluster. Any goroutine may call it.
+type Reader struct {
+	Store objectstore.Store
+	// Tries is how often a call is made before its error counts. Wrong bytes are read again, too.
+	Tries int
+	// Parallel is how many calls one method makes at once. Default 1.
+	Parallel int
+}
+
+// isFinal reports whether another try cannot help.
+func isFinal(err error) bool {
+	return slices.ContainsFunc([]error{
+		objectstore.ErrNotFound, objectstore.ErrRange, objectstore.ErrDenied, objectstore.ErrForeign, objectstore.ErrReadOnly, catalog.ErrNewerFormat,
+	}, func(final error) bool { return errors.Is(err, final) })
+}
+
+// Retry makes a call to the store until it succeeds, or has had its tries.
+func (r Reader) Retry(ctx context.Context, call func() error) error {
+	damaged := 0
+	var lasting error
+	err := retry(ctx, r.Tries, func() error {
+		err := call()
+		if errors.Is(err, catalog.ErrDamaged) {
+			if damaged++; damaged == 3 { // The object is damaged, and not the way from it.
+				lasting, err = err, nil
+			}
+		}
+		return err
+	})
+	return cmp.Or(lasting, err)
+}
+
+func (r Reader) list(ctx context.Context, prefix, after string) (found []objectstore.Object, err error) {
+	err = r.Retry(ctx, func() error {
+		found, err = r.Store.List(ctx, prefix, after, 0)
+		return err
+	})
+	return found, err
+}
+
+// List returns the cuts and restores whose keys follow the given one.
+func (r Reader) List(ctx context.Context, after string) (catalog.Listing, error) {
+	found, err := r.list(ctx, catalog.CutsFolder, after)
+	keys := make([]string, len(found))
+	for i, o := range found {
+		keys[i] = o.Key
+	}
+	return catalog.ParseListing(keys), err
+}
+
+// Load reads a cut, with the cuts that it builds on.
+func (r Reader) Load(ctx context.Context, l catalog.Listing, name catalog.Name) (last *catalog.Cut, err error) {
+	for cut, err := range r.Walk(ctx, l, name) {
+		if last = cut; err != nil {
+			return nil, err
+		}
+	}
+	return last, nil
+}
+
+// Walk returns the cuts that a cut builds on, oldest first, and then that cut. Each is valid until the next comes.
+func (r Reader) Walk(ctx context.Context, l catalog.Listing, name catalog.Name) iter.Seq2[*catalog.Cut, error] {
+	return func(yield func(*catalog.Cut, error) bool) {
+		chain := l.Chain(name)
+		if len(chain) == 0 || chain[len(chain)-1] != name {
+			yield(nil, fmt.Errorf("%s: %w", name.Key(), objectstore.ErrNotFound))
+			return
+		}
+		var cut *catalog.Cut
+		for o, err := range inOrder(ctx, chain, r.Parallel, r.readObject) {
+			if err == nil {
+				cut, err = o.Apply(cut)
+			}
+			if !yield(cut, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (r Reader) readObject(ctx context.Context, name catalog.Name) (o *catalog.Object, err error) {
+	err = r.Retry(ctx, func() error {
+		data, err := objectstore.GetAll(ctx, r.Store, name.Key())
+		if err == nil {
+			o, err = catalog.Decode(name, data)
+		}
+		return err
+	})
+	return o, err
+}
+
+// ReadExtent returns the checked batches of an extent.
+func (r Reader) ReadExtent(ctx context.Context, e catalog.Extent) (data []byte, err error) {
+	if e.Size == 0 {
+		return nil, nil
+	}
+	err = r.Retry(ctx, func() error {
+		if data, err = r.Store.Get(ctx, catalog.PacksFolder+e.Pack, e.Position, e.Size); err != nil {
+			return err
+		}
+		return checkExtent(e, data)
+	})
+	return data, err
+}
+
+func checkExtent(e catalog.Extent, data []byte) error {
+	if catalog.Checksum(data) != e.CRC {
+		return fmt.Errorf("%s%s: %w: %d bytes at position %d have a wrong checksum", catalog.PacksFolder, e.Pack, catalog.ErrDamaged, e.Size, e.Position)
+	}
+	return nil
+}
+
+// ReadExtents returns the checked batches of each extent, in order, and ends after an error.
+func (r Reader) ReadExtents(ctx context.Context, extents []catalog.Extent) iter.Seq2[[]byte, error] {
+	return inOrder(ctx, extents, r.Parallel, r.ReadExtent)
+}
+
+// inOrder calls get for up to n items at once, and returns the results in the order of the items. It ends after an error.
+func inOrder[I, R any](ctx context.Context, items []I, n int, get func(context.Context, I) (R, error)) iter.Seq2[R, error] {
+	type result struct {
+		value R
+		err   error
+	}
+	return func(yield func(R, error) bool) {
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		var ahead []chan result
+		for rest := items; len(rest) > 0 || len(ahead) > 0; ahead = ahead[1:] {
+			for ; len(rest) > 0 && len(ahead) < max(n, 1); rest = rest[1:] {
+				item, done := rest[0], make(chan result, 1)
+				ahead = append(ahead, done)
+				calls.Go(func() {
+					value, err := get(ctx, item)
+					done <- result{value, err}
+				})
+			}
+			if r := <-ahead[0]; !yield(r.value, r.err) || r.err != nil {
+				return
+			}
+		}
+	}
+}
+
+// Garbage lists the objects of a backup that no restore needs any more.
+type Garbage struct {
+	Cuts, Packs []string // Keys.
+	Bytes       int64    // Of the packs.
+
+	// Listing and PackSizes describe all objects. PackSizes has the names of the packs as keys.
+	Listing   catalog.Listing
+	PackSizes map[string]int64
+}
+
+// FindGarbage returns what is not needed to restore the cluster as it was at any time from oldest on. It may run while the
+// cluster does.
+func (r Reader) FindGarbage(ctx context.Context, oldest time.Time) (g Garbage, err error) {
+	// The cuts come first. A pack that appears later has a stamp that the sweep spares.
+	if g.Listing, err = r.List(ctx, ""); err != nil {
+		return g, err
+	}
+	sweep := catalog.NewSweep(g.Listing, oldest.UnixMilli())
+	for _, name := range sweep.Full {
+		full, err := r.Load(ctx, g.Listing, name)
+		if err != nil {
+			return g, fmt.Errorf("%w; nothing is deleted until that cut has expired, or you delete it", err)
+		}
+		sweep.Keep(full)
+	}
+	for _, name := range sweep.Expired {
+		g.Cuts = append(g.Cuts, name.Key())
+	}
+	packs, err := r.list(ctx, catalog.PacksFolder, "")
+	g.PackSizes = make(map[string]int64, len(packs))
+	for _, o := range packs {
+		name := strings.TrimPrefix(o.Key, catalog.PacksFolder)
+		if g.PackSizes[name] = o.Size; sweep.IsGarbage(name) {
+			g.Packs, g.Bytes = append(g.Packs, o.Key), g.Bytes+o.Size
+		}
+	}
+	return g, err
+}
+
+// Delete deletes garbage. If it is interrupted, each cut that is left can still be restored.
+func (r Reader) Delete(ctx context.Context, g Garbage) error {
+	remove := func(ctx context.Context, key string) (struct{}, error) {
+		return struct{}{}, r.Retry(ctx, func() error { return r.Store.Delete(ctx, key) })
+	}
+	for _, err := range inOrder(ctx, g.Cuts, 1, remove) { // One by one, so that no cut loses its parent.
+		if err != nil {
+			return err
+		}
+	}
+	for _, err := range inOrder(ctx, g.Packs, r.Parallel, remove) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,128 @@
+package backup
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// chore returns the time between two full cuts, and between two sweeps. Objects outlive the retention by up to twice that.
+func (c *Config) chore() time.Duration { return min(c.Retention/4, time.Hour) }
+
+// sweeper runs a sweep beside the rounds, because a large store takes minutes to list.
+type sweeper struct {
+	began   time.Time
+	running atomic.Bool
+	done    sync.WaitGroup
+	found   atomic.Pointer[sweptPacks]
+}
+
+// sweptPacks is what a sweep has left, as seen by one term.
+type sweptPacks struct {
+	catalog.Inventory
+	term    *term
+	checked bool // Lost packs were looked for.
+}
+
+func (s *sweeper) wait() { s.done.Wait() }
+
+// keepUp uses the time until the given one to make the backup smaller. The results go into the next cut.
+func (l *Leader) keepUp(ctx context.Context, until time.Time) {
+	t := l.term
+	// The packs get the stamp of the last cut. That cut stays until a newer one names them, and a sweep keeps them as long.
+	if jobs := t.Upkeep(time.Now(), l.cfg.Limits); len(jobs) > 0 {
+		l.upload(ctx, jobs, t.head.Stamp, time.Until(until))
+	}
+	if found := l.sweeper.found.Load(); found != nil && !l.useInventory(ctx, found) {
+		l.sweeper.found.CompareAndSwap(found, nil)
+	}
+	if time.Since(l.sweeper.began) < l.cfg.chore() || l.sweeper.running.Swap(true) {
+		return
+	}
+	l.sweeper.began = time.Now()
+	before := t.head.Stamp
+	l.sweeper.done.Go(func() {
+		defer l.sweeper.running.Store(false)
+		r := Reader{Store: l.cfg.Store, Tries: 3, Parallel: l.cfg.Parallel}
+		garbage, err := r.FindGarbage(ctx, time.Now().Add(-l.cfg.Retention))
+		if err == nil {
+			err = checkGeneration(garbage.Listing, before.Generation)
+		}
+		if err == nil {
+			l.sweeper.found.Store(&sweptPacks{Inventory: catalog.Inventory{Sizes: garbage.PackSizes, Before: before}, term: t})
+			err = r.Delete(ctx, garbage)
+		}
+		if err != nil && ctx.Err() == nil {
+			l.cfg.Logger.Warn("old objects of the backup were not deleted, this is tried again later", slog.Any("err", err))
+		}
+	})
+}
+
+// useInventory repairs lost packs, and copies what still counts out of some sparse ones. It reports whether more is to do.
+func (l *Leader) useInventory(ctx context.Context, found *sweptPacks) (more bool) {
+	t := l.term
+	if found.term != t {
+		return false
+	}
+	if !found.checked {
+		found.checked = true
+		if lost := t.DropLost(found.Inventory); len(lost) > 0 {
+			l.cfg.Logger.Error("the store has lost objects of the backup; the records are uploaded again, but older cuts cannot be restored. "+
+				"Check that no lifecycle rule or person deletes objects", slog.Int("count", len(lost)), slog.String("first", catalog.PacksFolder+lost[0]))
+		}
+	}
+	young := catalog.Stamp{Generation: t.head.Generation, Ms: time.Now().Add(-l.cfg.chore()).UnixMilli()}
+	sparse := t.Sparse(found.Inventory, young, l.cfg.Limits)
+	if len(sparse) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Interval) // The next round must not wait long.
+	defer cancel()
+	err := l.repack(ctx, sparse, found)
+	if err != nil && ctx.Err() == nil {
+		l.cfg.Logger.Warn("sparse packs of the backup were not merged, this is tried again later", slog.Any("err", err))
+	}
+	return err == nil
+}
+
+// repack copies extents from their packs into a new one. It reads the store and not the disks, because compaction and
+// retention may have changed those.
+func (l *Leader) repack(ctx context.Context, sparse map[string][]catalog.Extent, found *sweptPacks) error {
+	name := catalog.PackName(l.term.head.Stamp, l.cfg.NodeID, l.cfg.Random())
+	var data []byte
+	copies, until := map[catalog.Extent]catalog.Extent{}, time.Now().Add(l.cfg.Interval/4)
+	for _, pack := range slices.Sorted(maps.Keys(sparse)) {
+		if len(data) > 0 && time.Now().After(until) {
+			break
+		}
+		extents := sparse[pack]
+		first, last := extents[0], extents[len(extents)-1]
+		span, err := l.cfg.Store.Get(ctx, catalog.PacksFolder+pack, first.Position, last.Position+last.Size-first.Position)
+		if err != nil {
+			return err
+		}
+		for _, e := range extents {
+			batches := span[e.Position-first.Position:][:e.Size]
+			if err := checkExtent(e, batches); err != nil {
+				found.Sizes[pack], found.checked = 0, false // The next call treats the pack as lost.
+				return nil
+			}
+			moved := e
+			moved.Pack, moved.Position = name, int64(len(data))
+			copies[e], data = moved, append(data, batches...)
+		}
+	}
+	if err := objectstore.PutBytes(ctx, l.cfg.Store, catalog.PacksFolder+name, data); err != nil {
+		return err
+	}
+	l.cfg.Metrics.UploadedBytes.Add(float64(len(data)))
+	l.term.Move(copies)
+	return nil
+}

@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup"
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// lastCutTimeout is how long the last cut may delay a stop.
+const lastCutTimeout = 5 * time.Second
+
+// backupRole connects the backup with a broker. It implements backup.Cluster and api.Backup.
+type backupRole struct {
+	*backup.Agent
+	node   *Node
+	leader *backup.Leader
+	peers  *peer.Brokers
+	rounds loopGroup
+}
+
+// create lets a broker take part in the rounds of a backup, if its settings ask for one.
+func (r *backupRole) create(b *brokerRole) {
+	n, s := b.node, b.node.Settings
+	if !s.Remote.Backup {
+		return
+	}
+	options := n.peers
+	options.RequestTimeout = backup.UploadTimeout
+	r.node, r.peers = n, peer.NewBrokers(options, s.InterBrokerListener, n.images.Newest)
+	cfg := backup.Config{
+		NodeID: s.NodeID, Store: n.remote, Interval: s.Remote.BackupInterval, Retention: s.Remote.BackupRetention,
+		Limits: catalog.DefaultLimits, Parallel: 4, Logger: n.Logger, Metrics: backup.NewMetrics(n.Metrics), Random: rand.Uint64,
+		Replicas: b.replicas, Transactions: b.coordinators.Transactions, Cluster: r,
+	}
+	r.Agent, r.leader = backup.NewAgent(cfg), backup.NewLeader(cfg)
+	b.env.Backup, b.peers = r, append(b.peers, r.peers)
+}
+
+func (r *backupRole) start(context.Context) error {
+	if r.node.images.Newest().Restored().ReadOnly {
+		r.node.Logger.Warn("this cluster was restored with --read-only, so it has no backup")
+		return nil
+	}
+	r.RegisterAge(r.node.Metrics)
+	r.rounds.Go(r.leader.Run)
+	return nil
+}
+
+// stop takes a last cut, so that the backup of a single node that has stopped cleanly lacks next to nothing.
+func (r *backupRole) stop() {
+	defer r.peers.Close()
+	r.rounds.stop()
+	if r.node.failure == nil && !r.Image().Restored().ReadOnly {
+		ctx, cancel := context.WithTimeout(context.Background(), lastCutTimeout)
+		defer cancel()
+		r.leader.Round(ctx)
+	}
+}
+
+func (r *backupRole) State() backupstate.State {
+	s := r.Agent.State()
+	if r.Image().Restored().ReadOnly {
+		s.Trouble = "this cluster was restored with --read-only"
+	}
+	return s
+}
+
+func (r *backupRole) Image() *controller.Image { return r.node.images.Newest() }
+
+func (r *backupRole) HasController() bool { return r.node.control.Quorum.Status().LeaderID >= 0 }
+
+func (r *backupRole) Voters() []metadata.VoterNode {
+	if st := r.node.control.Quorum.Status(); st.KRaftVersion > 0 {
+		return st.Voters
+	}
+	return nil
+}
+
+func (r *backupRole) Call(ctx context.Context, node int32, request []byte) ([]byte, error) {
+	if node == r.node.Settings.NodeID {
+		return r.ServeStep(ctx, request), nil
+	}
+	req := kmsg.NewPtrWriteTxnMarkersRequest()
+	req.Version = 1
+	backupstate.SetStep(&req.UnknownTags, request)
+	resp, err := r.peers.Do(ctx, node, req)
+	if err != nil {
+		return nil, err
+	}
+	if reply := backupstate.Step(&resp.(*kmsg.WriteTxnMarkersResponse).UnknownTags); reply != nil {
+		return reply, nil
+	}
+	return nil, errors.New("it lacks moldau.backup.enable=true, or is an older release or Apache Kafka")
+}

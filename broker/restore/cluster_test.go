@@ -1,0 +1,232 @@
+package restore_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/harness/memnet"
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/backupstate"
+)
+
+// cluster is a set of nodes with a backup, on a network and disks of their own. Use it in a synctest bubble.
+type cluster struct {
+	t     *testing.T
+	store *objectstore.Mem
+	net   *memnet.Network
+	nodes []broker.Config
+	stops []func(cause error)
+	log   *logBuffer
+	kafka *kgo.Client
+	admin *kadm.Client
+}
+
+type logBuffer struct {
+	sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) { b.Lock(); defer b.Unlock(); return b.text.Write(p) }
+func (b *logBuffer) String() string              { b.Lock(); defer b.Unlock(); return b.text.String() }
+
+// newCluster returns stopped nodes with empty disks. Settings are name=value; an empty value removes one.
+func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...string) *cluster {
+	c := &cluster{t: t, store: store, net: memnet.New(), log: new(logBuffer), stops: make([]func(error), nodes)}
+	replicas := fmt.Sprint(nodes)
+	common := map[string]string{
+		"moldau.remote.url": "s3://test", "moldau.backup.enable": "true", "log.dirs": "/data", "group.initial.rebalance.delay.ms": "0",
+		"offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2", "transaction.state.log.min.isr": "1",
+		"default.replication.factor": replicas, "offsets.topic.replication.factor": replicas, "transaction.state.log.replication.factor": replicas,
+	}
+	if nodes > 1 {
+		common["controller.quorum.voters"] = "1@n1:9093,2@n2:9093,3@n3:9093"
+	}
+	for _, s := range settings {
+		name, value, _ := strings.Cut(s, "=")
+		if common[name] = value; value == "" {
+			delete(common, name)
+		}
+	}
+	for id := 1; id <= nodes; id++ {
+		own := maps.Clone(common)
+		own["node.id"], own["listeners"] = fmt.Sprint(id), fmt.Sprintf("PLAINTEXT://n%d:9092", id)
+		if nodes > 1 {
+			own["listeners"] += fmt.Sprintf(",CONTROLLER://n%d:9093", id)
+		}
+		c.nodes = append(c.nodes, broker.Config{
+			Settings: own, FS: vfs.NewMemFS(), ListenFunc: c.net.Listen, DialFunc: c.net.Dial, Harness: broker.Harness{Remote: store},
+			Logger: slog.New(slog.NewTextHandler(c.log, nil)).With(slog.Int("node", id)),
+		})
+	}
+	t.Cleanup(func() {
+		if c.stop(broker.ErrAbort); t.Failed() {
+			lines := strings.Split(c.log.String(), "\n")
+			t.Log(strings.Join(lines[max(len(lines)-40, 0):], "\n"))
+		}
+	})
+	return c
+}
+
+// start starts the nodes that are stopped, and waits until they serve.
+func (c *cluster) start() *cluster {
+	c.t.Helper()
+	var ready []<-chan struct{}
+	failed := make(chan error, len(c.nodes))
+	for i, cfg := range c.nodes {
+		if c.stops[i] != nil {
+			continue
+		}
+		b, err := broker.New(cfg)
+		must(c.t, err)
+		ctx, cancel := context.WithCancelCause(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() { failed <- b.Run(ctx) })
+		ready, c.stops[i] = append(ready, b.Ready()), func(cause error) { cancel(cause); running.Wait() }
+	}
+	for _, r := range ready {
+		select {
+		case <-r:
+		case err := <-failed:
+			c.t.Fatal(err)
+		case <-time.After(2 * time.Minute):
+			c.t.Fatal("a node does not start")
+		}
+	}
+	c.kafka = c.client()
+	c.admin = kadm.NewClient(c.kafka)
+	return c
+}
+
+// stop stops all nodes. With broker.ErrAbort they take no last cut.
+func (c *cluster) stop(cause error) {
+	for i := range c.stops {
+		c.stopNode(i+1, cause)
+	}
+}
+
+func (c *cluster) stopNode(id int, cause error) {
+	if stop := c.stops[id-1]; stop != nil {
+		stop(cause)
+		c.stops[id-1] = nil
+	}
+}
+
+func (c *cluster) options(more ...kgo.Opt) []kgo.Opt {
+	seeds := []string{"n3:9092", "n2:9092", "n1:9092"}[3-len(c.nodes):]
+	return append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dial), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableClientMetrics()}, more...)
+}
+
+func (c *cluster) client(more ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(c.options(more...)...)
+	must(c.t, err)
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (c *cluster) createTopic(name string, partitions int32, settings ...string) {
+	c.t.Helper()
+	configs := map[string]*string{}
+	for _, s := range settings {
+		name, value, _ := strings.Cut(s, "=")
+		configs[name] = &value
+	}
+	_, err := c.admin.CreateTopic(c.t.Context(), partitions, -1, configs, name)
+	must(c.t, err)
+}
+
+// produce writes one batch for each record to partition 0. A record is key=value, or a key alone for a tombstone.
+func (c *cluster) produce(cl *kgo.Client, topic string, records ...string) {
+	c.t.Helper()
+	for _, text := range records {
+		key, value, ok := strings.Cut(text, "=")
+		r := &kgo.Record{Topic: topic, Key: []byte(key)}
+		if ok {
+			r.Value = []byte(value)
+		}
+		must(c.t, cl.ProduceSync(c.t.Context(), r).FirstErr())
+	}
+}
+
+// read returns the committed records of a topic as offset:key=value, with spaces between them.
+func (c *cluster) read(topic string) string {
+	cl := c.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(c.t.Context(), 4*time.Second)
+	defer cancel()
+	var got []string
+	for ctx.Err() == nil {
+		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+			if got = append(got, fmt.Sprintf("%d:%s", r.Offset, r.Key)); r.Value != nil {
+				got[len(got)-1] += "=" + string(r.Value)
+			}
+		})
+	}
+	return strings.Join(got, " ")
+}
+
+func (c *cluster) expect(topic, want string) {
+	c.t.Helper()
+	if got := c.read(topic); got != want {
+		c.t.Errorf("%s has %.500q, want %.500q", topic, got, want)
+	}
+}
+
+func (c *cluster) backupState() backupstate.State {
+	c.t.Helper()
+	resp, err := backupstate.NewRequest().RequestWith(c.t.Context(), c.kafka.Broker(len(c.nodes)))
+	must(c.t, err)
+	s, _ := backupstate.Get(resp)
+	return s
+}
+
+// restoreNode restores one node, and returns the report.
+func (c *cluster) restoreNode(ctx context.Context, id int, o restore.Options) (string, error) {
+	var out strings.Builder
+	o.Node = c.nodes[id-1]
+	err := restore.Node(ctx, o, &out)
+	return out.String(), err
+}
+
+// restore restores all nodes from the cut that a preview names, and returns the last report.
+func (c *cluster) restore(o restore.Options) (report string) {
+	c.t.Helper()
+	o.Cut, o.Apply = c.preview(o), true
+	for i := range c.nodes {
+		var err error
+		report, err = c.restoreNode(c.t.Context(), i+1, o)
+		must(c.t, err)
+	}
+	return report
+}
+
+// preview returns the name of the cut that a restore would take.
+func (c *cluster) preview(o restore.Options) string {
+	c.t.Helper()
+	report, err := c.restoreNode(c.t.Context(), 1, o)
+	must(c.t, err)
+	words := strings.Fields(report)
+	return words[len(words)-2]
+}
+
+// waitForCut waits as long as the backup may lose.
+func waitForCut() { time.Sleep(20 * time.Second) }

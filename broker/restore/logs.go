@@ -1,0 +1,264 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// write fills the directories. meta.properties of the first comes last, because it lets the node start.
+func (r *nodeRestore) write(ctx context.Context, p *plan) error {
+	done := newProgress(r.out, "restored", p.sizeBytes)
+	w := &logWriter{nodeRestore: r, plan: p, progress: done}
+	if err := w.writeLogs(ctx); err != nil {
+		return err
+	}
+	done.finish()
+	if n := w.aborted.Load(); n > 0 {
+		fmt.Fprintf(r.out, "Aborted the open transactions, with %d markers.\n", n)
+	}
+	path := filepath.Join(r.settings.Dir, datadir.MetadataDir)
+	if err := r.fs.RemoveAll(path); err != nil { // An earlier call may have left a part of it.
+		return err
+	}
+	before := quorum.LogScan{Highest: r.cut.Metadata.Offset + int64(r.gaps())*offsetGap, Epoch: r.generation * epochGap}
+	if _, err := quorum.ReplaceLog(r.fs, path, before, p.voters, slices.Values(p.records)); err != nil {
+		return err
+	}
+	if err := r.mark(ctx, r.settings.NodeID); err != nil {
+		return err
+	}
+	for _, d := range slices.Backward(p.dirs) {
+		store, err := logstore.Open(logstore.Options{Dir: d.path, FS: r.fs})
+		if err != nil {
+			return err
+		}
+		err = store.WriteMetaProperties(logstore.MetaProperties{ClusterID: r.clusterID, NodeID: r.settings.NodeID, DirectoryID: d.id})
+		if err := errors.Join(err, store.Close(p.brokerEpoch)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(r.fs.Remove(r.unfinishedPath()), r.fs.SyncDir(r.settings.Dir))
+}
+
+// logWriter writes the logs of a plan.
+type logWriter struct {
+	*nodeRestore
+	plan     *plan
+	progress *progress
+	aborted  atomic.Int64
+}
+
+func (w *logWriter) configOf(topic string) logstore.Config {
+	live := settings.Live{Settings: w.settings}
+	return live.TopicConfigs(w.plan.image)(topic).Log
+}
+
+// workers is how many logs are written at once. Each holds up to five extents in memory, or more if they are small.
+const workers = 4
+
+// writeLogs closes the directories as a broker does that stops cleanly. So the controller trusts their replicas.
+func (w *logWriter) writeLogs(ctx context.Context) (err error) {
+	stores := map[*directory]*logstore.Store{}
+	defer func() {
+		for _, store := range stores {
+			err = errors.Join(err, store.Close(w.plan.brokerEpoch))
+		}
+	}()
+	for _, d := range w.plan.dirs {
+		if stores[d], err = logstore.Open(logstore.Options{Dir: d.path, FS: w.fs}); err != nil {
+			delete(stores, d)
+			return err
+		}
+		if err := w.loadStore(ctx, d, stores[d]); err != nil {
+			return err
+		}
+	}
+	return forEach(ctx, w.plan.replicas, workers, func(ctx context.Context, p replica) error {
+		if err := w.writeLog(ctx, stores[p.dir], p); err != nil {
+			return fmt.Errorf("%s-%d: %w", p.topic.Name, p.index, err)
+		}
+		return nil
+	})
+}
+
+// loadStore opens the logs that an interrupted restore has left.
+func (w *logWriter) loadStore(ctx context.Context, d *directory, store *logstore.Store) error {
+	if meta, formatted := store.MetaProperties(); formatted && (meta.ClusterID != w.clusterID || meta.NodeID != w.settings.NodeID) {
+		return fmt.Errorf("%s belongs to another node", d.path)
+	}
+	err := store.Load(ctx, func(topic string, _ int32, _ [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+		return w.configOf(topic), logstore.KeepLog
+	})
+	if err != nil {
+		return err
+	}
+	missing := d.sizeBytes
+	for _, log := range store.Logs() {
+		// After a power cut, a lost part of a compacted log would look like the cleaner's work.
+		if _, clean := store.WasCleanShutdown(); !clean && log.Config().Compact || log.Damage() != nil {
+			err = errors.Join(err, log.TruncateFully(0))
+		}
+		missing -= log.Size()
+	}
+	if _, usable, unknown := vfs.DiskUsage(w.fs, d.path); unknown == nil && usable < missing {
+		return fmt.Errorf("%s needs %s more, and has only %s free", d.path, formatBytes(missing), formatBytes(usable))
+	}
+	return err
+}
+
+func (w *logWriter) writeLog(ctx context.Context, store *logstore.Store, p replica) (err error) {
+	log, ok := store.Log(p.topic.Name, p.index)
+	if !ok {
+		if log, err = store.CreateLog(p.topic.Name, p.index, p.topic.ID, w.configOf(p.topic.Name)); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(log.SetTopicID(p.topic.ID), log.CreateFiles()); err != nil {
+		return err
+	}
+	if log.EndPosition().Offset <= p.Start {
+		if err := w.beginLog(ctx, log, p); err != nil {
+			return err
+		}
+	}
+	missing := slices.DeleteFunc(slices.Clone(p.Extents), func(e catalog.Extent) bool { return e.End <= log.EndPosition().Offset })
+	w.progress.add(catalog.SizeOf(p.Extents) - catalog.SizeOf(missing))
+	for data, err := range w.readerFor(missing).ReadExtents(ctx, missing) {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		if err := appendBatches(log, data); err != nil {
+			return err
+		}
+		w.progress.add(int64(len(data)))
+	}
+	return w.endLog(log, p)
+}
+
+// beginLog makes a log empty at the first offset of the backup.
+func (w *logWriter) beginLog(_ context.Context, log *logstore.Log, p replica) error {
+	if p.Start == 0 {
+		return nil
+	}
+	return log.TruncateFully(p.Start)
+}
+
+// appendBatches appends the batches that the log lacks. It passes few at a time, because a log rolls only between appends.
+func appendBatches(log *logstore.Log, data []byte) error {
+	limit := int(min(log.Config().SegmentBytes/2, 1<<20))
+	for len(data) > 0 {
+		first, rest, err := batch.ParseFirstBatch(data)
+		if err != nil {
+			return err
+		}
+		if first.NextOffset() > log.EndPosition().Offset {
+			for first.BaseOffset() >= log.EndPosition().Offset {
+				b, after, err := batch.ParseFirstBatch(rest)
+				if err != nil || len(data)-len(after) > limit || b.LastOffset()-first.BaseOffset() > 1<<30 {
+					break
+				}
+				rest = after
+			}
+			if err := log.AppendAsFollower(time.Now(), data[:len(data)-len(rest)]); err != nil {
+				return err
+			}
+		}
+		data = rest
+	}
+	return nil
+}
+
+// endLog aborts the open transactions and commits all records. What it appends depends only on the cut, so that the
+// replicas stay equal.
+func (w *logWriter) endLog(log *logstore.Log, p replica) error {
+	at := w.cut.Time.UnixMilli()
+	if log.EndPosition().Offset < p.End() { // The last offsets have no batch, but groups may have committed them.
+		fields := batch.DefaultHeaderFields(p.End()-1, max(p.Extents[len(p.Extents)-1].Epoch, log.LastEpoch()))
+		if err := log.AppendAsFollower(time.Now(), batch.NewEmptyBatch(fields, 0, at)); err != nil {
+			return err
+		}
+	}
+	for _, producer := range log.ProducerStates() {
+		if producer.TxnFirst < 0 {
+			continue
+		}
+		fields := batch.DefaultHeaderFields(log.EndPosition().Offset, p.epoch)
+		fields.ProducerID, fields.ProducerEpoch = producer.ProducerID, producer.Epoch
+		if err := log.AppendAsFollower(time.Now(), batch.NewEndTxnMarker(fields, false, max(producer.CoordinatorEpoch, 0), at)); err != nil {
+			return err
+		}
+		w.aborted.Add(1)
+	}
+	log.SetHighWatermark(log.EndPosition().Offset)
+	if log.StartOffset() < p.Start { // A restore was killed before the start offset was on disk.
+		return log.AdvanceStartOffset(p.Start)
+	}
+	return nil
+}
+
+// forEach calls do for all items, n at a time, and stops at the first error.
+func forEach[T any](ctx context.Context, items []T, n int, do func(context.Context, T) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next atomic.Int64
+	var running sync.WaitGroup
+	for range n {
+		running.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(items)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				if err := do(ctx, items[i]); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	running.Wait()
+	return context.Cause(ctx)
+}
+
+// progress prints how far long work has come. Any goroutine may call it.
+type progress struct {
+	out   io.Writer
+	verb  string
+	total int64
+	began time.Time
+
+	mu struct {
+		sync.Mutex
+		done    int64
+		printed time.Duration
+	}
+}
+
+func newProgress(out io.Writer, verb string, totalBytes int64) *progress {
+	return &progress{out: out, verb: verb, total: totalBytes, began: time.Now()}
+}
+
+func (p *progress) add(bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.done += bytes
+	if took := time.Since(p.began); took-p.mu.printed >= 5*time.Second {
+		p.mu.printed = took
+		fmt.Fprintf(p.out, "  %s %s of %s in %v\n", p.verb, formatBytes(p.mu.done), formatBytes(p.total), took.Round(time.Second))
+	}
+}
+
+func (p *progress) finish() {
+	fmt.Fprintf(p.out, "  %s %s in %v\n", p.verb, formatBytes(p.total), time.Since(p.began).Round(10*time.Millisecond))
+}

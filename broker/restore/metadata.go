@@ -1,0 +1,186 @@
+package restore
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/internal/datadir"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// Clients and nodes that have survived know numbers from after the cut. These gaps, once for each generation, lift the
+// new numbers above them.
+const (
+	// epochGap makes clients accept the new leaders, and lets consumers notice that their position is gone (KIP-320).
+	epochGap = 1_000_000
+	// producerIDGap keeps a new producer from getting the id of an old one, whose batches would count as duplicates.
+	producerIDGap = 1_000_000_000
+	// offsetGap is for the metadata log, whose offsets are the epochs of brokers.
+	offsetGap = 1_000_000_000
+)
+
+// plan is what a restore writes to the directories of one node.
+type plan struct {
+	records [][]byte // The snapshot of the metadata log; the same on all nodes.
+	image   *controller.Image
+	voters  *metadata.VotersRecord // Nil if the settings name them.
+
+	brokerEpoch int64
+	dirs        []*directory // The first has the metadata log.
+	replicas    []replica
+	sizeBytes   int64
+}
+
+type directory struct {
+	path        string
+	id          [16]byte
+	hasReplicas bool // It is one of log.dirs.
+	sizeBytes   int64
+}
+
+// replica is a log that the node gets.
+type replica struct {
+	catalog.Partition
+	topic *controller.Topic
+	index int32
+	epoch int32 // The leader epoch after the restore.
+	dir   *directory
+}
+
+// gaps returns how many generations lie between the cut and the restored cluster.
+func (r *nodeRestore) gaps() int32 { return r.generation - r.cut.Name.Generation }
+
+func (r *nodeRestore) plan() (*plan, error) {
+	p := &plan{brokerEpoch: -1}
+	records, err := r.restoredRecords()
+	if err != nil {
+		return nil, err
+	}
+	for _, record := range records {
+		p.records = append(p.records, metadata.EncodeRecord(record, r.old.MetadataVersion().RecordVersion(record)))
+	}
+	if p.image, err = buildImage(r.clusterID, p.records); err != nil {
+		return nil, err
+	}
+	r.planDirectories(p)
+	if r.settings.Roles.Broker {
+		r.planReplicas(p)
+	}
+	return p, nil
+}
+
+// restoredRecords returns the metadata of the cut as if all brokers had stopped cleanly, each with all records.
+func (r *nodeRestore) restoredRecords() (records []metadata.Record, err error) {
+	for _, value := range r.cut.Metadata.Records {
+		record, err := metadata.DecodeRecord(value)
+		if err != nil {
+			return nil, err
+		}
+		switch record := record.(type) {
+		case *metadata.RegisterControllerRecord, *metadata.ProducerIDsRecord:
+			continue
+		case *metadata.RegisterBrokerRecord:
+			record.Fenced, record.InControlledShutdown = true, false
+			if r.SingleNode {
+				if first, _ := firstBroker(r.old); record.BrokerID != first {
+					continue
+				}
+				record.BrokerID, record.CordonedLogDirs = r.settings.NodeID, nil
+			}
+		case *metadata.PartitionRecord:
+			r.restorePartition(record)
+		}
+		records = append(records, record)
+	}
+	ids := &metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: r.old.NextProducerID() + int64(r.gaps())*producerIDGap}
+	return slices.Concat(records, []metadata.Record{ids}, controller.Restored{Generation: r.generation, ReadOnly: r.ReadOnly}.Records()), nil
+}
+
+func firstBroker(im *controller.Image) (int32, bool) {
+	for b := range im.Brokers() {
+		return b.ID, true
+	}
+	return -1, false
+}
+
+// restorePartition leaves a partition without a leader. It keeps the directories of the replicas: a broker that starts
+// without a restore then lacks them, and so is not elected.
+func (r *nodeRestore) restorePartition(p *metadata.PartitionRecord) {
+	if r.SingleNode {
+		p.Replicas, p.AddingReplicas, p.RemovingReplicas = []int32{r.settings.NodeID}, nil, nil
+		p.Directories = make([][16]byte, min(len(p.Directories), 1))
+	}
+	for i, dir := range p.Directories {
+		if dir == controller.LostDirID() {
+			p.Directories[i] = [16]byte{}
+		}
+	}
+	// A loose cut may have records of a leader that its metadata does not know yet.
+	p.LeaderEpoch = max(p.LeaderEpoch, r.cut.Partitions[catalog.ID{Topic: p.TopicID, Index: p.PartitionID}].LeaderEpoch) + r.gaps()*epochGap
+	p.PartitionEpoch += r.gaps() * epochGap
+	p.Leader, p.LeaderRecoveryState = metadata.NoLeader, metadata.Recovered
+	p.ISR, p.ELR, p.LastKnownELR = p.Replicas[:1], nil, nil
+	if r.old.IsELREnabled() {
+		p.ISR, p.ELR, p.LastKnownELR = []int32{}, slices.Sorted(slices.Values(p.Replicas)), p.Replicas[:1]
+	}
+}
+
+func hasEndpoints(v metadata.VoterNode) bool { return len(v.Endpoints) > 0 }
+
+// planDirectories gives the directories the ids that the metadata knows for this node, as far as they go.
+func (r *nodeRestore) planDirectories(p *plan) {
+	s, own := r.settings, &directory{path: r.settings.Dir}
+	if !s.IsSingleNode() && len(s.Quorum.Voters) == 0 {
+		p.voters = &metadata.VotersRecord{Voters: r.cut.Metadata.Voters}
+		if i := slices.IndexFunc(p.voters.Voters, func(v metadata.VoterNode) bool { return v.ID == s.NodeID }); i >= 0 {
+			own.id = p.voters.Voters[i].DirectoryID
+		}
+	}
+	p.dirs = []*directory{own}
+	var known [][16]byte
+	if b, ok := p.image.Broker(s.NodeID); ok {
+		p.brokerEpoch, known = b.Epoch, slices.DeleteFunc(slices.Clone(b.Dirs), func(id [16]byte) bool { return id == own.id })
+	}
+	for _, path := range s.LogDirs {
+		if !s.Roles.Broker {
+			break
+		}
+		d := own
+		if path != own.path {
+			d = &directory{path: path}
+			p.dirs = append(p.dirs, d)
+		}
+		if d.hasReplicas = true; d.id == [16]byte{} && len(known) > 0 {
+			d.id, known = known[0], known[1:]
+		}
+	}
+	for _, d := range p.dirs {
+		d.id = cmp.Or(d.id, datadir.NewID())
+	}
+	if s.IsSingleNode() {
+		p.voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: s.NodeID, DirectoryID: own.id, MaxKRaftVersion: 1}}}
+	}
+}
+
+// planReplicas puts each replica into the directory that the metadata names, or else into the emptiest one.
+func (r *nodeRestore) planReplicas(p *plan) {
+	dirs := slices.DeleteFunc(slices.Clone(p.dirs), func(d *directory) bool { return !d.hasReplicas })
+	for t := range p.image.Topics() {
+		for _, at := range t.Partitions {
+			n := slices.Index(at.Replicas, r.settings.NodeID)
+			if n < 0 {
+				continue
+			}
+			dir := slices.MinFunc(dirs, func(a, b *directory) int { return cmp.Compare(a.sizeBytes, b.sizeBytes) })
+			if i := slices.IndexFunc(dirs, func(d *directory) bool { return n < len(at.Directories) && d.id == at.Directories[n] }); i >= 0 {
+				dir = dirs[i]
+			}
+			backed := r.cut.Partitions[idOf(t, at)]
+			size := catalog.SizeOf(backed.Extents)
+			p.replicas, p.sizeBytes = append(p.replicas, replica{backed, t, at.ID, at.LeaderEpoch, dir}), p.sizeBytes+size
+			dir.sizeBytes += size + 1 // Empty replicas are spread, too.
+		}
+	}
+}

@@ -1,0 +1,389 @@
+package restore_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+func inBubble(t *testing.T, test func(*testing.T, *objectstore.Mem)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, objectstore.NewMem()) })
+}
+
+func expectText(t *testing.T, got any, want string) {
+	t.Helper()
+	if !strings.Contains(fmt.Sprint(got), want) {
+		t.Errorf("got %q, want %q in it", fmt.Sprint(got), want)
+	}
+}
+
+func keysBelow(store *objectstore.Mem, folder string) []string {
+	return slices.DeleteFunc(store.Keys(), func(key string) bool { return !strings.HasPrefix(key, folder) })
+}
+
+// fill gives a cluster a committed, an aborted and an open transaction, a group, a user, and settings with extreme values.
+func fill(c *cluster) {
+	t, ctx := c.t, c.t.Context()
+	c.createTopic("plain", 3, "retention.ms=9223372036854775807", "segment.ms=1", "segment.bytes=2147483647", "retention.bytes=-1", "index.interval.bytes=0")
+	c.createTopic("txn", 1)
+	c.produce(c.kafka, "plain", "a=1", "b=2", "c=3")
+	_, err := c.admin.DeleteRecords(ctx, kadm.Offsets{"plain": {0: {Topic: "plain", At: 1}}})
+	must(t, err)
+	producer := c.client(kgo.TransactionalID("tx"), kgo.TransactionTimeout(10*time.Minute))
+	for _, outcome := range []string{"committed", "aborted", "open"} {
+		must(t, producer.BeginTransaction())
+		if c.produce(producer, "txn", "k="+outcome); outcome != "open" {
+			must(t, producer.EndTransaction(ctx, outcome == "committed"))
+		}
+	}
+	must(t, c.admin.CommitAllOffsets(ctx, "group", kadm.Offsets{"plain": {0: {Topic: "plain", At: 2, LeaderEpoch: -1}}}))
+	_, err = c.admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}})
+	must(t, err)
+}
+
+// expectFilled checks that a restored cluster has what fill has written, and works.
+func expectFilled(c *cluster) {
+	t, ctx := c.t, c.t.Context()
+	c.produce(c.kafka, "plain", "d=4")
+	c.expect("plain", "1:b=2 2:c=3 3:d=4")
+	producer := c.client(kgo.TransactionalID("tx"))
+	must(t, producer.BeginTransaction())
+	c.produce(producer, "txn", "k=new")
+	must(t, producer.EndTransaction(ctx, true))
+	c.expect("txn", "0:k=committed 6:k=new")
+	offsets, err := c.admin.FetchOffsets(ctx, "group")
+	if got, _ := offsets.Lookup("plain", 0); err != nil || got.At != 2 {
+		t.Errorf("the group is at %d: %v", got.At, err)
+	}
+	if users, err := c.admin.DescribeUserSCRAMs(ctx, "alice"); err != nil || len(users["alice"].CredInfos) != 1 {
+		t.Errorf("the users are %v: %v", users, err)
+	}
+	topics, err := c.admin.ListTopics(ctx, "plain")
+	must(t, err)
+	for _, p := range topics["plain"].Partitions {
+		if p.LeaderEpoch < 1_000_000 || len(p.ISR) != len(c.nodes) {
+			t.Errorf("a partition is %+v", p)
+		}
+	}
+	if text := c.log.String(); strings.Contains(text, "level=ERROR") {
+		t.Errorf("the log has %.300s", text[strings.Index(text, "level=ERROR"):])
+	}
+}
+
+func TestClusterComesBack(t *testing.T) {
+	dynamic := []string{"controller.quorum.voters=", "controller.quorum.bootstrap.servers=n1:9093,n2:9093,n3:9093"}
+	for name, tc := range map[string]struct {
+		before, after int
+		old, new      []string
+	}{
+		"one node":                       {1, 1, nil, nil},
+		"three nodes":                    {3, 3, nil, nil},
+		"three nodes onto one":           {3, 1, nil, nil},
+		"voters in the log":              {3, 3, dynamic, dynamic},
+		"two disks become one":           {3, 3, []string{"log.dirs=/a,/b"}, nil},
+		"one disk becomes two and a log": {1, 1, nil, []string{"log.dirs=/a,/b", "metadata.log.dir=/m"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+				old := newCluster(t, store, tc.before, tc.old...).start()
+				fill(old)
+				waitForCut()
+				if s := old.backupState(); !s.Known || s.Age > 11*time.Second || s.Trouble != "" {
+					t.Errorf("the backup is %+v", s)
+				}
+				old.stop(broker.ErrAbort)
+				c := newCluster(t, store, tc.after, tc.new...)
+				expectText(t, c.restore(restore.Options{SingleNode: tc.before != tc.after}), "Aborted the open transactions, with 1 markers")
+				expectFilled(c.start())
+
+				waitForCut() // The restored cluster has a backup of its own.
+				c.stop(broker.ErrAbort)
+				again := newCluster(t, store, 1)
+				expectText(t, again.restore(restore.Options{SingleNode: true}), "as generation 2")
+				again.start().expect("txn", "0:k=committed 6:k=new")
+			})
+		})
+	}
+}
+
+func TestNodeThatWasNotRestoredDoesNotLead(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := newCluster(t, store, 3).start()
+		fill(old)
+		waitForCut()
+		old.stop(broker.ErrAbort)
+		c := newCluster(t, store, 3)
+		o := restore.Options{Apply: true}
+		_, err := c.restoreNode(t.Context(), 2, o)
+		expectText(t, err, "all nodes must restore the same cut")
+		o.Cut = c.preview(restore.Options{})
+		_, err = c.restoreNode(t.Context(), 2, o)
+		must(t, err)
+		_, err = c.restoreNode(t.Context(), 3, restore.Options{Apply: true, Choice: restore.Choice{Cut: strings.TrimPrefix(keysBelow(store, catalog.CutsFolder)[0], catalog.CutsFolder)}})
+		expectText(t, err, "all nodes must use the same cut")
+		_, err = c.restoreNode(t.Context(), 3, o)
+		must(t, err)
+		if _, err = c.restoreNode(t.Context(), 3, o); !errors.Is(err, restore.ErrNotEmpty) {
+			t.Errorf("a second restore gave %v", err)
+		}
+		c.start().expect("plain", "1:b=2 2:c=3")
+		c.expect("txn", "0:k=committed")
+	})
+}
+
+func TestRestoreAtATimeAndTheOldCluster(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := newCluster(t, store, 1).start()
+		old.createTopic("t", 1)
+		old.produce(old.kafka, "t", "a=1")
+		waitForCut()
+		at := restore.Choice{At: time.Now()}
+		waitForCut()
+		old.produce(old.kafka, "t", "b=2", "c=3")
+		waitForCut()
+
+		keys, puts := store.Keys(), store.Count(objectstore.OpPut)
+		drill := newCluster(t, store, 1)
+		expectText(t, drill.restore(restore.Options{Choice: at, ReadOnly: true}), "lost: 2 offsets of t")
+		drill.start().produce(drill.kafka, "t", "drill=1")
+		waitForCut()
+		drill.expect("t", "0:a=1 1:drill=1")
+		if drill.stop(nil); !slices.Equal(keys, store.Keys()) || puts != store.Count(objectstore.OpPut) {
+			t.Errorf("the drill has written: %q", store.Keys())
+		}
+
+		c := newCluster(t, store, 1)
+		expectText(t, c.restore(restore.Options{}), "WARNING: the old cluster wrote")
+		old.produce(old.kafka, "t", "d=4")
+		waitForCut()
+		expectText(t, old.backupState().Trouble, "restored elsewhere")
+		expectText(t, old.log, "restored elsewhere")
+		c.start().expect("t", "0:a=1 1:b=2 2:c=3")
+	})
+}
+
+func TestStoreOutageAndIdleHour(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: errors.New("503 SlowDown")} })
+		c := newCluster(t, store, 1).start()
+		c.createTopic("t", 1)
+		c.produce(c.kafka, "t", "a=1")
+		time.Sleep(2 * time.Minute)
+		if s := c.backupState(); !s.IsLate() || !strings.Contains(s.Trouble, "503") || strings.Count(c.log.String(), "level=ERROR") != 1 {
+			t.Errorf("the backup is %+v", s)
+		}
+		store.SetFaults(nil)
+		waitForCut()
+		c.kafka.Close()
+		puts := store.Count(objectstore.OpPut)
+		time.Sleep(time.Hour)
+		c.start()
+		if s := c.backupState(); s.IsLate() || store.Count(objectstore.OpPut) != puts {
+			t.Errorf("after an idle hour with %d PUTs the backup is %+v", store.Count(objectstore.OpPut)-puts, s)
+		}
+		c.produce(c.kafka, "t", "b=2")
+		c.stop(nil) // A clean stop takes a last cut.
+		after := newCluster(t, store, 1)
+		after.restore(restore.Options{})
+		after.start().expect("t", "0:a=1 1:b=2")
+	})
+}
+
+func TestFailoverOfTheLeader(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := newCluster(t, store, 3).start()
+		c.createTopic("t", 3)
+		c.produce(c.kafka, "t", "a=1")
+		waitForCut()
+		first := keysBelow(store, catalog.PacksFolder)
+		c.stopNode(1, broker.ErrAbort)
+		c.produce(c.kafka, "t", "b=2")
+		time.Sleep(40 * time.Second)
+		c.stop(broker.ErrAbort)
+		after := newCluster(t, store, 1)
+		after.restore(restore.Options{SingleNode: true, ReadOnly: true})
+		after.start().expect("t", "0:a=1 1:b=2")
+
+		must(t, store.Delete(t.Context(), first[0])) // The new leader has not uploaded its record again.
+		var out strings.Builder
+		expectText(t, restore.Verify(t.Context(), store, restore.Choice{}, &out), "cannot be restored")
+		expectText(t, out.String(), first[0]+" is missing: offsets 0 to 0 of t-0")
+	})
+}
+
+// TestBucketStaysSmall runs for many retention periods, with merges, compaction and a store that fails now and then.
+func TestBucketStaysSmall(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		var calls atomic.Int64
+		store.SetFaults(func(objectstore.Call) objectstore.Fault {
+			n := calls.Add(1)
+			return map[int64]objectstore.Fault{0: {Err: io.ErrUnexpectedEOF}, 7: {Err: io.ErrUnexpectedEOF, Applied: true}, 13: {Corrupt: true}}[n%17]
+		})
+		c := newCluster(t, store, 1, "moldau.backup.interval.ms=1000", "moldau.backup.retention.ms=60000", "log.cleaner.backoff.ms=1000").start()
+		c.createTopic("log", 1)
+		c.createTopic("idle", 1)
+		c.createTopic("table", 1, "cleanup.policy=compact", "segment.ms=5000", "delete.retention.ms=0", "min.cleanable.dirty.ratio=0.01", "compression.type=uncompressed")
+		c.produce(c.kafka, "table", "gone=1", "stays=1")
+		value := strings.Repeat("x", 1000)
+		for i := range 400 {
+			c.produce(c.kafka, "log", fmt.Sprintf("k=%d", i))
+			c.produce(c.kafka, "table", "k="+value)
+			switch time.Sleep(time.Second); i {
+			case 3:
+				c.produce(c.kafka, "idle", "a=1")
+			case 200:
+				must(t, store.With(nil).Delete(t.Context(), keysBelow(store, catalog.PacksFolder)[0])) // A lifecycle rule.
+			case 250: // The store is away while the cleaner removes a tombstone.
+				store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: io.EOF} })
+				c.produce(c.kafka, "table", "gone")
+			case 280:
+				store.SetFaults(nil)
+			}
+		}
+		waitForCut()
+		expectText(t, c.log, "the store has lost objects")
+		var size int64
+		packs, _ := store.List(t.Context(), catalog.PacksFolder, "", 0)
+		for _, p := range packs {
+			size += p.Size
+		}
+		if keys := len(store.Keys()); keys > 200 || size > 200_000 {
+			t.Errorf("the store has %d objects, and %d bytes in packs", keys, size)
+		}
+		want := c.read("log")
+		for _, age := range []time.Duration{0, 59 * time.Second} {
+			must(t, restore.Verify(t.Context(), store, restore.Choice{At: time.Now().Add(-age)}, io.Discard))
+		}
+		after := newCluster(t, store, 1)
+		after.restore(restore.Options{})
+		after.start().expect("log", want)
+		after.expect("idle", "0:a=1")
+		if got := after.read("table"); !strings.HasPrefix(got, "1:stays=1 ") || strings.Contains(got, "gone=") || !strings.HasSuffix(got, "402:k="+value) {
+			t.Errorf("the table has %.200q", strings.ReplaceAll(got, value, "x"))
+		}
+	})
+}
+
+func TestInterruptedRestoreGoesOn(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := newCluster(t, store, 1).start()
+		fill(old)
+		waitForCut()
+		old.stop(broker.ErrAbort)
+		c, interruptions := newCluster(t, store, 1), 0
+		for limit := int64(1); ; limit++ {
+			ctx, cancel := context.WithCancel(t.Context())
+			var calls atomic.Int64
+			store.SetFaults(func(objectstore.Call) objectstore.Fault {
+				n := calls.Add(1)
+				if n == limit {
+					cancel()
+				}
+				return map[int64]objectstore.Fault{2: {Err: io.ErrUnexpectedEOF}, 4: {Corrupt: true}}[n%5]
+			})
+			_, err := c.restoreNode(ctx, 1, restore.Options{Apply: true})
+			if cancel(); err == nil {
+				break
+			} else if !errors.Is(err, context.Canceled) && !errors.Is(err, io.ErrUnexpectedEOF) {
+				t.Fatal(err)
+			}
+			if strings.Contains(err.Error(), "not finished") {
+				interruptions++
+				b, _ := broker.New(c.nodes[0])
+				expectText(t, b.Run(t.Context()), "restore")
+			}
+		}
+		if store.SetFaults(nil); interruptions < 3 {
+			t.Errorf("only %d interruptions", interruptions)
+		}
+		c.log.text.Reset()
+		expectFilled(c.start())
+	})
+}
+
+func TestVerifyNamesEachMissingObject(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := newCluster(t, store, 1).start()
+		c.createTopic("t", 1)
+		for range 3 {
+			c.produce(c.kafka, "t", "a=1")
+			waitForCut()
+		}
+		c.stop(broker.ErrAbort)
+		keys := keysBelow(store, "backup/")
+		newest := keysBelow(store, catalog.CutsFolder)
+		for _, key := range keys {
+			data, _ := objectstore.GetAll(t.Context(), store, key)
+			missing, damaged := store.Clone(), store.Clone()
+			data[len(data)/2] ^= 1
+			must(t, errors.Join(missing.Delete(t.Context(), key), objectstore.PutBytes(t.Context(), damaged, key, data)))
+			for _, s := range []*objectstore.Mem{missing, damaged} {
+				var out strings.Builder
+				err := restore.Verify(t.Context(), s, restore.Choice{Cut: strings.TrimPrefix(newest[len(newest)-1], catalog.CutsFolder)}, &out)
+				if err == nil {
+					t.Errorf("%s is not missed", key)
+				}
+				expectText(t, fmt.Sprint(err, out.String()), key[strings.LastIndex(key, "/")+1:])
+			}
+		}
+	})
+}
+
+func TestDeletedTopicIsFound(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := newCluster(t, store, 1).start()
+		fill(c)
+		waitForCut()
+		_, err := c.admin.DeleteTopics(t.Context(), "txn", "plain")
+		must(t, err)
+		waitForCut()
+		c.stop(nil)
+		c.start() // A new chain of cuts begins.
+		waitForCut()
+		for name, want := range map[string]string{"txn": "k=committed ", "plain": "b=2 c=3 "} {
+			topic, err := restore.OpenTopic(t.Context(), store, restore.Choice{}, name, io.Discard)
+			must(t, err)
+			got := ""
+			must(t, topic.ForEachRecord(t.Context(), 0, func(_ int64, r *batch.Record) error {
+				got += fmt.Sprintf("%s=%s ", r.Key, r.Value)
+				return nil
+			}))
+			if got != want {
+				t.Errorf("%s has %q", name, got)
+			}
+		}
+	})
+}
+
+func TestEmptyClusterLeavesTheBackupAlone(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := newCluster(t, store, 3).start()
+		old.createTopic("t", 1)
+		waitForCut()
+		old.stop(broker.ErrAbort)
+		keys := store.Keys()
+		empty := newCluster(t, store, 3).start() // The same voters give the same cluster id.
+		empty.createTopic("t", 1)
+		waitForCut()
+		if expectText(t, empty.backupState().Trouble, "run moldau restore"); !slices.Equal(keys, store.Keys()) {
+			t.Errorf("the store has %q instead of %q", store.Keys(), keys)
+		}
+	})
+}

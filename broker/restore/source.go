@@ -1,0 +1,142 @@
+// Package restore brings a cluster or a topic back from the backup in an object store, and checks that backup. It is
+// what `moldau restore` and `moldau remote` do, and its functions write their reports for a person. It is not stable.
+//
+// [Node] fills the empty directories of one node. All nodes do that from the same cut, without talking to each other,
+// and get the same bytes. Begin with node.go. metadata.go and logs.go say how a restored cluster differs from its cut.
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup"
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// Choice selects a cut. The zero value is the newest whole one.
+type Choice struct {
+	Cut string    // The name of a cut. It overrides the other fields.
+	At  time.Time // If not zero, only cuts up to this time count.
+	// Loose also accepts cuts that may have torn transactions, and groups that are ahead of their records.
+	Loose bool
+}
+
+func (c Choice) fits(n catalog.Name) bool {
+	if c.Cut != "" {
+		return n.String() == c.Cut
+	}
+	return (n.Whole || c.Loose) && (c.At.IsZero() || n.Ms <= c.At.UnixMilli())
+}
+
+// source is the backup in a store.
+type source struct {
+	backup.Reader
+	clusterID string
+	listing   catalog.Listing
+}
+
+// A call to the store has tries for about a minute. parallel is the number of small reads at once.
+const tries, parallel = 12, 16
+
+func openSource(ctx context.Context, store objectstore.Store) (s *source, err error) {
+	s = &source{Reader: backup.Reader{Store: store, Tries: 3, Parallel: parallel}} // A wrong address should fail at once.
+	err = s.Retry(ctx, func() error {
+		s.clusterID, err = objectstore.Owner(ctx, store)
+		return err
+	})
+	if errors.Is(err, objectstore.ErrNotFound) {
+		return nil, fmt.Errorf("no cluster has used this store: it has no object %q; check the bucket and the prefix", objectstore.ClusterKey)
+	}
+	if s.Tries = tries; err == nil {
+		s.listing, err = s.List(ctx, "")
+	}
+	return s, err
+}
+
+// choose returns the name of the newest cut that fits.
+func (s *source) choose(c Choice) (catalog.Name, error) {
+	name, ok := s.listing.Newest(c.fits)
+	cuts := s.listing.Cuts
+	switch {
+	case ok:
+		return name, nil
+	case len(cuts) == 0:
+		return name, errors.New("the store has no backup; did the cluster run with moldau.backup.enable=true?")
+	case c.Cut != "":
+		return name, fmt.Errorf("the store has no cut %s; it may have expired", c.Cut)
+	case !c.At.IsZero() && cuts[0].Ms > c.At.UnixMilli():
+		return name, fmt.Errorf("the store has no cut from before %s; the oldest is from %s", formatTime(c.At), formatTime(time.UnixMilli(cuts[0].Ms)))
+	}
+	return name, errors.New("the store has no whole cut for that time; --loose takes what there is, in which transactions may be torn")
+}
+
+// load reads a cut and its metadata.
+func (s *source) load(ctx context.Context, name catalog.Name) (*catalog.Cut, *controller.Image, error) {
+	cut, err := s.Load(ctx, s.listing, name)
+	if errors.Is(err, catalog.ErrDamaged) {
+		return nil, nil, fmt.Errorf("%w; choose a cut from before that object with --at", err)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	im, err := buildImage(s.clusterID, cut.Metadata.Records)
+	return cut, im, err
+}
+
+func buildImage(clusterID string, records [][]byte) (*controller.Image, error) {
+	builder := controller.NewImageBuilder(clusterID, nil)
+	for _, r := range records {
+		if err := builder.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: r}); err != nil {
+			return nil, fmt.Errorf("the metadata of the cut cannot be read; use the release that has written it: %w", err)
+		}
+	}
+	im, _ := builder.Image(0, -1, 0) // A snapshot has no open transaction.
+	return im, nil
+}
+
+// describe says what a cut has.
+func (s *source) describe(out io.Writer, cut *catalog.Cut, im *controller.Image) {
+	var size int64
+	for _, p := range cut.Partitions {
+		size += catalog.SizeOf(p.Extents)
+	}
+	fmt.Fprintf(out, "Cluster %s, cut %v\n", s.clusterID, cut.Name)
+	fmt.Fprintf(out, "It shows the cluster at %s, %v ago: %d topics, %d partitions, %s.\n",
+		formatTime(cut.Time), time.Since(cut.Time).Round(time.Second), im.TopicCount(), len(cut.Partitions), formatBytes(size))
+	if !cut.Name.Whole {
+		fmt.Fprintf(out, "WARNING: the cut is loose (%s). Transactions may be torn, and groups may be ahead of their records.\n", cut.Trouble)
+	}
+}
+
+func idOf(t *controller.Topic, p *controller.Partition) catalog.ID {
+	return catalog.ID{Topic: t.ID, Index: p.ID}
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+func formatBytes(n int64) string {
+	value, units := float64(n), []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	for ; value >= 1024 && len(units) > 1; units = units[1:] {
+		value /= 1024
+	}
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	return fmt.Sprintf("%.1f %s", value, units[0])
+}
+
+// readerFor returns a reader that reads ahead less if the extents are large, to bound its memory.
+func (s *source) readerFor(extents []catalog.Extent) backup.Reader {
+	r, largest := s.Reader, int64(1)
+	for _, e := range extents {
+		largest = max(largest, e.Size)
+	}
+	r.Parallel = int(min(max(64<<20/largest, 2), parallel))
+	return r
+}

@@ -1,0 +1,175 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Topic is a topic as a cut has it. Any goroutine may call its methods.
+type Topic struct {
+	Cut        string
+	Time       time.Time
+	Whole      bool
+	Partitions int32
+	Replicas   int16
+	Settings   map[string]string // Those that the topic sets itself.
+	// Offsets is the number of offsets in all partitions. Compaction, markers and aborts leave fewer records.
+	Offsets int64
+
+	source *source
+	id     [16]byte
+	logs   []catalog.Partition
+}
+
+// OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too.
+func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name string, out io.Writer) (*Topic, error) {
+	s, err := openSource(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	newest, err := s.choose(c)
+	if err != nil {
+		return nil, err
+	}
+	for ok := true; ok; {
+		if t, err := s.findTopic(ctx, newest, c, name); t != nil || err != nil {
+			return t, err
+		}
+		first := s.listing.Chain(newest)[0]
+		fmt.Fprintf(out, "  no topic %s since %s\n", name, formatTime(time.UnixMilli(first.Ms)))
+		newest, ok = s.listing.Newest(func(n catalog.Name) bool { return c.fits(n) && n.Compare(first.Stamp) < 0 })
+	}
+	return nil, fmt.Errorf("the backup has no topic %s at that time or before", name)
+}
+
+// findTopic returns the topic of the last cut that has it, among a cut and those that it builds on; nil if none has.
+func (s *source) findTopic(ctx context.Context, last catalog.Name, c Choice, name string) (found *Topic, err error) {
+	var seen *catalog.Metadata
+	var im *controller.Image
+	for cut, err := range s.Walk(ctx, s.listing, last) {
+		if err == nil && cut.Metadata != seen {
+			seen = cut.Metadata
+			im, err = buildImage(s.clusterID, seen.Records)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if t, ok := im.Topic(name); ok && c.fits(cut.Name) {
+			found = &Topic{
+				Cut: cut.Name.String(), Time: cut.Time, Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
+				Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
+				source: s, id: t.ID,
+			}
+			for _, p := range t.Partitions {
+				log := cut.Partitions[idOf(t, p)]
+				log.Extents = slices.Clone(log.Extents) // The next cut reuses the array.
+				found.logs, found.Offsets = append(found.logs, log), found.Offsets+log.End()-log.LogStart
+			}
+		}
+	}
+	return found, nil
+}
+
+// batches returns the batches of a partition that end above an offset.
+func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.Seq2[batch.Batch, error] {
+	return func(yield func(batch.Batch, error) bool) {
+		extents := slices.DeleteFunc(slices.Clone(t.logs[partition].Extents), func(e catalog.Extent) bool { return e.End <= from })
+		for data, err := range t.source.readerFor(extents).ReadExtents(ctx, extents) {
+			for err == nil && len(data) > 0 {
+				var b batch.Batch
+				if b, data, err = batch.ParseFirstBatch(data); err == nil && b.NextOffset() > from {
+					if from = b.NextOffset(); !yield(b, nil) {
+						return
+					}
+				}
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// uncommitted returns the first offsets of the transactions from an offset on that were aborted or have not ended.
+func (t *Topic) uncommitted(ctx context.Context, partition int32, from int64) (map[int64]bool, error) {
+	firsts, open := map[int64]bool{}, map[int64]int64{}
+	for b, err := range t.batches(ctx, partition, from) {
+		if err != nil {
+			return nil, err
+		}
+		first, isOpen := open[b.ProducerID()]
+		if b.IsControl() {
+			if delete(open, b.ProducerID()); isOpen && isCommit(b) {
+				delete(firsts, first)
+			}
+		} else if b.IsTransactional() && !isOpen {
+			open[b.ProducerID()], firsts[b.BaseOffset()] = b.BaseOffset(), true
+		}
+	}
+	return firsts, nil
+}
+
+func isCommit(marker batch.Batch) bool {
+	records := marker.Records(1 << 10)
+	defer records.Close()
+	if !records.Next() {
+		return false // Compaction empties a marker only when its transaction has no records left.
+	}
+	kind, ok := batch.ParseControlType(records.Record().Key)
+	return ok && kind == batch.ControlCommit
+}
+
+// ForEachRecord calls visit for each record of a partition that a read_committed consumer would get after a restore,
+// in order, until visit returns an error. A record is valid until visit returns.
+func (t *Topic) ForEachRecord(ctx context.Context, partition int32, visit func(timestampMs int64, r *batch.Record) error) error {
+	start := t.logs[partition].LogStart
+	var uncommitted map[int64]bool // Finding them needs a second pass, so only a transaction causes that.
+	skipped := map[int64]bool{}    // By the id of each producer with an open transaction.
+	for b, err := range t.batches(ctx, partition, start) {
+		if err == nil && b.IsTransactional() && uncommitted == nil {
+			uncommitted, err = t.uncommitted(ctx, partition, max(b.BaseOffset(), start))
+		}
+		if err != nil {
+			return err
+		}
+		if b.IsControl() {
+			delete(skipped, b.ProducerID())
+			continue
+		}
+		if b.IsTransactional() {
+			if _, open := skipped[b.ProducerID()]; !open {
+				skipped[b.ProducerID()] = uncommitted[b.BaseOffset()]
+			}
+			if skipped[b.ProducerID()] {
+				continue
+			}
+		}
+		if err := visitRecords(b, start, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func visitRecords(b batch.Batch, start int64, visit func(int64, *batch.Record) error) error {
+	records := b.Records(1 << 30)
+	defer records.Close()
+	for records.Next() {
+		if records.Offset() >= start {
+			if err := visit(records.Timestamp(), records.Record()); err != nil {
+				return err
+			}
+		}
+	}
+	return records.Err()
+}

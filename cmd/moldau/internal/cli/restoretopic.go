@@ -1,0 +1,254 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker/restore"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// OpenStore opens the object store of a URL, or that of MOLDAU_REMOTE_URL if the URL is empty.
+func OpenStore(url string) (objectstore.Store, error) {
+	store, err := objectstore.Open(cmp.Or(url, os.Getenv("MOLDAU_REMOTE_URL")), vfs.OS)
+	if err != nil {
+		return nil, usageErrorf("the URL of the store: %w", err)
+	}
+	return store, nil
+}
+
+// AddChoiceFlags adds the flags that choose a cut of a backup.
+func AddChoiceFlags(c *cobra.Command, choice *restore.Choice) {
+	c.Flags().Func("at", "take the last cut up to this `time`: 2026-01-02T15:04:05Z, or an age such as 90m", func(text string) (err error) {
+		if age, err := time.ParseDuration(text); err == nil && age >= 0 {
+			choice.At = time.Now().Add(-age)
+			return nil
+		}
+		if choice.At, err = time.Parse(time.RFC3339, text); err != nil {
+			return errors.New("write a time with its zone, such as 2026-01-02T15:04:05Z, or an age such as 90m")
+		}
+		return nil
+	})
+	c.Flags().StringVar(&choice.Cut, "cut", "", "take the cut with this `name`, which the preview prints")
+	c.Flags().BoolVar(&choice.Loose, "loose", false, "also accept a cut in which transactions may be torn, if it is newer")
+}
+
+// RestoreTopicCommand returns `moldau restore topic`.
+func RestoreTopicCommand() *cobra.Command {
+	a := &app{}
+	var from string
+	var choice restore.Choice
+	r := new(topicRestore)
+	c := &cobra.Command{
+		Use: "topic NAME", Short: "Copy a topic from a backup into a running cluster", Args: requireArgs("NAME"),
+		Long: "Create a topic in a running cluster, and fill it with the committed records that a backup has of\n" +
+			"the topic NAME, which may be deleted. Records keep their partition, order, timestamp, key, value\n" +
+			"and headers. Their offsets begin at 0. The command only reads the store. See docs/guide/backup.md.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if r.resume && choice.Cut == "" {
+				return usageErrorf("--resume needs the --cut of the first run")
+			}
+			store, err := OpenStore(from)
+			if err != nil {
+				return err
+			}
+			r.name, r.out = cmp.Or(r.name, args[0]), cmd.OutOrStdout()
+			if r.Topic, err = restore.OpenTopic(cmd.Context(), store, choice, args[0], r.out); err != nil {
+				return err
+			}
+			return a.addErrorHint(r.run(cmd.Context(), a))
+		},
+	}
+	a.addConnectionFlags(c)
+	AddChoiceFlags(c, &choice)
+	c.Flags().StringVar(&from, "from", "", "the `URL` of the store (default $MOLDAU_REMOTE_URL)")
+	c.Flags().StringVar(&r.name, "as", "", "the `name` of the new topic (default NAME)")
+	c.Flags().BoolVar(&r.resume, "resume", false, "go on after an interruption")
+	c.Flags().BoolVar(&r.apply, "apply", false, "create and fill the topic")
+	return c
+}
+
+type topicRestore struct {
+	*restore.Topic
+	name          string
+	resume, apply bool
+	out           io.Writer
+
+	client  *kgo.Client
+	written int64
+	printed time.Time
+}
+
+// largestBatch bounds the batches of the copy. A record that was compressed may need more than its topic allowed.
+const largestBatch = 64 << 20
+
+// copySettings are the settings of the topic while it is filled. They make it accept and keep each record as it is.
+// The retention stays off afterwards, because it may be what has deleted the records.
+var copySettings = map[string]string{
+	config.RetentionMs: "-1", config.RetentionBytes: "-1", config.CleanupPolicy: "delete", config.MessageTimestampType: "CreateTime",
+	config.MaxMessageBytes: strconv.Itoa(largestBatch), config.MessageTimestampBeforeMs: strconv.FormatInt(math.MaxInt64, 10),
+	config.MessageTimestampAfterMs: strconv.FormatInt(math.MaxInt64, 10),
+}
+
+func (r *topicRestore) run(ctx context.Context, a *app) error {
+	fmt.Fprintf(r.out, "Cut %s has the topic as it was at %s: %d partitions with %d offsets.\n", r.Cut, r.Time.UTC().Format(time.RFC3339), r.Partitions, r.Offsets)
+	if !r.Whole {
+		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
+	}
+	if !r.apply {
+		fmt.Fprintf(r.out, "Nothing was changed. To create the topic %s from it, run this command again with --apply.\n", r.name)
+		return nil
+	}
+	cl, err := a.newClient(ctx, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedBytes(2*largestBatch),
+		kgo.ProducerBatchMaxBytes(largestBatch), kgo.MaxBufferedRecords(2000), kgo.RecordDeliveryTimeout(max(4*a.timeout, time.Second)))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	r.client, r.printed = cl.Raw, time.Now()
+	have, err := r.createOrResume(ctx, a.timeout)
+	if err != nil {
+		return err
+	}
+	for partition := range r.Partitions {
+		if err = r.copyPartition(ctx, partition, have[partition]); err != nil {
+			break
+		}
+	}
+	if err == nil {
+		err = r.restoreSettings(ctx, a.timeout)
+	}
+	if err != nil {
+		return fmt.Errorf("the topic %s is not complete: %w; let nobody write to it, and go on with --resume --cut %s", r.name, err, r.Cut)
+	}
+	fmt.Fprintf(r.out, "The topic %s has %d records. It keeps them until you set its retention.\n", r.name, r.written)
+	for _, name := range []string{config.RetentionMs, config.RetentionBytes} {
+		if value, ok := r.Settings[name]; ok {
+			fmt.Fprintf(r.out, "The old topic had %s=%s.\n", name, value)
+		}
+	}
+	return nil
+}
+
+// createOrResume returns how many records each partition has already.
+func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration) (map[int32]int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	admin := kadm.NewClient(r.client)
+	if !r.resume {
+		settings := map[string]*string{}
+		for name, value := range copySettings {
+			settings[name] = &value
+		}
+		brokers, err := admin.ListBrokers(ctx)
+		if err == nil {
+			_, err = admin.CreateTopic(ctx, r.Partitions, int16(min(int(r.Replicas), len(brokers))), settings, r.name)
+		}
+		if errors.Is(err, kerr.TopicAlreadyExists) {
+			return nil, fmt.Errorf("the topic %s exists, and a restore never overwrites data; choose another name with --as", r.name)
+		}
+		return nil, err
+	}
+	described, err := admin.DescribeTopicConfigs(ctx, r.name)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := admin.ListEndOffsets(ctx, r.name)
+	if err := cmp.Or(err, ends.Error()); err != nil {
+		return nil, err
+	}
+	isCopy := len(described) == 1 && slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool {
+		return c.Key == config.MaxMessageBytes && c.MaybeValue() == copySettings[c.Key]
+	})
+	if !isCopy || len(ends[r.name]) != int(r.Partitions) {
+		return nil, fmt.Errorf("the topic %s is not an unfinished restore of this topic", r.name)
+	}
+	have := map[int32]int64{}
+	ends.Each(func(o kadm.ListedOffset) { have[o.Partition] = o.Offset })
+	return have, nil
+}
+
+// copyPartition writes all records but the first ones. The n-th record must get the offset n, so that a later run can
+// tell from the end offset where to go on.
+func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have int64) error {
+	var failure atomic.Pointer[error]
+	var next int64
+	err := r.ForEachRecord(ctx, partition, func(timestampMs int64, from *batch.Record) error {
+		offset := next
+		if next++; offset < have {
+			return nil
+		}
+		if err := failure.Load(); err != nil {
+			return *err
+		}
+		record := &kgo.Record{Topic: r.name, Partition: partition, Timestamp: time.UnixMilli(timestampMs), Key: bytes.Clone(from.Key), Value: bytes.Clone(from.Value)}
+		for _, h := range from.Headers {
+			record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
+		}
+		r.client.Produce(ctx, record, func(got *kgo.Record, err error) {
+			if err == nil && got.Offset != offset {
+				err = fmt.Errorf("record %d of partition %d got the offset %d; delete the topic and begin again", offset, partition, got.Offset)
+			}
+			if err != nil {
+				failure.CompareAndSwap(nil, &err)
+			}
+		})
+		if offset%1000 == 0 && time.Since(r.printed) >= 5*time.Second {
+			r.printed = time.Now()
+			fmt.Fprintf(r.out, "  copied %d of at most %d records\n", r.written+offset, r.Offsets)
+		}
+		return ctx.Err()
+	})
+	err = cmp.Or(err, r.client.Flush(ctx))
+	if failed := failure.Load(); failed != nil {
+		return *failed
+	}
+	if r.written += next; err == nil && have > next {
+		return fmt.Errorf("partition %d has %d records, and the backup only %d", partition, have, next)
+	}
+	return err
+}
+
+// restoreSettings gives the topic its old settings, without those about retention, tiering and moves.
+func (r *topicRestore) restoreSettings(ctx context.Context, timeout time.Duration) error {
+	names := maps.Clone(copySettings)
+	maps.Copy(names, r.Settings)
+	var changes []kadm.AlterConfig
+	for name := range names {
+		switch value, ok := r.Settings[name]; {
+		case name == config.RetentionMs, name == config.RetentionBytes, strings.HasSuffix(name, ".throttled.replicas"):
+		case strings.HasPrefix(name, "remote."), strings.HasPrefix(name, "local."):
+		case ok:
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
+		default:
+			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	results, err := kadm.NewClient(r.client).AlterTopicConfigs(ctx, changes, r.name)
+	if err == nil && results[0].Err != nil {
+		err = fmt.Errorf("its settings were refused: %w %s", results[0].Err, results[0].ErrMessage)
+	}
+	return err
+}
