@@ -113,7 +113,7 @@ func (c checker) list(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(
-		c.expectList(ctx, "", "", 1, "a-1"),
+		c.expectList(ctx, "", "a0", 1, "b"),
 		c.expectList(ctx, "", "b", 2, "c=+_"),
 		c.expectList(ctx, "a", "", 0, "a-1", "a/1"),
 		c.expectList(ctx, "none/", "", 0),

@@ -10,6 +10,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -104,6 +106,12 @@ type listPage struct {
 
 // List implements [Store].
 func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
+	found, err := s.list(ctx, prefix, after, limit)
+	slices.SortFunc(found, func(a, b Object) int { return strings.Compare(a.Key, b.Key) }) // SeaweedFS sorts folder by folder.
+	return found, err
+}
+
+func (s *S3) list(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
 	query := url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}
 	if after != "" {
 		query.Set("start-after", s.prefix+after)
@@ -125,7 +133,7 @@ func (s *S3) List(ctx context.Context, prefix, after string, limit int) ([]Objec
 			if !ok || !strings.HasPrefix(key, prefix) || key <= after || strings.HasSuffix(key, "/") {
 				continue
 			}
-			if len(found) > 0 && key <= found[len(found)-1].Key {
+			if n := len(found); n > 0 && key <= found[n-1].Key && path.Dir(key) == path.Dir(found[n-1].Key) {
 				return nil, fmt.Errorf("list %s: the server does not sort keys, so it cannot be used", prefix)
 			}
 			if found = append(found, Object{Key: key, Size: c.Size, Modified: c.LastModified}); len(found) == limit {

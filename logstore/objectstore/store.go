@@ -30,7 +30,8 @@ type Store interface {
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 
 	// List returns the objects whose keys begin with prefix and are greater than after, ordered by the
-	// bytes of their keys. It returns the first limit objects, or all if limit is 0.
+	// bytes of their keys. It returns the first limit objects, or all if limit is 0. Use after and
+	// limit only for keys of one folder, because some servers walk through folders in another order.
 	List(ctx context.Context, prefix, after string, limit int) ([]Object, error)
 
 	// Delete removes an object. A missing object is no error.
