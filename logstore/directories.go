@@ -40,6 +40,10 @@ func OpenDirReader(fsys vfs.FS, dir string) (*DirReader, error) {
 	return r, nil
 }
 
+// NewUnlockedDirReader returns a reader for a directory that cannot be locked, such as a read-only mount. A node may
+// change the files meanwhile.
+func NewUnlockedDirReader(fsys vfs.FS, dir string) *DirReader { return &DirReader{fs: fsys, dir: dir} }
+
 // Close releases the directory.
 func (r *DirReader) Close() error {
 	if r.lock == nil {

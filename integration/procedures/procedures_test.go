@@ -94,6 +94,9 @@ var plays = map[string]struct {
 	"security.md: Kerberos":                 {withJava, playKerberos},
 	"security.md: A cluster":                {quick, playSecuredCluster},
 
+	"verify.md: A stopped node":    {quick, playVerifyStoppedNode},
+	"verify.md: A running cluster": {quick, playVerifyCluster},
+
 	"security.md: Replace the password between nodes": {quick, playReplaceNodePassword},
 }
 

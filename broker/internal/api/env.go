@@ -76,6 +76,9 @@ type HandlerEnv struct {
 	Telemetry *telemetry.Receiver
 	// Requests counts the error codes in responses. Nil counts nothing.
 	Requests *instrument.RequestMetrics
+
+	// ScrubMetadata starts the scrub of this node's metadata log. It may be nil.
+	ScrubMetadata func()
 }
 
 // Metadata is what this node knows about the cluster.

@@ -31,6 +31,9 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *rpc.Request,
 	}
 	if asked && scrub.Start {
 		env.Replicas.StartScrub(scrub.Topic, scrub.BytesPerSecond)
+		if scrub.Topic == "" && env.ScrubMetadata != nil {
+			env.ScrubMetadata()
+		}
 	}
 	replicas, moves := env.replicasForDescribeLogDirs(req), map[*replica.Partition]replica.MoveProgress{}
 	for _, m := range env.Replicas.Moves() {

@@ -67,6 +67,7 @@ type Plane struct {
 	log         *slog.Logger
 	fail        func(error)
 	metadataLog *logstore.Log
+	scrubWanted chan struct{}
 	// seed is a copy of the cluster metadata, taken when this node last became the quorum leader. The
 	// active controller starts from this copy.
 	seed atomic.Pointer[controller.ClusterStateSnapshot]
@@ -82,7 +83,7 @@ type Plane struct {
 func New(ctx context.Context, o Options) (*Plane, error) {
 	p := &Plane{
 		settings: o.Settings, dir: o.Dir, images: o.Images, prober: o.Prober, users: o.Users, log: o.Logger, fail: o.Fail,
-		ended: make(chan struct{}),
+		ended: make(chan struct{}), scrubWanted: make(chan struct{}, 1),
 	}
 	cfg := o.Settings.Controller
 	var err error

@@ -27,6 +27,8 @@ func (p *Plane) WriteSnapshots(ctx context.Context) {
 		select {
 		case <-tick.C:
 		case <-p.Quorum.DamageFound():
+		case <-p.scrubWanted:
+			w.scrubbed = time.Time{}
 		case <-ctx.Done():
 			return
 		}
@@ -39,6 +41,14 @@ func (p *Plane) WriteSnapshots(ctx context.Context) {
 			p.log.Info("metadata snapshots are written again")
 		}
 		failing = err != nil
+	}
+}
+
+// StartScrub makes WriteSnapshots scrub the metadata log now. It does not wait.
+func (p *Plane) StartScrub() {
+	select {
+	case p.scrubWanted <- struct{}{}:
+	default:
 	}
 }
 

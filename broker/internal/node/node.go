@@ -316,7 +316,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
-		Quotas: n.quotas, Requests: n.listeners.metrics.Requests,
+		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub,
 	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
 		env.Authorizer = n.security.Authorizer

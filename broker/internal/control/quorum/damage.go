@@ -129,7 +129,7 @@ func (n *Node) Repair(ctx context.Context, offset int64, now time.Time, records 
 			n.opts.Logger.Warn("no copy of the damaged metadata log was kept", slog.Any("err", errors.Unwrap(err)))
 		}
 	}
-	if _, err := readSnapshot(n.opts.FS, n.log.Dir(), c.id); err != nil {
+	if n.checkSnapshotFile(c.id) != nil {
 		c.lastTimestampMs = now.UnixMilli() // The last record may be damaged.
 		if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, c.encode(now.UnixMilli())); err != nil {
 			return err

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -75,7 +74,7 @@ func (n *Node) checkFiles(log kraft.LogSummary) error {
 		}
 	}
 	for _, id := range ids {
-		if _, err := readSnapshot(n.opts.FS, n.log.Dir(), id); err != nil {
+		if err := n.checkSnapshotFile(id); err != nil {
 			return err
 		}
 	}
@@ -121,22 +120,42 @@ type segmentChecker struct {
 }
 
 func (c *segmentChecker) check(fsys vfs.FS, path string) error {
-	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
+	return readFromDisk(fsys, path, func(file *io.SectionReader) error {
+		r := bufio.NewReader(file)
+		for at := int64(0); at < file.Size() && c.next < c.log.End; at += int64(c.buffer.Len()) {
+			if err := c.checkBatch(r, file.Size()-at); err != nil {
+				return fmt.Errorf("offset %d at byte %d: %w", c.next, at, err)
+			}
+		}
+		return nil
+	})
+}
+
+// readFromDisk passes a file to check. It bypasses the page cache, which would hide what the disk has done to the file.
+func readFromDisk(fsys vfs.FS, path string, check func(*io.SectionReader) error) error {
+	info, err := fsys.Stat(path)
+	if err != nil {
+		return err
+	}
+	f, err := vfs.OpenUncached(fsys, path, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }() // It was only read.
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, info.Size()), 64<<10)
-	for at := int64(0); at < info.Size() && c.next < c.log.End; at += int64(c.buffer.Len()) {
-		if err := c.checkBatch(r, info.Size()-at); err != nil {
-			return &corruptFileError{path, fmt.Errorf("offset %d at byte %d: %w", c.next, at, err)}
-		}
+	if err := check(io.NewSectionReader(f, 0, info.Size())); err != nil {
+		return &corruptFileError{path, err}
 	}
 	return nil
+}
+
+func (n *Node) checkSnapshotFile(id kraft.SnapshotID) error {
+	return readFromDisk(n.opts.FS, filepath.Join(n.log.Dir(), snapshotFileName(id)), func(file *io.SectionReader) error {
+		content, err := io.ReadAll(file)
+		if err == nil {
+			_, err = decodeSnapshot(id, content)
+		}
+		return err
+	})
 }
 
 func (c *segmentChecker) checkBatch(r *bufio.Reader, bytesLeft int64) error {

@@ -1,12 +1,13 @@
 // Package cli has the commands of moldau that work with any Kafka cluster: topics,
-// records, groups, settings, users, and finding connection problems. `moldau dump-log` reads log
-// files and needs no cluster.
+// records, groups, settings, users, and finding connection problems. `moldau dump-log` and
+// `moldau verify` read files and need no cluster.
 //
 // There is one file per command. Each command queries the cluster through package client, and
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
-// setting does not exist, 4 a cluster only looks well, 5 something stops a move from or to Apache Kafka.
+// setting does not exist, 4 a cluster or a directory only looks well, 5 something stops a move from or to Apache Kafka,
+// 6 verify has found damaged records.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
 // kafkatools.
@@ -36,6 +37,7 @@ const (
 	ExitNotThere = 3
 	ExitAtRisk   = 4
 	ExitStopped  = 5
+	ExitDamaged  = 6
 )
 
 // UsageError means that the command line is wrong.
@@ -67,8 +69,11 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*operator.NotFoundError](err); ok {
 		return ExitNotThere
 	}
-	if errors.Is(err, errOnlyLooksWell) || errors.Is(err, errDiffers) {
+	if errors.Is(err, errOnlyLooksWell) || errors.Is(err, errDiffers) || errors.Is(err, errFaulty) {
 		return ExitAtRisk
+	}
+	if errors.Is(err, errDamaged) {
+		return ExitDamaged
 	}
 	if errors.Is(err, errMoveStopped) {
 		return ExitStopped
@@ -95,7 +100,7 @@ func Commands() []*cobra.Command {
 	for _, c := range cmds {
 		a.addConnectionFlags(c)
 	}
-	return append(cmds, schemasCommand(), listSettingsCommand(a), dumpLogCommand(), testAPICommand())
+	return append(cmds, schemasCommand(), listSettingsCommand(a), dumpLogCommand(), verifyCommand(), testAPICommand())
 }
 
 // addConnectionFlags adds the flags that say how c and its subcommands reach a cluster.
@@ -111,6 +116,13 @@ func (a *app) addConnectionFlags(c *cobra.Command) {
 func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().StringVar(&a.format, "format", "table", "`table` or json")
 	return c
+}
+
+func (a *app) checkFormat() error {
+	if a.format != "" && a.format != "table" && a.format != "json" {
+		return usageErrorf("--format %s: use table or json", a.format)
+	}
+	return nil
 }
 
 // newClient returns a client for the cluster. If TLS or SASL is configured, newClient also tries to
@@ -144,8 +156,8 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*client.Client, e
 // runWithClient creates a cluster client and calls f with it. The context passed to f expires after
 // the command's timeout.
 func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *client.Client) error) error {
-	if a.format != "" && a.format != "table" && a.format != "json" {
-		return usageErrorf("--format %s: use table or json", a.format)
+	if err := a.checkFormat(); err != nil {
+		return err
 	}
 	cl, err := a.newClient(cmd.Context())
 	if err != nil {

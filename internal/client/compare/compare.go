@@ -1,0 +1,247 @@
+// Package compare compares the replicas of partitions with each other. It sends only the requests of a consumer,
+// which may read from followers (KIP-392), so it works on any Kafka cluster.
+//
+// read.go reads the replicas of a partition side by side. compare.go decides which differences count.
+package compare
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Finding is a difference between the replicas of a partition, or a part of one that was not compared.
+type Finding struct {
+	Topic     string
+	Partition int32
+	Brokers   []int32 // The replicas that Text is about.
+	From, To  int64   // The offsets [From, To).
+	Text      string
+	Unchecked bool // The records could not be read. They may be the same.
+}
+
+const (
+	maxFindings    = 100 // For each partition.
+	maxRecordBytes = 128 << 20
+
+	textChecksum = "the checksum is wrong"
+	textDiffers  = "the records differ from those of the other replicas"
+	textLacks    = "the records are missing, but other replicas have them"
+	textLacksKey = "the newest value of a key is missing, or its deletion is missing on the other replicas"
+)
+
+// version is what one replica has at an offset. The batch is nil if it has none that begins there.
+type version struct {
+	broker int32
+	batch  batch.Batch
+}
+
+// comparison compares the replicas of one partition, batch by batch. It does no I/O.
+//
+// Compaction runs on each replica at its own time. So a compacted replica may lack a record if a later one has the same
+// key, if its transaction was aborted, or if it is a tombstone or a marker. Only the end of the log shows that.
+type comparison struct {
+	compacted bool
+	findings  []Finding
+	// lacking has, by the hash of the key, the records that some replicas lack and that nothing has replaced so far.
+	lacking map[keyHash]Finding
+	// undecided has, by producer id, the keys in lacking whose transaction has not ended so far.
+	undecided map[int64][]keyAt
+}
+
+type keyHash [16]byte
+
+type keyAt struct {
+	key    keyHash
+	offset int64
+}
+
+func newComparison(compacted bool) *comparison {
+	return &comparison{compacted: compacted, lacking: map[keyHash]Finding{}, undecided: map[int64][]keyAt{}}
+}
+
+// report adds a finding, or lengthens one that it continues.
+func (c *comparison) report(f Finding) {
+	for i, old := range c.findings {
+		if old.Text == f.Text && slices.Equal(old.Brokers, f.Brokers) && (old.To == f.From || len(c.findings) >= maxFindings) {
+			c.findings[i].To = max(old.To, f.To)
+			return
+		}
+	}
+	c.findings = append(c.findings, f)
+}
+
+// compare takes the versions of the replicas whose logs include an offset. At least one must have a batch.
+func (c *comparison) compare(versions []version) {
+	var intact []version
+	var without []int32
+	for _, v := range versions {
+		switch {
+		case v.batch == nil:
+			without = append(without, v.broker)
+		case v.batch.CheckCRC() != nil:
+			c.report(Finding{Brokers: []int32{v.broker}, From: v.batch.BaseOffset(), To: v.batch.BaseOffset() + 1, Text: textChecksum})
+		default:
+			intact = append(intact, v)
+		}
+	}
+	if len(intact) == 0 {
+		return
+	}
+	first := intact[0].batch
+	odd := minority(intact, func(a, b version) bool { return bytes.Equal(a.batch, b.batch) })
+	if c.compacted {
+		if len(odd) > 0 {
+			odd = minority(intact, func(a, b version) bool { return haveSameOrigin(a.batch, b.batch) })
+		}
+		if len(odd) == 0 {
+			c.compareRecords(intact, without)
+		}
+	} else if len(without) > 0 {
+		c.report(Finding{Brokers: without, From: first.BaseOffset(), To: first.NextOffset(), Text: textLacks})
+	}
+	if len(odd) > 0 {
+		c.report(Finding{Brokers: odd, From: first.BaseOffset(), To: first.NextOffset(), Text: textDiffers})
+	}
+}
+
+// minority returns the brokers whose version is not that of more than half. If there is no such version, that is all.
+func minority[V interface{ brokerID() int32 }](versions []V, same func(a, b V) bool) (brokers []int32) {
+	for _, v := range versions {
+		votes := 0
+		for _, o := range versions {
+			if o.brokerID() == v.brokerID() || same(v, o) {
+				votes++
+			}
+		}
+		if 2*votes <= len(versions) {
+			brokers = append(brokers, v.brokerID())
+		}
+	}
+	return brokers
+}
+
+func (v version) brokerID() int32 { return v.broker }
+
+// haveSameOrigin compares the fields of a batch that compaction keeps.
+func haveSameOrigin(a, b batch.Batch) bool {
+	return a.LastOffset() == b.LastOffset() && a.LeaderEpoch() == b.LeaderEpoch() && a.ProducerID() == b.ProducerID() &&
+		a.ProducerEpoch() == b.ProducerEpoch() && a.BaseSequence() == b.BaseSequence() &&
+		a.IsTransactional() == b.IsTransactional() && a.IsControl() == b.IsControl()
+}
+
+// record is what one replica has of a record.
+type record struct {
+	broker       int32
+	key, content keyHash
+	mayVanish    bool // It is a tombstone or a marker, or has no key.
+	isCommit     bool
+}
+
+func (r record) brokerID() int32 { return r.broker }
+
+// compareRecords compares batches of a compacted log that have the same origin.
+func (c *comparison) compareRecords(versions []version, without []int32) {
+	b := versions[0].batch
+	allEqual := len(without) == 0 && !slices.ContainsFunc(versions, func(v version) bool { return !bytes.Equal(v.batch, b) })
+	if allEqual && len(c.lacking) == 0 {
+		return
+	}
+	if allEqual {
+		versions = versions[:1]
+	}
+	byOffset, isCommit := c.readRecords(versions), false
+	for _, offset := range slices.Sorted(maps.Keys(byOffset)) {
+		copies := byOffset[offset]
+		r := copies[0]
+		if odd := minority(copies, func(a, b record) bool { return a.content == b.content }); len(odd) > 0 {
+			c.report(Finding{Brokers: odd, From: offset, To: offset + 1, Text: textDiffers})
+		}
+		if isCommit = r.isCommit; b.IsControl() {
+			continue
+		}
+		delete(c.lacking, r.key)
+		lack := slices.Clone(without)
+		for _, v := range versions {
+			if !slices.ContainsFunc(copies, func(r record) bool { return r.broker == v.broker }) {
+				lack = append(lack, v.broker)
+			}
+		}
+		if len(lack) > 0 && !r.mayVanish {
+			c.lacking[r.key] = Finding{Brokers: lack, From: offset, To: offset + 1, Text: textLacksKey}
+			if b.IsTransactional() {
+				c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
+			}
+		}
+	}
+	if b.IsControl() {
+		c.endTransaction(b.ProducerID(), isCommit)
+	}
+}
+
+func (c *comparison) readRecords(versions []version) map[int64][]record {
+	byOffset := map[int64][]record{}
+	for _, v := range versions {
+		it := v.batch.Records(maxRecordBytes)
+		for it.Next() {
+			r := it.Record()
+			kind, _ := batch.ParseControlType(r.Key)
+			parts := [][]byte{binary.BigEndian.AppendUint64(nil, uint64(it.Timestamp())), r.Key, r.Value}
+			for _, h := range r.Headers {
+				parts = append(parts, h.Key, h.Value)
+			}
+			byOffset[it.Offset()] = append(byOffset[it.Offset()], record{
+				broker: v.broker, key: hashOf(r.Key), content: hashOf(parts...),
+				mayVanish: r.Key == nil || r.Value == nil, isCommit: v.batch.IsControl() && kind == batch.ControlCommit,
+			})
+		}
+		if err := it.Err(); err != nil {
+			c.report(Finding{Brokers: []int32{v.broker}, From: v.batch.BaseOffset(), To: v.batch.NextOffset(), Text: err.Error(), Unchecked: true})
+		}
+		it.Close()
+	}
+	return byOffset
+}
+
+func hashOf(parts ...[]byte) keyHash {
+	h := sha256.New()
+	for _, p := range parts {
+		size := uint64(len(p)) + 1
+		if p == nil {
+			size = 0
+		}
+		h.Write(binary.AppendUvarint(nil, size))
+		h.Write(p)
+	}
+	return keyHash(h.Sum(nil))
+}
+
+// endTransaction forgets the lacking records of a transaction, unless it is known to be committed.
+func (c *comparison) endTransaction(producer int64, committed bool) {
+	for _, k := range c.undecided[producer] {
+		if f, ok := c.lacking[k.key]; ok && !committed && f.From == k.offset {
+			delete(c.lacking, k.key)
+		}
+	}
+	delete(c.undecided, producer)
+}
+
+// finish returns the findings. Lacking records from the offset end on do not count, because their successors were not read.
+func (c *comparison) finish(end int64) []Finding {
+	for producer := range c.undecided {
+		c.endTransaction(producer, false)
+	}
+	byOffset := func(a, b Finding) int { return cmp.Compare(a.From, b.From) }
+	for _, f := range slices.SortedFunc(maps.Values(c.lacking), byOffset) {
+		if f.From < end {
+			c.report(f)
+		}
+	}
+	slices.SortStableFunc(c.findings, byOffset)
+	return c.findings
+}

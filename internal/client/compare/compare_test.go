@@ -1,0 +1,75 @@
+package compare
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// build makes a batch from "key=value", "key" for a tombstone, "txn:key=value", "commit" or "abort". "" is no batch,
+// and a leading "!" breaks the checksum.
+func build(offset int64, text string) batch.Batch {
+	text, broken := strings.CutPrefix(text, "!")
+	text, inTxn := strings.CutPrefix(text, "txn:")
+	if text == "" {
+		return nil
+	}
+	h := batch.DefaultHeaderFields(offset, 1)
+	before, after, hasValue := strings.Cut(text, "=")
+	key, value := []byte(before), []byte(after)
+	if kind, isMarker := map[string]int16{"abort": batch.ControlAbort, "commit": batch.ControlCommit}[text]; isMarker {
+		h.Control, inTxn, key = true, true, batch.EncodeControlKey(kind)
+	} else if !hasValue {
+		value = nil
+	}
+	if inTxn {
+		h.Transactional, h.ProducerID = true, 7
+	}
+	b := batch.NewBuilder(h)
+	b.Append(1, key, value)
+	built := b.Build()
+	if broken {
+		built[len(built)-2] ^= 1
+	}
+	return built
+}
+
+func TestComparison(t *testing.T) {
+	for name, tc := range map[string]struct {
+		compacted bool
+		logs      [3]string // The batches of each replica, separated by commas.
+		want      string    // Brokers, offsets and the first words of each finding.
+	}{
+		"equal":                    {false, [3]string{"a=1,b=2", "a=1,b=2", "a=1,b=2"}, ""},
+		"one differs":              {false, [3]string{"a=1,b=2", "a=1,b=3", "a=1,b=2"}, "[2] 1-2 " + textDiffers},
+		"all differ":               {false, [3]string{"a=1", "a=2", "a=3"}, "[1 2 3] 0-1 " + textDiffers},
+		"one lacks a range":        {false, [3]string{"a=1,a=2,a=3", ",,a=3", "a=1,a=2,a=3"}, "[2] 0-2 " + textLacks},
+		"a wrong checksum":         {false, [3]string{"!a=1", "a=1", "a=1"}, "[1] 0-1 " + textChecksum},
+		"an old value is removed":  {true, [3]string{"a=1,a=2", ",a=2", "a=1,a=2"}, ""},
+		"a deleted key is removed": {true, [3]string{"a=1,a", ",a", ","}, ""},
+		"an aborted one is":        {true, [3]string{"txn:a=1,abort", ",abort", ","}, ""},
+		"a committed one is lost":  {true, [3]string{"txn:a=1,commit", ",commit", "txn:a=1,commit"}, "[2] 0-1 " + textLacksKey},
+		"the newest value is lost": {true, [3]string{"a=1,a=2,b=1", "a=1,,b=1", ",a=2,b=1"}, "[2] 1-2 " + textLacksKey},
+		"a deleted key lives on":   {true, [3]string{"a=1,,b=1", ",,b=1", ",,b=1"}, "[2 3] 0-1 " + textLacksKey},
+		"a compacted value":        {true, [3]string{"a=1", "a=1", "a=2"}, "[3] 0-1 " + textDiffers},
+	} {
+		c := newComparison(tc.compacted)
+		end := int64(strings.Count(tc.logs[0], ",") + 1)
+		for offset := range end {
+			var versions []version
+			for i, log := range tc.logs {
+				versions = append(versions, version{int32(i + 1), build(offset, strings.Split(log, ",")[offset])})
+			}
+			c.compare(versions)
+		}
+		got := ""
+		for _, f := range c.finish(end) {
+			got += fmt.Sprintf("%v %d-%d %s", f.Brokers, f.From, f.To, f.Text)
+		}
+		if got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}

@@ -1,0 +1,308 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+const (
+	parallel   = 4 // How many partitions are read at a time.
+	fetchBytes = 1 << 20
+	// A follower learns of a commit with its next fetch, so it gets some time before it counts as behind.
+	retryPause, retries = 250 * time.Millisecond, 20
+	anyReplica          = -2 // The replica id with which a follower answers ListOffsets.
+)
+
+// ErrNoTopic means that a named topic does not exist.
+var ErrNoTopic = errors.New("no such topic")
+
+// Partition is a partition to compare.
+type Partition struct {
+	kadm.PartitionDetail
+
+	topicID   [16]byte
+	compacted bool
+	sizeBytes int64 // Of all replicas; 0 if unknown.
+}
+
+// ListPartitions returns the partitions of the topics, or of all, that have more than one replica.
+func ListPartitions(ctx context.Context, cl *client.Client, topics ...string) (list []Partition, err error) {
+	details, err := cl.ListTopicsWithInternal(ctx, topics...)
+	if err != nil {
+		return nil, err
+	}
+	if err = details.Error(); errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return nil, ErrNoTopic
+	}
+	if err != nil {
+		return nil, err
+	}
+	var resources []client.Resource
+	for _, name := range details.Names() {
+		resources = append(resources, client.TopicResource(name))
+	}
+	settings, err := cl.ReadSettings(ctx, client.AnyBroker, resources, "cleanup.policy")
+	if err != nil {
+		return nil, err
+	}
+	sizes := map[client.TopicPartition]int64{}
+	dirs, _ := cl.DescribeAllLogDirs(ctx, details.TopicsSet()) // Only the progress needs them.
+	dirs.Each(func(d kadm.DescribedLogDir) {
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}] += p.Size
+		})
+	})
+	for _, t := range details.Sorted() {
+		compacted := strings.Contains(settings[client.TopicResource(t.Topic)]["cleanup.policy"].Value, "compact")
+		for _, p := range t.Partitions.Sorted() {
+			if len(p.Replicas) > 1 {
+				list = append(list, Partition{p, t.ID, compacted, sizes[client.TopicPartition{Topic: p.Topic, Partition: p.Partition}]})
+			}
+		}
+	}
+	return list, nil
+}
+
+// Progress says how much Replicas has read. Bytes is an estimate.
+type Progress struct {
+	DonePartitions   int
+	Bytes, DoneBytes int64
+}
+
+// Replicas compares the replicas of each partition, up to its high watermark. It does not call progress concurrently.
+// The error is that of ctx.
+func Replicas(ctx context.Context, cl *client.Client, partitions []Partition, progress func(Progress)) ([]Finding, error) {
+	var mu sync.Mutex
+	var total Progress
+	advance := func(partitions int, bytes, estimate int64) {
+		mu.Lock()
+		defer mu.Unlock()
+		total = Progress{total.DonePartitions + partitions, total.Bytes + estimate, total.DoneBytes + bytes}
+		progress(total)
+	}
+	for _, p := range partitions {
+		total.Bytes += p.sizeBytes
+	}
+	var running sync.WaitGroup
+	var silent sync.Map
+	found, slots := make([][]Finding, len(partitions)), make(chan struct{}, parallel)
+	for i, p := range partitions {
+		if slots <- struct{}{}; ctx.Err() != nil {
+			break
+		}
+		running.Go(func() {
+			defer func() { <-slots }()
+			var read int64
+			r := reader{cl: cl, Partition: p, silent: &silent, onRead: func(bytes int) { read += int64(bytes); advance(0, int64(bytes), 0) }}
+			found[i] = r.compare(ctx)
+			advance(1, 0, read-p.sizeBytes)
+		})
+	}
+	running.Wait()
+	return slices.Concat(found...), ctx.Err()
+}
+
+// reader reads the replicas of one partition.
+type reader struct {
+	Partition
+
+	cl     *client.Client
+	silent *sync.Map // The brokers that have not answered, with the error. Each partition would wait for them again.
+	onRead func(bytes int)
+}
+
+// cursor is the position in one replica.
+type cursor struct {
+	broker int32
+	next   int64         // The offsets below are read, or the replica begins after them.
+	start  int64         // The start of the replica's log.
+	ready  []batch.Batch // Fetched, and not yet compared.
+	failed bool
+}
+
+func (r *reader) compare(ctx context.Context) []Finding {
+	c := newComparison(r.compacted)
+	var cursors []*cursor
+	end, err := r.highWatermark(ctx)
+	if err != nil {
+		c.report(Finding{Brokers: r.Replicas, Text: "the end of the partition is unknown: " + err.Error(), Unchecked: true})
+	}
+	for _, id := range r.Replicas {
+		cursors = append(cursors, &cursor{broker: id, start: -1})
+	}
+	r.compareUpTo(ctx, c, cursors, end)
+	if len(c.lacking) > 0 { // Compaction may have removed these records for others that came meanwhile.
+		later, _ := r.highWatermark(ctx)
+		r.compareUpTo(ctx, c, cursors, later)
+	}
+	findings := c.finish(end)
+	for i := range findings {
+		findings[i].Topic, findings[i].Partition = r.Topic, r.PartitionDetail.Partition
+	}
+	return findings
+}
+
+func (r *reader) highWatermark(ctx context.Context) (int64, error) {
+	resp, err := client.SendRequest[*kmsg.ListOffsetsResponse](ctx, r.cl, r.listOffsets(-1, -1))
+	if err != nil {
+		return 0, err
+	}
+	return listedOffset(resp)
+}
+
+func (r *reader) compareUpTo(ctx context.Context, c *comparison, cursors []*cursor, end int64) {
+	for ctx.Err() == nil {
+		at := int64(math.MaxInt64)
+		for _, cur := range cursors {
+			if err := r.fill(ctx, cur, end); err != nil {
+				cur.failed = true
+				c.report(Finding{Brokers: []int32{cur.broker}, From: cur.next, To: end, Text: err.Error(), Unchecked: !errors.Is(err, errGarbled)})
+			}
+			if len(cur.ready) > 0 {
+				at = min(at, cur.ready[0].BaseOffset())
+			}
+		}
+		if at >= end {
+			return
+		}
+		var versions []version
+		for _, cur := range cursors {
+			switch {
+			case len(cur.ready) > 0 && cur.ready[0].BaseOffset() == at:
+				versions, cur.ready = append(versions, version{cur.broker, cur.ready[0]}), cur.ready[1:]
+			case !cur.failed && at >= cur.start:
+				versions = append(versions, version{cur.broker, nil})
+			}
+		}
+		c.compare(versions)
+	}
+}
+
+var (
+	errBehind  = errors.New("the replica is behind")
+	errGarbled = errors.New("the replica has bytes that are no records")
+)
+
+// fill fetches until the cursor has a batch, or has reached the offset end.
+func (r *reader) fill(ctx context.Context, cur *cursor, end int64) error {
+	for tries := 0; len(cur.ready) == 0 && cur.next < end && !cur.failed; {
+		err := r.fetch(ctx, cur, end)
+		if errors.Is(err, kerr.OffsetOutOfRange) { // Retention may have overtaken the cursor.
+			cur.start, err = -1, errBehind
+		}
+		if err == nil {
+			continue
+		}
+		passing := kerr.IsRetriable(err) && !errors.Is(err, errGarbled) || errors.Is(err, errBehind)
+		if tries++; !passing || tries > retries || tries > 1 && !slices.Contains(r.ISR, cur.broker) {
+			return err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
+	if cur.start < 0 {
+		resp, err := r.ask(ctx, cur.broker, r.listOffsets(anyReplica, -2))
+		if err != nil {
+			return err
+		}
+		start, err := listedOffset(resp.(*kmsg.ListOffsetsResponse))
+		if err == nil {
+			cur.start, cur.next = start, max(cur.next, start)
+		}
+		return err
+	}
+	req, asked := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = r.PartitionDetail.Partition, cur.next, fetchBytes
+	req.MaxBytes, req.Topics = fetchBytes, []kmsg.FetchRequestTopic{{Topic: r.Topic, TopicID: r.topicID, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
+	answer, err := r.ask(ctx, cur.broker, req)
+	if err != nil {
+		return err
+	}
+	resp := answer.(*kmsg.FetchResponse)
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has held the records back.
+		return errors.Join(errBehind, kerr.ErrorForCode(resp.ErrorCode))
+	}
+	p := &resp.Topics[0].Partitions[0]
+	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	case errors.Is(err, kerr.CorruptMessage):
+		return errGarbled
+	case err != nil:
+		return err
+	case len(p.RecordBatches) > 0:
+		r.onRead(len(p.RecordBatches))
+		return cur.add(p.RecordBatches)
+	case p.HighWatermark < end:
+		return errBehind
+	}
+	cur.next = end // The replica has no batch up to there.
+	return nil
+}
+
+// add takes the whole batches of a response.
+func (cur *cursor) add(records []byte) error {
+	for len(records) > 0 {
+		b, rest, err := batch.ParseFirstBatch(records)
+		if err != nil || b.NextOffset() <= cur.next {
+			if len(cur.ready) > 0 { // The next fetch begins here. A broker may also cut the last batch short.
+				return nil
+			}
+			return errGarbled
+		}
+		cur.ready, records = append(cur.ready, b), rest
+		if cur.next = b.NextOffset(); b.CheckCRC() != nil { // The number of its records may be wrong, too.
+			if following, _, err := batch.ParseFirstBatch(rest); err == nil && following.BaseOffset() > b.BaseOffset() {
+				cur.next = following.BaseOffset()
+			}
+		}
+	}
+	return nil
+}
+
+func (r *reader) ask(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
+	if err, ok := r.silent.Load(broker); ok {
+		return nil, err.(error)
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.cl.Timeout)
+	defer cancel()
+	resp, err := r.cl.Raw.Broker(int(broker)).RetriableRequest(ctx, req)
+	if err != nil {
+		err = fmt.Errorf("the broker does not answer: %w", err)
+		r.silent.Store(broker, err)
+	}
+	return resp, err
+}
+
+func (r *reader) listOffsets(replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
+	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition, p.Timestamp = r.PartitionDetail.Partition, timestamp
+	req.ReplicaID, req.Topics = replica, []kmsg.ListOffsetsRequestTopic{{Topic: r.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	return req
+}
+
+func listedOffset(resp *kmsg.ListOffsetsResponse) (int64, error) {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, errors.New("the response has no offset")
+	}
+	p := resp.Topics[0].Partitions[0]
+	return max(p.Offset, 0), kerr.ErrorForCode(p.ErrorCode)
+}

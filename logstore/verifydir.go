@@ -1,0 +1,262 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Severity says what a Finding means for the records.
+type Severity string
+
+// The severities, from the worst to the mildest.
+const (
+	Damaged   Severity = "damaged"   // Records cannot be read, or are missing.
+	Unchecked Severity = "unchecked" // A file could not be checked.
+	Faulty    Severity = "faulty"    // The records are intact, but a file that describes them is wrong.
+	Note      Severity = "note"      // Nothing is wrong. For example, a crash has left something that a start removes.
+)
+
+// Finding is a result of the check of a data directory.
+type Finding struct {
+	Severity Severity
+	Path     string
+	// From and To are the offsets that may be lost: [From, To). Both are 0 if they are unknown or there are none. To
+	// is math.MaxInt64 if only the end is unknown.
+	From, To int64
+	Text     string
+}
+
+// DirVerifier checks the partitions in the data directory of a stopped node, and changes no file. Apache Kafka may
+// have written them. One goroutine at a time may use it.
+type DirVerifier struct {
+	Findings []Finding
+
+	reader   *DirReader
+	clean    bool
+	points   map[partitionKey]checkpointOffsets
+	manifest map[partitionKey]shutdownManifestEntry
+}
+
+// NewDirVerifier reads the checkpoints of a directory.
+func NewDirVerifier(r *DirReader) *DirVerifier {
+	v := &DirVerifier{reader: r, clean: r.WasCleanShutdown(), points: map[partitionKey]checkpointOffsets{}}
+	for i, name := range []string{checkpoint.LogStarts, checkpoint.RecoveryPoints, checkpoint.HighWatermarks, checkpoint.Cleaned} {
+		path := filepath.Join(r.dir, name)
+		list, err := checkpoint.ReadOffsets(r.fs, path)
+		v.addError(path, err)
+		for _, o := range list {
+			key := partitionKey{o.Topic, o.Partition}
+			p := v.points[key]
+			*[]*int64{&p.start, &p.flushed, &p.hw, &p.cleaned}[i] = o.Offset
+			v.points[key] = p
+		}
+	}
+	// Apache Kafka leaves the manifest of an earlier run where it is.
+	manifest, err1 := r.fs.Stat(filepath.Join(r.dir, manifestName))
+	stop, err2 := r.fs.Stat(filepath.Join(r.dir, checkpoint.CleanShutdown))
+	if err1 == nil && err2 == nil && stop.ModTime().Sub(manifest.ModTime()).Abs() < 2*time.Second {
+		content, _ := vfs.ReadFile(r.fs, filepath.Join(r.dir, manifestName)) // Without it, less is known.
+		v.manifest, _ = decodeShutdownManifest(content)
+	}
+	return v
+}
+
+func (v *DirVerifier) add(severity Severity, path, format string, args ...any) {
+	v.Findings = append(v.Findings, Finding{Severity: severity, Path: path, Text: fmt.Sprintf(format, args...)})
+}
+
+// addError adds the error of reading a file that has no records, if there is one.
+func (v *DirVerifier) addError(path string, err error) {
+	if _, system := errors.AsType[*fs.PathError](err); system && !errors.Is(err, fs.ErrNotExist) {
+		v.add(Unchecked, path, "%v", err)
+	} else if err != nil {
+		v.add(Faulty, path, "%v", err)
+	}
+}
+
+func (v *DirVerifier) addLoss(path string, from, to int64, text string) {
+	v.Findings = append(v.Findings, Finding{Damaged, path, from, to, text})
+}
+
+// VerifyNoneMissing reports the partitions that had records at a clean stop, and for which exists is false.
+func (v *DirVerifier) VerifyNoneMissing(exists func(PartitionDir) bool) {
+	for _, o := range sortedCheckpointEntries(v.expectedEnds()) {
+		if start := v.points[partitionKey{o.Topic, o.Partition}].start; o.Offset > start && !exists(PartitionDir{o.Topic, o.Partition}) {
+			v.addLoss(filepath.Join(v.reader.dir, partitionDirName(o.Topic, o.Partition)), start, o.Offset, "the directory is missing")
+		}
+	}
+}
+
+func (v *DirVerifier) expectedEnds() map[partitionKey]int64 {
+	ends := map[partitionKey]int64{}
+	for key, p := range v.points {
+		if v.clean && key.topic != metadataTopic { // After a crash, the checkpoints may list deleted partitions.
+			ends[key] = p.flushed
+		}
+	}
+	return ends
+}
+
+// SizeBytes returns the size of a partition's segments.
+func (v *DirVerifier) SizeBytes(d FoundDir) (size int64) {
+	files, _, _ := listFiles(v.reader.fs, filepath.Join(v.reader.dir, d.Name)) // Verify reports an error.
+	for name, f := range files {
+		if filepath.Ext(name) == segment.LogSuffix {
+			size += f.sizeBytes
+		}
+	}
+	return size
+}
+
+// Verify checks all files of a partition. compacted says that its topic is known to be compacted. progress is told of
+// the bytes of each intact batch, and its error ends the check and is returned.
+func (v *DirVerifier) Verify(d FoundDir, compacted bool, progress func(bytes int) error) error {
+	key := partitionKey{d.Topic, d.Partition}
+	p := partitionVerifier{DirVerifier: v, dir: filepath.Join(v.reader.dir, d.Name), points: v.points[key], progress: progress}
+	files, _, err := listFiles(v.reader.fs, p.dir)
+	if err != nil {
+		v.add(Unchecked, p.dir, "%v", err)
+		return nil
+	}
+	p.found.addFiles(files)
+	p.compacted, p.end = compacted || p.points.cleaned > 0, p.points.start
+	p.verifySmallFiles()
+	for i := range p.found.bases {
+		if err := p.verifySegment(i); err != nil {
+			return err
+		}
+	}
+	p.verifyNothingMissing(v.manifest[key])
+	return nil
+}
+
+// partitionVerifier is the state of DirVerifier.Verify.
+type partitionVerifier struct {
+	*DirVerifier
+
+	dir       string
+	found     logDirListing
+	points    checkpointOffsets
+	progress  func(bytes int) error
+	compacted bool
+	epochs    checkpoint.LeaderEpochList // Nil once they are known to be wrong.
+	end       int64                      // Of the segments so far; math.MaxInt64 if a finding covers the end.
+	gaps      []Finding                  // Between segments. They are damage unless the log is compacted.
+}
+
+func (p *partitionVerifier) path(name string) string { return filepath.Join(p.dir, name) }
+
+// isSynced reports whether a crash cannot have harmed what belongs to the records before an offset.
+func (p *partitionVerifier) isSynced(end int64) bool { return p.clean || end <= p.points.flushed }
+
+func (p *partitionVerifier) verifySmallFiles() {
+	fsys := p.reader.fs
+	var err error
+	p.epochs, err = checkpoint.ReadLeaderEpochs(fsys, p.path(checkpoint.LeaderEpochs))
+	if !p.isSynced(1) {
+		return
+	}
+	p.addError(p.path(checkpoint.LeaderEpochs), err)
+	if _, err := checkpoint.ReadTopicID(fsys, p.path(checkpoint.PartitionMetadata)); !errors.Is(err, fs.ErrNotExist) { // Kafka before 2.8 has none.
+		p.addError(p.path(checkpoint.PartitionMetadata), err)
+	}
+	for _, offset := range p.found.snapshots {
+		if path := p.path(segment.FileName(offset, segment.SnapshotSuffix)); p.isSynced(offset + 1) {
+			content, err := vfs.ReadFile(fsys, path)
+			if err == nil {
+				_, err = producer.DecodeSnapshot(content)
+			}
+			p.addError(path, err)
+		}
+	}
+}
+
+func (p *partitionVerifier) verifySegment(i int) (stopped error) {
+	base, next := p.found.bases[i], int64(-1)
+	if i+1 < len(p.found.bases) {
+		next = p.found.bases[i+1]
+	}
+	path := p.path(segment.FileName(base, segment.LogSuffix))
+	if i > 0 && p.end < base && base > p.points.start && p.isSynced(p.end+1) {
+		p.gaps = append(p.gaps, Finding{Damaged, path, max(p.end, p.points.start), base, "the records before this file are missing"})
+	}
+	report, err := InspectSegment(p.reader.fs, p.dir, base, next, p.compacted, func(b batch.Batch, _ int64) error {
+		p.verifyBatch(b)
+		stopped = p.progress(len(b))
+		return stopped
+	})
+	if p.end = report.End; err != nil {
+		p.add(Unchecked, path, "%v", err)
+		p.end = math.MaxInt64
+	}
+	for _, h := range report.Holes {
+		p.addHole(path, h)
+	}
+	if p.clean || next >= 0 && p.isSynced(next) { // Otherwise a start writes the indexes again.
+		for _, fault := range report.Faults {
+			p.add(Faulty, path, "%v", fault)
+		}
+	}
+	return stopped
+}
+
+func (p *partitionVerifier) verifyBatch(b batch.Batch) {
+	p.compacted = p.compacted || b.RecordCount() <= b.LastOffsetDelta()
+	if b.LeaderEpoch() < 0 || len(p.epochs) == 0 || b.BaseOffset() < p.epochs[0].Start || !p.isSynced(b.NextOffset()) {
+		return
+	}
+	if listed := p.epochs.EpochForOffset(b.BaseOffset()); listed != b.LeaderEpoch() {
+		p.add(Faulty, p.path(checkpoint.LeaderEpochs), "it has the leader epoch %d for offset %d, the batch has %d", listed, b.BaseOffset(), b.LeaderEpoch())
+		p.epochs = nil
+	}
+}
+
+func (p *partitionVerifier) addHole(path string, h Hole) {
+	text := fmt.Sprintf("%d bytes at position %d: %s", h.SizeBytes, h.Position, h.Reason)
+	isTail := h.To == math.MaxInt64
+	switch {
+	case isTail && !p.isSynced(h.From+1) && h.From >= p.points.hw:
+		p.add(Note, path, "%s; a crash leaves such an end, and a start removes it", text)
+	case h.To <= max(h.From, p.points.start), isTail && p.clean && h.From == p.points.flushed && h.From > 0:
+		p.add(Faulty, path, "%s; no record is lost", text)
+	default:
+		p.addLoss(path, h.From, h.To, text)
+		p.end = max(p.end, h.To)
+	}
+}
+
+// verifyNothingMissing looks for records whose files are gone or end too early.
+func (p *partitionVerifier) verifyNothingMissing(was shutdownManifestEntry) {
+	before := len(p.Findings)
+	if !p.compacted {
+		p.Findings = append(p.Findings, p.gaps...)
+	}
+	expected := p.points.flushed
+	if p.clean {
+		expected = max(expected, p.points.hw)
+	}
+	if p.end < expected {
+		p.addLoss(p.dir, p.end, expected, "the end of the log is missing")
+	}
+	// A copy of the directory has new times, so they cannot tell an old manifest from a new one.
+	if len(p.Findings) > before || was.end != p.points.flushed || !slices.Equal(was.epochs, p.epochs) {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(was.files)) {
+		if now, ok := p.found.files[name]; filepath.Ext(name) == segment.LogSuffix && (!ok || now.sizeBytes < was.files[name].sizeBytes) {
+			p.addLoss(p.path(name), 0, 0, fmt.Sprintf("the file is missing or shorter: it had %d bytes when the node stopped", was.files[name].sizeBytes))
+		}
+	}
+}
