@@ -34,7 +34,7 @@ func (s *shell) useDisks(names ...string) {
 
 // onTwoDisks starts three nodes with the settings of the page, and calls work under load.
 func (p *player) onTwoDisks(work func()) {
-	block, f := p.follow("disks.md: Several disks, and full ones").step("log.dirs="), p.pageFile()
+	block, f := p.follow("disks.md: Disks: several, full and rotting ones").step("log.dirs="), p.pageFile()
 	p.configure(f, f, f)
 	for i, n := range p.Nodes {
 		own := strings.NewReplacer("/disks/", filepath.Dir(filepath.Dir(p.disk(i, "a")))+"/", "/var/lib/moldau", n.DataDir)

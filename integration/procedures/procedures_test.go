@@ -70,12 +70,12 @@ var plays = map[string]struct {
 	"data-centres.md: Three zones": {quick, playThreeZones},
 	"data-centres.md: Two sites":   {withJava, playTwoSites},
 
-	"disks.md: Several disks, and full ones": {quick, playSeveralDisks},
-	"disks.md: add a disk, or replace one":   {long, playAddAndReplaceDisk},
-	"disks.md: give up a failed disk":        {long, playGiveUpDisk},
-	"disks.md: remove a working disk":        {long, playRemoveDisk},
-	"disks.md: merge directories":            {long, playMergeDirectories},
-	"disks.md: go back to release 0.1.0":     {long, playBackToOneDirectory},
+	"disks.md: Disks: several, full and rotting ones": {quick, playSeveralDisks},
+	"disks.md: add a disk, or replace one":            {long, playAddAndReplaceDisk},
+	"disks.md: give up a failed disk":                 {long, playGiveUpDisk},
+	"disks.md: remove a working disk":                 {long, playRemoveDisk},
+	"disks.md: merge directories":                     {long, playMergeDirectories},
+	"disks.md: go back to release 0.1.0":              {long, playBackToOneDirectory},
 
 	"migrate.md: In place":     {withJava, playInPlace},
 	"migrate.md: By new nodes": {withJava, playNewNodes},
