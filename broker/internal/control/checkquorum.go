@@ -10,8 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // quorumPatience is how long a node waits for its controllers before it logs a warning, and between warnings.
@@ -43,9 +45,25 @@ func (p *Plane) warnNoQuorum() {
 			"except for a controller that has all of its lost records: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
 			others, slog.String("metadata_log", p.metadataLog.Dir()))
+	case p.hasMoved(st):
+		addresses := map[int32][]metadata.VoterEndpoint{}
+		for _, v := range st.Voters {
+			addresses[v.ID] = v.Endpoints
+		}
+		p.log.Warn("no leader of the metadata quorum was reached yet, and the metadata log has another address for this controller: "+
+			"voters ask each other for votes only at the addresses in the log. Make a majority reachable there, and change one address at a time",
+			slog.Any("voters_in_log", addresses))
 	default:
 		p.log.Warn("no leader of the metadata quorum was reached yet: a majority of the controllers must run and reach each other", others)
 	}
+}
+
+// hasMoved reports whether the voter set has other addresses for this node than its settings.
+func (p *Plane) hasMoved(st quorum.Status) bool {
+	own := p.settings.KRaft(p.dir.Meta.DirectoryID).VoterEntry()
+	return st.KRaftVersion > 0 && slices.ContainsFunc(st.Voters, func(v metadata.VoterNode) bool {
+		return v.ID == own.ID && !slices.Equal(v.Endpoints, own.Endpoints)
+	})
 }
 
 // checkVotersMatchQuorum checks this controller against the voters of the quorum. In a static quorum,

@@ -174,3 +174,29 @@ func TestCheckAndStartAgree(t *testing.T) {
 		})
 	}
 }
+
+// TestControllersAtNewAddressesSayWhy starts all voters of a quorum with bootstrap servers on other ports. They cannot
+// elect a leader, so the log must not just ask for them to run.
+func TestControllersAtNewAddressesSayWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		launchAt := func(port string) {
+			n.extra["controller.quorum.voters"] = ""
+			n.extra["controller.quorum.bootstrap.servers"] = strings.ReplaceAll("node-1:P,node-2:P,node-3:P", "P", port)
+			for i, host := range []string{"node-1", "node-2", "node-3"} {
+				n.extra["listeners"] = "CONTROLLER://" + host + ":" + port
+				n.launch(i+1, "controller")
+			}
+		}
+		launchAt("9093")
+		n.awaitReady(1, 2, 3)
+		for id := 1; id <= 3; id++ {
+			n.stopNode(id)
+		}
+		launchAt("9095")
+		time.Sleep(10 * time.Second)
+		if log := n.all[1].log.String(); !strings.Contains(log, "another address for this controller") || !strings.Contains(log, "node-2 Port:9093") {
+			t.Errorf("the log is:\n%s", log)
+		}
+	})
+}
