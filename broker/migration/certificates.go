@@ -29,16 +29,21 @@ func (r *Report) checkCertificates(where string, s *settings.Settings, l securit
 			chain = append(chain, c)
 		}
 	}
-	i := slices.IndexFunc(chain, isSignedWithSHA1)
-	if i < 0 || isTrusted(chain, stores.Trusted) {
+	refusal := verifyAsPeer(chain, stores, get)
+	if refusal == nil {
 		return
 	}
-	what := fmt.Sprintf("listener %s: the certificate %q is signed with SHA-1, and Moldau accepts no such certificate of a node or a client", l.Name, chain[i].Subject)
-	level := Differs
-	if !s.IsSingleNode() && (l.Dials || l.Controller) {
-		level = Stops
+	level, betweenNodes := Differs, !s.IsSingleNode() && (l.Dials || l.Controller)
+	if i := slices.IndexFunc(chain, isSignedWithSHA1); i >= 0 {
+		if betweenNodes {
+			level = Stops
+		}
+		r.Add(level, KindCertificate, where, fmt.Sprintf("listener %s: the certificate %q is signed with SHA-1, and Moldau accepts no such certificate of a node or a client",
+			l.Name, chain[i].Subject), "issue the certificates again with SHA-256")
+	} else if betweenNodes { // It does not stop the move, because the other nodes may have other issuers.
+		r.Add(level, KindCertificate, where, fmt.Sprintf("listener %s: this node would refuse a node with a certificate like its own: %v", l.Name, refusal),
+			"if the nodes share an issuer, mend this first; docs/guide/security.md lists what only Java accepts")
 	}
-	r.Add(level, KindCertificate, where, what, "issue the certificates again with SHA-256")
 }
 
 // isSignedWithSHA1 is false for a root, because nobody checks its signature.
@@ -47,14 +52,18 @@ func isSignedWithSHA1(c *x509.Certificate) bool {
 	return slices.Contains(weak, c.SignatureAlgorithm) && string(c.RawIssuer) != string(c.RawSubject)
 }
 
-// isTrusted is true for a chain with SHA-1 only if the truststore holds the weak certificate itself.
-func isTrusted(chain []*x509.Certificate, roots *x509.CertPool) bool {
-	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: chain[0].NotBefore}
-	for _, c := range chain[1:] {
-		o.Intermediates.AddCert(c)
+// verifyAsPeer checks a chain as a connection to another node does, except for the host name.
+func verifyAsPeer(chain []*x509.Certificate, stores keystore.KeyAndTrustStores, get func(name string) string) error {
+	c, err := stores.ClientTLSConfig(func(name string) string {
+		if name == "ssl.endpoint.identification.algorithm" {
+			return ""
+		}
+		return get(name)
+	}, "")
+	if err != nil || len(chain) == 0 {
+		return err
 	}
-	_, err := chain[0].Verify(o)
-	return err == nil
+	return c.VerifyConnection(tls.ConnectionState{PeerCertificates: chain})
 }
 
 // checkTLSSettings finds the versions and cipher suites that a listener's settings allow and Moldau does not.
