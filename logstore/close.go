@@ -96,7 +96,9 @@ func (l *Log) syncAndCloseFiles() error {
 			return err
 		}
 	}
-	if err := l.syncAuxiliaryFiles(); err != nil {
+	l.tiered.Lock()
+	defer l.tiered.Unlock()
+	if err := cmp.Or(l.syncAuxiliaryFiles(), l.saveTieredLocked()); err != nil {
 		return l.markFailed(err)
 	}
 	if l.writer.touched {

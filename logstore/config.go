@@ -38,6 +38,19 @@ type Config struct {
 	// If both are false, the log removes only segments below the log start offset.
 	Delete, Compact bool
 
+	// Tiered is Kafka's remote.storage.enable: segments may leave the disk once a bucket has them; see tiered.go.
+	// DeleteTiered is remote.log.delete.on.disable.
+	Tiered, DeleteTiered bool
+	// LocalRetentionBytes and LocalRetentionAge are like RetentionBytes and RetentionAge, for what a tiered log keeps
+	// on disk. Zero keeps nothing, and a negative value means no limit. They correspond to Kafka's local.retention.bytes
+	// and local.retention.ms.
+	LocalRetentionBytes int64
+	LocalRetentionAge   time.Duration
+	// A closed segment is due for its upload when CopyLagBytes follow it, or when it has the age CopyLagAge. Zero means
+	// at once, and a negative value means never. They correspond to remote.copy.lag.bytes and remote.copy.lag.ms.
+	CopyLagBytes int64
+	CopyLagAge   time.Duration
+
 	// MinCleanableRatio is the fraction of uncompacted data, from 0 to 1, above which a log is
 	// compacted. Default 0.5; negative means 0. It corresponds to Kafka's min.cleanable.dirty.ratio.
 	MinCleanableRatio float64

@@ -60,6 +60,11 @@
 // can supply the records, SkipDamage if none can. holes.go has the details, and scrub.go checks what nobody reads. If a log cannot be opened
 // at all, only that partition is offline.
 //
+// # Tiered logs
+//
+// A tiered log has older records in a bucket. In this package, "log start offset" means the first offset on
+// disk, except in tiered.go, which keeps the real one. Package logstore/remote uploads and reads those records.
+//
 // # Invariants
 //
 // These rules hold after every change. With the build tag "invariants", check.go checks most of them:

@@ -30,7 +30,10 @@ func (l *Log) AssignEpoch(epoch int32) {
 func (l *Log) LastEpoch() int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return latestEpoch(l.mu.epochs)
+	if len(l.mu.epochs) > 0 {
+		return latestEpoch(l.mu.epochs)
+	}
+	return latestEpoch(l.allEpochsLocked())
 }
 
 // EndOffsetForEpoch returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch
@@ -39,14 +42,14 @@ func (l *Log) LastEpoch() int32 {
 func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.epochs.EndOffsetForEpoch(epoch, l.state.Load().end.Offset)
+	return l.allEpochsLocked().EndOffsetForEpoch(epoch, l.state.Load().end.Offset)
 }
 
 // EpochForOffset returns the leader epoch of the record at offset, or -1.
 func (l *Log) EpochForOffset(offset int64) int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.epochs.EpochForOffset(offset)
+	return l.allEpochsLocked().EpochForOffset(offset)
 }
 
 // loadEpochs reads the leader epoch file. "was" is the log's state as saved at the last shutdown, or

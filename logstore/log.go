@@ -94,8 +94,9 @@ type Log struct {
 		epochWaits  bool      // The newest leader epoch has no batch yet, so it need not be persisted.
 	}
 
-	sync diskSyncState
-	list segmentListFile
+	sync   diskSyncState
+	list   segmentListFile
+	tiered tieredFile
 }
 
 // logState is an immutable snapshot of a log for readers. Log.updateAndPublishState replaces it with a new
@@ -234,7 +235,8 @@ func (l *Log) HighWatermark() LogPosition { return l.state.Load().hw }
 // this offset have ended.
 func (l *Log) LastStablePosition() LogPosition { return l.state.Load().stable }
 
-// StartOffset returns the log start offset. It may be in the middle of a batch.
+// StartOffset returns the first offset on this disk. It may be in the middle of a batch. It is the log start offset,
+// unless the log is tiered; see TieredStartOffset.
 func (l *Log) StartOffset() int64 { return l.state.Load().start }
 
 // SetHighWatermark sets the high watermark and updates the last stable offset. It clamps the given
@@ -294,6 +296,7 @@ func (l *Log) Config() Config { return *l.config.Load() }
 func (l *Log) SetConfig(c Config) {
 	c = c.withDefaults()
 	l.config.Store(&c)
+	l.applyTieredConfig(&c)
 	l.mu.Lock()
 	l.mu.producers.SetProducerIDExpiration(c.ProducerIDExpiry)
 	l.mu.Unlock()

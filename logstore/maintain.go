@@ -137,6 +137,9 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 	} else {
 		err = l.flushSealedSegments()
 	}
+	if err == nil {
+		err = l.SaveTieredStart()
+	}
 	if err != nil {
 		l.requestFlushCheck()
 	}

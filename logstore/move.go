@@ -289,10 +289,12 @@ func (m *Move) Finish() (done bool, err error) {
 	defer l.excludeSyncs()()
 	l.list.Lock()
 	defer l.list.Unlock()
+	l.tiered.Lock()
+	defer l.tiered.Unlock()
 	if version, stable := l.rewriteCountLocked(); !stable || !m.begun || version != m.version {
 		return false, nil
 	}
-	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName} {
+	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName, tieredName} {
 		if f := m.files[name]; f != nil {
 			f.source = fileSizeAndModTime{} // A new content may have the same size and time.
 		}

@@ -264,6 +264,12 @@ func (l *Log) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool
 	if s.r == nil {
 		return nil
 	}
+	if s.r.seg == nil {
+		for b, rest, err := batch.ParseStoredHeader(s.r.bytes); err == nil && visit(b); {
+			b, rest, err = batch.ParseStoredHeader(rest)
+		}
+		return nil
+	}
 	if err := s.r.seg.ForEachBatchHeaderInRange(s.r.at.Position, s.r.at.Position+s.r.n, visit); err != nil {
 		return l.wrapIOError("read", err)
 	}

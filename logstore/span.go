@@ -30,6 +30,18 @@ type openSegmentByteRange struct {
 	released atomic.Bool
 }
 
+// NewMemorySpan returns a span of whole batches that are in memory, and that nobody changes. offset is where the read
+// began. Of the methods of Log, only ForEachBatchHeaderInSpan takes such a span.
+func NewMemorySpan(batches []byte, offset int64) BatchSpan {
+	if len(batches) == 0 {
+		return BatchSpan{}
+	}
+	return BatchSpan{&openSegmentByteRange{bytes: batches, at: LogPosition{Offset: offset}, n: int64(len(batches))}}
+}
+
+// isInMemory reports whether r.bytes has the batches, and may be read by Go code.
+func (r *openSegmentByteRange) isInMemory() bool { return r.loaded != nil || r.seg == nil }
+
 // Len returns the length in bytes.
 func (s BatchSpan) Len() int {
 	if s.r == nil {
@@ -60,6 +72,9 @@ func (s BatchSpan) StartPosition() LogPosition {
 // ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are
 // relative to the start of s, and must be batch boundaries. Call it before AppendMmapBuffers.
 func (s BatchSpan) ShrinkToByteRange(from, to int) {
+	if s.r.seg == nil {
+		s.r.bytes = s.r.bytes[from:to]
+	}
 	s.r.at.Position += int64(from)
 	s.r.n, s.r.held = int64(to-from), 0
 }
@@ -70,7 +85,7 @@ var loadedSpans = sync.Pool{New: func() any { return new([]byte) }}
 // Load reads the span into memory, so that sending it cannot wait for the disk. Call it before the span is
 // used, and after ShrinkToByteRange.
 func (s BatchSpan) Load() error {
-	if s.r == nil {
+	if s.r == nil || s.r.isInMemory() {
 		return nil
 	}
 	buf := loadedSpans.Get().(*[]byte)
@@ -105,7 +120,7 @@ func (s BatchSpan) AppendMmapBuffers(dst net.Buffers) (net.Buffers, bool) {
 // for use with sendfile. ok is false if s is empty or loaded, or the file system has no file descriptors. The
 // descriptor is valid until Release.
 func (s BatchSpan) File() (fd uintptr, offset int64, ok bool) {
-	if s.r == nil || s.r.loaded != nil {
+	if s.r == nil || s.r.isInMemory() {
 		return 0, 0, false
 	}
 	fd, ok = s.r.handle.Fd()
@@ -138,7 +153,7 @@ func (s BatchSpan) CopyTo(p []byte) error {
 }
 
 func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
-	if r.loaded != nil {
+	if r.isInMemory() {
 		return copy(p, r.bytes[off:]), nil
 	}
 	return r.handle.ReadAt(p, r.at.Position+off)
@@ -149,7 +164,7 @@ func (r *openSegmentByteRange) readAt(p []byte, off int64) (int, error) {
 // nothing.
 func (s BatchSpan) Release() {
 	r := s.r
-	if r == nil || r.released.Swap(true) {
+	if r == nil || r.seg == nil || r.released.Swap(true) {
 		return
 	}
 	if r.mapping != nil {

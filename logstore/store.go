@@ -415,6 +415,7 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 	l := s.newLog(topic, partition, cfg)
 	l.mu.topicID = id
 	l.initEmpty(s.now())
+	l.applyTieredConfig(&cfg)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed {
@@ -461,6 +462,8 @@ func (s *Store) MarkLogAsStray(l *Log) error { return l.closeAndRename(straySuff
 func (l *Log) closeAndRename(suffix string) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
+	l.tiered.Lock()
+	defer l.tiered.Unlock()
 	s := l.Store() // Only now, because the log may have been moving.
 	s.drop(l)
 	if l.closed.Load() {

@@ -178,6 +178,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	default:
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}
+	if _, exists := files[tieredName]; err == nil {
+		err = l.loadTiered(exists)
+	}
 	if err != nil {
 		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))
 	}

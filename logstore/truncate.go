@@ -33,6 +33,15 @@ func (l *Log) Truncate(to int64) error {
 			slog.Int64("to", to), slog.Int64("high_watermark", st.hw.Offset))
 	}
 	now := l.store.now()
+	l.SetUploadedEnd(0) // Other records will get these offsets.
+	if start := l.TieredStartOffset(); to < st.start && start < st.start {
+		// The producer state at this offset is not on disk. An empty replica gets one from the bucket.
+		l.resetTiered(min(to, start))
+		return l.resetToEmptyAt(now, min(to, start))
+	}
+	if to < st.start {
+		l.resetTiered(to)
+	}
 	if to < st.segments[0].BaseOffset() {
 		return l.resetToEmptyAt(now, to)
 	}
@@ -119,11 +128,20 @@ func (l *Log) TruncateFully(start int64) error {
 	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
+	l.resetTiered(start)
+	if err := l.SaveTieredStart(); err != nil {
+		return l.markFailed(err)
+	}
 	return l.resetToEmptyAt(l.store.now(), start)
 }
 
 // resetToEmptyAt replaces all segments by an empty one at offset start.
 func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
+	return l.resetToEmptyWith(now, start, nil)
+}
+
+// resetToEmptyWith is resetToEmptyAt for a log on disk that gets a producer snapshot, unless that is nil.
+func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) error {
 	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
 	l.writer.retired, l.writer.touched = nil, true
 	fresh := segment.New(l.pool, l.dir, start, l.config.Load().IndexIntervalBytes, now)
@@ -155,11 +173,14 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
 	}
 	if err == nil {
-		err = fresh.CreateDataFile(l.preallocationBytes())
-		l.sync.names.recordChange()
+		err = l.removeProducerSnapshots(func(int64) bool { return true })
 	}
 	if err == nil {
-		err = l.removeProducerSnapshots(func(int64) bool { return true })
+		err = l.storeFirstSnapshot(start, snapshot)
+	}
+	if err == nil {
+		err = fresh.CreateDataFile(l.preallocationBytes())
+		l.sync.names.recordChange()
 	}
 	if err == nil {
 		err = l.rewindFlushedOffset(start)
@@ -185,6 +206,7 @@ func (l *Log) AdvanceStartOffset(offset int64) error {
 	if offset > st.hw.Offset {
 		return &OffsetOutOfRangeError{offset, st.start, st.hw.Offset}
 	}
+	l.raiseTieredStart(offset)
 	if offset <= st.start {
 		return nil
 	}

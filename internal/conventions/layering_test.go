@@ -164,6 +164,7 @@ var purePackages = []string{
 	"internal/service/registry/record", "internal/service/registry/state",
 	"logstore/compact",
 	"logstore/producer",
+	"logstore/remote/ledger",
 }
 
 // A pure package must not import the packages in the list impureImports, or packages below them. The list

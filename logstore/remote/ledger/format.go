@@ -1,0 +1,177 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+)
+
+// Aux holds what readers and new replicas need of a segment, besides its batches.
+type Aux struct {
+	// Entry is the segment as it was uploaded.
+	Entry Entry
+	// Blocks cover the segment's bytes, in order. There is at least one.
+	Blocks []Block
+	// Aborted lists all aborted transactions that overlap the segment, also those whose marker comes later. So
+	// a read_committed fetch needs no other segment.
+	Aborted []producer.AbortedTxn
+	// Producers is the producer snapshot at Entry.End, in Kafka's format; see producer.DecodeSnapshot.
+	Producers []byte
+}
+
+// Block is the unit in which a segment is read and checked: whole batches, about BlockBytes of them.
+type Block struct {
+	End            int64 // The offset after the last batch.
+	MaxTimestampMs int64
+	Position       int64
+	SizeBytes      int32
+	CRC            uint32 // CRC-32C of the bytes. It also covers the offsets and epochs, unlike that of a batch.
+}
+
+// BlockBytes is the size at which a block ends. Only a block of one batch is larger.
+const BlockBytes = 1 << 20
+
+// Each object begins with four letters and formatVersion, and ends with the CRC-32C of all bytes before it.
+const (
+	ledgerMagic, pageMagic, auxMagic = "MLDG", "MPAG", "MAUX"
+
+	formatVersion = 1
+	headBytes     = 6
+)
+
+// ErrDamaged means that an object's bytes are not those that were stored. Test with errors.Is.
+var ErrDamaged = errors.New("the object is damaged")
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Checksum returns the CRC-32C of data.
+func Checksum(data []byte) uint32 { return crc32.Checksum(data, castagnoli) }
+
+// Encode returns the ledger's object.
+func (l *Ledger) Encode() []byte {
+	return encode(ledgerMagic, l.Version, l.Start, l.End, l.Deleted,
+		count(l.Epochs), l.Epochs, count(l.Trims), l.Trims, count(l.Pages), l.Pages, count(l.Entries), l.Entries)
+}
+
+// Decode decodes the ledger that is stored under v.
+func Decode(v Version, data []byte) (*Ledger, error) {
+	d, l := newDecoder(ledgerMagic, data), new(Ledger)
+	d.read(&l.Version, &l.Start, &l.End, &l.Deleted)
+	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
+	end, ordered := endOfOrdered(0, l.Pages)
+	end, alsoOrdered := endOfOrdered(end, l.Entries)
+	return l, d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End)
+}
+
+// EncodePage returns the object of a page.
+func EncodePage(entries []Entry) []byte { return encode(pageMagic, count(entries), entries) }
+
+// DecodePage decodes the object of the given page.
+func DecodePage(page Entry, data []byte) ([]Entry, error) {
+	d := newDecoder(pageMagic, data)
+	entries := readList[Entry](d)
+	end, ordered := endOfOrdered(page.Base, entries)
+	return entries, d.finish(ordered && len(entries) > 0 && end == page.End)
+}
+
+// Encode returns the object.
+func (a *Aux) Encode() []byte {
+	return encode(auxMagic, a.Entry, count(a.Blocks), a.Blocks, count(a.Aborted), a.Aborted, count(a.Producers), a.Producers)
+}
+
+// DecodeAux decodes the Aux of the segment e.
+func DecodeAux(e Entry, data []byte) (*Aux, error) {
+	d, a := newDecoder(auxMagic, data), new(Aux)
+	d.read(&a.Entry)
+	a.Blocks, a.Aborted, a.Producers = readList[Block](d), readList[producer.AbortedTxn](d), readList[byte](d)
+	fits, last := a.Entry.ID == e.ID && a.Entry.Base == e.Base && a.Entry.End >= e.End, Block{End: e.Base}
+	for _, b := range a.Blocks {
+		fits = fits && b.End > last.End && b.SizeBytes > 0 && b.Position == last.Position+int64(last.SizeBytes)
+		last = b
+	}
+	return a, d.finish(fits && len(a.Blocks) > 0 && last.End == a.Entry.End)
+}
+
+// endOfOrdered returns the end of the last entry, and whether the entries are in order from the offset "from" on.
+func endOfOrdered(from int64, entries []Entry) (end int64, ordered bool) {
+	for _, e := range entries {
+		if e.Base < from || e.End <= e.Base {
+			return 0, false
+		}
+		from = e.End
+	}
+	return from, true
+}
+
+func count[T any](list []T) uint32 { return uint32(len(list)) }
+
+// encode writes the fields of structs in their order, big-endian and without padding.
+func encode(magic string, values ...any) []byte {
+	b := binary.BigEndian.AppendUint16([]byte(magic), formatVersion)
+	for _, v := range values {
+		var err error
+		if b, err = binary.Append(b, binary.BigEndian, v); err != nil {
+			panic("BUG: " + err.Error())
+		}
+	}
+	return binary.BigEndian.AppendUint32(b, Checksum(b))
+}
+
+// decoder reads an object. After the first error it reads nothing.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func newDecoder(magic string, data []byte) *decoder {
+	n := len(data) - crc32.Size
+	switch {
+	case n < headBytes || string(data[:len(magic)]) != magic:
+		return &decoder{err: fmt.Errorf("%w: it does not begin with %s", ErrDamaged, magic)}
+	case Checksum(data[:n]) != binary.BigEndian.Uint32(data[n:]):
+		return &decoder{err: fmt.Errorf("%w: its checksum is wrong", ErrDamaged)}
+	}
+	if v := binary.BigEndian.Uint16(data[len(magic):]); v != formatVersion {
+		return &decoder{err: fmt.Errorf("the object has format version %d, and this release reads only %d; use a newer release", v, formatVersion)}
+	}
+	return &decoder{rest: data[headBytes:n]}
+}
+
+var errShort = fmt.Errorf("%w: it ends too early", ErrDamaged)
+
+func (d *decoder) read(values ...any) {
+	for _, v := range values {
+		if d.err != nil {
+			return
+		}
+		n, err := binary.Decode(d.rest, binary.BigEndian, v)
+		if d.rest = d.rest[n:]; err != nil {
+			d.err = errShort
+		}
+	}
+}
+
+func readList[T any](d *decoder) []T {
+	var n uint32
+	var one T
+	if d.read(&n); d.err == nil && int64(n)*int64(binary.Size(one)) > int64(len(d.rest)) {
+		d.err = errShort
+	}
+	if d.err != nil || n == 0 {
+		return nil
+	}
+	list := make([]T, n)
+	d.read(list)
+	return list
+}
+
+// finish returns the first error. fits tells whether the content agrees with itself and with its key.
+func (d *decoder) finish(fits bool) error {
+	if d.err == nil && (len(d.rest) > 0 || !fits) {
+		return fmt.Errorf("%w: its content contradicts itself or its name", ErrDamaged)
+	}
+	return d.err
+}

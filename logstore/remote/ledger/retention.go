@@ -1,0 +1,195 @@
+package ledger
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// This file has the part of the Writer that removes things: expired segments, old ledgers, and objects that no
+// ledger names.
+
+// chores is the work that no upload waits for. A crash loses it, and the next writer finds it again.
+type chores struct {
+	oldLedgers []string // Old ledgers and claims in the last listing.
+	garbage    []string // Other objects to delete.
+	// deleting is the end of the expired segments in garbage. It becomes deleted when garbage is empty.
+	deleting, deleted int64
+
+	// mustSweep is true if there may be objects that no ledger names, since sweepSinceMs.
+	mustSweep    bool
+	sweepSinceMs int64
+	sweepsAll    bool // The sweep belongs to a purge.
+}
+
+// deletesPerTask keeps a long deletion from delaying uploads.
+const deletesPerTask = 32
+
+// trimsPerDelay bounds the number of trims in a ledger. They share a time, so objects stay up to 3 % longer.
+const trimsPerDelay = 32
+
+func (l *Ledger) raiseStart(nowMs int64, f Facts, start int64) {
+	l.Start = max(l.Start, start)
+	below, last := min(l.Start, l.End), Trim{Start: l.Deleted, AtMs: -1}
+	if n := len(l.Trims); n > 0 {
+		last = l.Trims[n-1]
+	}
+	switch {
+	case below <= last.Start:
+	case nowMs <= last.AtMs:
+		l.Trims[len(l.Trims)-1].Start = below
+	default:
+		l.Trims = append(l.Trims, Trim{below, nowMs + min(f.DeleteDelayMs/trimsPerDelay, maxTrimStepMs)})
+	}
+}
+
+// maxTrimStepMs is an hour. It keeps a trim's time sane if the delay is huge and is lowered later.
+const maxTrimStepMs = 3_600_000
+
+// Start returns the log start offset that the ledger and retention ask for. The caller must raise the log's to
+// it. This needs no store, so records also expire during an outage.
+func (w *Writer) Start(nowMs int64, f Facts) int64 {
+	l := w.Confirmed()
+	if l == nil || f.Purge {
+		return f.Start
+	}
+	start := max(f.Start, l.Start)
+	entries, load := w.pageAt(start)
+	if load.Kind != None {
+		return start
+	}
+	entries = Above(entries, start)
+	total := f.BytesAbove + sumBytes(Above(l.Entries, start))
+	if pages := Above(l.Pages, start); len(pages) > 0 {
+		total += sumBytes(entries) + sumBytes(pages[1:])
+	}
+	for _, e := range entries {
+		newestMs := e.MaxTimestampMs
+		if newestMs < 0 {
+			newestMs = e.UploadedMs
+		}
+		tooOld := f.RetentionMs >= 0 && nowMs-newestMs > f.RetentionMs
+		tooMuch := f.RetentionBytes >= 0 && total-e.SizeBytes >= f.RetentionBytes
+		if !tooOld && !tooMuch {
+			break
+		}
+		start, total = e.End, total-e.SizeBytes
+	}
+	return start
+}
+
+// pageAt returns the page with the first entry that ends above offset, or the ledger's own entries. If that page is
+// not in memory, it returns the task that loads it.
+func (w *Writer) pageAt(offset int64) ([]Entry, Task) {
+	page, ok := w.current.PageAt(offset)
+	if !ok {
+		return w.current.Entries, Task{}
+	}
+	if entries, ok := w.pages[page.ID]; ok {
+		return entries, Task{}
+	}
+	return nil, Task{Kind: Get, Key: page.PageKey(), page: page}
+}
+
+func (w *Writer) nextChore(nowMs int64, f Facts) Task {
+	l, c := w.current, &w.chores
+	first, _ := l.PageAt(l.Deleted)
+	atStart, _ := l.PageAt(max(f.Start, l.Start))
+	maps.DeleteFunc(w.pages, func(id ObjectID, _ []Entry) bool { return id != first.ID && id != atStart.ID })
+	if _, load := w.pageAt(max(f.Start, l.Start)); load.Kind != None && (f.RetentionMs >= 0 || f.RetentionBytes >= 0) {
+		return load
+	}
+	if len(c.oldLedgers) == 0 && len(c.garbage) == 0 {
+		if load := w.collectExpired(nowMs, f); load.Kind != None {
+			return load
+		}
+	}
+	if keys := slices.Concat(c.oldLedgers, c.garbage[:min(len(c.garbage), deletesPerTask)]); len(keys) > 0 {
+		return Task{Kind: Delete, Keys: keys[:min(len(keys), deletesPerTask)]}
+	}
+	if c.mustSweep && nowMs-c.sweepSinceMs >= f.DeleteDelayMs {
+		c.sweepsAll = f.Purge
+		if len(l.Pages) > 0 && len(l.Entries) > 0 { // Uploads go to the end, so what they leave is there, too.
+			return Task{Kind: List, After: fmt.Sprintf("%020d", l.Entries[0].Base)}
+		}
+		return Task{Kind: List}
+	}
+	return Task{}
+}
+
+// collectExpired adds the objects below the newest trim that is due to the garbage, at most one page of them. It may
+// return a task that must come first.
+func (w *Writer) collectExpired(nowMs int64, f Facts) Task {
+	l, c := w.current, &w.chores
+	below := l.Deleted
+	for _, t := range l.Trims {
+		if nowMs-t.AtMs >= f.DeleteDelayMs {
+			below = t.Start
+		}
+	}
+	if below <= max(l.Deleted, c.deleted) {
+		return Task{}
+	}
+	entries, load := w.pageAt(l.Deleted)
+	if load.Kind != None {
+		return load
+	}
+	if page, ok := l.PageAt(l.Deleted); ok {
+		below = min(below, page.End)
+	}
+	for _, e := range Above(entries, l.Deleted) {
+		if e.End <= below {
+			c.garbage = append(c.garbage, e.LogKey(), e.AuxKey())
+		}
+	}
+	if c.deleting = below; len(c.garbage) == 0 {
+		c.deleted = below
+	}
+	return Task{}
+}
+
+func (w *Writer) applyChore(t Task, r Result) error {
+	c := &w.chores
+	switch t.Kind {
+	case Get:
+		entries, err := DecodePage(t.page, r.Data)
+		if err != nil {
+			return fmt.Errorf("%s: %w", t.Key, err)
+		}
+		w.pages[t.page.ID] = entries
+	case Delete:
+		n := min(len(c.oldLedgers), len(t.Keys))
+		if c.oldLedgers, c.garbage = c.oldLedgers[n:], c.garbage[len(t.Keys)-n:]; len(c.garbage) == 0 {
+			c.deleted = c.deleting
+		}
+	default:
+		c.mustSweep, c.garbage = false, append(c.garbage, w.unnamed(r.Keys, t.After != "")...)
+	}
+	return nil
+}
+
+// unnamed returns the keys of the objects that no ledger names or ever will. A lower term can confirm nothing
+// more, and a higher one goes on from a confirmed ledger of this writer.
+func (w *Writer) unnamed(keys []string, skipsPages bool) (garbage []string) {
+	l, isCut := w.current, func(key string) bool { return strings.HasPrefix(key, CutFolder) }
+	if len(l.Pages) > 0 && !skipsPages || slices.ContainsFunc(keys, isCut) && !w.chores.sweepsAll {
+		return nil
+	}
+	named := map[ObjectID]bool{}
+	for _, e := range l.Entries {
+		named[e.ID] = true
+	}
+	for _, key := range keys {
+		id, ok := ParseObjectID(key)
+		isNamed := named[id]
+		if strings.HasPrefix(key, PageFolder) {
+			isNamed = slices.ContainsFunc(l.Pages, func(p Entry) bool { return p.ID == id })
+		}
+		// An older generation's objects may serve another restore.
+		if isCut(key) || ok && !isNamed && id.Generation == w.term.Generation && id.Epoch <= w.term.Epoch {
+			garbage = append(garbage, key)
+		}
+	}
+	return garbage
+}

@@ -1,0 +1,462 @@
+package ledger
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+)
+
+// Writer decides what the leader of a partition does in the bucket, during one term. The caller asks Next for a
+// Task, performs it, and passes the result to Done. One goroutine at a time may call it.
+//
+// Rivals may run at the same time, because an old leader may not know of an election. These rules make that safe:
+//
+//  1. The writer stores its claim, and only then lists the ledgers and adopts the newest.
+//  2. It stores objects before the ledger that names them.
+//  3. After each ledger it lists again. The ledger is confirmed only if no higher term shows.
+//  4. An adopted ledger is not confirmed, because a rival may have overtaken it. The writer stores its own first.
+//  5. Only a confirmed ledger permits a deletion, on a disk or in the bucket.
+//
+// A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
+// and then adopts the confirmed ledger or a later one.
+type Writer struct {
+	term Term
+	rng  *rand.Rand
+
+	phase phase
+	// current is the adopted ledger, and then the newest confirmed one. It is nil if the bucket has none.
+	current   *Ledger
+	confirmed bool
+	adopt     Version // The ledger to read in the phase adopting.
+	draft     *Ledger // The ledger on its way, in the phases storing and confirming.
+	puts      []Task  // What is left to store for the draft. The draft itself is last.
+	obsolete  []string
+	uploaded  *Entry // Stored, but in no ledger yet.
+	pages     map[ObjectID][]Entry
+	chores    chores
+	notices   []error
+
+	running     Task
+	lanes       [laneCount]lane
+	choreIsNext bool // Uploads and chores take turns.
+}
+
+type phase int8
+
+const (
+	claiming phase = iota
+	listing
+	adopting
+	deciding
+	storing
+	confirming
+	fenced
+)
+
+// A lane is a kind of tasks that fail and wait together. So a damaged segment does not stop retention, and a
+// missing right to delete does not stop uploads.
+type lane struct {
+	err              error
+	retryMs, pauseMs int64
+}
+
+const (
+	ledgerLane = iota
+	uploadLane
+	choreLane
+	laneCount
+)
+
+// The pause after a failure doubles between these bounds.
+const minPauseMs, maxPauseMs = 200, 15_000
+
+// Facts describe the leader's log and the topic's settings at one moment.
+type Facts struct {
+	// Start is the log start offset, LocalStart the first offset on disk, and End the log end offset.
+	Start, LocalStart, End int64
+	// StartIsGuess is true if the replica does not know the log start offset, and Start is only a lower bound.
+	StartIsGuess bool
+	// Epochs are the leader epochs of the log, as far as the replica knows them.
+	Epochs []Epoch
+	// Ready is the offset up to which segments may be uploaded now.
+	Ready int64
+	// BytesAbove is the size of the batches on disk from Writer.End on.
+	BytesAbove int64
+	// RetentionBytes and RetentionMs limit the bucket and the disk together. A negative value is no limit.
+	RetentionBytes, RetentionMs int64
+	// DeleteDelayMs is how long objects outlive their records.
+	DeleteDelayMs int64
+	// Purge asks to delete all segments in the bucket, because tiered storage was switched off.
+	Purge bool
+}
+
+// Task is one step in the bucket. Its keys are relative to the partition's folder.
+type Task struct {
+	Kind TaskKind
+	// Key is the object of Put and Get, or the prefix of List.
+	Key   string
+	After string   // List leaves out the keys up to this one.
+	Data  []byte   // For Put.
+	Keys  []string // For Delete.
+	// Upload stores the batches from the offset From to the end of their segment, which must not be above To.
+	From, To int64
+	ID       ObjectID
+
+	lane int
+	page Entry // The page that a Get loads.
+}
+
+// TaskKind says what a Task does. None means that there is nothing to do now.
+type TaskKind int8
+
+// The kinds of tasks.
+const (
+	None TaskKind = iota
+	Put
+	Get
+	List
+	Delete
+	Upload
+)
+
+// Result is the outcome of a Task. After an error, the task may have taken effect nevertheless.
+type Result struct {
+	Err   error
+	Data  []byte   // Of Get.
+	Keys  []string // Of List, in order.
+	Entry Entry    // Of Upload.
+}
+
+// FencedError means that the bucket shows a higher term. The writer does nothing more.
+type FencedError struct{ Ours, Theirs Term }
+
+func (e *FencedError) Error() string {
+	if e.Theirs.Generation > e.Ours.Generation {
+		return fmt.Sprintf("a restored cluster has taken the bucket over (generation %d, this cluster has %d); stop one of the two",
+			e.Theirs.Generation, e.Ours.Generation)
+	}
+	return fmt.Sprintf("a leader with epoch %d has claimed the partition in the bucket, and this leader has epoch %d", e.Theirs.Epoch, e.Ours.Epoch)
+}
+
+// ErrLedgerMissing means that records were moved to the bucket, and that the bucket knows nothing of them.
+var ErrLedgerMissing = errors.New("the bucket has no ledger, although records were moved there; correct moldau.remote.url or bring the objects back, " +
+	"or give the records up by deleting them up to the local start offset with kafka-delete-records")
+
+var errNotListed = errors.New("the store does not list an object that it has just stored; run moldau remote check")
+
+// NewWriter returns the writer of a term. It draws the ids of objects and the pauses after failures from rng.
+func NewWriter(term Term, rng *rand.Rand) *Writer {
+	return &Writer{term: term, rng: rng, pages: map[ObjectID][]Entry{}}
+}
+
+// Confirmed returns the newest confirmed ledger, or nil.
+func (w *Writer) Confirmed() *Ledger {
+	if !w.confirmed {
+		return nil
+	}
+	return w.current
+}
+
+// End returns the offset below which replicas may delete their segments. It is 0 until a ledger is confirmed.
+func (w *Writer) End() int64 {
+	switch l := w.Confirmed(); {
+	case l == nil:
+		return 0
+	case w.draft != nil:
+		return min(l.End, w.draft.End) // A purge counts from its beginning.
+	default:
+		return l.End
+	}
+}
+
+// Err returns why the writer does not advance, or nil.
+func (w *Writer) Err() error {
+	for _, l := range w.lanes {
+		if l.err != nil {
+			return l.err
+		}
+	}
+	return nil
+}
+
+// TakeNotices returns the losses that the writer has found since the last call. An operator must learn of them.
+func (w *Writer) TakeNotices() (notices []error) {
+	notices, w.notices = w.notices, nil
+	return notices
+}
+
+// Next returns the next task. It returns none while a task runs.
+func (w *Writer) Next(nowMs int64, f Facts) Task {
+	if w.running.Kind != None {
+		return Task{}
+	}
+	if w.phase == deciding && nowMs >= w.lanes[ledgerLane].retryMs {
+		w.running = w.decide(nowMs, f)
+	}
+	if nowMs < w.lanes[ledgerLane].retryMs {
+		return Task{}
+	}
+	switch w.phase {
+	case claiming:
+		w.running = Task{Kind: Put, Key: Version{Term: w.term}.Key()}
+	case listing, confirming:
+		w.running = Task{Kind: List, Key: Folder}
+	case adopting:
+		w.running = Task{Kind: Get, Key: w.adopt.Key()}
+	case storing:
+		w.running = w.puts[0]
+	case deciding, fenced:
+	}
+	return w.running
+}
+
+// decide begins a new ledger, or returns a task that needs none.
+func (w *Writer) decide(nowMs int64, f Facts) Task {
+	if !w.confirmed {
+		return w.beginFirstLedger(nowMs, f)
+	}
+	if w.beginChange(nowMs, f) {
+		return Task{}
+	}
+	upload := Task{Kind: Upload, From: max(w.current.End, w.current.Start, f.LocalStart), To: f.Ready, lane: uploadLane}
+	if upload.From >= upload.To || f.Purge {
+		w.lanes[uploadLane], upload = lane{}, Task{}
+	}
+	if nowMs < w.lanes[uploadLane].retryMs {
+		upload = Task{}
+	}
+	if (upload.Kind == None || w.choreIsNext) && nowMs >= w.lanes[choreLane].retryMs {
+		if chore := w.nextChore(nowMs, f); chore.Kind != None {
+			w.choreIsNext, chore.lane = false, choreLane
+			return chore
+		}
+		w.lanes[choreLane] = lane{}
+	}
+	if upload.Kind != None {
+		w.choreIsNext, upload.ID = true, ObjectID{w.term, w.rng.Uint64()}
+	}
+	return upload
+}
+
+// beginFirstLedger makes the adopted ledger agree with the log.
+func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
+	moved := f.Start < f.LocalStart && !f.StartIsGuess // The replica has deleted segments because the bucket had them.
+	next := &Ledger{Start: f.LocalStart}
+	switch {
+	case w.current == nil && moved:
+		w.phase = listing
+		w.fail(nowMs, ledgerLane, ErrLedgerMissing)
+		return Task{}
+	case w.current != nil:
+		next = w.current.Clone()
+		if next.Version.Generation < w.term.Generation {
+			if load := w.takeOver(nowMs, next, f); load.Kind != None {
+				return load
+			}
+		}
+		if at := next.DivergesAt(f.Epochs, f.End); at < next.End {
+			page, load := w.pageAt(at)
+			if _, paged := next.PageAt(at); paged && load.Kind != None {
+				return load
+			}
+			w.cut(next, at, page, f)
+		}
+	}
+	if from := max(next.End, next.Start, f.Start); moved && from < f.LocalStart {
+		w.notices = append(w.notices, fmt.Errorf("the offsets from %d to %d are neither in the bucket nor on this disk, and consumers skip them", from, f.LocalStart))
+	}
+	if next.End <= max(next.Start, f.Start) { // Nothing can be read from the bucket.
+		next.raiseStart(nowMs, f, f.LocalStart)
+	}
+	next.Start = min(next.Start, f.End) // An unclean election may have brought a shorter log.
+	w.chores.sweepSinceMs, w.chores.mustSweep = nowMs, true
+	w.store(nowMs, next)
+	return Task{}
+}
+
+// takeOver brings the ledger of an older generation back to the time of the restore. It may return a task that must
+// come first.
+func (w *Writer) takeOver(nowMs int64, l *Ledger, f Facts) Task {
+	// What is on disk is uploaded again: the old cluster may have committed a transaction that the restore has aborted.
+	at := f.LocalStart
+	entries, load := w.pageAt(at - 1)
+	if entries = Above(entries, at-1); len(entries) > 0 && entries[0].Base < at {
+		at = entries[0].End
+	}
+	if load.Kind == None {
+		entries, load = w.pageAt(at)
+	}
+	if load.Kind != None {
+		return load
+	}
+	l.Cut(at, entries)
+	start := max(l.Deleted, f.Start)
+	for _, t := range l.Trims {
+		if f.StartIsGuess || nowMs-t.AtMs >= f.DeleteDelayMs { // The objects below it may be gone.
+			start = max(start, t.Start)
+		}
+	}
+	if l.Start, l.Trims = min(start, f.LocalStart), nil; l.End <= l.Deleted {
+		*l = Ledger{Version: l.Version, Start: l.Start}
+	}
+	l.raiseStart(nowMs, f, l.Start)
+	return Task{}
+}
+
+// cut removes from a ledger what an unclean election has made void. It deletes no object.
+func (w *Writer) cut(l *Ledger, at int64, page []Entry, f Facts) {
+	aside := CutFolder + l.Version.Key()[len(Folder):]
+	w.puts = append(w.puts, Task{Kind: Put, Key: aside, Data: l.Encode()})
+	w.notices = append(w.notices, fmt.Errorf("the bucket has other records than this leader from offset %d to %d, because the leader was elected "+
+		"without them; they can no longer be read, but their objects stay while %s exists", at, l.End, aside))
+	if at <= max(l.Start, l.Deleted) {
+		*l = Ledger{Version: l.Version, Start: max(min(l.Start, at), f.Start)}
+		return
+	}
+	l.Cut(at, page)
+}
+
+// beginChange begins a new ledger if anything has changed, and reports whether it did.
+func (w *Writer) beginChange(nowMs int64, f Facts) bool {
+	l := w.current
+	if f.Purge && (l.End > 0 || w.uploaded != nil) {
+		w.uploaded, w.chores = nil, chores{mustSweep: true, sweepSinceMs: nowMs}
+		w.store(nowMs, &Ledger{Version: l.Version, Start: max(l.Start, f.Start)})
+		return true
+	}
+	// A start that rises above all entries changes nothing that a reader sees, so it need not cost requests.
+	raises := f.Start > l.Start && l.End > l.Start
+	if w.uploaded == nil && !raises && w.chores.deleted <= l.Deleted {
+		return false
+	}
+	next := l.Clone()
+	if w.chores.deleted > l.Deleted {
+		for _, page := range next.dropBelow(w.chores.deleted) {
+			w.obsolete = append(w.obsolete, page.PageKey())
+		}
+	}
+	if w.uploaded != nil {
+		if page := next.Append(*w.uploaded, f.Epochs); page != nil {
+			w.puts = append(w.puts, Task{Kind: Put, Key: next.Pages[len(next.Pages)-1].PageKey(), Data: EncodePage(page)})
+		}
+		w.uploaded = nil
+	}
+	next.raiseStart(nowMs, f, f.Start)
+	w.store(nowMs, next)
+	return true
+}
+
+// store begins to store a ledger. It is stored again and again with the same bytes until that works, because
+// a PUT that has failed may still arrive.
+func (w *Writer) store(nowMs int64, l *Ledger) {
+	number := l.Version.Number + 1
+	if !w.confirmed { // If an earlier process had the same term, its last PUT must not replace a ledger of ours.
+		number = max(number, nowMs)
+	}
+	l.Version = Version{w.term, number}
+	w.draft, w.phase = l, storing
+	w.puts = append(w.puts, Task{Kind: Put, Key: l.Version.Key(), Data: l.Encode()})
+}
+
+// Done takes the result of the task that Next has returned.
+func (w *Writer) Done(nowMs int64, r Result) {
+	t := w.running
+	w.running = Task{}
+	if r.Err == nil {
+		r.Err = w.apply(t, r)
+	}
+	switch {
+	case r.Err == nil && (t.lane != ledgerLane || w.phase == deciding && w.confirmed):
+		w.lanes[t.lane] = lane{} // Not earlier, because the next step of a ledger may be the one that always fails.
+	case r.Err == nil:
+	case w.phase == adopting: // An older leader may have deleted that ledger after its next one.
+		w.phase = listing
+		w.fail(nowMs, t.lane, r.Err)
+	case t.Kind == Upload: // It may have left objects.
+		if !w.chores.mustSweep {
+			w.chores.mustSweep, w.chores.sweepSinceMs = true, nowMs
+		}
+		w.fail(nowMs, t.lane, r.Err)
+	default:
+		w.fail(nowMs, t.lane, r.Err)
+	}
+}
+
+func (w *Writer) fail(nowMs int64, in int, err error) {
+	l := &w.lanes[in]
+	l.err, l.pauseMs = err, min(max(2*l.pauseMs, minPauseMs), maxPauseMs)
+	l.retryMs = nowMs + l.pauseMs/2 + w.rng.Int64N(l.pauseMs/2)
+}
+
+func (w *Writer) apply(t Task, r Result) (err error) {
+	switch w.phase {
+	case claiming:
+		w.phase = listing
+	case listing:
+		return w.onListedAfterClaim(r.Keys)
+	case adopting:
+		var l *Ledger
+		if l, err = Decode(w.adopt, r.Data); err != nil {
+			return fmt.Errorf("%s: %w", t.Key, err)
+		}
+		w.current, w.phase = l, deciding
+	case storing:
+		if w.puts = w.puts[1:]; len(w.puts) == 0 {
+			w.phase = confirming
+		}
+	case confirming:
+		return w.onListedAfterLedger(r.Keys)
+	case deciding, fenced:
+		if t.Kind != Upload {
+			return w.applyChore(t, r)
+		}
+		w.uploaded = &r.Entry
+	}
+	return nil
+}
+
+// checkNoRival stops the writer if a listing shows a higher term.
+func (w *Writer) checkNoRival(keys []string) error {
+	for _, key := range keys {
+		if v, ok := ParseVersion(key); ok && v.Compare(w.term) > 0 {
+			w.phase = fenced
+			return &FencedError{w.term, v.Term}
+		}
+	}
+	return nil
+}
+
+func (w *Writer) onListedAfterClaim(keys []string) error {
+	if err := w.checkNoRival(keys); err != nil {
+		return err
+	}
+	if !slices.Contains(keys, Version{Term: w.term}.Key()) {
+		w.phase = claiming
+		return errNotListed
+	}
+	w.phase = deciding
+	if v, ok := Newest(keys); ok {
+		w.adopt, w.phase = v, adopting
+	}
+	return nil
+}
+
+func (w *Writer) onListedAfterLedger(keys []string) error {
+	if err := w.checkNoRival(keys); err != nil {
+		return err
+	}
+	own, claim := w.draft.Version.Key(), Version{Term: w.term}.Key()
+	if v, _ := Newest(keys); v != w.draft.Version {
+		w.phase, w.puts = storing, []Task{{Kind: Put, Key: own, Data: w.draft.Encode()}}
+		return errNotListed
+	}
+	w.current, w.confirmed, w.draft, w.phase = w.draft, true, nil, deciding
+	// The claim stays. A listing is no snapshot, so it could miss both a ledger and the one that replaces it.
+	w.chores.oldLedgers = slices.DeleteFunc(keys, func(key string) bool {
+		_, ok := ParseVersion(key)
+		return !ok || key == own || key == claim
+	})
+	w.chores.garbage, w.obsolete = append(w.chores.garbage, w.obsolete...), nil
+	return nil
+}

@@ -1,0 +1,115 @@
+package ledger
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// Rival writers and a faulty store are the subject of broker/internal/tests/bucketsim.
+
+// bucket is a store without faults. Each segment in it has ten offsets and ten bytes.
+type bucket map[string][]byte
+
+// newBucket returns a bucket with a ledger of generation 0, whose records all have the leader epoch 0.
+func newBucket(segments int, change func(*Ledger)) bucket {
+	b, l := bucket{}, &Ledger{Version: Version{Number: 1}}
+	for i := range int64(segments) {
+		e := Entry{Base: 10 * i, End: 10*i + 10, SizeBytes: 10, ID: ObjectID{Random: uint64(i)}}
+		if page := l.Append(e, []Epoch{{}}); page != nil {
+			b[l.Pages[len(l.Pages)-1].PageKey()] = EncodePage(page)
+		}
+		b[e.LogKey()] = nil
+	}
+	change(l)
+	b[l.Version.Key()] = l.Encode()
+	return b
+}
+
+// run performs tasks until the writer has none.
+func (b bucket) run(w *Writer, nowMs int64, f Facts) {
+	for t := w.Next(nowMs, f); t.Kind != None; t = w.Next(nowMs, f) {
+		r := Result{Data: b[t.Key], Entry: Entry{Base: t.From, End: t.From + 10, SizeBytes: 10, ID: t.ID}}
+		switch t.Kind {
+		case Put:
+			b[t.Key] = t.Data
+		case List:
+			r.Keys = slices.DeleteFunc(slices.Sorted(maps.Keys(b)), func(key string) bool { return key <= t.After || !strings.HasPrefix(key, t.Key) })
+		default:
+			for _, key := range t.Keys {
+				delete(b, key)
+			}
+		}
+		w.Done(nowMs, r)
+	}
+}
+
+func (b bucket) segments() (n int) {
+	for key := range b {
+		if strings.HasSuffix(key, ".log") {
+			n++
+		}
+	}
+	return n
+}
+
+func TestFirstLedger(t *testing.T) {
+	const now, delay = 1000, 100
+	type outcome struct {
+		Start, End        int64
+		Segments, Notices int // Segments counts objects.
+	}
+	for name, c := range map[string]struct {
+		segments   int
+		trims      []Trim
+		generation int32
+		facts      Facts
+		want       outcome
+	}{
+		"a clean election keeps all":             {5, nil, 0, Facts{LocalStart: 30, End: 60, Epochs: []Epoch{{0, 0}, {1, 55}}}, outcome{0, 50, 5, 0}},
+		"an unclean one cuts within a segment":   {5, nil, 0, Facts{LocalStart: 30, End: 60, Epochs: []Epoch{{0, 0}, {1, 35}}}, outcome{0, 35, 5, 1}},
+		"an unclean one cuts within a page":      {1300, nil, 0, Facts{LocalStart: 30, End: 35, Epochs: []Epoch{{0, 0}}}, outcome{0, 35, 1300, 1}},
+		"an empty leader deletes no object":      {5, nil, 0, Facts{}, outcome{0, 0, 5, 1}},
+		"a lost log start comes from the ledger": {5, []Trim{{20, now}}, 0, Facts{StartIsGuess: true, LocalStart: 50, End: 50}, outcome{20, 50, 5, 0}},
+		"a gap before the disk is reported":      {5, nil, 0, Facts{LocalStart: 70, End: 70}, outcome{0, 50, 5, 1}},
+		"a restore drops what is on disk":        {5, nil, 1, Facts{LocalStart: 25, End: 45}, outcome{0, 30, 5, 0}},
+		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{10, 30, 5, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBucket(c.segments, func(l *Ledger) {
+				for _, trim := range c.trims {
+					l.Start, l.Trims = trim.Start, c.trims
+				}
+			})
+			w := NewWriter(Term{c.generation, 1}, rand.New(rand.NewPCG(1, 1)))
+			c.facts.RetentionBytes, c.facts.RetentionMs, c.facts.DeleteDelayMs = -1, -1, delay
+			b.run(w, now, c.facts)
+			if diff := cmp.Diff(c.want, outcome{w.Start(now, c.facts), w.End(), b.segments(), len(w.TakeNotices())}); diff != "" {
+				t.Fatal(diff)
+			}
+			// Later, only what is below the log start goes.
+			if b.run(w, now+10*delay, c.facts); b.segments() != c.segments-int(c.want.Start/10) {
+				t.Errorf("%d objects are left", b.segments())
+			}
+		})
+	}
+}
+
+// The metadata must not grow with the segments that have expired (Aiven's plugin, issue 557).
+func TestExpiredSegmentsLeaveNothing(t *testing.T) {
+	b, w := bucket{}, NewWriter(Term{}, rand.New(rand.NewPCG(1, 1)))
+	f := Facts{RetentionBytes: 100, RetentionMs: -1, DeleteDelayMs: 5}
+	for now := range int64(3000) {
+		f.End, f.Ready, f.Epochs = f.End+10, f.End+10, []Epoch{{int32(now), f.End}}
+		f.Start = w.Start(now, f)
+		f.LocalStart = max(f.Start, w.End())
+		b.run(w, now, f)
+	}
+	if size := len(w.Confirmed().Encode()); size > 1500 || len(b) != 2 || w.End() != 30_000 {
+		t.Errorf("the ledger has %d bytes and ends at %d, and the bucket has %d ledgers and claims", size, w.End(), len(b))
+	}
+}

@@ -1,0 +1,193 @@
+// Package remote keeps the closed segments of partitions in an object store, and reads them back.
+//
+// # The bucket
+//
+//	topics/<topic id>/<partition>/   the segments and ledgers of a partition; see package ledger
+//	deleted/<topic id>               a topic that was deleted, and whose objects wait for the sweep
+//	generations/<number>             an empty object for each restore
+//
+// # Who writes
+//
+// Only the leader of a partition writes, and only closed segments that are synced and wholly below the last
+// stable offset. A ledger.Writer decides each step, and Folder.Do performs it. The writer first stores a claim
+// with its generation and leader epoch, then lists the ledgers and adopts the newest. For each change it stores
+// the objects, then a new ledger, and then lists again. If no higher claim or ledger shows, the ledger is
+// confirmed, and only then may replicas delete their copies. Otherwise the writer stops for good. This needs no
+// conditional writes: it is enough that a finished PUT shows in the next LIST.
+//
+// # Who reads
+//
+// Readers need no claim. The methods of Folder wait for the store, and suit tools such as a restore. A broker
+// reads through a Reader, which never waits: it starts a load into the Cache and returns ErrLoading.
+//
+// # After a restore
+//
+// A restored cluster has a higher generation; see RaiseGeneration. It takes a partition over with Folder.Claim,
+// Folder.NewestLedger, ledger.Ledger.Cut and Folder.PutLedger. The old cluster sees that in its next listing and
+// stops. Objects of an older generation are deleted only if a ledger of the new one has named them.
+package remote
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+)
+
+// These are the folders at the top of the bucket.
+const (
+	TopicsFolder      = "topics/"
+	DeletedFolder     = "deleted/"
+	GenerationsFolder = "generations/"
+)
+
+// TopicFolder returns the prefix of all objects of a topic. It has the id as Kafka prints it.
+func TopicFolder(id [16]byte) string {
+	return TopicsFolder + base64.RawURLEncoding.EncodeToString(id[:]) + "/"
+}
+
+// Folder is the part of a store that belongs to one partition. Its methods make one attempt, and wait for the
+// store. Any goroutine may call them.
+type Folder struct {
+	Store objectstore.Store
+	// Prefix comes before the keys of package ledger.
+	Prefix string
+}
+
+// FolderOf returns the folder of a partition.
+func FolderOf(s objectstore.Store, topicID [16]byte, partition int32) Folder {
+	return Folder{s, TopicFolder(topicID) + strconv.Itoa(int(partition)) + "/"}
+}
+
+// ErrNoLedger means that nothing of a partition is in the bucket.
+var ErrNoLedger = errors.New("the bucket has no ledger of the partition")
+
+// NewestLedger returns the ledger that counts, or ErrNoLedger. The ledger may be unconfirmed: a rival leader may
+// still drop its newest entry. That entry's records are committed all the same.
+func (f Folder) NewestLedger(ctx context.Context) (l *ledger.Ledger, err error) {
+	for range 5 { // The writer deletes a ledger as soon as the next is confirmed.
+		var keys []string
+		if keys, err = f.list(ctx, ledger.Folder, ""); err != nil {
+			return nil, err
+		}
+		v, ok := ledger.Newest(keys)
+		if !ok {
+			return nil, fmt.Errorf("%s: %w", f.Prefix, ErrNoLedger)
+		}
+		l, err = getDecoded(ctx, f, v.Key(), func(data []byte) (*ledger.Ledger, error) { return ledger.Decode(v, data) })
+		if !errors.Is(err, objectstore.ErrNotFound) {
+			break
+		}
+	}
+	return l, err
+}
+
+// Page returns the entries of one of a ledger's pages.
+func (f Folder) Page(ctx context.Context, page ledger.Entry) ([]ledger.Entry, error) {
+	return getDecoded(ctx, f, page.PageKey(), func(data []byte) ([]ledger.Entry, error) { return ledger.DecodePage(page, data) })
+}
+
+// Entries returns the entries of a ledger that end above offset, in order, and ends after an error. Those that do
+// not end above l.Start may lack their objects, if their ledger.Trim is due.
+func (f Folder) Entries(ctx context.Context, l *ledger.Ledger, offset int64) iter.Seq2[ledger.Entry, error] {
+	return func(yield func(ledger.Entry, error) bool) {
+		for next := max(offset, l.Deleted); ; {
+			entries := l.Entries
+			page, paged := l.PageAt(next)
+			if paged {
+				var err error
+				if entries, err = f.Page(ctx, page); err != nil {
+					yield(ledger.Entry{}, err)
+					return
+				}
+			}
+			for _, e := range ledger.Above(entries, next) {
+				if !yield(e, nil) {
+					return
+				}
+			}
+			if next = page.End; !paged {
+				return
+			}
+		}
+	}
+}
+
+// Aux returns the blocks, aborted transactions and producers of a segment.
+func (f Folder) Aux(ctx context.Context, e ledger.Entry) (*ledger.Aux, error) {
+	return getDecoded(ctx, f, e.AuxKey(), func(data []byte) (*ledger.Aux, error) { return ledger.DecodeAux(e, data) })
+}
+
+// Block returns the checked bytes of a block of a segment. The caller must ignore batches from e.End on.
+func (f Folder) Block(ctx context.Context, e ledger.Entry, b ledger.Block) ([]byte, error) {
+	data, err := f.Store.Get(ctx, f.Prefix+e.LogKey(), b.Position, int64(b.SizeBytes))
+	if err == nil && ledger.Checksum(data) != b.CRC {
+		err = fmt.Errorf("%w: the checksum of %d bytes at position %d is wrong", ledger.ErrDamaged, b.SizeBytes, b.Position)
+	}
+	return data, f.describe(e.LogKey(), err)
+}
+
+// Claim stops all writers of lower terms at their next change. Read the ledger only afterwards.
+func (f Folder) Claim(ctx context.Context, t ledger.Term) error {
+	return f.put(ctx, ledger.Version{Term: t}.Key(), nil)
+}
+
+// PutLedger stores a ledger under its version. It is for tools that know that no rival has their generation.
+func (f Folder) PutLedger(ctx context.Context, l *ledger.Ledger) error {
+	return f.put(ctx, l.Version.Key(), l.Encode())
+}
+
+func (f Folder) put(ctx context.Context, key string, data []byte) error {
+	return f.describe(key, objectstore.PutBytes(ctx, f.Store, f.Prefix+key, data))
+}
+
+// list returns keys without the folder's prefix.
+func (f Folder) list(ctx context.Context, prefix, after string) ([]string, error) {
+	if after != "" {
+		after = f.Prefix + after
+	}
+	objects, err := f.Store.List(ctx, f.Prefix+prefix, after, 0)
+	keys := make([]string, len(objects))
+	for i, o := range objects {
+		keys[i] = strings.TrimPrefix(o.Key, f.Prefix)
+	}
+	return keys, f.describe(prefix, err)
+}
+
+func getDecoded[T any](ctx context.Context, f Folder, key string, decode func([]byte) (T, error)) (v T, err error) {
+	data, err := objectstore.GetAll(ctx, f.Store, f.Prefix+key)
+	if err == nil {
+		v, err = decode(data)
+	}
+	return v, f.describe(key, err)
+}
+
+// describe adds the object's key to an error that does not have it.
+func (f Folder) describe(key string, err error) error {
+	if err == nil || strings.Contains(err.Error(), f.Prefix+key) {
+		return err
+	}
+	return fmt.Errorf("%s%s: %w", f.Prefix, key, err)
+}
+
+// NewestGeneration returns the highest generation that a restore has begun, or 0.
+func NewestGeneration(ctx context.Context, s objectstore.Store) (newest int32, err error) {
+	keys, err := Folder{s, GenerationsFolder}.list(ctx, "", "")
+	for _, key := range keys {
+		if n, err := strconv.ParseInt(key, 10, 32); err == nil {
+			newest = max(newest, int32(n))
+		}
+	}
+	return newest, err
+}
+
+// RaiseGeneration records that a cluster of this generation exists. Older ones then sweep no deleted topics.
+func RaiseGeneration(ctx context.Context, s objectstore.Store, generation int32) error {
+	return Folder{s, GenerationsFolder}.put(ctx, fmt.Sprintf("%010d", generation), nil)
+}

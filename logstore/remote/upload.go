@@ -1,0 +1,180 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Do performs a task of a ledger.Writer. log is the source of uploads.
+func (f Folder) Do(ctx context.Context, t ledger.Task, log *logstore.Log, now time.Time) (r ledger.Result) {
+	switch t.Kind {
+	case ledger.Put:
+		r.Err = f.put(ctx, t.Key, t.Data)
+	case ledger.Get:
+		r.Data, r.Err = getDecoded(ctx, f, t.Key, func(data []byte) ([]byte, error) { return data, nil })
+	case ledger.List:
+		r.Keys, r.Err = f.list(ctx, t.Key, t.After)
+	case ledger.Delete:
+		for _, key := range t.Keys {
+			if r.Err = f.describe(key, f.Store.Delete(ctx, f.Prefix+key)); r.Err != nil {
+				break
+			}
+		}
+	case ledger.Upload:
+		r.Entry, r.Err = f.Upload(ctx, log, t.From, t.To, t.ID, now)
+	case ledger.None:
+	}
+	return r
+}
+
+// proofBytes is how much of each segment Upload reads back. The store has checked the rest by its MD5.
+const proofBytes = 4096
+
+// Upload stores the batches from the offset "from" to the end of their segment, with their Aux. upTo is the base
+// offset of a later segment, and must not be above the last stable offset. If the batches are damaged, the error
+// is a *logstore.DamagedError, and the log knows of the hole.
+func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64, id ledger.ObjectID, now time.Time) (ledger.Entry, error) {
+	limit := logstore.LogPosition{Offset: upTo, Segment: upTo}
+	span, err := log.Read(from, math.MaxInt32, limit, true)
+	if err != nil {
+		return ledger.Entry{}, err
+	}
+	defer span.Release()
+	aux := &ledger.Aux{Entry: ledger.Entry{Base: from, SizeBytes: int64(span.Len()), MaxTimestampMs: -1, UploadedMs: now.UnixMilli(), ID: id}}
+	if err := indexBlocks(ctx, span, upTo, aux); err != nil {
+		if ctx.Err() != nil {
+			return ledger.Entry{}, err
+		}
+		// The log must find the damage itself, so that another replica takes over or the hole is skipped.
+		checked, _ := log.ReadChecked(from, math.MaxInt32, limit, true) // Damage has the result.
+		checked.Release()
+		if hole := log.Damage(); hole != nil {
+			return ledger.Entry{}, hole
+		}
+		return ledger.Entry{}, fmt.Errorf("%s from offset %d: %w", log.Dir(), from, err)
+	}
+	e := aux.Entry
+	if aux.Aborted, err = log.AbortedTxns(from, e.End); err != nil {
+		return ledger.Entry{}, err
+	}
+	if aux.Producers, err = log.ProducerSnapshotAt(e.End); err != nil {
+		return ledger.Entry{}, err
+	}
+	if log.StartOffset() >= e.End { // Retention has removed the segment, and the aborted transactions with it.
+		return ledger.Entry{}, logstore.ErrSegmentRemoved
+	}
+	body := &checkedBody{span: span, blocks: aux.Blocks, at: -1}
+	if err := f.Store.Put(ctx, f.Prefix+e.LogKey(), body, e.SizeBytes); err != nil {
+		return ledger.Entry{}, f.describe(e.LogKey(), err)
+	}
+	if err := f.put(ctx, e.AuxKey(), aux.Encode()); err != nil {
+		return ledger.Entry{}, err
+	}
+	return e, f.describe(e.LogKey(), f.readBack(ctx, e, body))
+}
+
+// readBack proves that the segment can be read. Credentials may have only the right to write.
+func (f Folder) readBack(ctx context.Context, e ledger.Entry, body io.ReaderAt) error {
+	want := make([]byte, min(proofBytes, e.SizeBytes))
+	at := e.SizeBytes - int64(len(want))
+	if _, err := body.ReadAt(want, at); err != nil {
+		return err
+	}
+	got, err := f.Store.Get(ctx, f.Prefix+e.LogKey(), at, objectstore.ToEnd)
+	if err == nil && !bytes.Equal(got, want) {
+		return errors.New("the store returns other bytes than it was given")
+	}
+	return err
+}
+
+// indexBlocks checks the batches of a span, and fills in the blocks, the end and the newest timestamp of aux.
+func indexBlocks(ctx context.Context, span logstore.BatchSpan, upTo int64, aux *ledger.Aux) error {
+	var buf []byte
+	e := &aux.Entry
+	e.End = e.Base
+	for at := int64(0); at < e.SizeBytes && ctx.Err() == nil; {
+		left := e.SizeBytes - at
+		n := min(left, ledger.BlockBytes)
+		for again := true; again; { // Twice if the first batch is larger than a block.
+			buf = slices.Grow(buf[:0], int(n))[:n]
+			if _, err := span.ReadAt(buf, at); err != nil {
+				return err
+			}
+			if again = n < left && int64(batch.Batch(buf).Size()) > n; again {
+				n = min(int64(batch.Batch(buf).Size()), left)
+			}
+		}
+		block := ledger.Block{Position: at, MaxTimestampMs: -1}
+		for rest := buf; len(rest) > 0; {
+			b, after, err := batch.ParseStoredHeader(rest)
+			if err != nil && block.SizeBytes > 0 {
+				break // The next block begins with this batch.
+			}
+			if err == nil {
+				err = b.CheckCRC()
+			}
+			if err != nil {
+				return err
+			}
+			if isFirst := at == 0 && block.SizeBytes == 0; b.NextOffset() <= e.End || b.BaseOffset() < e.End && !isFirst || b.NextOffset() > upTo {
+				return fmt.Errorf("a batch with offset %d follows offset %d", b.BaseOffset(), e.End)
+			}
+			e.End, rest = b.NextOffset(), after
+			block.SizeBytes += int32(b.Size())
+			block.MaxTimestampMs = max(block.MaxTimestampMs, b.MaxTimestamp())
+		}
+		block.End, block.CRC = e.End, ledger.Checksum(buf[:block.SizeBytes])
+		aux.Blocks, e.MaxTimestampMs = append(aux.Blocks, block), max(e.MaxTimestampMs, block.MaxTimestampMs)
+		at += int64(block.SizeBytes)
+	}
+	if ctx.Err() == nil && len(aux.Blocks) == 0 {
+		return errors.New("the closed segments have no readable batch")
+	}
+	return ctx.Err()
+}
+
+// checkedBody reads a span, and fails if the file no longer has the bytes that indexBlocks has checked.
+type checkedBody struct {
+	span   logstore.BatchSpan
+	blocks []ledger.Block
+
+	mu  sync.Mutex // Held while the file is read, because all readers share buf.
+	at  int        // The block in buf, or -1.
+	buf []byte
+}
+
+// ReadAt implements io.ReaderAt.
+func (c *checkedBody) ReadAt(p []byte, off int64) (n int, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for n < len(p) {
+		if off >= int64(c.span.Len()) {
+			return n, io.EOF
+		}
+		i := sort.Search(len(c.blocks), func(i int) bool { return c.blocks[i].Position > off }) - 1
+		b := c.blocks[i]
+		if i != c.at {
+			c.at, c.buf = -1, slices.Grow(c.buf[:0], int(b.SizeBytes))[:b.SizeBytes]
+			if _, err := c.span.ReadAt(c.buf, b.Position); err != nil || ledger.Checksum(c.buf) != b.CRC {
+				return n, errors.Join(errors.New("the segment has changed during its upload"), err)
+			}
+			c.at = i
+		}
+		copied := copy(p[n:], c.buf[off-b.Position:])
+		n, off = n+copied, off+int64(copied)
+	}
+	return n, nil
+}

@@ -1,0 +1,459 @@
+package logstore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// A tiered log has two start offsets. StartOffset is the first offset on this disk, and all other files of this package
+// know only that one. TieredStartOffset is Kafka's log start offset. The records between the two are in a bucket.
+//
+// The log start offset rises only if records are deleted on purpose. It never follows from the files that are on disk,
+// because the leader deletes from the bucket what is below it.
+
+// tieredName is the file with the log start offset and the leader epochs of a tiered log. Its first line has a
+// version, the log start offset, and the CRC-32C of that offset and the rest. The rest is like leader-epoch-checkpoint.
+const tieredName = ".moldau_tiered"
+
+// tieredState is what a log knows of its records in the bucket. It is immutable.
+type tieredState struct {
+	start int64
+	// isGuess is true if the file was missing. start is 0 then, until the ledger or the leader tells more.
+	isGuess bool
+	epochs  checkpoint.LeaderEpochList // They count only below the epochs on disk.
+}
+
+// tieredFile holds the tiered part of a Log.
+type tieredFile struct {
+	state    atomic.Pointer[tieredState] // Nil unless the log is tiered, or still has records in the bucket.
+	uploaded atomic.Int64                // See SetUploadedEnd.
+
+	sync.Mutex              // Held while the file is written.
+	saved      *tieredState // What the file has; nil if there is none.
+}
+
+// TieredStartOffset returns the first offset of the partition, on this disk or in the bucket. Without tiered storage
+// it is StartOffset.
+func (l *Log) TieredStartOffset() int64 {
+	start, _ := l.StartOffsets()
+	return start
+}
+
+// StartOffsets returns TieredStartOffset and StartOffset. They differ only if the bucket has the records between them.
+func (l *Log) StartOffsets() (start, local int64) {
+	local = l.StartOffset() // First, because a deletion raises it last.
+	if t := l.tiered.state.Load(); t != nil {
+		return min(t.start, local), local
+	}
+	return local, local
+}
+
+// IsTieredStartGuess reports whether the replica has lost its log start offset, so that TieredStartOffset may be too low.
+func (l *Log) IsTieredStartGuess() bool {
+	t := l.tiered.state.Load()
+	return t != nil && t.isGuess
+}
+
+// SetUploadedEnd lets local retention delete the segments below end. A confirmed ledger must cover them. The log
+// forgets the offset at a restart.
+func (l *Log) SetUploadedEnd(end int64) { l.tiered.uploaded.Store(end) }
+
+// UploadedEnd returns the last value of SetUploadedEnd, or 0.
+func (l *Log) UploadedEnd() int64 { return l.tiered.uploaded.Load() }
+
+// changeTiered changes the state, if the log has one.
+func (l *Log) changeTiered(change func(*tieredState)) {
+	for {
+		old := l.tiered.state.Load()
+		if old == nil {
+			return
+		}
+		next := *old
+		if change(&next); next.start == old.start && next.isGuess == old.isGuess && slices.Equal(next.epochs, old.epochs) {
+			return
+		}
+		if l.tiered.state.CompareAndSwap(old, &next) {
+			l.requestFlushCheck()
+			return
+		}
+	}
+}
+
+// raiseTieredStart records that the records below offset are deleted on purpose.
+func (l *Log) raiseTieredStart(offset int64) {
+	l.changeTiered(func(t *tieredState) {
+		if offset > t.start {
+			t.start, t.isGuess = offset, false
+		}
+	})
+}
+
+// resetTiered records that the log begins at start, and has nothing in the bucket.
+func (l *Log) resetTiered(start int64) {
+	l.SetUploadedEnd(0)
+	l.changeTiered(func(t *tieredState) { *t = tieredState{start: start} })
+}
+
+// AdoptLedger takes what the replica may have lost from a confirmed ledger: the leader epochs of the records in the
+// bucket, and the certainty about the log start offset. The caller must raise that offset to the ledger's.
+func (l *Log) AdoptLedger(from *ledger.Ledger) {
+	l.changeTiered(func(t *tieredState) {
+		if t.isGuess || len(t.epochs) == 0 && from.Start < l.StartOffset() {
+			t.start, t.isGuess, t.epochs = max(t.start, min(from.Start, l.StartOffset())), false, toEpochList(from.Epochs)
+		}
+	})
+}
+
+func toEpochList(epochs []ledger.Epoch) (list checkpoint.LeaderEpochList) {
+	for _, e := range epochs {
+		list.Assign(e.Epoch, e.Start)
+	}
+	return list
+}
+
+// applyTieredConfig follows a change of Config.Tiered.
+func (l *Log) applyTieredConfig(c *Config) {
+	switch t := l.tiered.state.Load(); {
+	case c.Tiered && t == nil:
+		l.tiered.state.Store(&tieredState{start: l.StartOffset()})
+		l.requestFlushCheck()
+	case !c.Tiered && t != nil && (c.DeleteTiered || t.start >= l.StartOffset()):
+		// Without DeleteTiered the setting was lost and not switched off, so the records in the bucket still count.
+		l.tiered.state.Store(nil)
+		l.requestFlushCheck()
+	}
+}
+
+// loadTiered reads the file after the log is loaded. Without the file, a tiered log assumes that the bucket has all
+// earlier records.
+func (l *Log) loadTiered(exists bool) error {
+	c := l.config.Load()
+	if c.Tiered {
+		l.tiered.state.Store(&tieredState{isGuess: l.StartOffset() > 0})
+	}
+	if !exists {
+		return nil
+	}
+	data, err := vfs.ReadFile(l.fs, l.filePath(tieredName))
+	if err != nil {
+		return err
+	}
+	t, ok := decodeTiered(data)
+	if !ok {
+		l.logger.Warn("file is damaged, the log start offset is taken from the bucket or the leader", slog.String("path", l.filePath(tieredName)))
+		t = &tieredState{isGuess: true}
+	}
+	l.tiered.saved = t
+	l.tiered.state.Store(t)
+	l.changeTiered(func(t *tieredState) { t.start = min(t.start, l.StartOffset()) }) // A crash may have undone more than the file says.
+	l.applyTieredConfig(c)
+	return nil
+}
+
+func encodeTiered(t *tieredState) []byte {
+	epochs := checkpoint.EncodeLeaderEpochs(t.epochs)
+	sum := crc32.Checksum(fmt.Appendf(nil, "%d%s", t.start, epochs), castagnoli)
+	return fmt.Appendf(nil, "1 %d %08x\n%s", t.start, sum, epochs)
+}
+
+func decodeTiered(data []byte) (t *tieredState, ok bool) {
+	t = new(tieredState)
+	head, rest, _ := bytes.Cut(data, []byte("\n"))
+	_, err := fmt.Sscanf(string(head), "1 %d", &t.start)
+	if err == nil {
+		t.epochs, err = checkpoint.DecodeLeaderEpochs(rest)
+	}
+	return t, err == nil && bytes.Equal(encodeTiered(t), data)
+}
+
+// SaveTieredStart makes the log start offset of a tiered log durable. Maintenance does that within a second.
+func (l *Log) SaveTieredStart() error {
+	l.tiered.Lock()
+	defer l.tiered.Unlock()
+	if l.closed.Load() { // The directory may belong to another log by now.
+		return nil
+	}
+	return l.saveTieredLocked()
+}
+
+func (l *Log) saveTieredLocked() (err error) {
+	t := l.tiered.state.Load()
+	switch {
+	case t == l.tiered.saved, !l.onDisk.Load():
+		return nil
+	case t == nil:
+		if err = l.fs.Remove(l.filePath(tieredName)); err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = l.fs.SyncDir(l.Dir())
+		}
+	case t.isGuess, l.tiered.saved == nil && l.StartOffset() == 0: // A start assumes the same without the file.
+		return nil
+	default:
+		err = vfs.WriteFileAtomic(l.fs, l.filePath(tieredName), encodeTiered(t))
+	}
+	if err != nil {
+		return l.wrapIOError("write "+tieredName, err)
+	}
+	l.tiered.saved = t
+	return nil
+}
+
+// allEpochsLocked returns the leader epochs from the log start offset on. The caller holds l.mu.
+func (l *Log) allEpochsLocked() checkpoint.LeaderEpochList {
+	t, local := l.tiered.state.Load(), l.state.Load().start
+	if t == nil || len(t.epochs) == 0 || t.start >= local {
+		return l.mu.epochs
+	}
+	all := append(make(checkpoint.LeaderEpochList, 0, len(t.epochs)+len(l.mu.epochs)), t.epochs...)
+	if len(l.mu.epochs) > 0 {
+		local = max(local, l.mu.epochs[0].Start) // Retention cuts the epochs before it publishes the new start.
+	}
+	all.TruncateFromEnd(local)
+	all.TruncateFromStart(t.start)
+	for _, e := range l.mu.epochs {
+		all.Assign(e.Epoch, e.Start)
+	}
+	return all
+}
+
+// Epochs returns the leader epochs from the log start offset on, as far as the replica knows them.
+func (l *Log) Epochs() (epochs []ledger.Epoch) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.allEpochsLocked() {
+		epochs = append(epochs, ledger.Epoch(e))
+	}
+	return epochs
+}
+
+// applyLocalRetention removes segments that the bucket has. It also rolls the active segment if that is due to leave
+// the disk, because only closed segments are uploaded.
+func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
+	c, uploaded := l.config.Load(), l.UploadedEnd()
+	if !c.Tiered || c.Compact || c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0 && l.countUploadedUpToDamage() == 0 {
+		return 0, nil
+	}
+	// The epochs must outlive the segments. Their file is written before l.writer is taken, so that no append waits.
+	if uploaded > l.StartOffset() {
+		epochs := toEpochList(l.Epochs())
+		epochs.TruncateFromEnd(uploaded)
+		l.changeTiered(func(t *tieredState) { t.epochs = epochs })
+		if err := l.saveBeforeRemoval(); err != nil {
+			return 0, err
+		}
+	}
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil || !l.config.Load().Tiered {
+		return 0, err
+	}
+	segs, err := l.localRetentionInfos(c.LocalRetentionAge >= 0)
+	if err != nil {
+		return 0, l.wrapIOError("retention", err)
+	}
+	due := 0
+	if c.LocalRetentionBytes >= 0 {
+		due = countSegmentsOverSizeLimit(segs, c.LocalRetentionBytes)
+	}
+	if c.LocalRetentionAge >= 0 {
+		due += countExpiredSegments(segs[due:], c.LocalRetentionAge, now)
+	}
+	due = max(due, l.countUploadedUpToDamage())
+	limit := min(uploaded, l.UploadedEnd(), l.HighWatermark().Offset) // A truncation may have come in between.
+	removed = min(due, countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= limit }))
+	// While older segments wait for their upload, a roll would only make small segments.
+	if due == len(segs) && removed == due-1 && segs[removed].bytes > 0 {
+		if err := l.roll(now, l.writer.tail); err != nil {
+			return 0, l.wrapIOError("roll", err)
+		}
+		l.requestFlushCheck()
+	}
+	if removed == 0 {
+		return 0, nil
+	}
+	if err := l.removeOldestSegments(now, removed); err != nil {
+		return 0, err
+	}
+	l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", "local retention"),
+		slog.Int("count", removed), slog.Int64("local_start", l.StartOffset()))
+	return removed, nil
+}
+
+// countUploadedUpToDamage counts the oldest segments, up to the last one that has a hole and is uploaded.
+func (l *Log) countUploadedUpToDamage() (n int) {
+	if !l.pool.HasSeenHoles() {
+		return 0
+	}
+	segs, uploaded := l.state.Load().segments, l.UploadedEnd()
+	for i := 1; i < len(segs) && segs[i].BaseOffset() <= uploaded; i++ {
+		if len(segs[i-1].Holes()) > 0 {
+			n = i
+		}
+	}
+	return n
+}
+
+// DropUploadedDamage removes the damaged segments that the bucket has, and all before them. That is the repair of a
+// tiered log, because the other replicas may no longer have these records on disk.
+func (l *Log) DropUploadedDamage(now time.Time) error {
+	if l.countUploadedUpToDamage() == 0 {
+		return nil
+	}
+	_, err := l.applyLocalRetention(now)
+	return err
+}
+
+// saveBeforeRemoval writes the file even if the log still begins at 0.
+func (l *Log) saveBeforeRemoval() error {
+	l.tiered.Lock()
+	defer l.tiered.Unlock()
+	if l.closed.Load() {
+		return &ClosedError{l.Dir()}
+	}
+	if l.tiered.saved == nil {
+		l.tiered.saved = new(tieredState)
+	}
+	return l.saveTieredLocked()
+}
+
+// localRetentionInfos is like segmentRetentionInfos, but a timestamp in the future does not keep a segment on the disk.
+func (l *Log) localRetentionInfos(withTimes bool) ([]segmentRetentionInfo, error) {
+	infos, err := l.segmentRetentionInfos(withTimes)
+	if err != nil || !withTimes {
+		return infos, err
+	}
+	now := l.store.now()
+	for i, seg := range l.state.Load().segments {
+		if infos[i].newest.After(now) {
+			if infos[i].newest, err = seg.ModTime(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return infos, nil
+}
+
+// Backlog describes the records from an offset on, as far as uploads are concerned.
+type Backlog struct {
+	// Closed is the end of the closed segments. Stable is the end of those that are also synced and below the last
+	// stable offset. Due is the end of those whose copy lag has also passed.
+	Closed, Stable, Due int64
+	// Segments and ClosedBytes count the closed segments. Bytes also counts the active one.
+	Segments           int
+	ClosedBytes, Bytes int64
+	// Oldest is the time of the newest record in the oldest closed segment; zero if there is none.
+	Oldest time.Time
+}
+
+// BacklogFrom returns what a bucket that ends at the offset "from" lacks.
+func (l *Log) BacklogFrom(now time.Time, from int64) (b Backlog, err error) {
+	st, c := l.state.Load(), l.config.Load()
+	from = max(from, st.start)
+	segs, first := st.segments, st.segmentIndexOf(from)
+	b.Closed, b.Stable, b.Due = from, from, from
+	for _, seg := range segs[first:] {
+		b.Bytes += seg.Size()
+	}
+	b.Segments, b.ClosedBytes = len(segs)-1-first, b.Bytes-st.activeSegment().Size()
+	if from > segs[first].BaseOffset() && from < st.end.Offset { // Another replica has uploaded a part of this segment.
+		if at, err := l.positionOfOffset(st, from); err == nil && at.Segment == segs[first].BaseOffset() {
+			b.Bytes, b.ClosedBytes = b.Bytes-at.Position, max(b.ClosedBytes-at.Position, 0)
+		}
+	}
+	stable, after, due := min(st.stable.Offset, l.FlushedOffset()), b.Bytes, true
+	for i := first; i+1 < len(segs); i++ {
+		b.Closed, after = segs[i+1].BaseOffset(), after-segs[i].Size()
+		var newest time.Time
+		if i == first || due && c.CopyLagAge > 0 {
+			if newest, err = l.newestRecordTime(segs[i]); err != nil {
+				return b, l.wrapIOError("read", err)
+			}
+		}
+		if i == first {
+			b.Oldest = newest
+		}
+		due = due && (c.CopyLagAge == 0 || c.CopyLagBytes == 0 || c.CopyLagBytes > 0 && after >= c.CopyLagBytes ||
+			c.CopyLagAge > 0 && (now.Sub(newest) >= c.CopyLagAge || newest.After(now)))
+		if b.Closed <= stable {
+			if b.Stable = b.Closed; due {
+				b.Due = b.Closed
+			}
+		}
+	}
+	return b, nil
+}
+
+// ProducerSnapshotAt returns the producer state at a batch boundary on disk, in the format of a snapshot file. If that
+// file is missing, it replays the batches after an earlier one.
+func (l *Log) ProducerSnapshotAt(offset int64) ([]byte, error) {
+	if entries, err := l.readProducerSnapshot(offset); err == nil {
+		return producer.EncodeSnapshot(entries), nil
+	}
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return nil, err
+	}
+	p, err := l.rebuildProducerState(l.store.now(), l.state.Load(), offset)
+	if err != nil {
+		return nil, l.wrapIOError("read", err)
+	}
+	return p.EncodeSnapshot(), nil
+}
+
+// ContinueFromBucket removes all records of a tiered log. The log is then empty at the offset end, and the bucket has
+// the records from start to end. epochs are their leader epochs, and producers is the snapshot at end. After a crash,
+// the log has either all of this, or an end that is not higher than before.
+func (l *Log) ContinueFromBucket(start, end int64, epochs []ledger.Epoch, producers []byte) error {
+	entries, err := producer.DecodeSnapshot(producers)
+	if err != nil {
+		return err
+	}
+	// After an unclean election, the snapshot may be from beyond the end.
+	entries = slices.DeleteFunc(entries, func(e producer.SnapshotEntry) bool { return e.LastOffset >= end || e.TxnFirst >= end })
+	if err := l.CreateFiles(); err != nil {
+		return err
+	}
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	if err := l.checkWritableLocked(); err != nil {
+		return err
+	}
+	now, list := l.store.now(), toEpochList(epochs)
+	list.TruncateFromEnd(end)
+	l.tiered.state.Store(&tieredState{start: min(start, end), epochs: list})
+	if err := l.saveBeforeRemoval(); err != nil {
+		return l.markFailed(err)
+	}
+	if err := l.resetToEmptyWith(now, end, producer.EncodeSnapshot(entries)); err != nil {
+		return err
+	}
+	l.sync.flushed.Store(end) // An empty segment has nothing to sync.
+	l.mu.Lock()
+	l.mu.producers.LoadSnapshot(entries, end, now.UnixMilli())
+	l.mu.Unlock()
+	return nil
+}
+
+// storeFirstSnapshot durably writes the producer snapshot of an empty log. It must come before the segment's file.
+// Otherwise a crash could leave a log that knows no producers, and accepts their batches twice.
+func (l *Log) storeFirstSnapshot(offset int64, snapshot []byte) error {
+	if snapshot == nil {
+		return nil
+	}
+	l.writer.snapshots = append(l.writer.snapshots, offset)
+	return vfs.WriteFileAtomic(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)), snapshot)
+}

@@ -1,0 +1,150 @@
+package logstore
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+var tieredConfig = Config{Tiered: true, Delete: true, RetentionAge: -1, LocalRetentionAge: -1, SegmentBytes: 200}
+
+// crashAtEachChange runs do, and returns what a power cut before each of its changes, and after the last, may leave.
+func crashAtEachChange(disk *vfs.MemFS, faults *vfs.FaultFS, do func()) (crashed []*vfs.MemFS) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	crash := func(vfs.FileSystemCall) {
+		for _, mode := range vfs.CrashModes() {
+			crashed = append(crashed, disk.SimulateCrash(rng, mode))
+		}
+	}
+	faults.SetBeforeCallHook(crash)
+	do()
+	faults.SetBeforeCallHook(nil)
+	crash(vfs.FileSystemCall{})
+	return crashed
+}
+
+// newTieredLog returns a log with nine offsets in three leader epochs, of which six are uploaded.
+func newTieredLog(t *testing.T, fsys vfs.FS) (*Store, *Log) {
+	s, l := openLog(t, fsys, tieredConfig)
+	for offset := range int64(9) {
+		b := plainBatch(1, time.Now(), "a value that fills half of a segment")
+		b.SetBaseOffset(offset)
+		b.SetLeaderEpoch(int32(offset / 3))
+		mustReplicate(t, l, b)
+	}
+	commitAll(l)
+	if err := l.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	l.SetUploadedEnd(6)
+	return s, l
+}
+
+func TestLocalRetentionKeepsTheLogStartAndTheEpochs(t *testing.T) {
+	disk := vfs.NewMemFS()
+	faults := vfs.NewFaultFS(disk)
+	s, l := newTieredLog(t, faults)
+	check := func(when string, l *Log) {
+		epoch, end := l.EndOffsetForEpoch(0)
+		if l.TieredStartOffset() != 0 || l.IsTieredStartGuess() || l.StartOffset() > 6 || l.Damage() != nil || epoch != 0 || end != 3 || l.EpochForOffset(8) != 2 {
+			t.Fatalf("%s: log start %d, local start %d, epochs %v, %v", when, l.TieredStartOffset(), l.StartOffset(), l.Epochs(), l.Damage())
+		}
+	}
+	crashed := crashAtEachChange(disk, faults, func() {
+		if err := s.ApplyRetention(time.Now()); err != nil || l.StartOffset() != 6 {
+			t.Fatalf("the local start is %d: %v", l.StartOffset(), err)
+		}
+	})
+	check("after retention", l)
+	for i, after := range crashed {
+		s, l := openLog(t, after, tieredConfig)
+		check(fmt.Sprint("crash ", i), l)
+		closeWithoutFlush(t, s)
+	}
+	closeStore(t, s)
+	_, l = openLog(t, disk, tieredConfig)
+	check("after a clean stop", l)
+}
+
+func TestLogStartNeverFollowsFromTheFiles(t *testing.T) {
+	lostSetting := tieredConfig
+	lostSetting.Tiered = false
+	switchedOff := lostSetting
+	switchedOff.DeleteTiered = true
+	for name, c := range map[string]struct {
+		harm   func(vfs.FS, string) error
+		config Config
+		want   int64
+	}{
+		"the file is intact":  {nil, tieredConfig, 2},
+		"the file is missing": {vfs.FS.Remove, tieredConfig, 0},
+		"the file has another one": {func(fsys vfs.FS, path string) error {
+			return vfs.WriteFileAtomic(fsys, path, []byte("1 5 00000000\n0\n0\n"))
+		}, tieredConfig, 0},
+		"the setting is lost":     {nil, lostSetting, 2},
+		"tiering is switched off": {nil, switchedOff, 6},
+	} {
+		disk := vfs.NewMemFS()
+		s, l := newTieredLog(t, disk)
+		if s.ApplyRetention(time.Now()) != nil || l.AdvanceStartOffset(2) != nil {
+			t.Fatal("no retention")
+		}
+		if closeStore(t, s); c.harm != nil {
+			c.harm(disk, l.filePath(tieredName))
+		}
+		if _, l = openLog(t, disk, c.config); l.TieredStartOffset() != c.want || l.IsTieredStartGuess() != (c.harm != nil) {
+			t.Errorf("%s: the log starts at %d, want %d", name, l.TieredStartOffset(), c.want)
+		}
+	}
+}
+
+func TestContinueFromBucketIsWholeAfterACrash(t *testing.T) {
+	disk := vfs.NewMemFS()
+	faults := vfs.NewFaultFS(disk)
+	_, l := newTieredLog(t, faults)
+	epochs := []ledger.Epoch{{Epoch: 0, Start: 1}, {Epoch: 1, Start: 3}, {Epoch: 2, Start: 6}, {Epoch: 5, Start: 90}}
+	producers := []producer.SnapshotEntry{{ProducerID: 7, LastSequence: 4, LastOffset: 80, TimestampMs: time.Now().UnixMilli(), TxnFirst: 70}}
+	crashed := crashAtEachChange(disk, faults, func() {
+		if err := l.ContinueFromBucket(1, 100, epochs, producer.EncodeSnapshot(producers)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	for i, after := range crashed {
+		s, l := openLog(t, after, tieredConfig)
+		if end := l.EndPosition().Offset; end > 9 || i == len(crashed)-1 {
+			if diff := cmp.Diff(producers, l.ProducerStates()) + cmp.Diff(epochs, l.Epochs()); diff != "" || end != 100 || l.TieredStartOffset() != 1 || l.Damage() != nil {
+				t.Fatalf("crash %d: the log goes from %d to %d: %v\n%s", i, l.TieredStartOffset(), end, l.Damage(), diff)
+			}
+		}
+		closeWithoutFlush(t, s)
+	}
+}
+
+func TestDamagedSegmentLeavesTheDiskOnlyIfItIsUploaded(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := newTieredLog(t, disk)
+	keepAll := tieredConfig
+	keepAll.LocalRetentionBytes = -1
+	l.SetConfig(keepAll)
+	for _, offset := range []int64{3, 7} {
+		st := l.state.Load()
+		f, _ := disk.OpenFile(st.segments[st.segmentIndexOf(offset)].DataFilePath(), os.O_RDWR, 0)
+		f.WriteAt([]byte("damage"), 80)
+		f.Close()
+		span, _ := l.ReadChecked(offset, 1000, st.end, true)
+		if span.Release(); l.Damage() == nil {
+			t.Fatal("the log has not found the damage")
+		}
+		if err := l.DropUploadedDamage(time.Now()); err != nil || l.StartOffset() != 4 || l.TieredStartOffset() != 0 || (l.Damage() == nil) != (offset < 6) {
+			t.Errorf("with damage at offset %d, the disk begins at %d: %v, %v", offset, l.StartOffset(), err, l.Damage())
+		}
+	}
+}
