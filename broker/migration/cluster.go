@@ -91,7 +91,7 @@ func (r *Report) checkMetadata(c Cluster, nodes []*settings.Settings) {
 			r.checkDynamicForKafka(where, set)
 			continue
 		}
-		if res.Type == kmsg.ConfigResourceTypeTopic && datadir.IsTiered(set) {
+		if res.Type == kmsg.ConfigResourceTypeTopic && config.IsTiered(set) {
 			r.Add(Stops, KindTiered, where, "Moldau cannot read the remote storage of Apache Kafka (remote.storage.enable=true)",
 				"copy the topic to one without tiered storage and delete it, or let its remote records expire and turn tiered storage off")
 			delete(set, "remote.storage.enable")

@@ -196,7 +196,7 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 	}
 	err := s.cfg.Schema.ValidateChange(r, before, after)
 	if err == nil {
-		return nil
+		return s.checkTieringAllowed(r, before, after)
 	}
 	if refusal, ok := errors.AsType[*APIError](err); ok {
 		return refusal

@@ -136,7 +136,7 @@ func (s *Shard) checkNewTopic(name string) *APIError {
 	if why := CheckTopicName(name); why != "" {
 		return newAPIError(kerr.InvalidTopicException, "%s", why)
 	}
-	return nil
+	return s.checkNotApacheTiering(name)
 }
 
 // buildPartitionsForNewTopic creates the partitions of a new topic. It uses the request's replica

@@ -53,8 +53,9 @@ func (s KafkaConfigSchema) checkTopicConfigs(before, after map[string]string) er
 	if err != nil {
 		return err
 	}
-	if normal["remote.storage.enable"] == "true" {
-		return errors.New("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.") //nolint:revive,staticcheck // Kafka's words.
+	effective := config.LayeredSettings{Topic: normal, Static: s.Static}.TopicSettingGetter()
+	if err := config.ValidateTiering(effective, config.IsTiered(before), config.CanTier(s.Static)); err != nil {
+		return err
 	}
 	return refuseWithoutEffect(config.ReviewTopicSetting, before, after)
 }

@@ -89,6 +89,8 @@ var plays = map[string]struct {
 
 	"operations.md: Restart a node of a cluster": {long, playGuardedRestart},
 
+	"tiered-storage.md: Begin": {isolated, playTieredStorage},
+
 	"security.md: One node in two settings": {isolated, playSecuredNode},
 	"security.md: Moldau's commands":        {isolated, playCommandsWithLogin},
 	"security.md: Kerberos":                 {withJava, playKerberos},

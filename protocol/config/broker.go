@@ -42,18 +42,18 @@ func stripListenerPrefix(name string) string {
 
 // What the broker does instead, for families of settings.
 const (
-	noTiering    = "there is no tiered storage: all records stay in the data directory until retention.ms or retention.bytes deletes them"
-	newTickets   = "a node gets a new Kerberos ticket with its keytab, at the first login after 80% of the old one's lifetime"
-	noAssertions = "a node requests its bearer tokens with a client id and secret, or reads them from a file"
-	noReporters  = "metrics are served only at /metrics of " + AdminListener
-	noWarmup     = "tasks move at once, without warm-up tasks"
-	onlySticky   = "every streams group uses the assignor sticky"
-	uncompressed = "the coordinator writes its records without compression"
-	goTLS        = "TLS uses the cryptography of Go's standard library"
-	ownLogin     = "a node logs in with the credentials of its JAAS settings or with a token from sasl.oauthbearer.token.endpoint.url"
-	tokenRequest = "a request for a bearer token has 8 s, and is repeated at most once a second"
-	tokenRenewal = "a bearer token is renewed by the first login after 80% of its lifetime"
-	jwksFetch    = "the broker fetches keys when a login needs them, at most once a second"
+	noTieringPlugin = "tiered storage is built in and has no plugins; moldau.remote.url names its bucket"
+	newTickets      = "a node gets a new Kerberos ticket with its keytab, at the first login after 80% of the old one's lifetime"
+	noAssertions    = "a node requests its bearer tokens with a client id and secret, or reads them from a file"
+	noReporters     = "metrics are served only at /metrics of " + AdminListener
+	noWarmup        = "tasks move at once, without warm-up tasks"
+	onlySticky      = "every streams group uses the assignor sticky"
+	uncompressed    = "the coordinator writes its records without compression"
+	goTLS           = "TLS uses the cryptography of Go's standard library"
+	ownLogin        = "a node logs in with the credentials of its JAAS settings or with a token from sasl.oauthbearer.token.endpoint.url"
+	tokenRequest    = "a request for a bearer token has 8 s, and is repeated at most once a second"
+	tokenRenewal    = "a bearer token is renewed by the first login after 80% of its lifetime"
+	jwksFetch       = "the broker fetches keys when a login needs them, at most once a second"
 )
 
 // securityClasses returns the full names of classes in Kafka's package for security.
@@ -216,6 +216,10 @@ func moldauOnlySettings() []*SettingDefinition {
 			Name: RemoteURL, Type: String, Default: "", Class: Works,
 			Doc: "The object store of tiered topics and backups: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or file:///PATH. " +
 				"Give all brokers the same value. Credentials come from the AWS_ variables, their file, or the machine's role.",
+		},
+		{
+			Name: RemoteCacheBytes, Type: Long, Default: "67108864", Class: Works, Update: ClusterWide, check: minValidator(0),
+			Doc: "How much memory a broker may use for records that it has loaded from the bucket. It is taken only when needed.",
 		},
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,

@@ -124,6 +124,8 @@ func reviewDependency(name, value string, static map[string]string) string {
 	switch {
 	case name == "broker.id" && value != "-1" && value != static["node.id"]:
 		return "node.id counts"
+	case name == "remote.log.storage.system.enable" && (value == "true") != CanTier(static):
+		return "tiered storage is on if " + RemoteURL + " is set, and off otherwise"
 	case static["authorizer.class.name"] == "" && (name == "super.users" && value != "" || name == "allow.everyone.if.no.acl.found" && value == "false"):
 		return "every client may do everything, because authorizer.class.name is not set"
 	}
@@ -267,9 +269,9 @@ var foreignPrefixes = []struct {
 	{"config.providers.", Unsafe, "a provider reads only its class, param.allowed.paths and param.allowlist.pattern"},
 	{"zookeeper.", Harmless, "it was taken out of Kafka in 4.0, and the metadata is in the data directory"},
 	{"metrics.jmx.", Harmless, noReporters},
-	{"remote.log.", Harmless, noTiering},
-	{"rlmm.config.", Harmless, noTiering},
-	{"rsm.config.", Harmless, noTiering},
+	{"remote.log.", Harmless, noTieringPlugin},
+	{"rlmm.config.", Harmless, noTieringPlugin},
+	{"rsm.config.", Harmless, noTieringPlugin},
 }
 
 func reviewUnknownBrokerSetting(name, value string) (Finding, bool) {

@@ -212,14 +212,12 @@ func topicSettings() []*SettingDefinition {
 			Doc: "How many bytes of log lie between two entries of the offset index.", check: minValidator(0),
 		},
 		{
-			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Ignored, Synonyms: logPrefixedSynonym("local.retention.bytes"),
-			Doc: "What tiered storage keeps locally, by size; -2 follows retention.bytes.", check: minValidator(-2),
-			Instead: noTiering, Tolerated: true,
+			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Works, Synonyms: logPrefixedSynonym("local.retention.bytes"), check: minValidator(-2),
+			Doc: "How many bytes of a tiered partition stay on disk; -2 follows retention.bytes.",
 		},
 		{
-			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Ignored, Synonyms: logPrefixedSynonym("local.retention.ms"),
-			Doc: "What tiered storage keeps locally, by age; -2 follows retention.ms.", check: minValidator(-2),
-			Instead: noTiering, Tolerated: true,
+			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Works, Synonyms: logPrefixedSynonym("local.retention.ms"), check: minValidator(-2),
+			Doc: "How long the records of a tiered topic stay on disk; -2 follows retention.ms.",
 		},
 		{
 			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: logCleanerPrefixedSynonym(MaxCompactionLagMs),
@@ -268,29 +266,24 @@ func topicSettings() []*SettingDefinition {
 			Doc: "Whether a new segment's space is reserved on disk at once.",
 		},
 		{
-			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", Class: Ignored, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.bytes"),
-			Doc:     "Setting of tiered storage, which this broker does not have.",
-			Instead: noTiering, Tolerated: true,
+			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", Class: Works, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.bytes"),
+			Doc: "A segment is uploaded when this many bytes follow it, or by remote.copy.lag.ms; -1 follows local.retention.bytes.",
 		},
 		{
-			Name: "remote.copy.lag.ms", Type: Long, Default: "0", Class: Ignored, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.ms"),
-			Doc:     "Setting of tiered storage, which this broker does not have.",
-			Instead: noTiering, Tolerated: true,
+			Name: "remote.copy.lag.ms", Type: Long, Default: "0", Class: Works, check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.ms"),
+			Doc: "A segment is uploaded at this age, or by remote.copy.lag.bytes; -1 follows local.retention.ms.",
 		},
 		{
-			Name: "remote.log.copy.disable", Type: Boolean, Default: "false", Class: Ignored,
-			Doc:     "Whether tiered storage stops copying.",
-			Instead: noTiering, Tolerated: true,
+			Name: "remote.log.copy.disable", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a tiered topic uploads nothing more. What is in the bucket can still be read.",
 		},
 		{
-			Name: "remote.log.delete.on.disable", Type: Boolean, Default: "false", Class: Ignored,
-			Doc:     "Whether turning tiered storage off deletes what it holds.",
-			Instead: noTiering, Tolerated: true,
+			Name: "remote.log.delete.on.disable", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether turning tiered storage off may delete what is in the bucket.",
 		},
 		{
-			Name: "remote.storage.enable", Type: Boolean, Default: "false", Class: Rejected,
-			Doc:     "Whether the topic uses tiered storage, which this broker does not have.",
-			Instead: "records that are only in the remote storage cannot be read",
+			Name: "remote.storage.enable", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether closed segments go to the bucket of moldau.remote.url, so that they can leave the disk.",
 		},
 		{
 			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: logPrefixedSynonym(RetentionBytes),

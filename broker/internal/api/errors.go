@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -76,13 +77,16 @@ func replicaErrorCode(err error) (int16, bool) {
 	case isErrorOfType[*replica.NotLeaderError](err), isErrorOfType[*replica.UnknownReplicaError](err), isErrorOfType[*replica.StaleBrokerEpochError](err):
 		return kerr.NotLeaderForPartition.Code, true
 	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err),
-		isErrorOfType[*logstore.DamagedError](err), errors.Is(err, logdir.ErrFull), errors.Is(err, logdir.ErrStalled):
+		isErrorOfType[*logstore.DamagedError](err), errors.Is(err, logdir.ErrFull), errors.Is(err, logdir.ErrStalled),
+		isErrorOfType[*remote.UnavailableError](err):
 		return kerr.KafkaStorageError.Code, true
+	case isErrorOfType[*replica.MovedToBucketError](err):
+		return kerr.OffsetMovedToTieredStorage.Code, true
 	case isErrorOfType[*logstore.OffsetOutOfRangeError](err), isErrorOfType[*replica.AppendConditionError](err):
 		return kerr.OffsetOutOfRange.Code, true
 	case isErrorOfType[*replica.SchemasUnavailableError](err): // Every producer retries after this code.
 		return kerr.NotEnoughReplicas.Code, true
-	case isErrorOfType[*replica.OffsetNotAvailableError](err), isErrorOfType[*replica.FollowerBehindError](err):
+	case isErrorOfType[*replica.OffsetNotAvailableError](err), isErrorOfType[*replica.FollowerBehindError](err), errors.Is(err, replica.ErrLoading):
 		return kerr.OffsetNotAvailable.Code, true
 	case isErrorOfType[*replica.PolicyViolationError](err):
 		return kerr.PolicyViolation.Code, true

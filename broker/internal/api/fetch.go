@@ -69,6 +69,7 @@ type fetchOperation struct {
 	// because the broker did not know the topic yet.
 	hadRefusal bool
 	woken      bool // The fetch has waited at least once.
+	onlyLoads  bool // The last read has found no records, and has started to load some from the bucket.
 	throttle   leaderThrottle
 
 	reads []partitionFetchState
@@ -84,6 +85,8 @@ type partitionFetchState struct {
 	span      logstore.BatchSpan
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	slowed    bool // The leader throttle has limited the read.
+	cold      bool // The records are from the bucket.
+	loading   bool // They are not in memory yet.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
 }
@@ -167,7 +170,11 @@ func (f *fetchOperation) awaitRecords(ctx context.Context) error {
 			return nil
 		}
 	}
-	deadline := f.call.Conn.CapAtSASLExpiry(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
+	wait := time.Duration(f.req.MaxWaitMillis) * time.Millisecond
+	if f.onlyLoads { // A client that does not wait for new records still expects the old ones.
+		wait = max(wait, f.env.brokerSettings().DurationFromMillis("remote.fetch.max.wait.ms"))
+	}
+	deadline := f.call.Conn.CapAtSASLExpiry(f.began.Add(wait))
 	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -225,7 +232,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	allowed := f.call.Meter.RemainingFetchBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
-	enough, f.throttle = f.req.MaxWaitMillis <= 0, leaderThrottle{}
+	f.throttle, f.onlyLoads = leaderThrottle{}, false
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
@@ -240,10 +247,12 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 		minOne = minOne && size == 0
 		left = max(0, left-size)
 		bytes += size + r.span.OmittedPartialBatchBytes()
-		// More waiting would not give a slowed follower its minimum of bytes.
-		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.out.preferred >= 0 || r.slowed && size > 0
+		// More waiting would not give a slowed follower its minimum of bytes, nor a read from the bucket.
+		enough = enough || r.out.code != 0 || r.out.diverging != nil || r.out.preferred >= 0 || (r.slowed || r.cold) && size > 0
+		f.onlyLoads = f.onlyLoads || r.loading
 	}
-	return enough || readable == 0 || bytes >= min(f.minBytes, allowed)
+	f.onlyLoads = f.onlyLoads && bytes == 0
+	return enough || readable == 0 || !f.onlyLoads && (f.req.MaxWaitMillis <= 0 || bytes >= min(f.minBytes, allowed))
 }
 
 // topicName returns the name of the topic with the given id, or "" if the topic is unknown.
@@ -326,6 +335,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	}
 	if err != nil {
 		r.out.code = f.errorCodeForVersion(err)
+		if moved, ok := errors.AsType[*replica.MovedToBucketError](err); ok {
+			r.out.highWatermark, r.out.logStart = moved.HighWatermark, moved.LogStart
+		}
 		return
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
@@ -338,7 +350,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	// The reason is that the leader records a follower's offset and broker epoch only during the
 	// first read of each fetch.
 	r.readAgain = res.HasReadableRecords || res.OutOfSync || f.isFromFollower() && f.hadRefusal
-	r.span = res.Span
+	r.span, r.cold, r.loading = res.Span, res.FromBucket, res.Loading
 	if r.slowed {
 		f.throttle.left -= r.span.Len()
 	}

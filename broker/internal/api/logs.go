@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -35,6 +36,7 @@ func serveListOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
 	var refused []kmsg.ListOffsetsResponseTopic
+	loading := map[topicPartition]kmsg.ListOffsetsRequestTopicPartition{}
 	for _, t := range req.Topics {
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic = t.Topic
@@ -59,9 +61,8 @@ func serveListOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 			case !isListOffsetsTimestampSupported(p.Timestamp, req.Version):
 				rp.ErrorCode = kerr.UnsupportedVersion.Code
 			default:
-				found, err := view.listOffset(req, t.Topic, p)
-				if rp.ErrorCode = listOffsetsErrorCode(err, req.Version); err == nil {
-					rp.Offset, rp.Timestamp, rp.LeaderEpoch = found.Offset, found.TimestampMs, found.Epoch
+				if errors.Is(view.listOffsetInto(&rp, req, t.Topic, p), replica.ErrLoading) {
+					loading[tp] = p
 				}
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -71,10 +72,50 @@ func serveListOffsets(ctx context.Context, env *HandlerEnv, call *rpc.Request, r
 		}
 	}
 	resp.Topics = slices.Concat(served.topics, refused)
+	if len(loading) > 0 && req.ReplicaID < 0 { // A follower asks again, and its other partitions must not wait.
+		view.awaitOffsetsFromBucket(ctx, req, resp, loading)
+	}
 	if measuresLag {
 		lag.AddRecordTimestampsTag(ctx, view.image, env.Replicas, req, resp)
 	}
 	return resp, nil
+}
+
+// awaitOffsetsFromBucket fills in the offsets that need the bucket. Their loads have begun, and run in parallel.
+func (v partitionLookup) awaitOffsetsFromBucket(ctx context.Context, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse,
+	loading map[topicPartition]kmsg.ListOffsetsRequestTopicPartition,
+) {
+	timeout := v.env.Settings.Layers(v.image).BrokerSettingGetter().DurationFromMillis("remote.list.offsets.request.timeout.ms")
+	if req.Version >= 10 && req.TimeoutMillis > 0 {
+		timeout = time.Duration(req.TimeoutMillis) * time.Millisecond
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			rp := &t.Partitions[i]
+			p, waits := loading[topicPartition{t.Topic, rp.Partition}]
+			if r, err := v.localReplicaByTopicName(t.Topic, rp.Partition); waits && err == nil {
+				all.Go(func() {
+					err := r.AwaitBucket(ctx, func() error { return v.listOffsetInto(rp, req, t.Topic, p) })
+					rp.ErrorCode = listOffsetsErrorCode(err, req.Version)
+				})
+			}
+		}
+	}
+	all.Wait()
+}
+
+// listOffsetInto writes the offset or the error code into rp.
+func (v partitionLookup) listOffsetInto(rp *kmsg.ListOffsetsResponseTopicPartition, req *kmsg.ListOffsetsRequest, topic string,
+	p kmsg.ListOffsetsRequestTopicPartition,
+) error {
+	found, err := v.listOffset(req, topic, p)
+	if rp.ErrorCode = listOffsetsErrorCode(err, req.Version); err == nil {
+		rp.Offset, rp.Timestamp, rp.LeaderEpoch = found.Offset, found.TimestampMs, found.Epoch
+	}
+	return err
 }
 
 // newListOffsetsErrorResult returns a ListOffsets partition result that has an error code and no offset.

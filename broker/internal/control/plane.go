@@ -173,7 +173,7 @@ func (p *Plane) Join(ctx context.Context) error {
 	}
 	stopWarning()
 	if err == nil && p.settings.Roles.Broker { // Before the broker registers and gets replicas.
-		err = datadir.CheckNoTieredTopic(p.images.Newest())
+		err = datadir.CheckNoTieredTopic(p.images.Newest(), p.settings.Static)
 	}
 	if errors.Is(err, quorum.ErrStopped) {
 		return ErrStopped

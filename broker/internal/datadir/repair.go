@@ -89,7 +89,7 @@ func (d *directory) checkRepairable() error {
 	}
 	if d.log.Damage != "" || d.log.End == 0 { // The settings that show tiered storage may be lost.
 		if slices.ContainsFunc(d.partitions, func(p foundDir) bool { return p.Topic == "__remote_log_metadata" }) {
-			return fmt.Errorf("data directory %s has __remote_log_metadata, so its cluster uses tiered storage, which this release does not have; "+
+			return fmt.Errorf("data directory %s has __remote_log_metadata, so its cluster uses Apache Kafka's tiered storage, which Moldau cannot read; "+
 				"if no topic is tiered, move the directories of __remote_log_metadata away", d.Path)
 		}
 	}

@@ -3,11 +3,11 @@ package datadir
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -38,37 +38,50 @@ type UnsupportedError struct{ error }
 
 func (e *UnsupportedError) Unwrap() error { return e.error }
 
-// TieredError means that the cluster has a topic with tiered storage.
-type TieredError struct{ Topic string }
-
-func (e *TieredError) Error() string {
-	return fmt.Sprintf("topic %s has remote.storage.enable=true, and this release has no tiered storage: it would report the oldest local record "+
-		"as the start of the log, and Apache Kafka would then delete the remote segments; run Apache Kafka on this node, "+
-		"or first turn tiered storage off for all topics", e.Topic)
+// TieredError means that the cluster has a tiered topic whose older records this node cannot reach.
+type TieredError struct {
+	Topic string
+	// ByApache is true if the cluster has Apache Kafka's list of tiered segments.
+	ByApache bool
 }
 
-// IsTiered reports whether the settings of a topic turn on Apache Kafka's tiered storage.
-func IsTiered(settings map[string]string) bool {
-	return strings.EqualFold(strings.TrimSpace(settings["remote.storage.enable"]), "true")
+func (e *TieredError) Error() string {
+	if e.ByApache {
+		return fmt.Sprintf("topic %s has remote.storage.enable=true, and Apache Kafka has tiered it (%s exists). Moldau cannot read the objects of "+
+			"its plugin: it would report the oldest local record as the start of the log, and Apache Kafka would then delete the remote segments; "+
+			"run Apache Kafka on this node, or first turn tiered storage off for all topics", e.Topic, config.ApacheTieringTopic)
+	}
+	return fmt.Sprintf("topic %s has remote.storage.enable=true, and this node has no moldau.remote.url, or has a plugin in "+
+		"remote.log.metadata.manager.class.name. If Moldau has tiered the topic, give this node the URL of the other nodes. If Apache Kafka has, "+
+		"Moldau cannot read its objects: run Apache Kafka on this node, or first turn tiered storage off for all topics", e.Topic)
 }
 
 func isTiered(im *controller.Image, topic string) bool {
-	return IsTiered(im.ResourceConfig(controller.KindTopic, topic))
+	return config.IsTiered(im.ResourceConfig(controller.KindTopic, topic))
 }
 
-// CheckNoTieredTopic returns a *TieredError if any topic has tiered storage.
-func CheckNoTieredTopic(im *controller.Image) error {
+// CheckNoTieredTopic returns a *TieredError if any topic has tiered storage that a node with these static settings
+// cannot serve.
+func CheckNoTieredTopic(im *controller.Image, static map[string]string) error {
+	_, byApache := im.Topic(config.ApacheTieringTopic)
+	if config.CanTier(static) && !byApache {
+		return nil
+	}
 	for r := range im.ConfigResources() {
 		if r.Kind == controller.KindTopic && isTiered(im, r.Name) {
-			return &TieredError{r.Name}
+			return &TieredError{r.Name, byApache}
 		}
 	}
 	return nil
 }
 
 // CheckNoTieredReplica returns a *TieredError if the changes in an image give a running broker a replica
-// of a topic with tiered storage. Tiered topics on other brokers are no reason to stop.
-func CheckNoTieredReplica(im *controller.Image, broker int32) error {
+// of a tiered topic that it cannot serve. Tiered topics on other brokers are no reason to stop.
+func CheckNoTieredReplica(im *controller.Image, broker int32, static map[string]string) error {
+	_, byApache := im.Topic(config.ApacheTieringTopic)
+	if config.CanTier(static) && !byApache {
+		return nil
+	}
 	d := im.DeltaFromPreviousImage()
 	topics := slices.Concat(d.Created, d.Changed)
 	if d.Full {
@@ -81,7 +94,7 @@ func CheckNoTieredReplica(im *controller.Image, broker int32) error {
 	}
 	for _, t := range topics {
 		if isTiered(im, t.Name) && slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return slices.Contains(p.Replicas, broker) }) {
-			return &TieredError{t.Name}
+			return &TieredError{t.Name, byApache}
 		}
 	}
 	return nil
@@ -104,7 +117,7 @@ func (d *directory) checkSupported() error {
 	// If Moldau wrote the log last, it may have stopped because of a tiered topic that is gone by now.
 	// The node then checks the metadata that it gets from the other voters.
 	if d.isOnlyVoter() || d.log.SyncedEnd < d.log.End {
-		if err := CheckNoTieredTopic(im); err != nil {
+		if err := CheckNoTieredTopic(im, d.Settings.Static); err != nil {
 			return err
 		}
 	}

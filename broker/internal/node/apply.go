@@ -32,7 +32,7 @@ func (b *brokerRole) applyImages() {
 	n := b.node
 	for _, im := range n.images.TakePending() {
 		// The error stays, because later images list only their own changes and must not be applied either.
-		if b.tiered = cmp.Or(b.tiered, datadir.CheckNoTieredReplica(im, n.Settings.NodeID)); b.tiered != nil {
+		if b.tiered = cmp.Or(b.tiered, datadir.CheckNoTieredReplica(im, n.Settings.NodeID, n.Settings.Static)); b.tiered != nil {
 			n.fail(b.tiered)
 			return
 		}
@@ -51,6 +51,7 @@ func (b *brokerRole) applyImages() {
 			b.disconnectFencedBrokers(im)
 		}
 		b.updateReplicationSettings(im)
+		b.tiering.applyImage(im)
 		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
 		// logged and the partition goes offline.
 		if old, ok := errors.AsType[*replica.StaleMetadataImageError](b.replicas.ApplyMetadataImage(im, n.live.TopicConfigs(im))); ok {

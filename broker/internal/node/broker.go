@@ -30,6 +30,7 @@ type brokerRole struct {
 	node *Node
 
 	replicas     *replica.Manager
+	tiering      *tieredStorage
 	loaded       bool        // The replicas have begun to open their logs.
 	caughtUp     atomic.Bool // A health check has seen all replicas in sync since the start.
 	fetchers     *replication.FetcherManager
@@ -49,7 +50,7 @@ type brokerRole struct {
 
 	// Only the goroutine that applies metadata images uses these.
 	connLimits *settings.ConnLimits
-	tiered     error // Set once this broker has a replica of a topic with tiered storage.
+	tiered     error // Set once this broker has a replica of a tiered topic that it cannot serve.
 }
 
 // epoch returns the epoch of this broker's registration, or -1.
@@ -89,9 +90,11 @@ func (b *brokerRole) createReplicas(context.Context) error {
 			return resp.(*kmsg.AlterPartitionResponse), nil
 		})
 	b.repairs = b.newBrokers()
+	b.tiering = b.newTieredStorage()
 	b.replicas = replica.New(replica.Options{
 		Dirs: n.dir.Set, NodeID: s.NodeID, Logger: n.Logger, Timing: s.Replication.Timing, Metrics: replica.NewMetrics(n.Metrics),
 		Throttles:       throttles,
+		Tiering:         b.tiering.forReplicas(),
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,
@@ -114,6 +117,7 @@ func (b *brokerRole) stopReplication() {
 	b.fetchers.Close()
 	b.repairs.Close()
 	b.coordinators.Close()
+	b.tiering.close()
 }
 
 // createHandlers creates what the handlers of client requests need.
@@ -184,7 +188,7 @@ func (b *brokerRole) loadReplicas(ctx context.Context) error {
 	n := b.node
 	n.set(admin.Recovery, "loading logs")
 	im := n.images.StartApplying()
-	if err := datadir.CheckNoTieredTopic(im); err != nil {
+	if err := datadir.CheckNoTieredTopic(im, n.Settings.Static); err != nil {
 		return err
 	}
 	b.loaded = true // Also if loading fails, because it may have changed some logs by then.
@@ -233,6 +237,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 		return ok && !self.Fenced
 	})
 	n.loops.Go(b.replicas.Run)
+	b.tiering.start(b.replicas)
 	if log := n.Settings.Log; log.CleanerEnabled && log.CleanerThreads != 0 {
 		for _, d := range n.dir.Set.Online() {
 			n.loops.Go(func(ctx context.Context) { d.Store.RunCleaner(ctx, n.live.Cleaner) })

@@ -17,6 +17,8 @@ import (
 type TopicConfig struct {
 	// Log configures the log: segments, retention, flush.
 	Log logstore.Config
+	// CopyDisabled is remote.log.copy.disable: a tiered topic uploads nothing more.
+	CopyDisabled bool
 	// MinISR is min.insync.replicas; 0 means 1.
 	MinISR int
 	// Rules are the validation rules for produced batches. Partition.Produce fills in their fields
@@ -78,7 +80,29 @@ func NewTopicConfig(v config.SettingValueGetter) TopicConfig {
 		c.Log.MaxCompactionLag = d
 	}
 	c.Rules.Recompress, c.Rules.Codec, c.Rules.Level = compressionCodecAndLevel(v)
+	c.setTiering(v)
 	return c
+}
+
+func (c *TopicConfig) setTiering(v config.SettingValueGetter) {
+	l := &c.Log
+	if l.Tiered, l.DeleteTiered = v.Bool(config.RemoteStorageEnable), v.Bool(config.RemoteDeleteOnDisable); !l.Tiered {
+		return
+	}
+	localBytes, localAge := v.LocalRetention(config.LocalRetentionBytes), v.DurationFromMillis(config.LocalRetentionMs)
+	if v.Int(config.LocalRetentionMs) == -2 {
+		localAge = v.DurationFromMillis(config.RetentionMs)
+	}
+	l.LocalRetentionBytes, l.LocalRetentionAge = localBytes, localAge
+	if c.CopyDisabled = v.Bool(config.RemoteCopyDisable); c.CopyDisabled {
+		l.LocalRetentionBytes, l.LocalRetentionAge = -1, -1
+	}
+	if l.CopyLagBytes = v.Int(config.RemoteCopyLagBytes); l.CopyLagBytes < 0 {
+		l.CopyLagBytes = localBytes
+	}
+	if l.CopyLagAge = v.DurationFromMillis(config.RemoteCopyLagMs); l.CopyLagAge < 0 {
+		l.CopyLagAge = localAge
+	}
 }
 
 // SetThrottledReplicas reads from a topic's settings which of its replicas on the broker are throttled.

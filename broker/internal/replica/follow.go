@@ -33,6 +33,9 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 // if the fetch offset was out of range. The caller must then ask the leader for its earliest and
 // latest offsets, and pass them to OnLeaderOffsetsReceived.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
+	if f.Failure == state.MovedToBucket {
+		defer p.noteMovedToBucket(f.Request)
+	}
 	if p.Dir().MayStall() {
 		return p.handleFetchResponseOrGiveUp(now, f, records)
 	}

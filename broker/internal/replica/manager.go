@@ -27,6 +27,9 @@ type Options struct {
 	// Throttles limits the replicas that TopicConfig names. Default: no limits.
 	Throttles Throttles
 
+	// Tiering is nil unless the broker has a store for tiered topics.
+	Tiering *Tiering
+
 	// Propose is a callback that sends an ISR change to the controller. The response must be passed
 	// to Partition.OnAlterPartitionResponse. Propose runs under the partition's lock, so it must not
 	// block or call the partition's methods. If it is nil, no ISR changes are sent.
@@ -171,6 +174,9 @@ func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 	return nil, &UnknownPartitionError{Topic: topic, Partition: n}
 }
 
+// Tiering returns Options.Tiering.
+func (m *Manager) Tiering() *Tiering { return m.opt.Tiering }
+
 // Partitions lists the replicas in any order.
 func (m *Manager) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
@@ -232,6 +238,7 @@ func (m *Manager) stopAllReplicas() {
 func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 	v := p.LeaderAndISR()
 	p.close(now)
+	p.leaveBucket()
 	if gone || v.Role == state.Leader {
 		m.opt.Leadership(LeadershipChange{Partition: p, Epoch: v.LeaderEpoch, Gone: gone})
 	}

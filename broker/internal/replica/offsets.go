@@ -41,7 +41,7 @@ var notFound = ListOffsetResult{-1, -1, -1}
 // ListOffset returns the offset of the first record at or after timestampMs, or the offset selected
 // by a special timestamp such as Latest or Earliest.
 //
-// It returns the same errors as Read, and also *OffsetNotAvailableError. A new leader returns that
+// It returns the same errors as Read, ErrLoading, and *OffsetNotAvailableError. A new leader returns that
 // error to consumers while its high watermark may still be behind the previous leader's. Otherwise a
 // consumer could see offsets go backwards (KIP-207).
 func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffsetResult, error) {
@@ -71,14 +71,17 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 		return ListOffsetResult{limit, -1, v.LeaderEpoch}, nil
 	case Earliest, EarliestLocal:
 		start := p.LogStartOffset()
+		if timestampMs == EarliestLocal {
+			start = p.LocalStartOffset()
+		}
 		return ListOffsetResult{start, -1, p.log.EpochForOffset(start)}, nil
 	case LatestTiered, EarliestPending:
-		return notFound, nil
+		return p.listUploadedOffset(timestampMs)
 	case MaxTimestamp:
-		f, has, e := p.log.OffsetOfMaxTimestamp()
+		f, has, e := p.offsetOfMaxTimestamp()
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	default:
-		f, has, e := p.log.OffsetByTime(timestampMs)
+		f, has, e := p.offsetByTime(timestampMs)
 		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
 	if err = cmp.Or(err, p.checkNoDamage()); err != nil {
@@ -139,7 +142,7 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if *offset < 0 || *offset > hw {
 		return &OffsetError{Want: *offset, Start: p.LogStartOffset(), End: hw}
 	}
-	if err := p.log.AdvanceStartOffset(*offset); err != nil {
+	if err := cmp.Or(p.log.AdvanceStartOffset(*offset), p.log.SaveTieredStart()); err != nil {
 		return p.handleLogErrorLocked(err)
 	}
 	p.started.Store(p.LogStartOffset())

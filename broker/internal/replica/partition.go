@@ -37,6 +37,7 @@ type Partition struct {
 	config   atomic.Pointer[TopicConfig]
 	offline  atomic.Pointer[OfflineError]
 	onCommit atomic.Pointer[func()]
+	tiered   atomic.Pointer[partitionBucket] // Nil until tiered storage is used.
 	watches  partitionWatchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
@@ -74,6 +75,8 @@ type Partition struct {
 		// name before a move can end. Both may be nil.
 		named, announced *logdir.Dir
 
+		bucketStart *bucketStart // Set during the truncation state.ToBucket.
+
 		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.
 	}
 }
@@ -90,9 +93,9 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.dir.Store(o.Dirs.Of(log))
 	p.config.Store(cfg)
 	p.setThrottledLocked(cfg)
-	p.started.Store(log.StartOffset())
+	p.started.Store(log.TieredStartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
-		Start: log.StartOffset(), End: log.EndPosition().Offset,
+		Start: log.TieredStartOffset(), End: log.EndPosition().Offset,
 		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset,
 	})
 	p.owner.marks = p.watchedOffsets()
@@ -125,8 +128,8 @@ func (p *Partition) LeaderAndISR() *state.LeaderAndISR { return p.view.Load() }
 // Config returns the topic's configuration.
 func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 
-// LogStartOffset returns the first readable offset.
-func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
+// LogStartOffset returns the first readable offset, on disk or in the bucket.
+func (p *Partition) LogStartOffset() int64 { return p.log.TieredStartOffset() }
 
 // LogEndOffset returns the offset of the next record.
 func (p *Partition) LogEndOffset() int64 { return p.log.EndPosition().Offset }
@@ -193,6 +196,7 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.Metrics.countISRChange(was, v)
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
+			p.log.SetUploadedEnd(0) // See setUploadedEnd.
 		}
 		eff.Fetch = eff.Fetch || was.Role == state.Follower && v.Role == state.Leader // Its fetcher must drop it.
 		if !slices.Equal(v.ISR, was.ISR) {
@@ -262,7 +266,7 @@ func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 }
 
 func (p *Partition) watchedOffsets() watchedOffsets {
-	return watchedOffsets{p.log.StartOffset(), p.log.EndPosition().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
+	return watchedOffsets{p.log.TieredStartOffset(), p.log.EndPosition().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
 }
 
 func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) {
@@ -271,18 +275,24 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 			"committed records were cut off, the leader was elected without having them",
 			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark().Offset), slog.Int64("offset", t.Offset))...)
 	}
+	defer p.forgetLedger()
 	var err error
 	switch t.Kind {
 	case state.Fully:
 		err = p.log.TruncateFully(t.Offset)
+	case state.ToBucket:
+		err = p.resetToBucketStartLocked()
 	default:
 		err = p.log.Truncate(t.Offset)
 	}
 	if err != nil {
 		_ = p.handleLogErrorLocked(err)
-		return
+		if t.Kind != state.ToBucket || p.Err() != nil { // If it has changed nothing, the follower must try again.
+			return
+		}
+		p.logger.LogAttrs(context.Background(), slog.LevelError, "replica could not begin; check the disk", p.logAttrs(slog.Any("err", err))...)
 	}
-	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.EndPosition().Offset})
+	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.LogStartOffset(), LocalStart: p.LocalStartOffset(), End: p.LogEndOffset()})
 	if damaged := p.log.Damage() != nil; damaged != p.damaged.Load() {
 		p.stepStateMachineLocked(now, state.DamageChanged{Damaged: damaged})
 	}
@@ -402,7 +412,7 @@ func (p *Partition) handleBackgroundLogChanges(now time.Time) {
 	}
 	p.reportDamage(now) // The cleaner may have found a hole, or retention removed one.
 	p.requestRepair()
-	if start := p.log.StartOffset(); start != p.started.Load() {
+	if start := p.log.TieredStartOffset(); start != p.started.Load() {
 		p.started.Store(start)
 		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})
 	}

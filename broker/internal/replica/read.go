@@ -60,15 +60,17 @@ type ReadResult struct {
 	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
 	HasReadableRecords bool
+	// FromBucket is set if the offset is only in the bucket. Loading is set if the result has no records for that reason.
+	FromBucket, Loading bool
 	// OutOfSync is set if the reader is a follower that is not in the ISR.
 	OutOfSync bool
 }
 
-// Read returns records for a consumer or a follower. It does not wait for new records.
+// Read returns records for a consumer or a follower. It waits neither for new records nor for the bucket.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
 // *StaleBrokerEpochError, *FollowerBehindError, *logstore.DamagedError, logdir.ErrStalled,
-// and *OffsetError if the offset is below the log start or above the log end.
+// *MovedToBucketError, *remote.UnavailableError, and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
 // The reason is that a new leader's high watermark can be out of date. OFFSET_OUT_OF_RANGE would then
@@ -109,7 +111,7 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.
 	end, hw, stable := p.log.EndPosition(), p.log.HighWatermark(), p.log.LastStablePosition()
-	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.StartOffset(), End: end.Offset}
+	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.LogStartOffset(), End: end.Offset}
 	if v := p.view.Load(); v.Role == state.Follower && q.Offset > r.End && (!v.InSync || q.Offset <= p.leaderHighWatermark.Load()) {
 		// After OFFSET_OUT_OF_RANGE some clients give up their position, and then skip or repeat records.
 		return ReadResult{}, &FollowerBehindError{Offset: q.Offset, End: r.End}
@@ -127,16 +129,23 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 	}
 	upTo := [...]logstore.LogPosition{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
 	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
-	read := p.log.Read
-	if r.OutOfSync { // It copies older records, and could not tell us that they are damaged.
-		read = p.log.ReadChecked
+	span, aborted, err := p.readLogFor(&q, upTo, r.OutOfSync)
+	r.Loading = errors.Is(err, ErrLoading)
+	r.FromBucket = aborted != nil || r.Loading
+	if moved, ok := errors.AsType[*MovedToBucketError](err); ok {
+		moved.LogStart, moved.HighWatermark = r.LogStart, r.HighWatermark
 	}
-	span, err := read(q.Offset, q.MaxBytes, upTo, q.MinOne)
-	if err != nil {
+	if err != nil && !r.FromBucket {
 		return ReadResult{}, p.handleLogError(err)
 	}
 	r.Span = span
 	r.HasReadableRecords = q.Offset < upTo.Offset
+	if r.FromBucket {
+		if q.Isolation == Committed {
+			r.Aborted = aborted
+		}
+		return r, nil
+	}
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {
@@ -152,6 +161,22 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 		}
 	}
 	return r, nil
+}
+
+// readLogFor is readLog for a consumer. A follower gets only what is on disk.
+func (p *Partition) readLogFor(q *ReadRequest, upTo logstore.LogPosition, outOfSync bool) (logstore.BatchSpan, []producer.AbortedTxn, error) {
+	if q.Follower == nil {
+		return p.readLog(q.Offset, q.MaxBytes, upTo, q.MinOne)
+	}
+	read := p.log.Read
+	if outOfSync { // It copies older records, and could not tell us that they are damaged.
+		read = p.log.ReadChecked
+	}
+	span, err := read(q.Offset, q.MaxBytes, upTo, q.MinOne)
+	if _, inBucket := p.bucketEndFor(err); inBucket {
+		err = &MovedToBucketError{Offset: q.Offset}
+	}
+	return span, nil, err
 }
 
 // PreferredReadReplica is state.ReplicaStateMachine.PreferredReadReplica. isNear runs under the

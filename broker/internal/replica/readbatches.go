@@ -36,7 +36,7 @@ type BatchInfo struct {
 
 // ReadBatches finds the batches that q selects. It returns their byte range in one segment file (a
 // BatchSpan) and a description of each batch. It reads only the batch headers. The caller must
-// release the BatchSpan. ReadBatches returns the same errors as Read.
+// release the BatchSpan. ReadBatches returns the same errors as Read, and ErrLoading.
 func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []BatchInfo, error) {
 	if err := p.checkReadable(-1, false); err != nil {
 		return logstore.BatchSpan{}, nil, err
@@ -45,7 +45,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 		return logstore.BatchSpan{}, nil, err
 	}
 	upTo := p.readableEndPosition(q.Isolation)
-	span, err := p.log.Read(q.Offset, q.MaxBytes, upTo, true)
+	span, aborted, err := p.readLog(q.Offset, q.MaxBytes, upTo, true)
 	if p.handleDamage(time.Now(), err) {
 		return p.ReadBatches(q)
 	}
@@ -69,7 +69,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 		span.ShrinkToByteRange(0, size)
 	}
 	if err == nil && q.Isolation == Committed {
-		err = p.markAbortedBatches(span, batches)
+		err = p.markAbortedBatches(span, batches, aborted)
 	}
 	if errors.Is(err, logstore.ErrSegmentRemoved) {
 		span.Release()
@@ -85,11 +85,14 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	return span, batches, nil
 }
 
-func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchInfo) error {
+// markAbortedBatches looks for the aborted transactions on disk if the caller passes none.
+func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchInfo, aborted []producer.AbortedTxn) (err error) {
 	if !slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.txnProducerID != batch.NoProducerID }) {
 		return nil
 	}
-	aborted, err := p.log.AbortedTxnsInSpan(span)
+	if aborted == nil {
+		aborted, err = p.log.AbortedTxnsInSpan(span)
+	}
 	for i, b := range batches {
 		batches[i].Aborted = slices.ContainsFunc(aborted, func(t producer.AbortedTxn) bool {
 			return t.ProducerID == b.txnProducerID && t.First < b.End && b.Base < t.Last

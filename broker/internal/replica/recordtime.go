@@ -1,10 +1,6 @@
 package replica
 
-import (
-	"math"
-
-	"github.com/moldau-broker/moldau/protocol/batch"
-)
+import "math"
 
 // Special results of BatchTimestampAtOffset.
 const (
@@ -27,24 +23,12 @@ func (p *Partition) BatchTimestampAtOffset(offset int64) int64 {
 	if offset >= end.Offset {
 		return NoNextRecord
 	}
-	header := make(batch.Batch, batch.HeaderLen)
 	for range maxSkippedBatches {
-		span, err := p.log.Read(offset, 0, end, true)
-		if err != nil {
+		switch header, err := p.headerAt(offset, end); {
+		case err != nil: // If the batch is being loaded from the bucket, the next call has it.
 			return UnknownRecordTime
-		}
-		if span.Len() == 0 {
+		case header == nil:
 			return NoNextRecord
-		}
-		n := 0
-		_ = p.log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool { // After an error, n is 0.
-			n = copy(header, h)
-			return false
-		})
-		span.Release()
-		switch {
-		case n < len(header):
-			return UnknownRecordTime
 		case header.IsControl() || header.RecordCount() == 0:
 			offset = header.NextOffset()
 		case header.UsesLogAppendTime() || header.HasDeleteHorizon(): // The base timestamp is not a record's timestamp.

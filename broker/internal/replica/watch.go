@@ -19,6 +19,8 @@ const (
 	// LogEndAndWatermark is only for Partition.Watch. It is LogEnd for a follower that serves consumers,
 	// and so also waits for a new high watermark.
 	LogEndAndWatermark
+	// onlyBucket is for Partition.AwaitBucket.
+	onlyBucket
 )
 
 // FetchWaiter lets one fetch session wait for changes in any number of partitions. Partition.Watch
@@ -153,16 +155,18 @@ const (
 	changedStable
 	changedStart
 	changedISR
-	changedRole // The leader, leader epoch or offline status changed.
+	changedRole   // The leader, leader epoch or offline status changed.
+	changedBucket // Something that a reader has waited for has come from the bucket.
 )
 
 // wakingChanges maps each IsolationLevel to the partition changes that wake a waiting fetch.
 var wakingChanges = [...]partitionChangeFlags{
-	Uncommitted: changedWatermark | changedRole,
-	Committed:   changedStable | changedRole,
+	Uncommitted: changedWatermark | changedRole | changedBucket,
+	Committed:   changedStable | changedRole | changedBucket,
 	LogEnd:      changedEnd | changedRole,
 
 	LogEndAndWatermark: changedEnd | changedWatermark | changedRole,
+	onlyBucket:         changedBucket | changedRole,
 }
 
 // rereadChanges lists the changes after which a fetch session must read the partition again. A new

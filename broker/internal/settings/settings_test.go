@@ -16,7 +16,7 @@ func TestParse(t *testing.T) {
 			map[string]string{"num.partitions": "0"}, "Value must be at least 1", "",
 		},
 		"an unknown name warns":       {map[string]string{"heap.opts": "x"}, "", "heap.opts has no effect in Moldau: the name is unknown"},
-		"a setting of tiered storage": {map[string]string{"rsm.config.dir": "/x"}, "", "there is no tiered storage"},
+		"a setting of tiered storage": {map[string]string{"rsm.config.dir": "/x"}, "", "has no plugins"},
 		"settings of TLS and SASL warn together": {
 			map[string]string{
 				"ssl.keystore.location": "/k", "sasl.enabled.mechanisms": "PLAIN", "ssl.client.auth": "none",
@@ -46,7 +46,7 @@ func TestParse(t *testing.T) {
 			"", "replica.selector.class has no effect in Moldau: every consumer reads from the leader",
 		},
 		"tiered storage": {
-			map[string]string{"remote.log.storage.system.enable": "true"}, "", "all records stay in the data directory",
+			map[string]string{"remote.log.storage.system.enable": "true"}, "", "tiered storage is on if moldau.remote.url is set",
 		},
 		"no tiered storage": {map[string]string{"remote.log.storage.system.enable": "FALSE"}, "", ""},
 		"quotas of the user's own": {

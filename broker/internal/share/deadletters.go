@@ -1,6 +1,7 @@
 package share
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -145,7 +147,7 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 // dead-letter topic.
 func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
-	originals := logRecordReader{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
+	originals := logRecordReader{lifetime: p.group.manager.lifetime, replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
 	defer originals.close()
 	batchHasKeys := false
 	for _, l := range letters {
@@ -199,6 +201,7 @@ func (p *sharePartition) deadLetterHeaders(l inflight.DeadLetter, offset int64) 
 // logRecordReader reads single records from a partition's log, in ascending offset order. It holds one
 // batch in memory.
 type logRecordReader struct {
+	lifetime       context.Context // Ends the wait for the bucket.
 	replica        *replica.Partition
 	maxRecordBytes int64
 
@@ -228,7 +231,12 @@ func (f *logRecordReader) loadBatch(offset int64) error {
 	f.close()
 	// Read up to the log end, because the high watermark of a new leader may still be below a record
 	// that was already delivered.
-	span, headers, err := f.replica.ReadBatches(replica.BatchReadRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
+	var span logstore.BatchSpan
+	var headers []replica.BatchInfo
+	err := f.replica.AwaitBucket(f.lifetime, func() (err error) {
+		span, headers, err = f.replica.ReadBatches(replica.BatchReadRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
+		return err
+	})
 	if _, deleted := errors.AsType[*replica.OffsetError](err); deleted {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package share
 
 import (
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -204,6 +205,9 @@ func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireR
 	}
 	read.Offset, read.OffsetCount, read.Isolation = wanted.First, wanted.Len(), settings.isolation
 	span, headers, err := p.replica.ReadBatches(read)
+	if errors.Is(err, replica.ErrLoading) {
+		err = nil // The load wakes the fetch.
+	}
 	if len(headers) == 0 {
 		return nil, logstore.BatchSpan{}, err
 	}

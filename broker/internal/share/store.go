@@ -252,7 +252,12 @@ func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("share.auto.offset.reset is %q: %w", reset, err)
 	}
-	found, err := p.replica.ListOffset(max(0, time.Now().Add(-age).UnixMilli()), options)
+	var found replica.ListOffsetResult
+	since := max(0, time.Now().Add(-age).UnixMilli())
+	err = p.replica.AwaitBucket(p.group.manager.lifetime, func() (err error) {
+		found, err = p.replica.ListOffset(since, options)
+		return err
+	})
 	if found.Offset < 0 {
 		return latest.Offset, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -64,6 +65,8 @@ type Config struct {
 	// itself, with AdminHandler.
 	ShareAdmin bool
 	Services   []broker.Service
+	// Remote replaces the store of moldau.remote.url; see broker.Harness.
+	Remote objectstore.Store
 
 	caCertificate []byte
 }

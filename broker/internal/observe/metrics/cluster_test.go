@@ -46,6 +46,7 @@ type cluster struct {
 // startCluster starts one node for each value of process.roles. Only benchmarks use the real disk.
 func startCluster(t testing.TB, roles ...string) *cluster {
 	c := &cluster{t: t, net: memnet.New(), configs: map[int]broker.Config{}, running: map[int]func(){}}
+	store := objectstore.NewMem()
 	var voters []string
 	store := objectstore.NewMem()
 	for i, role := range roles {
@@ -61,6 +62,8 @@ func startCluster(t testing.TB, roles ...string) *cluster {
 			config.AdminListener: host + ":9464", "group.initial.rebalance.delay.ms": "0",
 			"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1",
 		}}
+		cfg.Settings[config.RemoteURL] = "s3://unused" // For the metrics of tiered storage.
+		cfg.Harness.Remote = store
 		if _, ok := t.(*testing.B); ok {
 			cfg.Dir, cfg.FS = t.TempDir(), vfs.OS
 		} else {

@@ -402,6 +402,8 @@ func classifyFetchError(code int16) state.FetchErrorKind {
 		return state.OK
 	case kerr.OffsetOutOfRange.Code:
 		return state.OutOfRange
+	case kerr.OffsetMovedToTieredStorage.Code:
+		return state.MovedToBucket
 	case kerr.FencedLeaderEpoch.Code:
 		return state.Fenced
 	case kerr.UnknownLeaderEpoch.Code, kerr.NotLeaderForPartition.Code, kerr.UnknownTopicID.Code, kerr.UnknownTopicOrPartition.Code:

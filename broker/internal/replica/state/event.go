@@ -172,7 +172,17 @@ const (
 	// leader. A typical error code is UNKNOWN_LEADER_EPOCH. The follower retries with a short initial
 	// backoff.
 	Early
+	// MovedToBucket is OFFSET_MOVED_TO_TIERED_STORAGE. The follower fetches again after a backoff, unless a
+	// BucketStartFound event comes first.
+	MovedToBucket
 )
+
+// BucketStartFound reports that a follower whose log ends at From can begin anew at Offset, because the bucket has
+// the records before it. CurrentEpoch is the leader epoch in which the leader has said so.
+type BucketStartFound struct {
+	CurrentEpoch int32
+	From, Offset int64
+}
 
 // LeaderOffsetsReceived carries the leader's earliest and latest offsets. The caller sends this event
 // in response to Effects.AskBounds.
@@ -191,8 +201,9 @@ type FollowerLogAppended struct{ End int64 }
 // be temporary, such as corruption in transit or a full disk.
 type FollowerAppendFailed struct{ End int64 }
 
-// LogTruncated reports that the requested truncation is done.
-type LogTruncated struct{ Start, End int64 }
+// LogTruncated reports that the requested truncation is done. The records from Start to LocalStart are only in the
+// bucket.
+type LogTruncated struct{ Start, LocalStart, End int64 }
 
 func (PartitionMetadataReceived) isEvent()      {}
 func (RegisteredBrokers) isEvent()              {}
@@ -213,6 +224,7 @@ func (FetchResponseReceived) isEvent()          {}
 func (LeaderOffsetsReceived) isEvent()          {}
 func (FollowerLogAppended) isEvent()            {}
 func (FollowerAppendFailed) isEvent()           {}
+func (BucketStartFound) isEvent()               {}
 func (LogTruncated) isEvent()                   {}
 
 // Effects lists the actions that the caller of ReplicaStateMachine.Step must perform. The caller performs them
@@ -284,6 +296,8 @@ const (
 	// Fully is the truncation kind that removes all records. The empty log then starts at
 	// LogTruncationRequest.Offset.
 	Fully
+	// ToBucket is like Fully, but the log start offset stays, because the bucket has the earlier records.
+	ToBucket
 )
 
 // OffsetWaitResult is the answer to a CommitWaitRequested or LowWatermarkWaitRequested.

@@ -126,6 +126,9 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		s.fetch.early = min(max(2*s.fetch.early, firstEarlyPause), s.cfg.Backoff)
 		s.fetch.after = now.Add(s.fetch.early)
 		return eff
+	case MovedToBucket:
+		s.startFetchBackoff(now)
+		return eff
 	default:
 		s.startFetchBackoff(now)
 		return eff
@@ -197,8 +200,8 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	}
 	s.start, s.end = ev.Start, ev.End
 	// Other records will get these offsets, and they are not synced.
-	s.flushed = min(s.flushed, s.end)
-	s.hw = max(min(s.hw, s.end), s.start)
+	s.flushed = max(min(s.flushed, s.end), ev.LocalStart)
+	s.hw = max(min(s.hw, s.end), s.start, ev.LocalStart)
 	s.fetch.status = fetching
 	if s.fetch.cutEnd == s.end && s.fetch.cutEpoch == s.epochs.LastEpoch() {
 		// Back off, because the truncation changed nothing and the leader would send the same
@@ -207,6 +210,15 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	}
 	eff := newEmptyEffects()
 	eff.Fetch = true
+	return eff
+}
+
+func (s *ReplicaStateMachine) onBucketStartFound(ev BucketStartFound) Effects {
+	eff := newEmptyEffects()
+	if s.role == Follower && s.fetch.status == fetching && !s.damaged && ev.CurrentEpoch == s.known.LeaderEpoch && ev.From == s.end {
+		s.fetch.after = time.Time{}
+		s.requestTruncation(ToBucket, ev.Offset, &eff)
+	}
 	return eff
 }
 

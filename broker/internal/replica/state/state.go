@@ -165,6 +165,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		return s.onFollowerLogAppended(now, ev)
 	case FollowerAppendFailed:
 		return s.onFollowerAppendFailed(now, ev)
+	case BucketStartFound:
+		return s.onBucketStartFound(ev)
 	case LogTruncated:
 		return s.onLogTruncated(now, ev)
 	}

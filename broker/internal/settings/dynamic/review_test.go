@@ -85,7 +85,7 @@ func TestStartOnStoredSettings(t *testing.T) {
 }
 
 func TestEachFindingIsLoggedOnce(t *testing.T) {
-	const tolerated = "local.retention.ms"
+	const tolerated = "confluent.tier.local.hotset.ms"
 	l := newForeignLog(t)
 	w, log := newWatcher(nil)
 	expect := func(im *controller.Image, want string) {
@@ -99,7 +99,7 @@ func TestEachFindingIsLoggedOnce(t *testing.T) {
 	expect(l.set(controller.KindTopic, tolerated+"=5", "a", "b", "c"), "topic a and 2 more")
 	expect(l.set(controller.KindTopic, "retention.ms=1", "a"), "")
 	expect(l.set(controller.KindTopic, tolerated, "a"), "")
-	expect(l.set(controller.KindTopic, tolerated+"=5", "a"), "no tiered storage")
+	expect(l.set(controller.KindTopic, tolerated+"=5", "a"), "the name is unknown")
 	l.set(controller.KindBroker, "listeners=A://:1", "1") // The watcher misses this image.
 	expect(l.set(controller.KindTopic, "retention.ms=2", "a"), "ERROR")
 }

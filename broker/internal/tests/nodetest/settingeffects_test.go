@@ -56,7 +56,7 @@ func TestAlterConfigsPromisesOnlyWhatHappens(t *testing.T) {
 			{broker, "", "num.io.threads=3", nil, false},
 			{broker, "1", "leader.replication.throttled.rate=1000", nil, false},
 			{broker, "1", "no.such.setting=1", nil, true},
-			{topic, "t", "local.retention.ms=5", nil, true},
+			{topic, "t", "local.retention.ms=5", nil, false},
 			{topic, "t", "message.timestamp.difference.max.ms=1000", kerr.InvalidConfig, false},
 			{topic, "t", "remote.storage.enable=true", kerr.InvalidConfig, false},
 			{topic, "t", "segment.ms= 5000", nil, false}, // The space once ended the broker.

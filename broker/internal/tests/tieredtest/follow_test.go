@@ -1,0 +1,153 @@
+package tieredtest
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+func (c *cluster) reassign(replicas ...int32) {
+	c.t.Helper()
+	c.must(c.admin(func(a *kadm.Client) error {
+		var req kadm.AlterPartitionAssignmentsReq
+		req.Assign("t", 0, replicas)
+		results, err := a.AlterPartitionAssignments(c.ctx(), req)
+		return errors.Join(err, results.Error())
+	}))
+}
+
+func (c *cluster) awaitReplicas(replicas ...int32) {
+	c.t.Helper()
+	c.await("the replicas are in sync", func() bool {
+		topic, err := c.DescribeTopic(c.ctx(), "t")
+		return err == nil && slices.Equal(topic.Partitions[0].Replicas, replicas) && len(topic.Partitions[0].InSync) == len(replicas)
+	})
+}
+
+// produceIdempotent sends the first batch of a producer, and returns its offset.
+func (c *cluster) produceIdempotent(offset int) int64 {
+	c.t.Helper()
+	b := batch.NewBuilder(batch.HeaderFields{ProducerID: 77, LeaderEpoch: -1})
+	b.Append(time.Now().UnixMilli(), nil, value(offset))
+	req := &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{{
+		Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
+	}}}
+	resp, err := c.SendToNode(c.ctx(), c.leader("t"), req)
+	c.must(err)
+	p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	c.must(kerr.ErrorForCode(p.ErrorCode))
+	c.next = max(c.next, offset+1)
+	return p.BaseOffset
+}
+
+// kafka#20201.
+func TestNewReplicaCopiesOnlyWhatIsLocal(t *testing.T) {
+	for setting, want := range map[string]int64{"false": 11, "true": 23} {
+		run(t, 3, "min.insync.replicas=1 follower.fetch.last.tiered.offset.enable="+setting, "local.retention.bytes=8000", func(c *cluster) {
+			c.reassign(1)
+			c.awaitReplicas(1)
+			c.produceIdempotent(0)
+			c.produce(12)
+			c.await("segments leave the disk", func() bool { return c.offset(earliestLocal) == 11 })
+			c.must(c.alter("t", "local.retention.bytes=-2"))
+
+			var calls atomic.Int32
+			c.store.SetFaults(func(objectstore.Call) objectstore.Fault {
+				if n := calls.Add(1); slices.Contains([]int32{1, 3, 6}, n) { // Each step of the start fails once.
+					return objectstore.Fault{Err: errDown}
+				}
+				return objectstore.Fault{}
+			})
+			c.reassign(1, 2)
+			c.awaitReplicas(1, 2)
+			if local, start := c.listAt(2, "t", earliestLocal).Offset, c.listAt(2, "t", earliest); local != want || start.Offset != 0 || start.LeaderEpoch < 0 {
+				t.Errorf("the new replica has the local start %d, want %d, and the start %+v", local, want, start)
+			}
+			c.expectRecords(2, 0)
+
+			req := fetchRequest("t", 0)
+			req.ReplicaID = 2
+			if p := c.fetch(1, req); p.ErrorCode != kerr.OffsetMovedToTieredStorage.Code || p.HighWatermark != 25 || p.LogStartOffset != 0 {
+				t.Errorf("a follower's fetch gets %+v", p)
+			}
+
+			c.must(c.Crash(2))
+			c.must(c.Restart(2))
+			c.awaitReplicas(1, 2)
+			c.reassign(2)
+			c.awaitReplicas(2)
+			if at := c.produceIdempotent(0); at != 0 {
+				t.Errorf("the new leader has appended a duplicate at offset %d", at)
+			}
+			c.expectRecords(2, 0)
+		})
+	}
+}
+
+// kafka#16237.
+func TestReplicasThatRollDifferently(t *testing.T) {
+	run(t, 3, "", "local.retention.bytes=-2", func(c *cluster) {
+		for round := range 4 {
+			// A replica that catches up appends several batches at once, and rolls elsewhere than its leader.
+			down := c.leader("t")
+			c.must(c.Stop(down))
+			c.produce(4 + round)
+			c.wait(3 * time.Second)
+			c.must(c.Restart(down))
+			c.must(c.WaitUntilStable(c.ctx(), time.Minute))
+			c.expectOffset(earliest, 0)
+		}
+		c.must(c.alter("t", "local.retention.bytes=0"))
+		c.awaitEmptyDisks("t", 1, 2, 3)
+		c.awaitTidyBucket()
+		c.restart(1, 2, 3)
+		c.must(c.WaitUntilStable(c.ctx(), time.Minute))
+		for node := 1; node <= 3; node++ {
+			c.expectRecords(node, 0)
+		}
+		c.expectLog("level=ERROR", 0)
+	})
+}
+
+func TestUncleanLeaderCutsTheLedgerAndKeepsTheObjects(t *testing.T) {
+	run(t, 3, "min.insync.replicas=1", "unclean.leader.election.enable=true", func(c *cluster) {
+		c.reassign(1, 2)
+		c.awaitReplicas(1, 2)
+		c.produce(5)
+		c.awaitEmptyDisks("t", 1, 2)
+		c.must(c.Stop(2))
+		c.must(c.Produce(c.ctx(), "t", make([]testcluster.Record, 3)))
+		c.awaitEmptyDisks("t", 1)
+		before := c.store.Keys()
+		c.must(c.Kill(1))
+		c.must(c.Restart(2))
+		c.await("an unclean election", func() bool {
+			id, _ := c.WaitForLeader(c.ctx(), time.Second, "t", 0)
+			return id == 2
+		})
+		c.produce(6)
+		c.must(c.Restart(1))
+		c.awaitReplicas(1, 2)
+		c.awaitEmptyDisks("t", 1, 2)
+		c.wait(20 * time.Second)
+		c.expectRecords(1, 0)
+		c.expectRecords(2, 0)
+		c.expectLog("the bucket has other records than this leader from offset 10 to 13", 1)
+		for _, key := range before {
+			if strings.HasSuffix(key, ".log") && !slices.Contains(c.store.Keys(), key) {
+				t.Errorf("%s is deleted", key)
+			}
+		}
+	})
+}
