@@ -80,7 +80,10 @@ func (w *simulation) runOperation(op operation) {
 		}
 		do, ok := actions[op.Action]
 		if !ok {
-			do = diskActions[op.Action]
+			do, ok = diskActions[op.Action]
+		}
+		if !ok {
+			do = tieredActions[op.Action]
 		}
 		do(action{op, p, dice})
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -65,6 +66,7 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 	if c.log != log || log.EndPosition().Offset < c.end {
 		*c = verifyCursor{log: log}
 	}
+	c.end = max(c.end, min(log.StartOffset(), l.end)) // checkBucket has the records before that.
 	if c.end >= to || log.EndPosition().Offset < to {
 		return c.end >= to
 	}
@@ -348,7 +350,7 @@ func (w *simulation) unhealthyReason() string {
 	if w.load.busy > 0 || slices.ContainsFunc(w.load.consumers, func(c *consumer) bool { return c.position != w.history.parts[c.part].end }) {
 		return "a client has not finished"
 	}
-	return w.unhealthyVotersReason()
+	return cmp.Or(w.unhealthyVotersReason(), w.unhealthyBucketReason())
 }
 
 // checkEveryReplicaLeads makes each replica the leader in turn, and reads all committed records from it.
@@ -384,7 +386,11 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 	if r == nil || r.LeaderAndISR().Role != state.Leader || r.HighWatermark() < history.end {
 		return false
 	}
-	for offset := int64(0); offset < history.end; {
+	var offset int64
+	if k < dataParts {
+		offset = w.bucket.deleted[k]
+	}
+	for offset < history.end {
 		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
 		if isErrorType[*logstore.DamagedError](res.err) {
 			return false // The replica has only now found the damage.

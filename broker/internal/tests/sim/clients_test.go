@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"time"
@@ -46,6 +47,9 @@ func (w *simulation) startClients() {
 			c := &consumer{w: w, part: k, isolation: isolation}
 			w.load.consumers = append(w.load.consumers, c)
 			c.poll()
+		}
+		if isTiered(w.seed) {
+			w.readOldRecords(k, rand.New(rand.NewPCG(w.seed, uint64(k))), 0, 0)
 		}
 	}
 	w.repeatClientWork(func(done func()) {
@@ -255,9 +259,7 @@ func (c *consumer) processFetchResult(res *readResult) {
 		c.position = b.NextOffset()
 		switch {
 		case c.isolation != replica.Committed || !b.IsTransactional() || b.IsControl():
-		case slices.ContainsFunc(res.Aborted, func(a producer.AbortedTxn) bool {
-			return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
-		}):
+		case isListed(res.Aborted, b):
 			c.w.countCoverage(abortedSkipped)
 		default:
 			c.w.checkConsumedTxnBatch(b)

@@ -19,6 +19,28 @@ const (
 	controllerDir = "coordinator/controller/"
 )
 
+// tieredFaults need the seeds with tiered storage. Package bucketsim has the faults of the ledger's rules.
+var tieredFaults = []injectedBug{
+	{"a segment leaves the disk before its upload", []sourceEdit{
+		{"logstore/tiered.go", "!r.active && r.end <= limit", "!r.active && (r.end <= limit || FAULT && r.end <= l.HighWatermark().Offset)"},
+	}},
+	{"a segment is uploaded above the last stable offset", []sourceEdit{
+		{"logstore/tiered.go", "if b.Closed <= stable {", "if b.Closed <= stable || FAULT && b.Closed <= st.hw.Offset {"},
+	}},
+	{"the log start follows the disk after a restart", []sourceEdit{
+		{"logstore/tiered.go", "t.start = min(t.start, l.StartOffset())", "CODE; if FAULT { t.start = l.StartOffset() }"},
+	}},
+	{"a follower begins without the producers in the bucket", []sourceEdit{
+		{replicaDir + "tieredfollow.go", "start.end, start.producers = e.End, aux.Producers", "if start.end = e.End; !FAULT { start.producers = aux.Producers }"},
+	}},
+	{"a segment lists only the transactions that are aborted in it", []sourceEdit{
+		{"logstore/remote/reader.go", "a.Last >= from && a.First < next", "CODE && !(FAULT && a.Last >= e.End)"},
+	}},
+	{"a block is served without its checksum", []sourceEdit{
+		{"logstore/remote/remote.go", "ledger.Checksum(data) != b.CRC", "!FAULT && CODE"},
+	}},
+}
+
 var faults = []injectedBug{
 	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},

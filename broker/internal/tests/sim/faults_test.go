@@ -3,6 +3,7 @@ package sim
 import (
 	"flag"
 	"regexp"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -18,8 +19,9 @@ const faultSeeds = 200
 // binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
 // Without -sim.faults, it only checks that the code edits still apply to the sources.
 func TestPlantedFaults(t *testing.T) {
+	all := slices.Concat(faults, tieredFaults)
 	sources := planted.NewFaultInjector(t, "../../../..")
-	for _, f := range faults {
+	for _, f := range all {
 		for _, e := range f.edits {
 			sources.InjectFault(f.name, e.file, e.code, e.replacement)
 		}
@@ -33,10 +35,14 @@ func TestPlantedFaults(t *testing.T) {
 		return program.Run(t.Context(), name, "-test.run=^TestSeeds$", "-test.cpu=1",
 			"-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, "-sim.seeds="+seeds)
 	}
-	for _, f := range faults {
+	for i, f := range all {
+		first := "1"
+		if i >= len(faults) {
+			first = strconv.Itoa(tieredSeeds + 1)
+		}
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			out, _ := run(f.name, "1", strconv.Itoa(faultSeeds))
+			out, _ := run(f.name, first, strconv.Itoa(faultSeeds))
 			found := violates.FindStringSubmatch(string(out))
 			if found == nil {
 				t.Fatalf("not found within %d seeds:\n%s", faultSeeds, out)

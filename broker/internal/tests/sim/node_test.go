@@ -73,7 +73,7 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 	if strings.HasPrefix(topic, "__") && w.seed%12 == 3 {
 		segmentBytes = 700
 	}
-	return replica.TopicConfig{
+	c := replica.TopicConfig{
 		MinISR: minISR,
 		Log: logstore.Config{
 			SegmentBytes: segmentBytes, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
@@ -81,6 +81,8 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 		},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
 	}
+	w.makeTiered(topic, &c)
+	return c
 }
 
 // node is a simulated machine. It holds the state that survives a restart of the broker process.
@@ -95,6 +97,8 @@ type node struct {
 	powerless     bool          // The machine answers no packet until the next start.
 	busyUntil     time.Duration // Until then, syncs take seconds.
 	firewallUntil time.Duration // Until then, the broker's port refuses connections.
+
+	bucketFaults bucketFaults
 
 	// The operator uses these fields.
 	disks     byte             // How often the disk was replaced.
@@ -248,6 +252,7 @@ func (p *process) loadReplicas() {
 		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
 		Leadership:      p.onLeadershipChange,
 		Throttles:       replica.NewThrottles(time.Second),
+		Tiering:         p.newTiering(),
 	})
 	must(p.replicas.LoadLogs(p.ctx, p.image, p.w.topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
@@ -300,6 +305,7 @@ func (p *process) runMaintenance() {
 	}
 	p.replicas.ShrinkISRsIfLagging(time.Now())
 	p.startRepairs()
+	p.runTiering()
 	p.after(lagTime/2, p.runMaintenance)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum/kraft"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -50,7 +51,7 @@ const faultsMs = 30_000
 // most of them at one partition, because some bugs only appear after several similar faults in a row.
 func randomPlan(seed uint64) faultPlan {
 	r := rand.New(rand.NewPCG(seed, 0))
-	if p, ok := themedPlan(seed, r); ok {
+	if p, ok := themedPlan(seed, r); ok && !isTiered(seed) {
 		return p
 	}
 	var chosen []coveragePoint
@@ -64,6 +65,12 @@ func randomPlan(seed uint64) faultPlan {
 		}
 	}
 	p, focus, gap := faultPlan{Seed: seed}, partitionIndex(r.IntN(int(partCount))), pick(r, 1500, 3000, 5000)
+	if isTiered(seed) {
+		chosen, focus = append(chosen, pick(r, "isolate", "pause", "reassign", coveragePoint("replace disk"))), focus%dataParts
+		for range 3 {
+			chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(tieredActions))...))
+		}
+	}
 	for at := 1000; at < faultsMs; at += r.IntN(pick(r, 100, gap, gap)) {
 		p.Operations = append(p.Operations, operation{
 			AtMs: at, Action: pick(r, chosen...), Target: pick(r, "controller", "leader", "leader", "replica", "replica"),
@@ -89,7 +96,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 	synctest.Test(t, func(*testing.T) {
 		w := &simulation{
 			seed: p.Seed, theme: p.Theme, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount) + 1,
-			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{},
+			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{}, bucket: bucket{Mem: objectstore.NewMem()},
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
 		defer func() {

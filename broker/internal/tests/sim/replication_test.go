@@ -81,9 +81,13 @@ func (p *process) handleFetchResponse(r *replica.Partition, f state.FetchRequest
 	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: fetchErrorKindOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
-		// The fetch offset must never be out of range. The simulation deletes no records, and the
-		// leader reports any other mismatch as a diverging epoch.
-		failInvariant("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
+		// The fetch offset is out of range only if records were deleted. The leader reports any other
+		// mismatch as a diverging epoch.
+		k := partitionIndexOf(r)
+		if k >= dataParts || f.Offset >= p.w.bucket.deleted[k] {
+			failInvariant("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
+		}
+		p.askBounds(k, r, f)
 	}
 	if r.LogEndOffset() < end {
 		p.w.tracef("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.LogEndOffset())
@@ -98,6 +102,8 @@ func fetchErrorKindOf(err error) state.FetchErrorKind {
 	switch {
 	case isErrorType[*replica.OffsetError](err):
 		return state.OutOfRange
+	case isErrorType[*replica.MovedToBucketError](err):
+		return state.MovedToBucket
 	case err != nil:
 		return state.Later
 	}

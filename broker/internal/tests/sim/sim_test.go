@@ -20,15 +20,26 @@ var (
 	seeds     = flag.Uint64("sim.seeds", defaultSeeds, "how many seeds to play")
 	firstSeed = flag.Uint64("sim.first", 1, "the first seed")
 	twice     = flag.Uint64("sim.twice", defaultSeeds, "how many of the seeds to play twice")
+	tiered    = flag.Bool("sim.tiered", false, "play with tiered storage; the same as adding 1000000000000 to the seeds")
 	planFile  = flag.String("sim.plan", "", "a file with a plan for TestPlan")
 	shorten   = flag.Bool("sim.shorten", true, "shorten a plan that fails before its trace is printed")
 )
 
 func TestSeeds(t *testing.T) {
+	if *tiered {
+		playSeeds(t, tieredSeeds+*firstSeed)
+		return
+	}
+	playSeeds(t, *firstSeed)
+}
+
+func TestTieredSeeds(t *testing.T) { playSeeds(t, tieredSeeds+1) }
+
+func playSeeds(t *testing.T, first uint64) {
 	counts, early := map[coveragePoint]int{}, 0
 	var digest uint64 // A change that is meant to keep all behaviour must keep it.
 	for i := range *seeds {
-		p := randomPlan(*firstSeed + i)
+		p := randomPlan(first + i)
 		res := p.run(t, nil)
 		if res.failure != nil {
 			t.Errorf("seed %d violates %s", p.Seed, res.failure)
@@ -49,7 +60,7 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	t.Logf("%d seeds with the digest %x; %d ended early, because every replica that could be elected had lost records", *seeds, digest, early)
-	reportCoverage(t, counts, *seeds >= coveringSeeds)
+	reportCoverage(t, counts, *seeds >= coveringSeeds, isTiered(first))
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
 	}

@@ -69,9 +69,13 @@ func (w *simulation) countCoverage(s coveragePoint) { w.counts[s]++ }
 
 // reportCoverage logs how often each coverage point was reached. If all is true, a count of 0 fails
 // the test.
-func reportCoverage(t *testing.T, counts map[coveragePoint]int, all bool) {
+func reportCoverage(t *testing.T, counts map[coveragePoint]int, all, tiered bool) {
 	t.Helper()
-	for _, s := range slices.Concat(slices.Sorted(maps.Keys(actions)), slices.Sorted(maps.Keys(diskActions)), situations) {
+	points := slices.Concat(slices.Sorted(maps.Keys(actions)), slices.Sorted(maps.Keys(diskActions)), situations)
+	if tiered {
+		points = slices.Concat(slices.Sorted(maps.Keys(tieredActions)), tieredSituations)
+	}
+	for _, s := range points {
 		t.Logf("%8d %s", counts[s], s)
 		if all && counts[s] == 0 {
 			t.Errorf("never happened: %s", s)

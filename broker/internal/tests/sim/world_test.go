@@ -39,6 +39,7 @@ type simulation struct {
 	history commitHistory
 	voters  voterHistory
 	load    workload
+	bucket  bucket
 	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.

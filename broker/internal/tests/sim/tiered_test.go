@@ -1,0 +1,325 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/broker/internal/replica/throttle"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file has tiered storage: a faulty bucket, a replacement for Manager.RunTiering, and a consumer that reads old
+// records. Package bucketsim tests the rules between rival leaders more harshly.
+
+// tieredSeeds is added to a seed to make the data partitions tiered. The lower seeds keep their runs.
+const tieredSeeds = 1_000_000_000_000
+
+func isTiered(seed uint64) bool { return seed >= tieredSeeds }
+
+// bucket is the object store of a run.
+type bucket struct {
+	*objectstore.Mem
+
+	// The offsets below deleted may be gone, and those below evicted have left at least one disk.
+	deleted, evicted [dataParts]int64
+}
+
+// bucketFaults is how the store behaves towards one node.
+type bucketFaults struct {
+	downUntil, flakyUntil, slowUntil time.Duration
+}
+
+var tieredActions = map[coveragePoint]func(action){
+	"store down":     func(a action) { a.bucketFaults.downUntil = a.endTime() },
+	"flaky store":    func(a action) { a.bucketFaults.flakyUntil = a.endTime() + 5*time.Second },
+	"slow store":     func(a action) { a.bucketFaults.slowUntil = a.endTime() + 5*time.Second },
+	"delete records": action.deleteRecords,
+}
+
+// These must happen in tiered runs.
+const (
+	readFromBucket    coveragePoint = "a consumer reads from the bucket"
+	abortedInBucket   coveragePoint = "a consumer skips an aborted batch in the bucket"
+	startedFromBucket coveragePoint = "a follower begins after the records in the bucket"
+	writerFenced      coveragePoint = "an old leader finds a newer claim"
+	objectsExpired    coveragePoint = "deleted records leave the bucket"
+)
+
+var tieredSituations = []coveragePoint{readFromBucket, abortedInBucket, startedFromBucket, writerFenced, objectsExpired}
+
+func (w *simulation) makeTiered(topic string, c *replica.TopicConfig) {
+	if isTiered(w.seed) && (topic == parts[0] || topic == parts[1]) {
+		c.Log.Tiered, c.Log.Delete, c.Log.SegmentBytes, c.Log.FileDeleteDelay = true, true, 1200, time.Second
+		c.Log.LocalRetentionBytes, c.Log.LocalRetentionAge = []int64{0, 500, 3000}[w.seed%3], -1
+	}
+}
+
+var errStore = errors.New("503")
+
+func (p *process) newTiering() *replica.Tiering {
+	w := p.w
+	if !isTiered(w.seed) {
+		return nil
+	}
+	store := w.bucket.With(func(c objectstore.Call) objectstore.Fault {
+		switch {
+		case w.now() < p.bucketFaults.downUntil:
+			return objectstore.Fault{Err: errStore}
+		case w.now() >= p.bucketFaults.flakyUntil || w.rand.IntN(4) > 0:
+			return objectstore.Fault{}
+		case c.Op == objectstore.OpGet:
+			return objectstore.Fault{Corrupt: true}
+		}
+		return objectstore.Fault{Err: errStore, Applied: w.rand.IntN(2) == 0}
+	})
+	t := replica.NewTiering(replica.TieringOptions{
+		Store: store, Seed: w.rand.Uint64(),
+		StartLoad: func(load func(context.Context)) { p.after(p.storeDelay(), func() { load(p.ctx) }) },
+	})
+	t.SetLimits(replica.TieringLimits{
+		CacheBytes: 1 << 20, Loads: 10, CopyRate: throttle.Unlimited, FetchRate: throttle.Unlimited, SkipUploaded: w.seed%2 == 0,
+	})
+	return t
+}
+
+func (p *process) storeDelay() time.Duration {
+	if p.w.now() < p.bucketFaults.slowUntil {
+		return p.w.randomDuration(3 * time.Second)
+	}
+	return p.w.randomDuration(10 * time.Millisecond)
+}
+
+// runTiering is called with each maintenance.
+func (p *process) runTiering() {
+	if !isTiered(p.w.seed) {
+		return
+	}
+	for _, d := range p.dirs.Online() {
+		p.mustUnlessOffline(d.Store.ApplyRetention(time.Now()))
+		p.replicas.Refresh(time.Now(), d)
+	}
+	for k := range partitionIndex(dataParts) {
+		if r := p.replica(k); r != nil {
+			p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.LocalStartOffset())
+			p.w.checkBucket(k)
+			r.DropUploadedDamage(time.Now())
+			p.runBucketTasks(k, r)
+			p.askTieredQuestion(k, r)
+		}
+	}
+}
+
+func (p *process) runBucketTasks(k partitionIndex, r *replica.Partition) {
+	task := r.NextBucketTask(time.Now())
+	if r.BucketStatus().Stall == replica.StallFenced {
+		p.w.countCoverage(writerFenced)
+	}
+	if task == nil {
+		return
+	}
+	p.after(p.storeDelay(), func() {
+		p.w.tracef("node %d in the bucket of %s: kind %d %s%v %d", p.id, parts[k], task.Kind, task.Key, task.Keys, task.From)
+		task.Run(p.ctx, time.Now())
+		p.w.checkBucket(k)
+		p.after(p.storeDelay(), func() {
+			task.Finish(time.Now())
+			p.runBucketTasks(k, r)
+		})
+	})
+}
+
+// askOffset is a follower's ListOffsets request. done is called only with an answer.
+func (p *process) askOffset(k partitionIndex, leader, epoch int32, which int64, done func(int64)) {
+	callNode(p, leader, replicaTraffic, func(at *process, reply func(*replica.ListOffsetResult)) {
+		if r := at.replica(k); r != nil {
+			if found, err := r.ListOffset(which, replica.ListOffsetOptions{CurrentEpoch: epoch}); err == nil {
+				reply(&found)
+			}
+		}
+	}, func(found *replica.ListOffsetResult) {
+		if found != nil {
+			done(found.Offset)
+		}
+	})
+}
+
+func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
+	q, ok := r.NextTieredQuestion()
+	if !ok {
+		return
+	}
+	p.askOffset(k, q.Leader, q.LeaderEpoch, q.Timestamp, func(offset int64) {
+		if !q.BeginsAnew() {
+			q.OnUploadedOffset(offset)
+			return
+		}
+		p.after(p.storeDelay(), func() {
+			end := r.LogEndOffset()
+			if err := q.StartFromBucket(p.ctx, time.Now, offset); r.LogEndOffset() > end {
+				p.w.countCoverage(startedFromBucket)
+			} else {
+				p.w.tracef("node %d does not begin %s at %d: %v", p.id, parts[k], offset, err)
+			}
+		})
+	})
+}
+
+// askBounds handles OFFSET_OUT_OF_RANGE at a follower.
+func (p *process) askBounds(k partitionIndex, r *replica.Partition, f state.FetchRequest) {
+	callNode(p, f.Leader, replicaTraffic, func(at *process, reply func(*state.LeaderOffsetsReceived)) {
+		if leader := at.replica(k); leader != nil && leader.LeaderAndISR().LeaderEpoch == f.CurrentEpoch {
+			reply(&state.LeaderOffsetsReceived{CurrentEpoch: f.CurrentEpoch, Start: leader.LogStartOffset(), End: leader.LogEndOffset()})
+		}
+	}, func(bounds *state.LeaderOffsetsReceived) {
+		if bounds == nil {
+			bounds = &state.LeaderOffsetsReceived{CurrentEpoch: f.CurrentEpoch, Failure: state.Later}
+		}
+		r.OnLeaderOffsetsReceived(time.Now(), *bounds)
+	})
+}
+
+// deleteRecords deletes some of the records that all consumers have read.
+func (a action) deleteRecords() {
+	k := a.Part % dataParts
+	offset, r := a.w.history.parts[k].end, a.replica(k)
+	for _, c := range a.w.load.consumers {
+		if c.part == k {
+			offset = min(offset, c.position)
+		}
+	}
+	if offset = a.w.batchAtOrBefore(k, a.dice.Int64N(offset+1)); r == nil {
+		return
+	}
+	a.w.bucket.deleted[k] = max(a.w.bucket.deleted[k], offset)
+	a.after(0, func() {
+		ended, cancel := context.WithCancel(a.ctx)
+		cancel()
+		_, _ = r.DeleteRecords(ended, offset) // Nobody waits for the followers.
+	})
+}
+
+func (w *simulation) batchAtOrBefore(k partitionIndex, offset int64) int64 {
+	for offset > 0 && w.history.parts[k].batches[offset] == nil {
+		offset--
+	}
+	return offset
+}
+
+// checkBucket verifies that the newest ledger and its objects have all records that have left a disk.
+func (w *simulation) checkBucket(k partitionIndex) {
+	next, end, ctx := w.bucket.deleted[k], w.bucket.evicted[k], context.Background()
+	if next >= end {
+		return
+	}
+	folder := remote.FolderOf(w.bucket.Mem, w.history.topicIDs[k], 0)
+	l, err := folder.NewestLedger(ctx)
+	if err != nil || l.Start > next {
+		failInvariant("complete bucket", "%s has left a disk from offset %d to %d, and the ledger is %+v: %v", parts[k], next, end, l, err)
+	}
+	if l.Deleted > 0 {
+		w.countCoverage(objectsExpired)
+	}
+	for e, err := range folder.Entries(ctx, l, next) {
+		must(err)
+		if _, err := w.bucket.Get(ctx, folder.Prefix+e.LogKey(), 0, 1); err == nil && e.Base <= next {
+			next = e.End
+		}
+	}
+	if next < end {
+		failInvariant("complete bucket", "offset %d of %s has left a disk, and is not in the bucket: %+v", next, parts[k], l)
+	}
+}
+
+// readOldRecords is a consumer that reads at random offsets of any replica, and compares with the history.
+func (w *simulation) readOldRecords(k partitionIndex, dice *rand.Rand, offset int64, tries int) {
+	history := &w.history.parts[k]
+	if tries == 0 {
+		offset, tries = w.batchAtOrBefore(k, dice.Int64N(history.end+1)), 4
+	}
+	if p := w.nodes[(offset+int64(k))%nodeCount].running; p.replica(k) != nil && p.pausedUntil <= w.now() && history.batches[offset] != nil {
+		r := p.replica(k)
+		res := readReplica(r, replica.ReadRequest{
+			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 500, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
+		})
+		if isErrorType[*replica.OffsetError](res.err) && offset >= w.bucket.deleted[k] && offset < r.LogEndOffset() {
+			failInvariant("complete bucket", "node %d says that offset %d of %s is out of range", p.id, offset, parts[k])
+		}
+		if res.FromBucket && len(res.records) > 0 && offset >= w.bucket.deleted[k] {
+			w.checkOldRecords(k, offset, res)
+			tries = 1
+		}
+	}
+	w.clients.after(100*time.Millisecond, func() {
+		if !w.load.stopping {
+			w.readOldRecords(k, dice, offset, tries-1)
+		}
+	})
+}
+
+func (w *simulation) checkOldRecords(k partitionIndex, offset int64, res *readResult) {
+	w.countCoverage(readFromBucket)
+	for _, b := range splitBatches(res.records) {
+		if !bytes.Equal(b, w.history.parts[k].batches[offset]) {
+			failInvariant("committed reads", "the bucket has a batch of %s at offset %d that is not committed there", parts[k], offset)
+		}
+		if offset = b.NextOffset(); !b.IsTransactional() || b.IsControl() {
+			continue
+		}
+		hidden := isListed(res.Aborted, b)
+		if decided, aborted := w.history.parts[k].outcomeOf(b); !decided || hidden != aborted {
+			failInvariant("atomic transactions", "offset %d of %s in the bucket: hidden %v, decided %v, aborted %v", b.BaseOffset(), parts[k], hidden, decided, aborted)
+		}
+		if hidden {
+			w.countCoverage(abortedInBucket)
+		}
+	}
+}
+
+func isListed(aborted []producer.AbortedTxn, b batch.Batch) bool {
+	for _, a := range aborted {
+		if a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last {
+			return true
+		}
+	}
+	return false
+}
+
+// outcomeOf finds the marker of a transactional batch.
+func (l *committedLog) outcomeOf(b batch.Batch) (decided, aborted bool) {
+	for m := l.batches[b.NextOffset()]; m != nil; m = l.batches[m.NextOffset()] {
+		if m.IsControl() && m.ProducerID() == b.ProducerID() {
+			it := m.Records(1 << 20)
+			defer it.Close()
+			it.Next()
+			kind, _ := batch.ParseControlType(it.Record().Key)
+			return true, kind == batch.ControlAbort
+		}
+	}
+	return false, false
+}
+
+// unhealthyBucketReason says which replica still has a closed segment that should have left its disk.
+func (w *simulation) unhealthyBucketReason() string {
+	for k := range partitionIndex(dataParts) {
+		if a := w.history.assigned[k]; isTiered(w.seed) && a != nil {
+			for _, id := range a.Replicas {
+				r := w.nodes[id-1].running.replica(k)
+				if c := r.Config().Log; r.SizeBytes() > c.LocalRetentionBytes+3*c.SegmentBytes+maxFetchBytes || r.BucketStatus().LagSegments > 0 {
+					return "a closed segment of " + parts[k] + " is still on a disk"
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// maxFetchBytes is the most that a follower appends at once. It may exceed a segment.
+const maxFetchBytes = 1 << 12
