@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenarios/storage"
 	"github.com/moldau-broker/moldau/compat/scenarios/streams"
 	"github.com/moldau-broker/moldau/compat/scenarios/telemetry"
+	"github.com/moldau-broker/moldau/compat/scenarios/tiered"
 	"github.com/moldau-broker/moldau/compat/scenarios/topics"
 	"github.com/moldau-broker/moldau/compat/scenarios/transactions"
 )
@@ -31,7 +32,7 @@ func Scenarios() []scenario.Scenario {
 	all := slices.Concat(
 		admin.All, clients.All, cluster.All, configs.All, fetch.All, groups.All,
 		metadata.All, offsets.All, produce.All, protocol.All, replication.All, restart.All, security.All,
-		share.All, storage.All, streams.All, telemetry.All, topics.All, transactions.All,
+		share.All, storage.All, streams.All, telemetry.All, tiered.All, topics.All, transactions.All,
 	)
 	slices.SortFunc(all, func(a, b scenario.Scenario) int { return strings.Compare(a.ID, b.ID) })
 	return all

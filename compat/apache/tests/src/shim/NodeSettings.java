@@ -46,6 +46,11 @@ final class NodeSettings {
         if (jaas != null && p.getProperty("listener.security.protocol.map", "").contains("SASL"))
             p.put("moldau.jaas.file", jaas);
         if (p.toString().contains("OAUTHBEARER")) p.put("moldau.oauthbearer.unsafe", "true");
+        // Moldau has no plugin for tiered storage. The nodes of a cluster share a directory.
+        if ("true".equals(p.getProperty("remote.log.storage.system.enable"))) {
+            Path bucket = Path.of(metadataDir()).resolveSibling("bucket");
+            p.put("moldau.remote.url", "file://" + Files.createDirectories(bucket));
+        }
         for (String line : System.getProperty("shim.set", "").split(";"))
             if (line.contains("=")) p.putIfAbsent(line.split("=", 2)[0], line.split("=", 2)[1]);
         decryptKeys();
