@@ -230,8 +230,8 @@ func startLoad(t *testing.T, addrs []string, first int) *load {
 	copying, l.stopCopier = context.WithCancel(t.Context())
 	t.Cleanup(l.stop)
 	writer := newClient(t, addrs, kgo.TransactionalID("writer"), kgo.WithContext(copying), kgo.ProducerLinger(0))
+	context.AfterFunc(copying, writer.Close) // Nothing else ends a produce that a dead broker may have got.
 	l.writer.Go(func() {
-		defer writer.Close()
 		for n := first; writing.Err() == nil && writer.BeginTransaction() == nil; n++ {
 			for partition := range int32(partitions) {
 				<-time.After(10 * time.Millisecond) // Most cuts shall fall into a transaction.
@@ -251,8 +251,8 @@ func startLoad(t *testing.T, addrs []string, first int) *load {
 		kgo.TransactionalID("copier"), kgo.ConsumerGroup("copier"), kgo.InstanceID("copier"), kgo.ConsumeTopics("orders"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(200*time.Millisecond))
 	must(t, err)
+	context.AfterFunc(copying, session.Close)
 	l.copier.Go(func() {
-		defer session.Close()
 		for copying.Err() == nil {
 			records := session.PollFetches(copying).Records()
 			if session.Begin() != nil {
