@@ -88,6 +88,19 @@ broker:
 schemaRegistry:
   enabled: false
 
+# The object store of tiered topics and of the backup.
+remote:
+  url: "" # s3://BUCKET/PREFIX?endpoint=URL&region=NAME
+  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a service account with a role.
+  existingSecret: ""
+  serviceAccountName: ""
+
+backup:
+  enabled: false # It needs remote.url.
+  # The name of a cut, as "moldau remote verify" prints it. Pods with empty volumes restore it before they start.
+  # Set it when you install the chart after a disaster, and remove it afterwards.
+  restoreCut: ""
+
 metrics:
   serviceMonitor:
     enabled: false # It needs the Prometheus operator.

@@ -36,6 +36,10 @@ data:
     {{- if .Values.schemaRegistry.enabled }}
     moldau.registry.listener=:8081
     {{- end }}
+    {{- if or .Values.remote.url .Values.backup.enabled .Values.backup.restoreCut }}
+    moldau.remote.url={{ required "a backup needs remote.url" .Values.remote.url }}
+    moldau.backup.enable={{ .Values.backup.enabled }}
+    {{- end }}
     moldau.admin.listener=:9464
     moldau.admin.hosts={{ $name }}-headless.{{ .Release.Namespace }},*.{{ $name }}-headless.{{ .Release.Namespace }},*.svc.{{ .Values.clusterDomain }}
     log.dirs=/var/lib/kafka/data/moldau

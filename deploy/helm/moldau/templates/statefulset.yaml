@@ -38,6 +38,9 @@ spec:
         {{- with $node.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       automountServiceAccountToken: false
+      {{- with .Values.remote.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ $node.terminationGracePeriodSeconds }}
       {{- include "moldau.podSecurity" . | nindent 6 }}
@@ -60,7 +63,7 @@ spec:
         - name: kafka
           {{- include "moldau.image" . | nindent 10 }}
           command: [moldau, serve, --from-environment, --log-format={{ .Values.logFormat }}]
-          env:
+          env:{{ if .Values.backup.restoreCut }} &env{{ end }}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: {{ ternary "POD_INDEX" "KAFKA_NODE_ID" $isBroker }}
@@ -90,6 +93,12 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ quote $passwords }}, key: controller-password}}
             {{- end }}
             {{- with include "moldau.clientEnv" . }}{{ nindent 12 . }}{{ end }}
+            {{- with $secret := .Values.remote.existingSecret }}
+            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+            - name: {{ . }}
+              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ . }}}}
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 9092}
@@ -123,12 +132,22 @@ spec:
           {{- end }}
           resources: {{- toYaml $node.resources | nindent 12 }}
           {{- include "moldau.containerSecurity" . | nindent 10 }}
-          volumeMounts:
+          volumeMounts:{{ if .Values.backup.restoreCut }} &mounts{{ end }}
             - {name: data, mountPath: /var/lib/kafka/data}
             - {name: config, mountPath: /mnt/shared/config, readOnly: true}
             {{- if include "moldau.tlsSecret" . }}
             - {name: tls, mountPath: /etc/kafka/secrets, readOnly: true}
             {{- end }}
+      {{- if .Values.backup.restoreCut }}
+      initContainers:
+        - name: restore
+          {{- include "moldau.image" . | nindent 10 }}
+          command: [moldau, restore, --from-environment, --if-empty, --apply, --cut, {{ quote .Values.backup.restoreCut }}]
+          env: *env
+          resources: {{- toYaml $node.resources | nindent 12 }}
+          {{- include "moldau.containerSecurity" . | nindent 10 }}
+          volumeMounts: *mounts
+      {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
