@@ -286,6 +286,9 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 
 func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 	w.digest.Write(b)
+	if w.cuts != nil {
+		w.cuts.onCommitted(k, b, &w.history)
+	}
 	if k >= dataParts || b.ProducerID() < 0 || b.IsControl() {
 		return
 	}

@@ -19,7 +19,15 @@ const faultSeeds = 200
 // binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
 // Without -sim.faults, it only checks that the code edits still apply to the sources.
 func TestPlantedFaults(t *testing.T) {
-	all := slices.Concat(faults, tieredFaults)
+	findFaults(t, slices.Concat(faults, tieredFaults), "TestSeeds", "-sim.seeds=", faultSeeds)
+}
+
+// TestPlantedBackupFaults is TestPlantedFaults for the rules of the backup. Its seeds take longer.
+func TestPlantedBackupFaults(t *testing.T) {
+	findFaults(t, backupFaults, "TestBackupSeeds", "-sim.backups=", 30)
+}
+
+func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string, faultSeeds int) {
 	sources := planted.NewFaultInjector(t, "../../../..")
 	for _, f := range all {
 		for _, e := range f.edits {
@@ -32,8 +40,8 @@ func TestPlantedFaults(t *testing.T) {
 	program := sources.BuildTestBinary("broker/internal/tests/sim")
 	violates := regexp.MustCompile(`seed (\d+) violates ([^:]+): .*`)
 	run := func(name string, first, seeds string) ([]byte, error) {
-		return program.Run(t.Context(), name, "-test.run=^TestSeeds$", "-test.cpu=1",
-			"-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, "-sim.seeds="+seeds)
+		return program.Run(t.Context(), name, "-test.run=^"+test+"$", "-test.cpu=1",
+			"-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, seedsFlag+seeds)
 	}
 	for i, f := range all {
 		first := "1"

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -155,6 +156,9 @@ type process struct {
 
 	throttleAlarms [partCount]*event // The next fetches of slowed followers.
 
+	backupNode *backupNode                      // Nil without a backup, and until the logs are loaded.
+	shownImage atomic.Pointer[controller.Image] // The field image, for the goroutines of the backup.
+
 	checked         [partCount]verifyCursor
 	checkedMetadata verifyCursor
 }
@@ -231,6 +235,7 @@ func (p *process) stepLifecycle(ev lifecycle.Event) {
 // after a short random delay.
 func (p *process) publishImage(im *controller.Image) {
 	p.image = im
+	p.shownImage.Store(im)
 	p.unapplied = append(p.unapplied, im)
 	if p.replicas == nil {
 		p.stepLifecycle(lifecycle.MetadataApplied{Offset: im.Offset - 1})
@@ -272,6 +277,9 @@ func (p *process) applyImage() {
 		p.confirmed = true
 		p.stepLifecycle(lifecycle.LogsLoaded{})
 		p.runMaintenance()
+		if p.w.cuts != nil {
+			p.startBackup()
+		}
 		if len(p.replicas.Moves()) > 0 {
 			p.w.countCoverage(moveResumed)
 			p.stepMoves()

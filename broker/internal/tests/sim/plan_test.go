@@ -24,6 +24,7 @@ type faultPlan struct {
 	Seed       uint64      `json:"seed"`
 	Theme      theme       `json:"theme,omitempty"`
 	Operations []operation `json:"operations"`
+	Backup     bool        `json:"backup,omitempty"` // The cluster has a backup; see backup_test.go.
 }
 
 // operation is one injected fault or one admin request. Each fault ends by itself, so a plan stays
@@ -99,6 +100,9 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 			trace: trace, digest: fnv.New64a(), counts: map[coveragePoint]int{}, bucket: bucket{Mem: objectstore.NewMem()},
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
+		if p.Backup {
+			w.cuts = newBackupWorld()
+		}
 		defer func() {
 			r := recover()
 			res = runResult{lostRecords: r == allowedLoss, digest: w.digest.Sum64(), counts: w.counts}
@@ -128,6 +132,9 @@ func (w *simulation) runOperations(operations []operation) {
 	w.createTopics()
 	w.runUntilHealthy()
 	w.startClients()
+	if w.cuts != nil {
+		w.startBackupChecks()
+	}
 	end := faultsMs
 	for _, op := range operations {
 		w.schedule(nil, millis(op.AtMs), func() { w.runOperation(op) })
@@ -138,6 +145,10 @@ func (w *simulation) runOperations(operations []operation) {
 	w.runUntilHealthy()
 	w.checkTransactions()
 	w.runUntilHealthy()
+	if w.cuts != nil {
+		w.checkBackupCatchesUp()
+		return
+	}
 	w.checkVotersElect()
 	w.checkEveryReplicaLeads()
 	w.checkScrubFindsNothing()
@@ -150,7 +161,7 @@ func (p faultPlan) shrink(fails func(faultPlan) bool) faultPlan {
 	for n := max(len(p.Operations)/2, 1); n > 0; {
 		before := len(p.Operations)
 		for i := before - n; i >= 0; i -= n {
-			if shorter := (faultPlan{p.Seed, p.Theme, slices.Delete(slices.Clone(p.Operations), i, i+n)}); fails(shorter) {
+			if shorter := (faultPlan{p.Seed, p.Theme, slices.Delete(slices.Clone(p.Operations), i, i+n), p.Backup}); fails(shorter) {
 				p = shorter
 			}
 		}

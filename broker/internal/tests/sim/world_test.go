@@ -40,6 +40,7 @@ type simulation struct {
 	voters  voterHistory
 	load    workload
 	bucket  bucket
+	cuts    *backupWorld                                 // Nil unless the plan has a backup.
 	onJoin  func(k partitionIndex, leader, joiner int32) // Called before a leader proposes a larger ISR; may be nil.
 
 	trace  func(format string, args ...any) // Nil if tracing is off.

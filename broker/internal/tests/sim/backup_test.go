@@ -1,0 +1,303 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	cuts "github.com/moldau-broker/moldau/broker/internal/backup"
+	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+var backupSeeds = flag.Uint64("sim.backups", 2, "how many seeds to play with a backup")
+
+// TestBackupSeeds plays plans with the production code of the backup and a faulty store. Each whole cut counts as a
+// disaster: it is read back, and compared with what the cluster has committed.
+func TestBackupSeeds(t *testing.T) {
+	var whole, loose, open int
+	for i := range *backupSeeds {
+		p := backupPlan(*firstSeed + i)
+		res := p.run(t, nil)
+		if res.failure != nil {
+			t.Errorf("seed %d violates %s", p.Seed, res.failure)
+			logMinimalPlan(t, p, res.failure)
+			return
+		}
+		whole, loose, open = whole+res.counts[wholeCut], loose+res.counts[looseCut], open+res.counts[openInCut]
+	}
+	t.Logf("%d seeds: %d whole cuts, %d of them with an open transaction, and %d loose ones", *backupSeeds, whole, open, loose)
+	if *backupSeeds > 1 && min(whole, loose, open) == 0 {
+		t.Error("the runs prove nothing")
+	}
+}
+
+// These are not among the situations, because other runs have no backup.
+const wholeCut, looseCut, openInCut coveragePoint = "a cut is whole", "a cut is loose", "a cut has an open transaction"
+
+// backupPlan returns the plan of a seed. Every other one changes leaders far more often, because a round is short.
+func backupPlan(seed uint64) faultPlan {
+	p := randomPlan(seed)
+	if r := rand.New(rand.NewPCG(seed, 3)); seed%2 == 0 {
+		p = faultPlan{Seed: seed}
+		for at := 1000; at < faultsMs; at += r.IntN(1200) {
+			p.Operations = append(p.Operations, operation{
+				AtMs: at, Action: pick[coveragePoint](r, "elect", "elect", "elect", "delay", "late images"), Target: pick(r, "leader", "replica"),
+				Part: pick(r, 0, 1, offsetsPart, txnPart, txnPart), ForMs: r.IntN(1500), Traffic: pick[trafficKinds](r, requestTraffic, replicaTraffic), Dice: r.Uint64N(1000),
+			})
+		}
+	}
+	p.Backup = true
+	return p
+}
+
+// backupWorld is the store, and what its checks need.
+type backupWorld struct {
+	store   *objectstore.Mem
+	checked map[catalog.Name]bool
+	newest  *catalog.Cut // Of the whole ones.
+	// dataEnds has, by the end of each batch of the groups' log, how far the data was committed before that batch was.
+	dataEnds map[int64][dataParts]int64
+	packs    atomic.Uint64
+}
+
+func newBackupWorld() *backupWorld {
+	return &backupWorld{store: objectstore.NewMem(), checked: map[catalog.Name]bool{}, dataEnds: map[int64][dataParts]int64{}}
+}
+
+func (c *backupWorld) onCommitted(k partitionIndex, b batch.Batch, h *commitHistory) {
+	if k == offsetsPart {
+		c.dataEnds[b.NextOffset()] = [dataParts]int64{h.parts[0].end, h.parts[1].end}
+	}
+}
+
+func (w *simulation) startBackupChecks() {
+	for _, id := range []string{"p", "q", "r"} { // More transactions end during a round.
+		w.repeatClientWork((&txnProducer{w: w, id: id}).runTransaction)
+	}
+	var check func()
+	check = func() {
+		w.checkCuts()
+		w.schedule(nil, 500*time.Millisecond, check)
+	}
+	check()
+}
+
+// storeFault depends only on the call and its time, because several goroutines call the store.
+func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
+	h := fnv.New64a()
+	fmt.Fprint(h, c, w.now())
+	r := rand.New(rand.NewPCG(w.seed, h.Sum64()))
+	f.Delay = time.Duration(r.Int64N(int64(pick(r, 5*time.Millisecond, 5*time.Millisecond, 60*time.Millisecond))))
+	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || r.IntN(10) == 0 {
+		f.Err, f.Applied = errors.New("503"), r.IntN(8) == 0
+	}
+	f.Corrupt = r.IntN(30) == 0
+	return f
+}
+
+// backupNode connects the backup with a process. The backup runs in goroutines, and does all else in the event loop.
+type backupNode struct {
+	p     *process
+	agent *cuts.Agent
+}
+
+func (p *process) startBackup() {
+	b := &backupNode{p: p}
+	cfg := cuts.Config{
+		NodeID: p.id, Store: p.w.cuts.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: 12 * time.Second,
+		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: cuts.NewMetrics(nil),
+		Random: func() uint64 { return p.w.cuts.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
+	}
+	b.agent = cuts.NewAgent(cfg)
+	p.backupNode = b
+	p.runBlocking(func() { cuts.NewLeader(cfg).Run(p.ctx) }, func() {})
+}
+
+// inLoop runs start in the event loop, and waits until it has passed on a result. It returns the zero value if ctx ends first.
+func inLoop[R any](ctx context.Context, p *process, order int32, start func(done func(R))) (r R) {
+	result := make(chan R, 1)
+	p.postToEventLoop(-int(10*p.id+order), func() { start(func(r R) { result <- r }) })
+	select {
+	case r = <-result:
+	case <-ctx.Done():
+	}
+	return r
+}
+
+func (b *backupNode) Image() *controller.Image     { return b.p.shownImage.Load() }
+func (b *backupNode) Voters() []metadata.VoterNode { return nil }
+
+func (b *backupNode) HasController() bool {
+	return inLoop(b.p.ctx, b.p, 0, func(done func(bool)) { done(b.p.quorum.state.Leader().ID >= 0) })
+}
+
+func (b *backupNode) HoldMarkers(until time.Time) {
+	inLoop(b.p.ctx, b.p, 0, func(done func(any)) { b.p.stepMarkerSender(marker.HoldEvent{Until: until}); done(nil) })
+}
+
+func (b *backupNode) HoldState() marker.HoldState {
+	return inLoop(b.p.ctx, b.p, 0, func(done func(marker.HoldState)) { done(b.p.shards.markers.HoldState()) })
+}
+
+func (b *backupNode) AwaitShard(ctx context.Context, _ int32) error {
+	if inLoop(ctx, b.p, 0, func(done func(any)) { submitToShard(b.p, b.p.shards.txns, txn.ShardStatsRequest{}, done) }) == nil {
+		return errors.New("no answer")
+	}
+	return nil
+}
+
+func (b *backupNode) Call(ctx context.Context, node int32, request []byte) ([]byte, error) {
+	w := b.p.w
+	reply := inLoop(ctx, b.p, node, func(done func([]byte)) {
+		callNode(b.p, node, requestTraffic, func(at *process, reply func([]byte)) {
+			// A broker that is slow to serve a step makes the moments of the notes differ.
+			slowness := pick(w.rand, 1, 1, 1, 1, 1, 1, 1, 100)
+			if w.rand.IntN(60) == 0 {
+				slowness = 900
+			}
+			at.after(w.randomDuration(millis(slowness)), func() {
+				var answer []byte
+				if at.backupNode != nil {
+					at.runBlocking(func() { answer = at.backupNode.agent.ServeStep(at.ctx, request) }, func() { reply(answer) })
+				}
+			})
+		}, done)
+	})
+	if reply == nil {
+		return nil, errors.New("no answer")
+	}
+	return reply, nil
+}
+
+// checkCuts checks the cuts that are new in the store. It reads the oldest one again, because a sweep may have harmed it.
+func (w *simulation) checkCuts() {
+	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
+	listing, err := r.List(ctx, "")
+	must(err)
+	for i, name := range listing.Cuts {
+		if w.cuts.checked[name] && i > 0 {
+			continue
+		}
+		cut, err := r.Load(ctx, listing, name)
+		if err != nil {
+			failInvariant("readable cuts", "%v", err)
+		}
+		var logs [offsetsPart + 1][]batch.Batch
+		for k := range offsetsPart + 1 {
+			for _, e := range cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Extents {
+				data, err := r.ReadExtent(ctx, e)
+				for err == nil && len(data) > 0 {
+					var b batch.Batch
+					b, data, err = batch.ParseFirstBatch(data)
+					logs[k] = append(logs[k], b)
+				}
+				if err != nil {
+					failInvariant("readable cuts", "cut %v: %v", name, err)
+				}
+			}
+		}
+		if !w.cuts.checked[name] {
+			w.cuts.checked[name] = true
+			w.checkCut(cut, logs)
+		}
+	}
+}
+
+func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Batch) {
+	type txnKey struct {
+		producer int64
+		epoch    int16
+	}
+	var ends [offsetsPart + 1]int64
+	commits, hasOpen := map[txnKey]int{}, false
+	for k, log := range logs {
+		open := map[int64]txnKey{}
+		for _, b := range log {
+			if !bytes.Equal(b, w.history.parts[k].batches[ends[k]]) {
+				failInvariant("committed records in cuts", "cut %v has another batch than %s at offset %d", cut.Name, parts[k], ends[k])
+			}
+			ends[k] = b.NextOffset()
+			if key, ok := open[b.ProducerID()]; ok && b.IsControl() {
+				if delete(open, b.ProducerID()); isCommitMarker(b) {
+					commits[key]++
+				}
+			} else if b.IsTransactional() && !b.IsControl() {
+				open[b.ProducerID()] = txnKey{b.ProducerID(), b.ProducerEpoch()}
+			}
+		}
+		hasOpen = hasOpen || len(open) > 0
+	}
+	if !cut.Name.Whole {
+		w.countCoverage(looseCut)
+		return
+	}
+	if w.countCoverage(wholeCut); hasOpen {
+		w.countCoverage(openInCut)
+	}
+	w.cuts.newest = cut
+	for key, n := range commits {
+		if n != len(logs) {
+			failInvariant("whole transactions in cuts", "cut %v has the transaction %v in %d of %d partitions", cut.Name, key, n, len(logs))
+		}
+	}
+	for k, needed := range w.cuts.dataEnds[ends[offsetsPart]] {
+		if ends[k] < needed {
+			failInvariant("no group ahead in cuts", "cut %v ends %s at %d, but its groups may have read up to %d", cut.Name, parts[k], ends[k], needed)
+		}
+	}
+}
+
+func isCommitMarker(b batch.Batch) bool {
+	records := b.Records(1 << 10)
+	defer records.Close()
+	records.Next()
+	kind, _ := batch.ParseControlType(records.Record().Key)
+	return kind == batch.ControlCommit
+}
+
+// checkBackupCatchesUp checks that a healthy cluster whose clients have stopped gets a whole cut with all records.
+func (w *simulation) checkBackupCatchesUp() {
+	isBehind := func(k partitionIndex) bool {
+		return w.cuts.newest == nil || w.cuts.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != w.history.parts[k].end
+	}
+	for until := w.now() + time.Minute; slices.ContainsFunc([]partitionIndex{0, 1, offsetsPart}, isBehind); w.runFor(time.Second) {
+		if w.now() > until {
+			failInvariant("progress of the backup", "%v", w.nodes[0].running.backupNode.agent.State())
+		}
+	}
+}
+
+const backupDir = "broker/internal/backup/"
+
+// backupFaults break one rule of the backup each. TestBackupSeeds must find them.
+var backupFaults = []injectedBug{
+	{"markers are not held back", []sourceEdit{{"coordinator/txn/marker/sender.go", "if s.hold.until.IsZero() {", "if FAULT || s.hold.until.IsZero() {"}}},
+	{"a hold does not wait for markers under way", []sourceEdit{{"coordinator/txn/marker/hold.go", "case len(s.jobs) > 0:", "case !FAULT && len(s.jobs) > 0:"}}},
+	{"groups are noted with the records", []sourceEdit{{backupDir + "agent.go", "return stepGroups", "if FAULT { return stepRecords }; CODE"}}},
+	{"a hold that has run out counts", []sourceEdit{{backupDir + "agent.go", "a.cfg.Transactions.HoldState() != marker.Quiet", "!FAULT && CODE"}}},
+	{"a round does not wait for a new coordinator", []sourceEdit{
+		{backupDir + "agent.go", "err := a.cfg.Transactions.AwaitShard(ctx, n.ID.Index); err != nil", "CODE && !FAULT"},
+	}},
+	{"a cut may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
+	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
+	{"a cut builds on one whose upload has failed", []sourceEdit{
+		{backupDir + "leader.go", "if err := l.cfg.put(ctx, cut.Name.Key(), cut.Encode(parent)); err != nil {", "CODE\nif FAULT { t.last = cut }"},
+	}},
+	{"a sweep does not read the full cuts", []sourceEdit{{backupDir + "catalog/sweep.go", "|| s.kept[pack] ||", "|| !FAULT && s.kept[pack] ||"}}},
+	{"a sweep forgets the packs of changes", []sourceEdit{{backupDir + "catalog/sweep.go", "return !slices.ContainsFunc(s.spans,", "return FAULT || !slices.ContainsFunc(s.spans,"}}},
+}
