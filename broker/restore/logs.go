@@ -129,7 +129,7 @@ func (w *logWriter) writeLog(ctx context.Context, store *logstore.Store, p repli
 			return err
 		}
 	}
-	if err := errors.Join(log.SetTopicID(p.topic.ID), log.CreateFiles()); err != nil {
+	if err := errors.Join(log.SetTopicID(p.topic.ID), log.CreateFiles(), w.claim(ctx, p)); err != nil {
 		return err
 	}
 	if log.EndPosition().Offset <= p.Start {
@@ -149,14 +149,6 @@ func (w *logWriter) writeLog(ctx context.Context, store *logstore.Store, p repli
 		w.progress.add(int64(len(data)))
 	}
 	return w.endLog(log, p)
-}
-
-// beginLog makes a log empty at the first offset of the backup.
-func (w *logWriter) beginLog(_ context.Context, log *logstore.Log, p replica) error {
-	if p.Start == 0 {
-		return nil
-	}
-	return log.TruncateFully(p.Start)
 }
 
 // appendBatches appends the batches that the log lacks. It passes few at a time, because a log rolls only between appends.
@@ -257,6 +249,12 @@ func (p *progress) add(bytes int64) {
 		p.mu.printed = took
 		fmt.Fprintf(p.out, "  %s %s of %s in %v\n", p.verb, formatBytes(p.mu.done), formatBytes(p.total), took.Round(time.Second))
 	}
+}
+
+func (p *progress) printf(format string, args ...any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	fmt.Fprintf(p.out, format, args...)
 }
 
 func (p *progress) finish() {

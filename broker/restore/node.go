@@ -19,6 +19,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -178,7 +179,13 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 		}
 	}
 	slices.Sort(brokers)
+	isTiered := false
+	for _, p := range r.cut.Partitions {
+		isTiered = isTiered || p.LogStart < p.Start
+	}
 	switch {
+	case isTiered && s.Roles.Broker && s.Remote.URL == "":
+		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store; give this node its URL in %s", config.RemoteURL)
 	case r.SingleNode && !(s.IsSingleNode() && s.Roles.Broker && s.Roles.Controller):
 		return errors.New("--single-node needs the settings of a node that is broker and controller, and names no other node")
 	case r.SingleNode:
@@ -250,6 +257,9 @@ func (r *nodeRestore) mark(ctx context.Context, node int32) error {
 	own := catalog.Restore{Generation: r.generation, From: r.cut.Name, Node: node}
 	if err := r.Retry(ctx, func() error { return objectstore.PutBytes(ctx, r.source.Store, own.Key(), nil) }); err != nil {
 		return fmt.Errorf("%w; a restore must write to the store, unless it has --read-only", err)
+	}
+	if err := r.Retry(ctx, func() error { return remote.RaiseGeneration(ctx, r.source.Store, r.generation) }); err != nil {
+		return err
 	}
 	now, err := r.List(ctx, "")
 	for _, other := range now.Restores {

@@ -387,3 +387,36 @@ func TestEmptyClusterLeavesTheBackupAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestTieredRecordsStayInTheStore(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		often := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
+		old := newCluster(t, store, 1, often...).start()
+		old.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=5000", "segment.ms=1000")
+		for i := range 5 {
+			old.produce(old.kafka, "t", fmt.Sprintf("k=%d", i))
+			waitForCut()
+		}
+		at := restore.Choice{At: time.Now()}
+		old.produce(old.kafka, "t", "k=lost")
+		time.Sleep(time.Minute)
+		old.stop(broker.ErrAbort)
+		const want = "0:k=0 1:k=1 2:k=2 3:k=3 4:k=4"
+		must(t, restore.Verify(t.Context(), store, at, io.Discard))
+		topic, err := restore.OpenTopic(t.Context(), store, at, "t", io.Discard)
+		must(t, err)
+		records := 0
+		if must(t, topic.ForEachRecord(t.Context(), 0, func(int64, *batch.Record) error { records++; return nil })); records != 5 {
+			t.Errorf("the topic has %d records", records)
+		}
+		for _, readOnly := range []bool{true, false} {
+			c := newCluster(t, store, 1, often...)
+			expectText(t, c.restore(restore.Options{Choice: at, ReadOnly: readOnly}), "gets 1 replicas with 0 B")
+			c.start().expect("t", want)
+			c.produce(c.kafka, "t", "k=new")
+			time.Sleep(time.Minute)
+			c.expect("t", want+" 5:k=new")
+			c.stop(nil)
+		}
+	})
+}

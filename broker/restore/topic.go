@@ -82,18 +82,37 @@ func (s *source) findTopic(ctx context.Context, last catalog.Name, c Choice, nam
 // batches returns the batches of a partition that end above an offset.
 func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) {
-		extents := slices.DeleteFunc(slices.Clone(t.logs[partition].Extents), func(e catalog.Extent) bool { return e.End <= from })
-		for data, err := range t.source.readerFor(extents).ReadExtents(ctx, extents) {
-			for err == nil && len(data) > 0 {
-				var b batch.Batch
-				if b, data, err = batch.ParseFirstBatch(data); err == nil && b.NextOffset() > from {
-					if from = b.NextOffset(); !yield(b, nil) {
-						return
-					}
+		log, more := t.logs[partition], true
+		visit := func(data []byte) bool {
+			for more && len(data) > 0 {
+				b, rest, err := batch.ParseStored(data)
+				if data = rest; err != nil {
+					yield(nil, err)
+					more = false
+				} else if b.NextOffset() > from {
+					from, more = b.NextOffset(), yield(b, nil)
 				}
+			}
+			return more
+		}
+		if from < log.Start {
+			tiered, err := t.source.openTiered(ctx, catalog.ID{Topic: t.id, Index: partition}, log)
+			if err == nil {
+				err = tiered.forEachBlock(ctx, from, visit)
 			}
 			if err != nil {
 				yield(nil, err)
+			}
+			if err != nil || !more {
+				return
+			}
+		}
+		extents := slices.DeleteFunc(slices.Clone(log.Extents), func(e catalog.Extent) bool { return e.End <= from })
+		for data, err := range t.source.readerFor(extents).ReadExtents(ctx, extents) {
+			if err != nil {
+				yield(nil, err)
+			}
+			if err != nil || !visit(data) {
 				return
 			}
 		}

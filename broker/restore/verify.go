@@ -54,6 +54,17 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 		return err
 	}
 	done.finish()
+	for id, p := range cut.Partitions {
+		if p.LogStart < p.Start { // Tiered segments may be terabytes, so only their ledger is read.
+			t, err := s.openTiered(ctx, id, p)
+			if errors.Is(err, errTieredGone) || err == nil && t.start > p.LogStart {
+				err = objectstore.ErrNotFound
+			}
+			if err := found.add(t.folder.Prefix, fmt.Sprintf("tiered offsets from %d on", p.LogStart), err); err != nil {
+				return err
+			}
+		}
+	}
 	return found.report(out)
 }
 

@@ -227,6 +227,7 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	}
 	n.Start = log.StartOffset()
 	n.LogStart = min(n.LogStart, n.Start)
+	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
 	if count, below, ok := log.Cleaning(); ok {
 		n.Compaction = &catalog.Compaction{
 			Cleaning: catalog.Cleaning{Count: count, Below: below}, SizeBytes: log.Size(), DeleteRetention: log.Config().DeleteRetention,
