@@ -111,7 +111,9 @@ func (r *nodeRestore) where() string {
 	return "on each node"
 }
 
-func (r *nodeRestore) unfinishedPath() string { return filepath.Join(r.settings.Dir, datadir.UnfinishedRestore) }
+func (r *nodeRestore) unfinishedPath() string {
+	return filepath.Join(r.settings.Dir, datadir.UnfinishedRestore)
+}
 
 // checkDirectories accepts directories that are empty, or that an earlier call has begun to fill.
 func (r *nodeRestore) checkDirectories(context.Context) error {

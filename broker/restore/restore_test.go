@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -291,17 +292,21 @@ func TestInterruptedRestoreGoesOn(t *testing.T) {
 		for limit := int64(1); ; limit++ {
 			ctx, cancel := context.WithCancel(t.Context())
 			var calls atomic.Int64
-			store.SetFaults(func(objectstore.Call) objectstore.Fault {
+			var harmed sync.Map
+			store.SetFaults(func(call objectstore.Call) objectstore.Fault {
 				n := calls.Add(1)
 				if n == limit {
 					cancel()
+				}
+				if _, again := harmed.LoadOrStore(call, nil); again {
+					return objectstore.Fault{}
 				}
 				return map[int64]objectstore.Fault{2: {Err: io.ErrUnexpectedEOF}, 4: {Corrupt: true}}[n%5]
 			})
 			_, err := c.restoreNode(ctx, 1, restore.Options{Apply: true})
 			if cancel(); err == nil {
 				break
-			} else if !errors.Is(err, context.Canceled) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			} else if !errors.Is(err, context.Canceled) {
 				t.Fatal(err)
 			}
 			if strings.Contains(err.Error(), "not finished") {

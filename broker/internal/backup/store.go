@@ -44,6 +44,9 @@ func (r Reader) Retry(ctx context.Context, call func() error) error {
 		}
 		return err
 	})
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err() // One wrong read proves no damage.
+	}
 	return cmp.Or(lasting, err)
 }
 
