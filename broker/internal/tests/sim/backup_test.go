@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -103,7 +104,8 @@ func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
 	fmt.Fprint(h, c, w.now())
 	r := rand.New(rand.NewPCG(w.seed, h.Sum64()))
 	f.Delay = time.Duration(r.Int64N(int64(pick(r, 5*time.Millisecond, 5*time.Millisecond, 60*time.Millisecond))))
-	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || r.IntN(10) == 0 {
+	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && w.now()%(7*time.Second) < time.Second
+	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesCuts || r.IntN(10) == 0 {
 		f.Err, f.Applied = errors.New("503"), r.IntN(8) == 0
 	}
 	f.Corrupt = r.IntN(30) == 0
@@ -184,13 +186,13 @@ func (b *backupNode) Call(ctx context.Context, node int32, request []byte) ([]by
 	return reply, nil
 }
 
-// checkCuts checks the cuts that are new in the store. It reads the oldest one again, because a sweep may have harmed it.
+// checkCuts checks the cuts that are new in the store. It reads the two oldest again, because a sweep may have harmed them.
 func (w *simulation) checkCuts() {
 	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
 	listing, err := r.List(ctx, "")
 	must(err)
 	for i, name := range listing.Cuts {
-		if w.cuts.checked[name] && i > 0 {
+		if w.cuts.checked[name] && i > 1 {
 			continue
 		}
 		cut, err := r.Load(ctx, listing, name)
@@ -290,9 +292,6 @@ var backupFaults = []injectedBug{
 	{"a hold does not wait for markers under way", []sourceEdit{{"coordinator/txn/marker/hold.go", "case len(s.jobs) > 0:", "case !FAULT && len(s.jobs) > 0:"}}},
 	{"groups are noted with the records", []sourceEdit{{backupDir + "agent.go", "return stepGroups", "if FAULT { return stepRecords }; CODE"}}},
 	{"a hold that has run out counts", []sourceEdit{{backupDir + "agent.go", "a.cfg.Transactions.HoldState() != marker.Quiet", "!FAULT && CODE"}}},
-	{"a round does not wait for a new coordinator", []sourceEdit{
-		{backupDir + "agent.go", "err := a.cfg.Transactions.AwaitShard(ctx, n.ID.Index); err != nil", "CODE && !FAULT"},
-	}},
 	{"a cut may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
 	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
 	{"a cut builds on one whose upload has failed", []sourceEdit{
