@@ -85,7 +85,7 @@ func (r *Report) checkStaticForKafka(where string, given map[string]string, s *s
 	}
 	for _, l := range s.Security.Listeners {
 		prefix := "listener.name." + strings.ToLower(l.Name) + "."
-		if l.Accepts && l.Protocol.UsesSASL() && given["sasl.enabled.mechanisms"]+given[prefix+"sasl.enabled.mechanisms"] == "" {
+		if l.Accepts && l.Protocol.UsesSASL() && given["sasl.enabled.mechanisms"]+given[prefix+"sasl.enabled.mechanisms"]+given["sasl.kerberos.service.name"] == "" {
 			r.Add(Stops, KindLogin, where, "listener "+l.Name+" has no sasl.enabled.mechanisms, and Apache Kafka would offer only GSSAPI",
 				"name the mechanisms, and give each a JAAS setting; PLAIN does not use the SCRAM users there")
 		}

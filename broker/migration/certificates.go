@@ -20,6 +20,10 @@ func (r *Report) checkCertificates(where string, s *settings.Settings, l securit
 	get := l.Settings(s.Static)
 	r.checkTLSSettings(where, get)
 	stores, err := keystore.Load(get)
+	for _, skipped := range stores.Skipped {
+		r.Add(Differs, KindCertificate, where, fmt.Sprintf("listener %s: Moldau cannot read and skips %v", l.Name, skipped),
+			"make sure that no node or client depends on it")
+	}
 	if err != nil || stores.Certificate == nil {
 		return // The set-up of the listener reports errors.
 	}

@@ -175,7 +175,8 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	s.start()
 	s.await("the roster", func() bool { return strings.Contains(a.LogOutput(), "ZooKeeper answers again") })
 
-	s.killAll(a, b, c)
+	a.Stop(t) // If all crashed and the last leader lost its disk, the partition would wait for an operator.
+	s.killAll(b, c)
 	files, _ := filepath.Glob(filepath.Join(a.DataDir, "[^.]*")) // As rm -r DIR/* does.
 	for _, f := range files {
 		s.must(os.RemoveAll(f))
@@ -199,6 +200,31 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	s.launch(a, b, c)
 	wantSame("the advice of the refusal")
 	s.wantRecord(b)
+
+	d := s.newBroker(open...)
+	s.launch(d)
+	s.awaitCluster(a, b, c, d)
+	remove := func(context.Context) error {
+		if out, err := exec.Command(a.Bin, "cluster", "remove", "1004", "-b", a.Address, "--apply").CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	}
+	cluster.Retry(t, "the removal of the vote", remove)
+	d.Stop(t)
+	cluster.Retry(t, "the removal of the broker", remove)
+	wantSame("scaling down")
+
+	_, err := s.connect().Set("/kafka/moldau/roster", []byte(`{"cluster":"other"}`), -1)
+	s.must(err)
+	s.await("a running broker to notice another cluster", func() bool { return b.HasCrashed() && strings.Contains(b.LogOutput(), "there are two clusters") })
+}
+
+func (s *server) connect() *zk.Conn {
+	conn, _, err := zk.Connect([]string{s.addr}, time.Minute, zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, 0)))
+	s.must(err)
+	s.Cleanup(conn.Close)
+	return conn
 }
 
 func (s *server) writeRecord(adm *kadm.Client, b *integration.MoldauBroker) {
@@ -241,9 +267,7 @@ func TestBrokersWithIDs(t *testing.T) {
 // TestKafkaIsLeftAlone checks the refusals of a ZooKeeper and of a directory that Apache Kafka has used.
 func TestKafkaIsLeftAlone(t *testing.T) {
 	s := startServer(t)
-	conn, _, err := zk.Connect([]string{s.addr}, time.Minute, zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, 0)))
-	s.must(err)
-	defer conn.Close()
+	conn := s.connect()
 	for _, path := range []string{"/kafka", "/kafka/brokers", "/kafka/brokers/ids"} {
 		_, err := conn.Create(path, nil, 0, zk.WorldACL(zk.PermAll))
 		s.must(err)
