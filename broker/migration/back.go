@@ -56,6 +56,20 @@ func (r *Report) checkDynamicForKafka(where string, set map[string]string) {
 	}
 }
 
+// checkOwnTiering handles a tiered topic whose remote records are not those of Apache Kafka. If Moldau can serve
+// it, it takes the setting out of set, so that no later rule objects.
+func (r *Report) checkOwnTiering(where string, set map[string]string, nodes []*settings.Settings) {
+	const name = "remote.storage.enable"
+	switch {
+	case !config.IsTiered(set):
+	case r.To.isKafka():
+		r.Add(Stops, KindTiered, where, "Apache Kafka cannot read the records that Moldau has moved to a bucket ("+name+"=true)",
+			"copy the topic to one without tiered storage and delete it")
+	case slices.ContainsFunc(nodes, func(s *settings.Settings) bool { return config.CanTier(s.Static) }):
+		delete(set, name)
+	}
+}
+
 func (r *Report) checkSegmentBytes(where string, set map[string]string) {
 	for _, name := range []string{config.SegmentBytes, "log." + config.SegmentBytes} {
 		if n, err := strconv.ParseInt(strings.TrimSpace(set[name]), 10, 64); err == nil && n < kafka4SegmentBytes && r.To.Kafka > metadata.Level39IV0 {

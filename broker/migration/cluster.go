@@ -32,16 +32,18 @@ func (r Resource) inMetadata() controller.ConfigResource {
 
 // Cluster is what a running cluster tells a client, or what a metadata log holds.
 type Cluster struct {
-	Features      map[string]int16            // The finalized levels. A cluster with ZooKeeper has none.
-	Brokers       map[int32]map[string]string // The static settings that are set.
-	Dynamic       map[Resource]map[string]string
-	SingleReplica []string // The topics that have a partition with one replica.
+	Features       map[string]int16            // The finalized levels. A cluster with ZooKeeper has none.
+	Brokers        map[int32]map[string]string // The static settings that are set.
+	Dynamic        map[Resource]map[string]string
+	SingleReplica  []string // The topics that have a partition with one replica.
+	TieredByApache bool     // The cluster has config.ApacheTieringTopic.
 }
 
 func clusterOf(found *datadir.Survey) Cluster {
 	im := found.Metadata
 	c := Cluster{Features: im.FeatureLevels(), Dynamic: map[Resource]map[string]string{}}
 	c.Features[metadata.FeatureMetadataVersion], c.Features[metadata.FeatureKRaftVersion] = int16(im.MetadataVersion()), found.KRaftVersion
+	_, c.TieredByApache = im.Topic(config.ApacheTieringTopic)
 	for r := range im.ConfigResources() {
 		c.Dynamic[Resource{kmsg.ConfigResourceType(r.Kind), r.Name}] = im.ResourceConfig(r.Kind, r.Name)
 	}
@@ -87,6 +89,9 @@ func (r *Report) checkMetadata(c Cluster, nodes []*settings.Settings) {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 	}) {
 		where, set := dynamic.Describe(res.inMetadata()), maps.Clone(c.Dynamic[res])
+		if !c.TieredByApache {
+			r.checkOwnTiering(where, set, nodes)
+		}
 		if r.To.isKafka() {
 			r.checkDynamicForKafka(where, set)
 			continue

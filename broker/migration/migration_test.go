@@ -178,6 +178,9 @@ func TestCluster(t *testing.T) {
 		"back, a feature that was turned on": {
 			to: "kafka-3.9", features: map[string]int16{"metadata.version": 21, "kraft.version": 1, "group.version": 1}, want: []string{"^stops feature.*group.version.*downgrade"},
 		},
+		"back, a topic that Moldau has tiered": {
+			to: "kafka", dynamic: map[migration.Resource]map[string]string{topic("a"): tiered}, want: []string{"^stops tiered topic a: Apache Kafka cannot"},
+		},
 		"back, a schema check": {
 			to: "kafka", dynamic: map[migration.Resource]map[string]string{topic("a"): {config.ValueSchemaValidation: "true"}}, want: []string{"^differs setting topic a"},
 		},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // topicsPerRequest keeps a response of DescribeConfigs at a few megabytes.
@@ -30,6 +31,7 @@ func readCluster(ctx context.Context, cl *client.Client, r *migration.Report) (m
 	down := map[int32]bool{}
 	for _, t := range m.Topics {
 		topics = append(topics, client.TopicResource(*t.Topic))
+		c.TieredByApache = c.TieredByApache || *t.Topic == config.ApacheTieringTopic
 		for _, p := range t.Partitions {
 			if len(p.Replicas) == 1 {
 				c.SingleReplica = append(c.SingleReplica, *t.Topic)
