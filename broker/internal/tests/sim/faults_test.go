@@ -19,15 +19,15 @@ const faultSeeds = 200
 // binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
 // Without -sim.faults, it only checks that the code edits still apply to the sources.
 func TestPlantedFaults(t *testing.T) {
-	findFaults(t, slices.Concat(faults, tieredFaults), "TestSeeds", "-sim.seeds=", faultSeeds)
+	findFaults(t, slices.Concat(faults, tieredFaults), "TestSeeds", "-sim.seeds=")
 }
 
-// TestPlantedBackupFaults is TestPlantedFaults for the rules of the backup. Its seeds take longer.
+// TestPlantedBackupFaults is TestPlantedFaults for the rules of the backup.
 func TestPlantedBackupFaults(t *testing.T) {
-	findFaults(t, backupFaults, "TestBackupSeeds", "-sim.backups=", 30)
+	findFaults(t, backupFaults, "TestBackupSeeds", "-sim.backups=")
 }
 
-func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string, faultSeeds int) {
+func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
 	sources := planted.NewFaultInjector(t, "../../../..")
 	for _, f := range all {
 		for _, e := range f.edits {
