@@ -221,11 +221,7 @@ func (r *reader) fill(ctx context.Context, cur *cursor, end int64) error {
 
 func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 	if cur.start < 0 {
-		resp, err := r.ask(ctx, cur.broker, r.listOffsets(anyReplica, -2))
-		if err != nil {
-			return err
-		}
-		start, err := listedOffset(resp.(*kmsg.ListOffsetsResponse))
+		start, err := r.firstOffsetOnDisk(ctx, cur.broker)
 		if err == nil {
 			cur.start, cur.next = start, max(cur.next, start)
 		}
@@ -256,6 +252,21 @@ func (r *reader) fetch(ctx context.Context, cur *cursor, end int64) error {
 	}
 	cur.next = end // The replica has no batch up to there.
 	return nil
+}
+
+// firstOffsetOnDisk leaves out what a tiered topic has only in its bucket, because all replicas read the same objects.
+func (r *reader) firstOffsetOnDisk(ctx context.Context, broker int32) (start int64, err error) {
+	const earliestLocal, earliest = -4, -2 // Kafka before 3.5 knows only the second.
+	for _, which := range []int64{earliestLocal, earliest} {
+		var resp kmsg.Response
+		if resp, err = r.ask(ctx, broker, r.listOffsets(anyReplica, which)); err != nil {
+			return 0, err
+		}
+		if start, err = listedOffset(resp.(*kmsg.ListOffsetsResponse)); !errors.Is(err, kerr.UnsupportedVersion) {
+			break
+		}
+	}
+	return start, err
 }
 
 // add takes the whole batches of a response.
