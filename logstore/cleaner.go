@@ -110,7 +110,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
-		if l.Damage() != nil { // Compaction would make the hole look like removed records.
+		if l.Damage() != nil || l.NeedsRewrite() { // Compaction would hide a hole, or trust a wrong index.
 			damaged++
 			continue
 		}

@@ -465,7 +465,13 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 	cutEnd, cutStart := l.mu.epochs.TruncateFromEnd(end), l.mu.epochs.TruncateFromStart(st.start)
 	l.mu.epochsDirty = l.mu.epochsDirty || cutEnd || cutStart
 	var err error
-	st.hw, err = l.positionOfOffset(st, min(max(p.hw, st.start), end))
+	hw := min(max(p.hw, st.start), end)
+	st.hw, err = l.positionOfOffset(st, hw)
+	// A damaged length may have led the search astray. It can pass a hole that is known.
+	if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && l.topic != metadataTopic &&
+		errors.Is(l.checkSegment(st, len(segs)-1, last.BaseOffset(), last.Size()), errNewHole) {
+		st.hw, err = l.positionOfOffset(st, hw)
+	}
 	return st, err
 }
 

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"sort"
@@ -214,6 +215,9 @@ func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 	}
 	for i := s.segmentIndexOf(offset); i < len(s.segments); i++ {
 		p, ok, err := s.segments[i].FindBatchByOffset(offset, s.maxReadPositionInSegment(i, s.end))
+		if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && i+1 < len(s.segments) {
+			continue // No valid batch follows in this segment. A read or the scrub finds the hole.
+		}
 		if err != nil {
 			return LogPosition{}, l.wrapIOError("locate", err)
 		}

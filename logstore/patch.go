@@ -3,12 +3,15 @@ package logstore
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"slices"
+	"syscall"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -215,8 +218,19 @@ type segmentCopy struct {
 	epochs   []checkpoint.EpochEntry // Where the written batches differ from the log's list of epochs.
 }
 
+// spareBytes is what a patch leaves free, or 2.5 % of the disk if that is less.
+const spareBytes = 128 << 20
+
 func (c *segmentCopy) addFile(base int64) error {
 	l := c.patch.log
+	need := c.old.Size()
+	if len(c.made) > 0 {
+		need = l.config.Load().SegmentBytes
+	}
+	// The metadata log must still find room, or the node stops.
+	if total, usable, err := vfs.DiskUsage(l.fs, l.Dir()); err == nil && usable < need+min(total/40, spareBytes) {
+		return l.wrapIOError("repair", fmt.Errorf("%d bytes are needed for a copy of a segment: %w", need, syscall.ENOSPC))
+	}
 	seg := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, l.store.now())
 	seg.SetFileNameSuffix(segment.RepairSuffix)
 	c.made = append(c.made, seg)

@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -37,11 +39,13 @@ func (s stoppedLog) mend(l *Log) error {
 	for _, h := range p.Holes() {
 		for _, f := range s.batches {
 			if b := batch.Batch(f.bytes); h.From <= f.base && f.base < h.To {
-				err = errors.Join(err, p.Replace(f.base, b.NextOffset(), b))
+				if err := p.Replace(f.base, b.NextOffset(), b); err != nil {
+					return err
+				}
 			}
 		}
 	}
-	if err = errors.Join(err, p.Prepare()); err == nil {
+	if err = p.Prepare(); err == nil {
 		_, err = p.Install()
 	}
 	return err
@@ -235,5 +239,34 @@ func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
 				t.Errorf("%s, segment %d: %+v, %v", dir, base, found, err)
 			}
 		}
+	}
+}
+
+type nearlyFullFS struct{ vfs.FS }
+
+func (nearlyFullFS) Usage(string) (total, usable int64, err error) { return 1 << 40, 100 << 20, nil }
+
+func TestPatchDoesNotFillTheDisk(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	damageFile(t, stopped.disk, stopped.dir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
+	_, l := openLog(t, nearlyFullFS{stopped.disk}, holesConfig)
+	if scrubAll(t, l); !errors.Is(stopped.mend(l), syscall.ENOSPC) || l.Damage() == nil || l.Err() != nil {
+		t.Errorf("the damage is %v, and the log's error %v", l.Damage(), l.Err())
+	}
+}
+
+// TestHighWatermarkInDamagedEndOfSegment checks that such a log opens, so that it can be repaired.
+func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
+	disk, cfg := vfs.NewMemFS(), Config{SegmentBytes: 300}
+	disk.SetClock(func() time.Time { return t0 })
+	s, l := openLog(t, disk, cfg)
+	b := plainBatch(1, t0, "value")
+	appendCopies(t, l, 10, b)
+	l.SetHighWatermark(l.state.Load().segments[1].BaseOffset() - 1)
+	closeStore(t, s)
+	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
+	_, l = openLog(t, disk, cfg)
+	if scrubAll(t, l); l.Damage() == nil || l.EndPosition().Offset != 10 {
+		t.Errorf("the log ends at %d, and its damage is %v", l.EndPosition().Offset, l.Damage())
 	}
 }

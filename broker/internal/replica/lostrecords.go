@@ -41,6 +41,15 @@ func (m *Manager) hasUnreportedLoss() bool {
 	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool { return a.dir == controller.LostDirID() })
 }
 
+// wouldForgetLoss reports whether a clean stop would hide a loss that the metadata does not show yet. A replica with a
+// hole needs the clean stop: the manifest keeps the hole, which after a reboot could pass for the end of the synced bytes.
+func (m *Manager) wouldForgetLoss() bool {
+	return slices.ContainsFunc(m.assignments(true), func(a assignment) bool {
+		p, err := m.Partition(a.topic, a.number)
+		return a.dir == controller.LostDirID() && (err != nil || p.LacksRecords())
+	})
+}
+
 // lossReport lists the partitions that one metadata image makes worth a line in the broker's log.
 type lossReport struct {
 	gone    []string // The only replica has lost records.

@@ -194,7 +194,7 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 // Close stops serving all partitions and closes the log stores cleanly. It writes brokerEpoch to the
 // files that mark a clean shutdown. Run and RunMoves must have returned.
 func (m *Manager) Close(brokerEpoch int64) error {
-	unreported := m.hasUnreportedLoss()
+	unreported := m.wouldForgetLoss()
 	m.stopAllReplicas()
 	if unreported {
 		// New checkpoints would hide the loss from the next start. The records must still survive a

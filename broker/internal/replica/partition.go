@@ -50,7 +50,7 @@ type Partition struct {
 
 	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
 	repairing    atomic.Bool // A caretaker is in Repair, and owns repairFailed.
-	repairFailed time.Time   // When a failure was last logged.
+	repairFailed time.Time   // When an attempt last ended with an error.
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.

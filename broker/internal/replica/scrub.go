@@ -28,6 +28,8 @@ const (
 	scheduleName = ".moldau_scrub"
 	// saveEvery bounds the work that a crash repeats, apart from the segment that was being read.
 	saveEvery = 10 * time.Second
+	// retryFailedRepair is the pause after an error, because the attempt may have copied gigabytes in vain.
+	retryFailedRepair = 20 * time.Second
 	// segmentCostBytes is what a segment counts at least, because opening its files takes seeks.
 	segmentCostBytes = 64 << 10
 )
@@ -145,12 +147,14 @@ func (c *caretaker) repairAll(ctx context.Context) {
 		if ctx.Err() != nil || !p.NeedsRepair() || p.repairing.Swap(true) { // After a move, two caretakers may meet.
 			continue
 		}
-		n, err := p.Repair(ctx, c.m.opt.AskReplica)
-		c.repaired.Add(int64(n))
-		c.m.opt.Metrics.Repairs.Add(float64(n))
-		if err != nil && time.Since(p.repairFailed) > time.Minute {
-			p.repairFailed = time.Now()
-			c.m.logger.LogAttrs(ctx, slog.LevelWarn, "repair of a log failed, it is tried again", p.logAttrs(slog.Any("err", err))...)
+		if time.Since(p.repairFailed) >= retryFailedRepair {
+			n, err := p.Repair(ctx, c.m.opt.AskReplica)
+			c.repaired.Add(int64(n))
+			c.m.opt.Metrics.Repairs.Add(float64(n))
+			if err != nil {
+				p.repairFailed = time.Now()
+				c.m.logger.LogAttrs(ctx, slog.LevelWarn, "repair of a log failed, it is tried again", p.logAttrs(slog.Any("err", err))...)
+			}
 		}
 		p.repairing.Store(false)
 		if p.NeedsRepair() {

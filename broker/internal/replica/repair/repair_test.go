@@ -277,7 +277,7 @@ func TestAbortedTombstoneStaysAborted(t *testing.T) {
 		r.add(1, false, "damaged=1")
 		r.add(1, false, "kept=1")
 		r.add(1, true, "kept")
-		r.add(1, false, "a="+strings.Repeat("x", 440))
+		r.add(1, false, "a="+strings.Repeat("x", 280)) // This fills the segment.
 		r.endTxn(1, false)
 		r.add(1, true, "later="+strings.Repeat("x", 440))
 		r.endTxn(1, true)

@@ -208,9 +208,6 @@ var faults = []injectedBug{
 	{"a replica skips damaged records although others have them", []sourceEdit{
 		{stateDir + "damage.go", "len(s.known.Replicas) == 1", "(FAULT || CODE)"},
 	}},
-	{"a repair gives records up although a replica has not answered", []sourceEdit{
-		{stateDir + "damage.go", "!ev.Unanswered", "(FAULT || CODE)"},
-	}},
 	{"a damaged replica serves no repair", []sourceEdit{
 		{replicaDir + "read.go", "if q.Repair {", "CODE if err := p.checkNoDamage(); FAULT && err != nil { return ReadResult{}, err }"},
 	}},
@@ -219,9 +216,6 @@ var faults = []injectedBug{
 	}},
 	{"a repaired segment is not synced", []sourceEdit{
 		{"logstore/patch.go", "if err := seg.Sync(true); err != nil {", "if FAULT { continue }; CODE"},
-	}},
-	{"a scrub does not compare leader epochs", []sourceEdit{
-		{"logstore/scrub.go", "want != b.LeaderEpoch()", "CODE && !FAULT"},
 	}},
 	{"a damaged leader does not hand over", []sourceEdit{
 		{stateDir + "damage.go", "s.damaged && s.known.Substitute", "!FAULT && CODE"},

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
@@ -125,7 +126,7 @@ func (p *process) startRepairs() {
 				}
 				return p.askReplica(ctx, r, req)
 			})
-			if !errors.Is(err, repair.ErrSourceLost) && !p.dead && r == p.replica(k) {
+			if !errors.Is(err, repair.ErrSourceLost) && !errors.Is(err, syscall.ENOSPC) && !p.dead && r == p.replica(k) {
 				p.mustUnlessOffline(err)
 			}
 			if n > 0 {
