@@ -143,6 +143,9 @@ func get[T any](c *Cache, key itemKey, estimate int64, load func(context.Context
 		it = &item{key: key, bytes: estimate, load: func(ctx context.Context) (any, int64, error) { return load(ctx) }}
 		c.mu.items[key] = it
 	}
+	if it.state == idle && now.Sub(it.used) >= Patience/3 { // An old failure says nothing about the store now.
+		it.began = time.Time{}
+	}
 	it.asked, it.used = now, now
 	if it.state == loaded {
 		c.markReadLocked(it)

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -397,6 +398,9 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 		res := readReplica(r, replica.ReadRequest{Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true, Isolation: replica.Committed})
 		if isErrorType[*logstore.DamagedError](res.err) {
 			return false // The replica has only now found the damage.
+		}
+		if isErrorType[*remote.UnavailableError](res.err) {
+			return false // The last load was during a fault. This read has started the next.
 		}
 		must(res.err)
 		if len(res.records) == 0 {
