@@ -213,9 +213,10 @@ func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Eff
 	return eff
 }
 
+// onBucketStartFound also empties a damaged log, because no other replica may have its records on disk any more.
 func (s *ReplicaStateMachine) onBucketStartFound(ev BucketStartFound) Effects {
 	eff := newEmptyEffects()
-	if s.role == Follower && s.fetch.status == fetching && !s.damaged && ev.CurrentEpoch == s.known.LeaderEpoch && ev.From == s.end {
+	if s.role == Follower && s.fetch.status == fetching && ev.CurrentEpoch == s.known.LeaderEpoch && ev.From == s.end {
 		s.fetch.after = time.Time{}
 		s.requestTruncation(ToBucket, ev.Offset, &eff)
 	}
