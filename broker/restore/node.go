@@ -278,6 +278,9 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n\n", r.settings.NodeID, len(p.replicas), formatBytes(p.sizeBytes))
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
 	r.listKnownLosses(ctx)
+	if _, err := r.listTieredLosses(ctx, r.cut, r.old, r.out); err != nil {
+		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
+	}
 	newest := r.listing.Cuts[len(r.listing.Cuts)-1]
 	switch age := time.Since(time.UnixMilli(newest.Ms)); {
 	case r.ReadOnly:

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote"
@@ -16,33 +19,77 @@ import (
 // A cut has only what was on the disks. The older records of a tiered partition stay where they are, and its new leader
 // takes their ledger over.
 
-// tieredPart is the records of a partition from LogStart to Start.
+// tieredPart is what the store still has of the records of a partition from LogStart to Start.
 type tieredPart struct {
 	*source
 	folder     remote.Folder
-	start, end int64
+	start, end int64 // They are equal if it has nothing.
 	ledger     *ledger.Ledger
 }
 
-// errTieredGone means that the store lacks tiered records that the cluster had at the time of the cut.
-var errTieredGone = errors.New("its tiered records are no longer in the store")
-
-// openTiered reads the ledger of a partition, and checks that it still has the records that the cut relies on.
-func (s *source) openTiered(ctx context.Context, id catalog.ID, p catalog.Partition) (t tieredPart, err error) {
-	t = tieredPart{source: s, folder: remote.FolderOf(s.Store, id.Topic, id.Index), start: p.LogStart, end: p.Start}
+// openTiered reads the ledger of a partition as a cut of the given generation knows it.
+func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID, p catalog.Partition) (t tieredPart, err error) {
+	t = tieredPart{source: s, folder: remote.FolderOf(s.Store, id.Topic, id.Index), start: p.Start, end: p.Start}
+	if p.LogStart == p.Start {
+		return t, nil
+	}
+	var newest *ledger.Ledger
 	err = s.Retry(ctx, func() (err error) {
-		if t.ledger, err = t.folder.NewestLedger(ctx); errors.Is(err, remote.ErrNoLedger) {
+		if newest, err = t.folder.NewestLedger(ctx); err == nil {
+			if t.ledger = newest; newest.Version.Generation > generation {
+				own := t.folder
+				own.Generation = func() int32 { return generation }
+				t.ledger, err = own.NewestLedger(ctx)
+			}
+		}
+		if errors.Is(err, remote.ErrNoLedger) {
 			return nil
 		}
 		return err
 	})
-	if err == nil && (t.ledger == nil || t.ledger.End < t.end || t.ledger.Deleted >= t.end) {
-		return t, fmt.Errorf("%s: %w", t.folder.Prefix, errTieredGone)
+	// A later leader epoch means that an unclean election has replaced the records.
+	if err != nil || t.ledger == nil || t.ledger.End < t.end || ledger.EpochAt(t.ledger.Epochs, t.end-1) > p.LeaderEpoch {
+		return t, err
 	}
-	if err == nil {
-		t.start = max(t.start, t.ledger.Deleted)
+	from := max(p.LogStart, t.ledger.Deleted, newest.Deleted) // Generations share their older objects.
+	// The entries begin later if tiering was switched off and on again.
+	if left := ledger.Above(slices.Concat(t.ledger.Pages, t.ledger.Entries), from); len(left) > 0 {
+		t.start = min(max(from, left[0].Base), t.end)
 	}
-	return t, err
+	return t, nil
+}
+
+// describeLoss names the tiered offsets of a partition that lie below the first one in the store.
+func describeLoss(topic string, partition int32, from, start int64) string {
+	return fmt.Sprintf("LOST: the offsets %d to %d of %s-%d, because these tiered records are no longer in the store.", from, start-1, topic, partition)
+}
+
+// listTieredLosses prints a line for each partition of a cut whose tiered records are gone, and counts them. Tiered
+// segments may be terabytes, so it reads only their ledgers.
+func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) (int, error) {
+	type item struct {
+		id          catalog.ID
+		topic, loss string
+	}
+	var items []*item
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			items = append(items, &item{id: idOf(t, p), topic: t.Name})
+		}
+	}
+	err := forEach(ctx, items, parallel, func(ctx context.Context, i *item) error {
+		p := cut.Partitions[i.id]
+		t, err := s.openTiered(ctx, cut.Name.Generation, i.id, p)
+		if err == nil && t.start > p.LogStart {
+			i.loss = describeLoss(i.topic, i.id.Index, p.LogStart, t.start)
+		}
+		return err
+	})
+	items = slices.DeleteFunc(items, func(i *item) bool { return i.loss == "" })
+	for _, i := range items {
+		fmt.Fprintln(out, i.loss)
+	}
+	return len(items), err
 }
 
 // forEachBlock calls visit with the batches of each block that ends above an offset, until visit returns false.
@@ -94,22 +141,24 @@ func batchesBelow(data []byte, end int64) []byte {
 
 // beginLog makes a log empty at the first offset of the backup.
 func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) error {
-	if p.LogStart == p.Start {
-		if p.Start == 0 {
-			return nil
-		}
-		return log.TruncateFully(p.Start)
+	if p.Start == 0 {
+		return nil
 	}
-	t, err := w.openTiered(ctx, catalog.ID{Topic: p.topic.ID, Index: p.index}, p.Partition)
-	if errors.Is(err, errTieredGone) {
-		w.progress.printf("LOST: the offsets %d to %d of %s-%d, because %v\n", p.LogStart, p.Start-1, p.topic.Name, p.index, errTieredGone)
-		return log.TruncateFully(p.Start)
-	}
+	t, err := w.openTiered(ctx, w.cut.Name.Generation, catalog.ID{Topic: p.topic.ID, Index: p.index}, p.Partition)
 	if err != nil {
 		return err
 	}
-	if t.start > p.LogStart {
-		w.progress.printf("LOST: the offsets %d to %d of %s-%d, because %v\n", p.LogStart, t.start-1, p.topic.Name, p.index, errTieredGone)
+	if t.start > p.LogStart { // It may be more than in the preview.
+		w.progress.printf("%s\n", describeLoss(p.topic.Name, p.index, p.LogStart, t.start))
+	}
+	if t.start == t.end {
+		return log.TruncateFully(p.Start)
+	}
+	if !w.ReadOnly { // Otherwise the leader would adopt the newest ledger, which may be that of another restore.
+		t.ledger.Version = ledger.Handover(w.generation)
+		if err := w.Retry(ctx, func() error { return t.folder.PutLedger(ctx, t.ledger) }); err != nil {
+			return err
+		}
 	}
 	// No transaction is open in the tiered records, and old producers are fenced or begin a new sequence.
 	return log.ContinueFromBucket(t.start, p.Start, t.ledger.Epochs, producer.EncodeSnapshot(nil))

@@ -24,10 +24,14 @@ type Topic struct {
 	Settings   map[string]string // Those that the topic sets itself.
 	// Offsets is the number of offsets in all partitions. Compaction, markers and aborts leave fewer records.
 	Offsets int64
+	// Losses has a sentence for each partition whose oldest records were tiered, and are no longer in the store.
+	Losses []string
 
 	source *source
 	id     [16]byte
 	logs   []catalog.Partition
+	tiered []tieredPart // For each of logs.
+	cut    catalog.Name
 }
 
 // OpenTopic finds the newest cut that fits the choice and has a topic of this name. So it finds a deleted topic, too.
@@ -41,8 +45,12 @@ func OpenTopic(ctx context.Context, store objectstore.Store, c Choice, name stri
 		return nil, err
 	}
 	for ok := true; ok; {
-		if t, err := s.findTopic(ctx, newest, c, name); t != nil || err != nil {
-			return t, err
+		t, err := s.findTopic(ctx, newest, c, name)
+		if err != nil {
+			return nil, err
+		}
+		if t != nil {
+			return t, t.openLedgers(ctx, name)
 		}
 		first := s.listing.Chain(newest)[0]
 		fmt.Fprintf(out, "  no topic %s since %s\n", name, formatTime(time.UnixMilli(first.Ms)))
@@ -67,7 +75,7 @@ func (s *source) findTopic(ctx context.Context, last catalog.Name, c Choice, nam
 			found = &Topic{
 				Cut: cut.Name.String(), Time: cut.Time, Whole: cut.Name.Whole, Partitions: int32(len(t.Partitions)),
 				Replicas: int16(len(t.Partitions[0].Replicas) - len(t.Partitions[0].Adding)), Settings: im.ResourceConfig(controller.KindTopic, name),
-				source: s, id: t.ID,
+				source: s, id: t.ID, cut: cut.Name,
 			}
 			for _, p := range t.Partitions {
 				log := cut.Partitions[idOf(t, p)]
@@ -77,6 +85,22 @@ func (s *source) findTopic(ctx context.Context, last catalog.Name, c Choice, nam
 		}
 	}
 	return found, nil
+}
+
+// openLedgers finds the tiered records. It does that once, so that all passes over a partition begin at the same offset.
+func (t *Topic) openLedgers(ctx context.Context, name string) error {
+	for i := range t.Partitions {
+		log := &t.logs[i]
+		part, err := t.source.openTiered(ctx, t.cut.Generation, catalog.ID{Topic: t.id, Index: i}, *log)
+		if err != nil {
+			return err
+		}
+		if t.tiered = append(t.tiered, part); part.start > log.LogStart {
+			t.Losses = append(t.Losses, describeLoss(name, i, log.LogStart, part.start))
+			t.Offsets, log.LogStart = t.Offsets-(part.start-log.LogStart), part.start
+		}
+	}
+	return nil
 }
 
 // batches returns the batches of a partition that end above an offset.
@@ -96,10 +120,7 @@ func (t *Topic) batches(ctx context.Context, partition int32, from int64) iter.S
 			return more
 		}
 		if from < log.Start {
-			tiered, err := t.source.openTiered(ctx, catalog.ID{Topic: t.id, Index: partition}, log)
-			if err == nil {
-				err = tiered.forEachBlock(ctx, from, visit)
-			}
+			err := t.tiered[partition].forEachBlock(ctx, from, visit)
 			if err != nil {
 				yield(nil, err)
 			}

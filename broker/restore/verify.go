@@ -54,18 +54,14 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 		return err
 	}
 	done.finish()
-	for id, p := range cut.Partitions {
-		if p.LogStart < p.Start { // Tiered segments may be terabytes, so only their ledger is read.
-			t, err := s.openTiered(ctx, id, p)
-			if errors.Is(err, errTieredGone) || err == nil && t.start > p.LogStart {
-				err = objectstore.ErrNotFound
-			}
-			if err := found.add(t.folder.Prefix, fmt.Sprintf("tiered offsets from %d on", p.LogStart), err); err != nil {
-				return err
-			}
-		}
+	lost, err := s.listTieredLosses(ctx, cut, im, out)
+	if err == nil && lost > 0 {
+		err = fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", lost)
 	}
-	return found.report(out)
+	if err != nil && len(found.byKey) == 0 {
+		return err
+	}
+	return errors.Join(err, found.report(out))
 }
 
 // findings collects the objects that cannot be read. Any goroutine may call it.

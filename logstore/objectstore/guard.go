@@ -104,8 +104,8 @@ func (g *Guard) checkOwner(ctx context.Context, used bool) error {
 	}
 	switch {
 	case errors.Is(err, ErrNotFound): // Not wrapped, because the caller would take it for the answer about its own key.
-		return fmt.Errorf("the store has lost its object %q: mount its volume or bring its objects back; to begin again, give moldau.remote.url another prefix",
-			ClusterKey)
+		return fmt.Errorf("the store has lost its object %q: mount its volume or bring its objects back; to begin again, give moldau.remote.url another prefix, "+
+			"which has none of the tiered records", ClusterKey)
 	case err == nil && owner != g.cfg.ClusterID:
 		return fmt.Errorf("%w, %q, and this is %q: give moldau.remote.url another prefix, or bring that cluster back with moldau restore",
 			ErrForeign, owner, g.cfg.ClusterID)

@@ -12,7 +12,7 @@ import (
 // MarkDeleted records that a topic was deleted. Only this mark permits a sweep: a topic that is merely unknown may
 // belong to metadata that was lost.
 func MarkDeleted(ctx context.Context, s objectstore.Store, topicID [16]byte) error {
-	return Folder{s, DeletedFolder}.put(ctx, base64.RawURLEncoding.EncodeToString(topicID[:]), nil)
+	return Folder{Store: s, Prefix: DeletedFolder}.put(ctx, base64.RawURLEncoding.EncodeToString(topicID[:]), nil)
 }
 
 // Sweep describes one run of SweepDeleted.

@@ -22,9 +22,10 @@
 //
 // # After a restore
 //
-// A restored cluster has a higher generation; see RaiseGeneration. It takes a partition over with Folder.Claim,
-// Folder.NewestLedger, ledger.Ledger.Cut and Folder.PutLedger. The old cluster sees that in its next listing and
-// stops. Objects of an older generation are deleted only if a ledger of the new one has named them.
+// A restored cluster has a higher generation; see RaiseGeneration. The restore takes a partition over with
+// Folder.Claim, and copies the last ledger of its cut's generation to ledger.Handover. The first leader cuts that
+// ledger. The old cluster sees the claim in its next listing and stops. It goes on reading its own last ledger.
+// Objects of an older generation are deleted only if a ledger of the new one has named them.
 package remote
 
 import (
@@ -58,11 +59,14 @@ type Folder struct {
 	Store objectstore.Store
 	// Prefix comes before the keys of package ledger.
 	Prefix string
+	// Generation, if not nil, returns the highest generation whose ledgers count. A later one may have other records
+	// at the same offsets.
+	Generation func() int32
 }
 
 // FolderOf returns the folder of a partition.
 func FolderOf(s objectstore.Store, topicID [16]byte, partition int32) Folder {
-	return Folder{s, TopicFolder(topicID) + strconv.Itoa(int(partition)) + "/"}
+	return Folder{Store: s, Prefix: TopicFolder(topicID) + strconv.Itoa(int(partition)) + "/"}
 }
 
 // ErrNoLedger means that nothing of a partition is in the bucket.
@@ -77,6 +81,9 @@ func (f Folder) NewestLedger(ctx context.Context) (l *ledger.Ledger, err error) 
 			return nil, err
 		}
 		v, ok := ledger.Newest(keys)
+		if f.Generation != nil {
+			v, ok = ledger.NewestUpTo(keys, f.Generation())
+		}
 		if !ok {
 			return nil, fmt.Errorf("%s: %w", f.Prefix, ErrNoLedger)
 		}
@@ -178,7 +185,7 @@ func (f Folder) describe(key string, err error) error {
 
 // NewestGeneration returns the highest generation that a restore has begun, or 0.
 func NewestGeneration(ctx context.Context, s objectstore.Store) (newest int32, err error) {
-	keys, err := Folder{s, GenerationsFolder}.list(ctx, "", "")
+	keys, err := Folder{Store: s, Prefix: GenerationsFolder}.list(ctx, "", "")
 	for _, key := range keys {
 		if n, err := strconv.ParseInt(key, 10, 32); err == nil {
 			newest = max(newest, int32(n))
@@ -189,5 +196,5 @@ func NewestGeneration(ctx context.Context, s objectstore.Store) (newest int32, e
 
 // RaiseGeneration records that a cluster of this generation exists. Older ones then sweep no deleted topics.
 func RaiseGeneration(ctx context.Context, s objectstore.Store, generation int32) error {
-	return Folder{s, GenerationsFolder}.put(ctx, fmt.Sprintf("%010d", generation), nil)
+	return Folder{Store: s, Prefix: GenerationsFolder}.put(ctx, fmt.Sprintf("%010d", generation), nil)
 }

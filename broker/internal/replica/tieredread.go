@@ -54,6 +54,7 @@ func (p *Partition) bucket() *partitionBucket {
 		return b
 	}
 	b := &partitionBucket{folder: remote.FolderOf(t.store, p.id, p.number)}
+	b.folder.Generation = t.readableGeneration
 	b.reader = remote.NewReader(b.folder, t.cache, func() { p.watches.notifyPartitionChanged(changedBucket) })
 	b.mu.wanted = -1
 	p.tiered.CompareAndSwap(nil, b)

@@ -109,6 +109,15 @@ func (t *Tiering) Close() {
 	t.running.Wait()
 }
 
+// readableGeneration returns the generation that has this cluster's ledgers. A drill writes none. It has the number
+// after that of its cut, and a real restore may have the same.
+func (t *Tiering) readableGeneration() int32 {
+	if t.opt.ReadOnly() {
+		return t.opt.Generation() - 1
+	}
+	return t.opt.Generation()
+}
+
 func (t *Tiering) wake() {
 	select {
 	case t.news <- struct{}{}:

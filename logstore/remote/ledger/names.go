@@ -37,6 +37,10 @@ type Version struct {
 	Number int64
 }
 
+// Handover returns the version under which a restore stores the ledger that its cluster goes on from. It is below
+// that of every leader of the generation, whose numbers begin with the time.
+func Handover(generation int32) Version { return Version{Term{Generation: generation}, 1} }
+
 // IsClaim reports whether v names a claim.
 func (v Version) IsClaim() bool { return v.Number == 0 }
 
@@ -86,9 +90,12 @@ func ParseObjectID(key string) (id ObjectID, ok bool) {
 }
 
 // Newest returns the highest version of a ledger in a listing of Folder. ok is false if there are only claims.
-func Newest(keys []string) (newest Version, ok bool) {
+func Newest(keys []string) (newest Version, ok bool) { return NewestUpTo(keys, math.MaxInt32) }
+
+// NewestUpTo is like Newest, but leaves out the generations above the given one.
+func NewestUpTo(keys []string, generation int32) (newest Version, ok bool) {
 	for _, key := range keys {
-		if v, valid := ParseVersion(key); valid && !v.IsClaim() {
+		if v, valid := ParseVersion(key); valid && !v.IsClaim() && v.Generation <= generation {
 			return v, true
 		}
 	}

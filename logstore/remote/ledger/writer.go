@@ -250,7 +250,7 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 		return Task{}
 	case w.current != nil:
 		next = w.current.Clone()
-		if next.Version.Generation < w.term.Generation {
+		if g := w.term.Generation; next.Version.Generation < g || g > 0 && next.Version == Handover(g) {
 			if load := w.takeOver(nowMs, next, f); load.Kind != None {
 				return load
 			}
@@ -453,8 +453,14 @@ func (w *Writer) onListedAfterLedger(keys []string) error {
 	}
 	w.current, w.confirmed, w.draft, w.phase = w.draft, true, nil, deciding
 	// The claim stays. A listing is no snapshot, so it could miss both a ledger and the one that replaces it.
+	// The last ledger of each older generation stays, too. Its cuts, its drills and its surviving nodes need it.
+	generation := w.term.Generation
 	w.chores.oldLedgers = slices.DeleteFunc(keys, func(key string) bool {
-		_, ok := ParseVersion(key)
+		v, ok := ParseVersion(key)
+		if ok && !v.IsClaim() && v.Generation < generation {
+			generation = v.Generation
+			return true
+		}
 		return !ok || key == own || key == claim
 	})
 	w.chores.garbage, w.obsolete = append(w.chores.garbage, w.obsolete...), nil

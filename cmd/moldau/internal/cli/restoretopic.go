@@ -115,6 +115,15 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	if !r.Whole {
 		fmt.Fprintln(r.out, "WARNING: the cut is loose, so transactions may be torn.")
 	}
+	for _, loss := range r.Losses {
+		fmt.Fprintln(r.out, loss)
+	}
+	if config.IsTiered(r.Settings) {
+		fmt.Fprintln(r.out, "WARNING: the topic was tiered, and its copy is not. The disks need room for all of it, unless you switch tiering on while it is filled.")
+	}
+	if r.resume && len(r.Losses) > 0 { // The first run may have begun at an earlier offset, so its count says nothing.
+		return fmt.Errorf("the store has lost records, so the copy cannot go on; delete the topic %s and begin again", r.name)
+	}
 	if !r.apply {
 		fmt.Fprintf(r.out, "Nothing was changed. To create the topic %s from it, run this command again with --apply.\n", r.name)
 		return nil
@@ -165,7 +174,8 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 			_, err = admin.CreateTopic(ctx, r.Partitions, int16(min(int(r.Replicas), len(brokers))), settings, r.name)
 		}
 		if errors.Is(err, kerr.TopicAlreadyExists) {
-			return nil, fmt.Errorf("the topic %s exists, and a restore never overwrites data; choose another name with --as", r.name)
+			return nil, fmt.Errorf("the topic %s exists, and a restore never overwrites data; choose another name with --as, "+
+				"or go on after an interruption with --resume and the --cut that the first run has printed", r.name)
 		}
 		return nil, err
 	}
