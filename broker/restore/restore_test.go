@@ -249,8 +249,10 @@ func TestBucketStaysSmall(t *testing.T) {
 			switch time.Sleep(time.Second); i {
 			case 3:
 				c.produce(c.kafka, "idle", "a=1")
-			case 200:
-				must(t, store.With(nil).Delete(t.Context(), keysBelow(store, catalog.PacksFolder)[0])) // A lifecycle rule.
+			case 200: // A lifecycle rule. It takes all packs, because a single one may no longer be needed.
+				for _, key := range keysBelow(store, catalog.PacksFolder) {
+					must(t, store.With(nil).Delete(t.Context(), key))
+				}
 			case 250: // The store is away while the cleaner removes a tombstone.
 				store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Err: io.EOF} })
 				c.produce(c.kafka, "table", "gone")
