@@ -48,7 +48,6 @@ func startCluster(t testing.TB, roles ...string) *cluster {
 	c := &cluster{t: t, net: memnet.New(), configs: map[int]broker.Config{}, running: map[int]func(){}}
 	store := objectstore.NewMem()
 	var voters []string
-	store := objectstore.NewMem()
 	for i, role := range roles {
 		if role != "broker" {
 			voters = append(voters, fmt.Sprintf("%d@node-%[1]d:9093", i+1))
