@@ -13,8 +13,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 
-var errSessionExpired = errors.New("the SASL session expired, and the client did not re-authenticate (connections.max.reauth.ms, or the token's lifetime)")
-
 var errSessionRevoked = errors.New("the password or the delegation token of the login was deleted or replaced")
 
 // checkAuthenticated returns an error if the client has not authenticated, or if its session has ended.
@@ -23,7 +21,7 @@ func checkAuthenticated(c *rpc.Request, r route) error {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
 	if expires := c.Conn.SASL.ExpiryTime(); !expires.IsZero() && c.Received.After(expires) {
-		return errSessionExpired
+		return rpc.ErrSessionExpired
 	}
 	// Check each request for the controller, or a deleted user could create itself again or get a token.
 	if c.Conn.SASL.IsRevoked(c.Received, r.forwarded) {

@@ -2,12 +2,16 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
+
+// ErrSessionExpired closes a connection that sends a request after the end of its SASL session (KIP-368).
+var ErrSessionExpired = errors.New("the SASL session expired, and the client did not re-authenticate (connections.max.reauth.ms, or the token's lifetime)")
 
 // ServeRawSASLMessage answers a SASL message that has no Kafka request header. Clients send such
 // messages after a SaslHandshake request of version 0. The reply format has no error code, so the

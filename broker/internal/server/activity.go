@@ -14,6 +14,9 @@ type ListenerStats struct {
 	// BlockedNanos is the total time during which connection limits kept the listener from accepting
 	// connections.
 	BlockedNanos atomic.Int64
+	// These count the connections that ended with a failed TLS handshake or first SASL login, with
+	// a failed later login, and with a request after the end of their SASL session.
+	FailedLogins, FailedRelogins, ExpiredSessions atomic.Int64
 
 	mu struct {
 		sync.Mutex

@@ -307,6 +307,7 @@ func (c *conn) logCloseReason(err error) {
 	peer, broken := errors.AsType[*clientCausedError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()
+		c.countLoginFailure(peer)
 		c.server.warner.Warn(context.Background(), "connection closed: broken peer", append(c.logAttrs(), slog.Any("err", peer.err))...)
 		return
 	}

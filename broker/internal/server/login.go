@@ -5,6 +5,8 @@ import (
 	"errors"
 	"runtime"
 	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/rpc"
 )
 
 // loginTimeout is how long a client of a SASL listener may stay connected without being
@@ -91,4 +93,17 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	return &clientCausedError{"rate", errConnectionRate}
+}
+
+// countLoginFailure updates the listener's statistics if the connection has ended over its login.
+func (c *conn) countLoginFailure(peer *clientCausedError) {
+	stats := c.server.cfg.Metrics.statsForListener(c.listener.Name)
+	switch {
+	case errors.Is(peer.err, rpc.ErrSessionExpired):
+		stats.ExpiredSessions.Add(1)
+	case peer.reason == "authentication" && c.info.Principal != "":
+		stats.FailedRelogins.Add(1)
+	case peer.reason == "authentication", peer.reason == "handshake":
+		stats.FailedLogins.Add(1)
+	}
 }

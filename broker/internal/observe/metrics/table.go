@@ -500,6 +500,18 @@ func connectionMetrics() []*metricDefinition {
 			from: perListenerMetric(func(s *scrapeState, a *server.ListenerStats) float64 { return a.Closed.PerSecond(s.now) }),
 		},
 		{
+			own: "moldau_server_failed_logins_total", jmx: prefix + "failed_authentication_total", help: "Failed TLS handshakes and SASL logins.",
+			from: perListenerMetric(func(_ *scrapeState, a *server.ListenerStats) int64 { return a.FailedLogins.Load() }),
+		},
+		{
+			jmx: prefix + "failed_reauthentication_total", help: "Failed SASL logins that should renew a session.",
+			from: perListenerMetric(func(_ *scrapeState, a *server.ListenerStats) int64 { return a.FailedRelogins.Load() }),
+		},
+		{
+			jmx: prefix + "expired_connections_killed_count", help: "Connections closed because their SASL session had ended.",
+			from: perListenerMetric(func(_ *scrapeState, a *server.ListenerStats) int64 { return a.ExpiredSessions.Load() }),
+		},
+		{
 			jmx: "kafka_network_acceptor_acceptorblockedpercent", help: "Total nanoseconds in which connection limits blocked the listener.",
 			from: perListenerMetric(func(_ *scrapeState, a *server.ListenerStats) int64 { return a.BlockedNanos.Load() }),
 		},

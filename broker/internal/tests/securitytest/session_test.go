@@ -2,6 +2,9 @@ package securitytest
 
 import (
 	"strconv"
+	"io"
+	"net/http"
+	"regexp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,5 +85,37 @@ func TestClientReauthenticatesWithoutErrors(t *testing.T) {
 			time.Sleep(maxSession / 3)
 		}
 		bed.checkLogged("connection closed: broken peer", 0)
+	})
+}
+
+func TestMetricsCountFailedLogins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := startSingleNode(t, settings{"connections.max.reauth.ms": "10000", "moldau.admin.listener": "localhost:9464"})
+		wrong := scramclient.Auth{User: "alice", Pass: "wrong"}.AsSha256Mechanism()
+		for range 3 {
+			checkError(t, "first login", bed.connect(saslAddress, nil).logIn(wrong), kerr.SaslAuthenticationFailed)
+		}
+		for range 2 {
+			checkError(t, "second login", bed.connectAs("alice").logIn(wrong), kerr.SaslAuthenticationFailed)
+		}
+		bob := bed.connectAs("bob")
+		time.Sleep(maxSession + time.Second)
+		bob.expectDisconnect(metadataRequest(topic))
+		synctest.Wait()
+
+		web := &http.Client{Transport: &http.Transport{DialContext: bed.dial, DisableKeepAlives: true}}
+		resp, err := web.Get("http://localhost:9464/metrics/confluent")
+		requireNoError(t, err)
+		defer resp.Body.Close()
+		page, err := io.ReadAll(resp.Body)
+		requireNoError(t, err)
+		counted := regexp.MustCompile(`(?m)^kafka_server_socketservermetrics_((?:failed|expired)_\w+).* ([1-9]\d*)$`)
+		got := map[string]string{}
+		for _, m := range counted.FindAllStringSubmatch(string(page), -1) {
+			got[m[1]] = m[2]
+		}
+		checkEqual(t, "metrics", got, map[string]string{
+			"failed_authentication_total": "3", "failed_reauthentication_total": "2", "expired_connections_killed_count": "1",
+		})
 	})
 }
