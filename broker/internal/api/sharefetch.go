@@ -47,14 +47,16 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *rpc.Request) (r
 	req := decoded.(*kmsg.ShareFetchRequest)
 	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
 	fetchRequest := c.toInternalFetchRequest(req)
-	if refusal := c.findFetchSession(req); refusal != nil {
-		if errors.Is(refusal, kerr.ShareSessionLimitReached) {
-			// The broker has too many share sessions. Delay the error response, so that the client
-			// does not retry immediately.
-			if _, err := c.WaitForRecords(nil); err != nil {
-				return rpc.Response{}, err
-			}
+	refusal := c.findFetchSession(req)
+	if errors.Is(refusal, kerr.ShareSessionLimitReached) {
+		// The broker has too many share sessions. Delay the error response, so that the client
+		// does not retry immediately. A session may end meanwhile.
+		if _, err := c.WaitForRecords(nil); err != nil {
+			return rpc.Response{}, err
 		}
+		refusal = c.findFetchSession(req)
+	}
+	if refusal != nil {
 		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)}), nil
 	}
 	c.validateAcknowledgements(req.IsRenewAck)

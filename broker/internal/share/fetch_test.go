@@ -247,3 +247,16 @@ func TestFetchObeysConsumerByteRate(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionThatEndsDuringTheWaitMakesRoom(t *testing.T) {
+	runWithQueue(t, 1, func(q *queueCluster) {
+		q.produce(0, "x")
+		a := q.newMember("a")
+		q.expectEqual(a.fetch(1), "x#1")
+		b := q.newMember("b")
+		waiting := b.startFetch(1)
+		a.client.Close()
+		q.expectEqual(<-waiting, "") // Its time is over, but it has a session.
+		q.expectEqual(b.fetch(1), "x#2")
+	}, brokertest.Config("group.share.max.share.sessions=1", "group.share.max.size=1"))
+}
