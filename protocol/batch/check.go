@@ -176,7 +176,7 @@ func (c *recordValidator) invalidRecordsError() error {
 	}
 	message := fmt.Sprintf("batch rejected: %d of its records are invalid", c.faulty)
 	if c.timestamp {
-		message = fmt.Sprintf("batch rejected: %d of its records are invalid, with timestamps among the reasons", c.faulty)
+		message = "One or more records have been rejected due to invalid timestamp" // Kafka's text, which its tests compare.
 	}
 	return &InvalidRecordsError{Timestamp: c.timestamp, Message: message, Records: c.faults}
 }

@@ -150,6 +150,10 @@ func coordinatorSettings() []*SettingDefinition {
 			Doc: "How large a segment of the topic of committed offsets grows.", check: minValidator(1),
 		},
 		{
+			Name: "producer.id.expiration.check.interval.ms", Type: Int, Default: "600000", Class: Works, Internal: true,
+			Doc: "How often the broker forgets expired producer ids.", check: minValidator(1),
+		},
+		{
 			Name: "producer.id.expiration.ms", Type: Int, Default: "86400000", Class: Works, Update: ClusterWide,
 			Doc: "How long a producer id that writes nothing is remembered.", check: minValidator(1),
 		},

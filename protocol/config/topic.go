@@ -63,9 +63,10 @@ func TopicSettings() []*SettingDefinition { return topicDefs.sorted }
 // TopicSettingsToDescribe lists the settings that a topic shows to clients: those of Apache Kafka, and of the
 // others only those that the topic sets. So a tool that copies all settings to Apache Kafka keeps working.
 func TopicSettingsToDescribe(set map[string]string) []*SettingDefinition {
-	return slices.DeleteFunc(slices.Clone(topicDefs.sorted), func(d *SettingDefinition) bool {
+	all := append(slices.Clone(topicDefs.sorted), topicDefs.byName[InternalSegmentBytes])
+	return slices.DeleteFunc(all, func(d *SettingDefinition) bool {
 		_, isSet := set[d.Name]
-		return !isSet && strings.HasPrefix(d.Name, "confluent.")
+		return !isSet && (d.Internal || strings.HasPrefix(d.Name, "confluent."))
 	})
 }
 

@@ -119,6 +119,8 @@ func (s parser) parseComponents() {
 			PointsInterval:        v.NonZeroDuration("log.flush.offset.checkpoint.interval.ms"),
 			RetentionInterval:     v.DurationFromMillis("log.retention.check.interval.ms"),
 			FirstRetention:        v.DurationFromMillis("log.initial.task.delay.ms"),
+
+			ProducerExpiryInterval: v.DurationFromMillis("producer.id.expiration.check.interval.ms"),
 		},
 	}
 	s.Membership = Membership{
