@@ -1,6 +1,6 @@
 // Package zookeeper lets brokers whose settings were written for ZooKeeper form one cluster. ZooKeeper is only
 // their meeting place: it tells who belongs to the cluster, and where. The metadata is in an ordinary KRaft
-// quorum, of which each broker becomes a voter (docs/internals/adr/0020-zookeeper-as-meeting-place.md).
+// quorum, of which each broker becomes a voter (docs/internals/adr/0016-zookeeper-as-meeting-place.md).
 //
 // Begin with Meet. roster.go decides, session.go talks to ZooKeeper, and settings.go writes the result into
 // the broker's settings.
