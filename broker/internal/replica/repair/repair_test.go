@@ -284,7 +284,17 @@ func TestAbortedTombstoneStaysAborted(t *testing.T) {
 		r.add(1, false, "b="+strings.Repeat("x", 440))
 		r.SetHighWatermark(math.MaxInt64)
 	}
-	all[0].Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 16})
+	// The first round removes the tombstone. Only the second finds the marker without records, and drops its index entry.
+	for _, key := range []string{"c=", "d="} {
+		for _, r := range all {
+			r.add(1, false, key+strings.Repeat("x", 440))
+			r.SetHighWatermark(math.MaxInt64)
+		}
+		all[0].Store().CompactNow(t.Context(), logstore.CleanerConfig{MapBytes: 1 << 16})
+	}
+	if aborted, err := all[0].AbortedTxns(0, math.MaxInt64); len(aborted) > 0 || err != nil {
+		t.Fatalf("compaction has left the aborted transactions %v: %v", aborted, err)
+	}
 	all[0].harm(Range{0, 1})
 	if all[0].repairFrom(all[1]); !maps.Equal(all[0].table(), all[1].table()) {
 		t.Errorf("the keys are %v", slices.Collect(maps.Keys(all[0].table())))
