@@ -448,3 +448,40 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 		}
 	}
 }
+
+// TestKnownHoleIsNeverServed harms batches that this process has written, so a read does not check them. A reader
+// can get into the hole without passing its first byte: by the positions of the newest batches, or by the index.
+func TestKnownHoleIsNeverServed(t *testing.T) {
+	for _, shortcut := range []string{"recent batches", "index"} {
+		t.Run(shortcut, func(t *testing.T) {
+			disk := vfs.NewMemFS()
+			_, l := openLog(t, disk, Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 1, RetentionAge: -1})
+			for range 6 {
+				if _, err := l.Append(t0, plainBatch(1, t0, "v"), 1, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			l.SetHighWatermark(math.MaxInt64)
+			for _, f := range readValidBatches(t, l)[2:4] {
+				modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(file vfs.File) error {
+					_, err := file.WriteAt([]byte("w"), f.position+int64(len(f.bytes))-2)
+					return err
+				})
+			}
+			if scrubAll(t, l); len(l.Holes()) != 1 {
+				t.Fatalf("the holes are %+v", l.Holes())
+			}
+			if shortcut == "index" {
+				l.mu.recent.clear()
+			}
+			for offset := range int64(6) {
+				span, err := l.Read(offset, 1, l.EndPosition(), true)
+				_, refused := errors.AsType[*DamagedError](err)
+				if want := offset == 2 || offset == 3; refused != want || want != (span.Len() == 0) {
+					t.Errorf("a read at offset %d returns %d bytes and the error %v", offset, span.Len(), err)
+				}
+				span.Release()
+			}
+		})
+	}
+}

@@ -146,13 +146,14 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (
 	l.mu.Unlock()
 	if ok {
 		for ; i < len(st.segments); i++ {
-			if st.segments[i].BaseOffset() == r.Segment {
+			// The cache knows nothing of holes, and a read does not check the bytes that this process has written.
+			if st.segments[i].BaseOffset() == r.Segment && len(st.segments[i].Holes()) == 0 {
 				p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
 				limit := st.maxReadPositionInSegment(i, upTo)
 				return st.segments[i], p, limit, p.Position < limit, nil
 			}
 		}
-		i = st.segmentIndexOf(offset) // The cached batch is in a segment created after the snapshot st.
+		i = st.segmentIndexOf(offset) // The segment of the cached batch has holes, or was created after the snapshot st.
 	}
 	for ; i < len(st.segments); i++ {
 		seg, limit := st.segments[i], st.maxReadPositionInSegment(i, upTo)

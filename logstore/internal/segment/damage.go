@@ -96,11 +96,12 @@ func (s *Segment) ReadHole(h Hole, n int64) ([]byte, error) {
 	return b[:read], ignoreEOF(err)
 }
 
-// endOfHoleAt returns the end of the known hole that begins at pos. If there is none, it returns pos.
+// endOfHoleAt returns the end of the known hole that contains pos. If there is none, it returns pos. An index entry
+// may point into a hole, at a header that looks valid.
 func (s *Segment) endOfHoleAt(pos int64) int64 {
 	for _, h := range s.Holes() {
-		if h.Position == pos {
-			return pos + h.SizeBytes
+		if end := h.Position + h.SizeBytes; h.Position <= pos && pos < end {
+			return end
 		}
 	}
 	return pos
