@@ -86,7 +86,7 @@ func (c *Config) read(path string, depth int) error {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		name, value, isValue := strings.Cut(line, "=")
-		name, value = strings.TrimSpace(name), strings.Trim(strings.TrimSpace(value), `"`)
+		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 		switch words := strings.Fields(line); {
 		case line == "" || line[0] == '#' || line[0] == ';':
 		case len(words) == 2 && (words[0] == "include" || words[0] == "includedir"):
@@ -101,7 +101,7 @@ func (c *Config) read(path string, depth int) error {
 			at = append(at, name)
 		case isValue:
 			key := strings.Join(at, "/") + "/" + name
-			c.values[key] = append(c.values[key], value)
+			c.values[key] = append(c.values[key], strings.Trim(value, `"`)) // Only now, because "" opens no brace.
 		}
 	}
 	return nil

@@ -247,6 +247,7 @@ func TestConfig(t *testing.T) {
 	c := must(LoadConfig(writeFile(t, t.TempDir(), "krb5.conf", "# A comment\nincludedir "+included+`
 [libdefaults]
 	default_realm = LATER
+	qualify_shortname = ""
 	clockskew = 60
 	dns_canonicalize_hostname = fallback
 	v4_name_convert = {
