@@ -107,11 +107,5 @@ func (r rule) apply(fields []string, defaultRealm string) (user string, ok bool)
 	case r.replacer != nil:
 		user = r.replacer.ReplaceFirst(user)
 	}
-	switch r.letterCase {
-	case "L":
-		user = strings.ToLower(user)
-	case "U":
-		user = strings.ToUpper(user)
-	}
-	return user, true
+	return pattern.ChangeCase(user, r.letterCase), true
 }

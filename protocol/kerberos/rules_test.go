@@ -15,6 +15,7 @@ func TestRules(t *testing.T) {
 		"a filter matches the whole text":  {`RULE:[1:$1@$0](.*@B)s/@.*//`, "ann@BB", "no rule"},
 		"the number of parts must be same": {`RULE:[1:$1],RULE:[2:$2-$1]/U`, "kafka/host@B", "user HOST-KAFKA"},
 		"lower case after a replacement":   {`RULE:[1:$1]s/(A)/$1$1/g/L`, "ABA@A", "user aabaa"},
+		"a dotted I is not the letter i":   {`RULE:[1:$1]/L`, "adm\u0130n@A", "user admi\u0307n"},
 		"only the first match":             {`RULE:[1:$1]s/a/x/`, "aba@A", "user xba"},
 		"Java replaces the empty rest":     {`RULE:[1:$1]s/.*/guest/g`, "ann@A", "user guestguest"},
 		"the realm stays in the name":      {`RULE:[1:$1@$0],DEFAULT`, "ann@A", "not a simple name"},

@@ -80,3 +80,15 @@ func (r *Replacer) ReplaceAll(text string) string {
 	}
 	return string(out) + text[end:]
 }
+
+// ChangeCase applies the last letter of a rule to a user name: L for lower case, U for upper case, or "".
+func ChangeCase(name, letter string) string {
+	switch letter {
+	case "L":
+		// Java keeps the dot of this I. Go alone would give a plain i, and so the name of another user.
+		return strings.ToLower(strings.ReplaceAll(name, "\u0130", "i\u0307"))
+	case "U":
+		return strings.ToUpper(name)
+	}
+	return name
+}

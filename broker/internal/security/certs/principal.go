@@ -65,14 +65,7 @@ func (rules PrincipalMappingRules) UserName(distinguishedName string) (string, e
 		if !r.whole.MatchString(distinguishedName) {
 			continue
 		}
-		name := r.replacer.ReplaceAll(distinguishedName)
-		switch r.letterCase {
-		case "L":
-			name = strings.ToLower(name)
-		case "U":
-			name = strings.ToUpper(name)
-		}
-		return name, nil
+		return pattern.ChangeCase(r.replacer.ReplaceAll(distinguishedName), r.letterCase), nil
 	}
 	return "", fmt.Errorf("no rule of ssl.principal.mapping.rules matches the certificate of %q", distinguishedName)
 }

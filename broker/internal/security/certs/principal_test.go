@@ -14,6 +14,7 @@ func TestMappingRules(t *testing.T) {
 		"escaped characters":                  {`RULE:^CN=(.*),OU=a\/b$/\$1\/$1/`, "$1/Duke"},
 		"text follows a group":                {"RULE:^CN=(.*),.*$/$1_a$12/", "Duke_aDuke2"},
 		"a missing group is text":             {"RULE:^CN=(.*),.*$/$1$2/", "Duke$2"},
+		"a dotted I is not the letter i":      {"RULE:^.*$/adm\u0130n/L", "admi\u0307n"},
 		"a named group":                       {"RULE:^CN=(?<cn>.*),.*$/${cn}/", "Duke"},
 		"a lazy pattern replaces only a part": {"RULE:CN=(.*?)/$1/", "Duke,OU=a/b"},
 		"Java also replaces the empty rest":   {"RULE:.*/guest/", "guestguest"},
