@@ -77,6 +77,7 @@ const (
 	kraftNode = "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@a:9093,2@b:9093\n" +
 		"listeners=IN://:9092,OUT://:9094,CONTROLLER://:9093\ninter.broker.listener.name=IN\n" + protocols + "IN:PLAINTEXT,OUT:PLAINTEXT\n"
 	protocols = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,"
+	tiering   = "remote.log.storage.manager.class.name=a.B\nremote.log.storage.system.enable="
 	stores    = "ssl.keystore.location=KEYSTORE\nssl.truststore.location=TRUSTSTORE\n"
 )
 
@@ -92,6 +93,9 @@ func TestSettings(t *testing.T) {
 				"listener.name.out.plain.sasl.jaas.config=a.E required;",
 			want: []string{"^stops plugin.*create.topic.policy", "^stops plugin.*a.C", "^stops plugin.*a.E", "^differs plugin.*metric.reporters"},
 		},
+		"a plugin for tiered storage": {settings: tiering + "true", want: []string{"^stops plugin.*manager.class.name.*moldau.remote.url", "^differs setting"}},
+		"such a plugin that is off":   {settings: tiering + "false", want: []string{"^differs plugin"}},
+		"such a plugin and a bucket":  {settings: tiering + "true\nmoldau.remote.url=s3://b", want: []string{"^differs plugin"}},
 		"an accepted plugin": {
 			settings: "create.topic.policy.class.name=a.B\nmoldau.accept.unsupported=create.topic.policy.class.name", want: []string{"^differs plugin"},
 		},

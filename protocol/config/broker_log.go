@@ -206,8 +206,8 @@ func logSettings() []*SettingDefinition {
 			Doc: "How many blocks a broker loads from the bucket at once.",
 		},
 		{
-			Name: "remote.log.storage.manager.class.name", Type: String, NoDefault: true, Class: Ignored,
-			Doc:     "Setting of a plugin for tiered storage.",
+			Name: storageManagerClass, Type: String, NoDefault: true, Class: Ignored,
+			Doc:     "The plugin for tiered storage. It stops the start with remote.log.storage.system.enable=true and no bucket.",
 			Instead: noTieringPlugin,
 		},
 		{

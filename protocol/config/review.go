@@ -107,7 +107,9 @@ func ReviewStaticBrokerSetting(name, value string, static map[string]string) (Fi
 		return reviewUnknownBrokerSetting(name, value)
 	}
 	if f, found := d.review(value); found {
-		f.Name = name
+		if f.Name = name; name == storageManagerClass && needsTieringPlugin(static) {
+			f.Severity = Unsafe
+		}
 		return f, true
 	}
 	if instead := reviewListenerPrefix(name, d, static); instead != "" && d.Class == Works {

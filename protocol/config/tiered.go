@@ -25,6 +25,7 @@ const (
 const ApacheTieringTopic = "__remote_log_metadata"
 
 const (
+	storageManagerClass    = "remote.log.storage.manager.class.name"
 	metadataManagerClass   = "remote.log.metadata.manager.class.name"
 	defaultMetadataManager = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager"
 )
@@ -34,6 +35,11 @@ const (
 func CanTier(static map[string]string) bool {
 	plugin := strings.TrimSpace(static[metadataManagerClass])
 	return strings.TrimSpace(static[RemoteURL]) != "" && (plugin == "" || plugin == defaultMetadataManager)
+}
+
+// needsTieringPlugin reports whether the static settings switch tiered storage on, and nothing replaces their plugin.
+func needsTieringPlugin(static map[string]string) bool {
+	return strings.EqualFold(strings.TrimSpace(static["remote.log.storage.system.enable"]), "true") && !CanTier(static)
 }
 
 // IsTiered reports whether a topic's own settings switch tiered storage on.
