@@ -122,6 +122,17 @@ func (r *Report) checkSurvey(d *datadir.Dir) {
 			r.Add(Stops, KindDirectory, dir.Path, err.Error(), "give the node's user access to it, or take a dead disk out of log.dirs")
 		}
 	}
+	if r.To.isKafka() {
+		return
+	}
+	for name, replicas := range d.Survey.Missing {
+		const absent, mend = "it belongs to this node, but none of the directories holds it, ", "name all of the node's directories in log.dirs, and mount them"
+		if replicas == 1 {
+			r.Add(Stops, KindDirectory, "partition "+name, absent+"and it has no other replica", mend+"; if the partition is new or lost, start Apache Kafka once more")
+		} else {
+			r.Add(Differs, KindDirectory, "partition "+name, absent+"so the node would copy it from another replica", mend)
+		}
+	}
 }
 
 // CheckStart applies the rules that a start would otherwise meet only after it has changed files. Call it after

@@ -1,8 +1,10 @@
 package datadir
 
 import (
+	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -11,6 +13,9 @@ import (
 type Survey struct {
 	Metadata     *controller.Image // As far as it can be read.
 	KRaftVersion int16
+	// Missing has the partitions of this node that no directory holds, with the number of their replicas. It is
+	// empty unless Apache Kafka has run last, because Moldau gives an empty partition no folder.
+	Missing map[string]int
 
 	// Only Preview fills in the rest, because that reads a file of each partition.
 	OldFormats []string // The partitions that begin with a message of format 0 or 1.
@@ -46,6 +51,9 @@ func (d *directory) survey() *Survey {
 	if d.log.Voters != nil {
 		s.KRaftVersion = 1
 	}
+	if d.isFromKafka() && d.log.RanOnKafka { // The first alone also fits a lost file, the second also release 0.1.0.
+		s.Missing = d.missingPartitions(s.Metadata)
+	}
 	if !d.preview {
 		return s
 	}
@@ -64,4 +72,19 @@ func (d *directory) survey() *Survey {
 		}
 	}
 	return s
+}
+
+func (d *directory) missingPartitions(im *controller.Image) map[string]int {
+	missing := map[string]int{}
+	for t := range im.Topics() {
+		for n, p := range t.Partitions {
+			if slices.Contains(p.Replicas, d.Meta.NodeID) {
+				missing[fmt.Sprintf("%s-%d", t.Name, n)] = len(p.Replicas)
+			}
+		}
+	}
+	for _, p := range slices.Concat(d.partitions, d.futures) {
+		delete(missing, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+	}
+	return missing
 }

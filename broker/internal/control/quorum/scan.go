@@ -32,6 +32,7 @@ type LogScan struct {
 	Epoch     int32 // The highest leader epoch that any file mentions.
 
 	CatchingUp   bool                   // The node had not yet copied all records that it may have lost.
+	RanOnKafka   bool                   // Apache Kafka or release 0.1.0 has written quorum-state last.
 	HasSnapshot  bool                   // An intact snapshot exists. It may be the bootstrap snapshot.
 	Voters       *metadata.VotersRecord // The newest readable voter set; nil with static voters.
 	StaticVoters []int32                // The static voters of the last run, from quorum-state.
@@ -230,6 +231,7 @@ func (s *logScanner) useBatch(b batch.Batch) {
 func (s *logScanner) readElectionFile() {
 	stored := peekElectionState(s.fs, s.dir)
 	s.Epoch, s.CatchingUp = max(s.Epoch, stored.LeaderEpoch), stored.CatchingUp
+	s.RanOnKafka = stored.LeaderEpoch > 0 && !stored.StoresSyncedEnd
 	if s.maxEpoch = math.MaxInt32; stored.StoresSyncedEnd { // A node stores an epoch before it appends records of it.
 		listed, _ := logstore.ReadLeaderEpochs(s.fs, s.dir).Latest()
 		s.maxEpoch = max(stored.LeaderEpoch, listed.Epoch)

@@ -175,6 +175,31 @@ func TestCheckAndStartAgree(t *testing.T) {
 	}
 }
 
+// TestForgottenDirectoryOfKafka hides a partition, as a log.dirs does that lacks one disk. A start would begin that
+// partition again at offset 0.
+func TestForgottenDirectoryOfKafka(t *testing.T) {
+	archive, err := zip.OpenReader("testdata/kafka-3.9.1.zip")
+	mustSucceed(t, err)
+	defer archive.Close()
+	synctest.Test(t, func(t *testing.T) {
+		disk := copyToMemory(t, archive, "data")
+		mustSucceed(t, disk.RemoveAll("/data/orders-0"))
+		before := readTree(t, disk, "/")
+		var r migration.Report
+		if r.CheckDirs(disk, []string{"/data"}); r.Count(migration.Stops) != 1 || !strings.Contains(describeFindings(&r), "stops directory partition orders-0:") {
+			t.Errorf("the check has found:\n%s", describeFindings(&r))
+		}
+		if _, err := tryStartBroker(t, disk, map[string]string{
+			"process.roles": "broker,controller", "controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@localhost:9093",
+		}); err == nil || !strings.Contains(err.Error(), "partition orders-0: it belongs") {
+			t.Errorf("the start has returned %v", err)
+		}
+		if diff := cmp.Diff(before, readTree(t, disk, "/")); diff != "" {
+			t.Errorf("files have changed:\n%s", diff)
+		}
+	})
+}
+
 // TestControllersAtNewAddressesSayWhy starts all voters of a quorum with bootstrap servers on other ports. They cannot
 // elect a leader, so the log must not just ask for them to run.
 func TestControllersAtNewAddressesSayWhy(t *testing.T) {
