@@ -84,7 +84,7 @@ var batchHarms = map[string]func(content []byte, f fetchedBatch) []byte{
 	"a bit of the offset":  func(b []byte, f fetchedBatch) []byte { b[f.position+7] ^= 1; return b },
 	"a bit of the epoch":   func(b []byte, f fetchedBatch) []byte { b[f.position+15] ^= 1; return b },
 	"zeros":                func(b []byte, f fetchedBatch) []byte { clear(b[f.position:min(int(f.position)+250, len(b))]); return b },
-	"a cut":                func(b []byte, f fetchedBatch) []byte { return b[:f.position+int64(f.base%2)*30] },
+	"a cut":                func(b []byte, f fetchedBatch) []byte { return b[:f.position+f.base%2*30] },
 }
 
 // TestScrubAndPatchOfOpenLog harms each batch of a log that trusts all its bytes.

@@ -39,8 +39,17 @@ type logBuffer struct {
 	text bytes.Buffer
 }
 
-func (b *logBuffer) Write(p []byte) (int, error) { b.Lock(); defer b.Unlock(); return b.text.Write(p) }
-func (b *logBuffer) String() string              { b.Lock(); defer b.Unlock(); return b.text.String() }
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.Lock()
+	defer b.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.Lock()
+	defer b.Unlock()
+	return b.text.String()
+}
 
 // newCluster returns stopped nodes with empty disks. Settings are name=value; an empty value removes one.
 func newCluster(t *testing.T, store *objectstore.Mem, nodes int, settings ...string) *cluster {

@@ -83,8 +83,8 @@ func expectFilled(c *cluster) {
 			t.Errorf("a partition is %+v", p)
 		}
 	}
-	if text := c.log.String(); strings.Contains(text, "level=ERROR") {
-		t.Errorf("the log has %.300s", text[strings.Index(text, "level=ERROR"):])
+	if _, text, found := strings.Cut(c.log.String(), "level=ERROR"); found {
+		t.Errorf("the log has an error:%.300s", text)
 	}
 }
 

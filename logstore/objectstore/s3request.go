@@ -151,7 +151,8 @@ func (s *S3) do(ctx context.Context, r s3Request, read func(*http.Response) erro
 	}
 	if r.size > 0 {
 		body := &progressReader{from: io.NewSectionReader(r.body, 0, r.size), stall: stall}
-		defer body.Close() // The transport may go on reading after an early response, when the caller has freed r.body.
+		// The transport may go on reading after an early response, when the caller has freed r.body.
+		defer func() { _ = body.Close() }()
 		req.Body, req.ContentLength = body, r.size
 	}
 	resp, err := s.client.Do(req)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -209,7 +210,7 @@ func TestUploadedSegmentReadsBackWhole(t *testing.T) {
 	if err := errors.Join(err, l.AppendAsFollower(time.Now(), old)); err != nil {
 		t.Fatal(err)
 	}
-	want := append(old, appendBatches(t, l, 10, 600<<10, 600<<10, 2<<20, 10)...)
+	want := slices.Concat(old, appendBatches(t, l, 10, 600<<10, 600<<10, 2<<20, 10))
 	end := l.EndPosition().Offset
 	appendBatches(t, l, 4<<20)
 	e, err := f.Upload(t.Context(), l, 0, end, ledger.ObjectID{}, time.Now())

@@ -251,8 +251,9 @@ func (s *Settings) WarnIfAloneByMistake(log *slog.Logger) {
 	const mend = "to form one cluster, give all brokers the same controller.quorum.voters (docs/guide/cluster.md)"
 	switch {
 	case s.zooKeeper:
-		log.Warn("this broker is a cluster of its own, and shares no topics with others that have the same zookeeper.connect: " +
-			"only brokers that begin with empty directories and " + config.ZooKeeperDiscovery + "=true meet in a real ZooKeeper (docs/guide/drop-in.md); " + mend)
+		const alone = "this broker is a cluster of its own, and shares no topics with others that have the same zookeeper.connect: " +
+			"only brokers that begin with empty directories and " + config.ZooKeeperDiscovery + "=true meet in a real ZooKeeper (docs/guide/drop-in.md); "
+		log.Warn(alone + mend)
 	case len(s.ControllerListeners) == 0 && s.Controller.ReplicationFactor > 1: // No broker can join without a controller listener.
 		log.Warn("this broker is a cluster of its own, although default.replication.factor asks for several brokers; " + mend)
 	case s.Roles.Broker && s.Controller.ReplicationFactor > 1: // Right only if the other nodes are brokers that name this one.

@@ -47,7 +47,7 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	if err != nil {
 		return Inspection{}, err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // It is only read.
 	holes, end, err := s.scanForHoles(&FileHandle{File: f}, in.Size, in.Within, func(b batch.Batch, pos int64) error {
 		check.compareOffsets(b, pos)
 		check.compareTimes(b)
@@ -80,7 +80,7 @@ func (in Inspector) readFile(f *PooledFile, n int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
+	defer func() { _ = file.Close() }() // It is only read.
 	return io.ReadAll(io.NewSectionReader(file, 0, n))
 }
 

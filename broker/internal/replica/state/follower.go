@@ -140,11 +140,12 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	}
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
-	if s.damaged {
+	switch {
+	case s.damaged:
 		s.fetch.compare = false
-	} else if ev.NoRoom {
+	case ev.NoRoom:
 		s.startFetchBackoff(now)
-	} else if ev.Records {
+	case ev.Records:
 		s.fetch.status = writing
 		eff.Append = true
 		return eff

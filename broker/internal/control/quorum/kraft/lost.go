@@ -131,7 +131,7 @@ func (s *StateMachine) isPrefixOfLostLog(epochs []EpochStartOffset) bool {
 		return false
 	}
 	// Both logs begin with the same committed records if the lost one began where the snapshot ends.
-	if end := s.log.End; end == s.log.Newest.End && end == epochs[0].Start || end == 0 {
+	if end, snapshot := s.log.End, s.log.Newest.End; end == snapshot && snapshot == epochs[0].Start || end == 0 {
 		return true
 	}
 	return epochAt(epochs, s.log.End-1) == s.log.lastEpoch()
