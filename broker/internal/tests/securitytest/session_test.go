@@ -1,10 +1,10 @@
 package securitytest
 
 import (
-	"strconv"
 	"io"
 	"net/http"
 	"regexp"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
