@@ -55,6 +55,7 @@ type Log struct {
 
 	doubtfulEnd *int64                 // Set by the start if the last batch may have a damaged offset; see CheckEnd.
 	faulty      atomic.Bool            // A segment has needed a rewrite; see NeedsRewrite.
+	unreadable  atomic.Bool            // See TakeUnreadable.
 	lost        atomic.Pointer[[]Hole] // See Lost.
 	// scanned is the highest leader epoch that a scan at the start has read, with an offset of its segment. Readers
 	// trust scanned batches, and the epoch file may lack a damaged epoch, so CheckEnd needs it.

@@ -111,7 +111,7 @@ func (l *Log) readBatchSpan(st *logState, q readRequest) (BatchSpan, error) {
 	if err != nil {
 		return BatchSpan{}, l.wrapIOError("read", err)
 	}
-	return BatchSpan{&openSegmentByteRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
+	return BatchSpan{&openSegmentByteRange{log: l, seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
 }
 
 // BytesInSegment returns the size of the batches from an offset up to upTo, without reading them. It

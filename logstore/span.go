@@ -19,6 +19,7 @@ import (
 type BatchSpan struct{ r *openSegmentByteRange }
 
 type openSegmentByteRange struct {
+	log      *Log
 	seg      *segment.Segment
 	handle   *segment.FileHandle
 	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
@@ -142,6 +143,19 @@ func (s BatchSpan) ReadAt(p []byte, off int64) (int, error) {
 	}
 	return n, err
 }
+
+// CheckReadable reads the span after it could not be sent. If that fails, too, Log.TakeUnreadable reports it.
+func (s BatchSpan) CheckReadable() {
+	if s.r == nil || s.r.isInMemory() {
+		return
+	}
+	if n, _ := io.Copy(io.Discard, io.NewSectionReader(s, 0, s.r.n)); n < s.r.n {
+		s.r.log.unreadable.Store(true)
+	}
+}
+
+// TakeUnreadable reports whether BatchSpan.CheckReadable has failed since the last call.
+func (l *Log) TakeUnreadable() bool { return l.unreadable.Swap(false) }
 
 // CopyTo copies this range of the segment file into p, which must have at least s.Len() bytes.
 func (s BatchSpan) CopyTo(p []byte) error {

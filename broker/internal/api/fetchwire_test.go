@@ -106,3 +106,5 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		}
 	})
 }
+
+func (memFileRange) CheckReadable() {}

@@ -310,6 +310,9 @@ func (c *caretaker) saveSchedule() {
 
 // scrubIfUnreadable checks a replica whose files a reader could not read, unless a requested scrub is running.
 func (c *caretaker) scrubIfUnreadable(p *Partition) {
+	if p.log.TakeUnreadable() {
+		p.unreadable.Store(true)
+	}
 	if !p.unreadable.Load() {
 		return
 	}

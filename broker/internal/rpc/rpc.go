@@ -194,6 +194,8 @@ func (p Part) Len() int {
 // stays readable until Response.Release.
 type FileRange interface {
 	Len() int
+	// CheckReadable is called if a response could not be sent, and one of its files may be the cause.
+	CheckReadable()
 	// AppendMmapBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
 	// only be passed to writev; Go code must not read them. If the file is not mapped, the method
 	// appends nothing and returns false.

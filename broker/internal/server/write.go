@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/rpc"
@@ -58,9 +59,22 @@ func (c *conn) sendResponse(parts []rpc.Part, more bool) error {
 		if c.tlsSocket != nil && !c.counted {
 			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
 		}
-		return c.sendPartsViaBuffer(parts)
+		return checkFilesAfter(c.sendPartsViaBuffer(parts), parts)
 	}
-	return c.sendViaWritevAndSendfile(parts)
+	return checkFilesAfter(c.sendViaWritevAndSendfile(parts), parts)
+}
+
+// checkFilesAfter returns err. Records are read only while they are sent, so nobody else sees that their file is cut or
+// has a bad sector. Without this, a consumer would lose its connection there again and again.
+func checkFilesAfter(err error, parts []rpc.Part) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EFAULT) { // The last is from a mapped file.
+		for _, p := range parts {
+			if p.Span != nil {
+				p.Span.CheckReadable()
+			}
+		}
+	}
+	return err
 }
 
 // bufferResponse copies a small response into the connection's output buffer.

@@ -195,3 +195,5 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 		})
 	}
 }
+
+func (testFileRange) CheckReadable() {}

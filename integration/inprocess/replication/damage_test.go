@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -202,4 +203,43 @@ func TestDamagedLastLeaderWaitsForOtherCopies(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFollowersReturnAfterRecordsAreLost(t *testing.T) {
+	runOnDisks(t, 3, func(c diskCluster) {
+		c.createTopic([]int32{1, 2, 3}, "min.insync.replicas=2")
+		for _, v := range []string{"first", "second", "third"} {
+			c.write(v)
+		}
+		c.Kill(1, 2, 3)
+		for node := 1; node <= 3; node++ {
+			c.changeSegment(node, flipBitIn("second"))
+		}
+		c.Restart(1, 2, 3)
+		wait(3 * time.Minute)
+		c.wantLogged("records lost")
+		if p := c.describeTopic().Partitions[0]; len(p.ISR) != 3 {
+			c.Fatalf("not all replicas are in sync: %+v", p)
+		}
+		c.write("fourth")
+		c.wantValues("first", "third", "fourth")
+	})
+}
+
+// TestConsumerFindsACutFile cuts records that the leader has already checked, so only their sending fails.
+func TestConsumerFindsACutFile(t *testing.T) {
+	runOnDisks(t, 3, func(c diskCluster) {
+		c.createTopic([]int32{1, 2, 3})
+		values := []string{"first", strings.Repeat("x", 200_000)}
+		for _, v := range values {
+			c.write(v)
+		}
+		c.wantValues(values...)
+		c.must(os.Truncate(filepath.Join(c.dir(1), topic+"-0", "00000000000000000000.log"), 100_000))
+		consumer := c.newClient(kgo.ConsumeTopics(topic)) // It tries again after a lost connection.
+		for _, v := range values {
+			c.wantNextRecord(consumer, v)
+		}
+		c.wantLogged("were cut or deleted")
+	})
 }

@@ -73,6 +73,7 @@ func (s *ReplicaStateMachine) onRepairAttempted(now time.Time, ev RepairAttempte
 	// One attempt proves little. A follower that lags behind may not know yet that its copy is committed.
 	case now.Sub(s.hopelessSince) >= s.cfg.LagTime:
 		s.damaged, eff.Skip = false, ev.Hole
+		eff.Fetch = true // Nothing else wakes the fetcher before the next leader epoch.
 	}
 	return eff
 }

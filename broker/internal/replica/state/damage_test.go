@@ -39,6 +39,9 @@ func TestWhenRecordsAreGivenUp(t *testing.T) {
 			if got := eff.Skip == (OffsetRange{4, 5}); got != (c.want && i == 2) {
 				t.Errorf("%s: attempt %d gives up: %t", name, i, got)
 			}
+			if _, may := s.NextFetchRequest(now); may && !s.Damaged() && !eff.Fetch {
+				t.Errorf("%s: attempt %d lets the follower fetch, but does not wake it", name, i)
+			}
 		}
 	}
 }
