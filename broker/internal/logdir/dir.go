@@ -21,7 +21,8 @@ type Dir struct {
 	Store *logstore.Store
 
 	set     *Set
-	detach  bool // Calls run on goroutines of their own, so that their callers can give up.
+	detach  bool        // Calls run on goroutines of their own, so that their callers can give up.
+	watched atomic.Bool // The start is over, so damage can be repaired.
 	offline atomic.Pointer[OfflineError]
 	failed  chan struct{} // Closed when offline is set.
 	stalls  atomic.Int32  // Operations that their callers have given up, and that still run.

@@ -36,8 +36,9 @@ func (g *guardedFS) dirOf(path string) (found *Dir) {
 	return found
 }
 
-// call runs one call to the disk of d, which may be nil. left is true if the call may still be running.
-func call[T any](d *Dir, do func() (T, error)) (v T, left bool, err error) {
+// call runs one call to the disk of d, which may be nil. reads says that it reads the content of a file. left is true
+// if the call may still be running.
+func call[T any](d *Dir, reads bool, do func() (T, error)) (v T, left bool, err error) {
 	switch {
 	case d == nil:
 		v, err = do()
@@ -63,7 +64,7 @@ func call[T any](d *Dir, do func() (T, error)) (v T, left bool, err error) {
 	default:
 		v, err = do()
 	}
-	if err != nil && isBrokenDisk(err) {
+	if err != nil && isBrokenDisk(err) && (!reads || !d.isBadSector(err)) {
 		d.Fail(err)
 	}
 	return v, false, err
@@ -74,7 +75,7 @@ func call[T any](d *Dir, do func() (T, error)) (v T, left bool, err error) {
 func refusal(d *Dir) error { return errors.New(d.Err().Error()) }
 
 func get[T any](d *Dir, do func() (T, error)) (T, error) {
-	v, _, err := call(d, do)
+	v, _, err := call(d, false, do)
 	return v, err
 }
 
@@ -205,7 +206,7 @@ func (f *guardedFile) transfer(p []byte, off int64, write bool) (total int, err 
 		}
 		var n int
 		var left bool
-		if n, left, err = call(f.dir, func() (int, error) { return do(part, at) }); left {
+		if n, left, err = call(f.dir, !write, func() (int, error) { return do(part, at) }); left {
 			return total, err
 		}
 		if !write {

@@ -53,6 +53,22 @@ func TestProbeTellsFailuresFromShortages(t *testing.T) {
 	}
 }
 
+func TestBadSectorIsNoBrokenDisk(t *testing.T) {
+	for op, fails := range map[vfs.Op]bool{vfs.OpRead: false, vfs.OpAny: true} {
+		synctest.Test(t, func(t *testing.T) {
+			faults := vfs.NewFaultFS(vfs.NewMemFS())
+			s := openSet(t, faults, nil)
+			go s.Watch(t.Context())
+			synctest.Wait()
+			f, _ := s.FS.OpenFile("/disk/meta.properties", os.O_RDONLY, 0)
+			faults.AddRule(vfs.FaultRule{Op: op, Path: "disk/*", Times: -1, Err: syscall.EIO})
+			if _, err := f.ReadAt(make([]byte, 1), 0); !errors.Is(err, syscall.EIO) || (s.Dirs[0].Err() != nil) != fails {
+				t.Errorf("if %v fails, a read returns %v, and the directory has %v", op, err, s.Dirs[0].Err())
+			}
+		})
+	}
+}
+
 func TestUnmountedDiskIsNotWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMemFS()

@@ -28,6 +28,7 @@ func (s *Set) Watch(ctx context.Context) {
 }
 
 func (d *Dir) watch(ctx context.Context) {
+	d.watched.Store(true)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	// Count ticks and not the clock. A process that was paused then does not blame its disks.
@@ -92,6 +93,16 @@ func (d *Dir) probe() (err error) {
 		return err
 	}
 	return f.Sync()
+}
+
+// isBadSector reports whether the error of a read is about that place only, because the disk still takes a write. The
+// scrub repairs such a place. If it took the directory offline instead, it would do so again after each start.
+func (d *Dir) isBadSector(err error) bool {
+	if !d.watched.Load() || !errors.Is(err, syscall.EIO) {
+		return false
+	}
+	err = d.probe()
+	return err == nil || isShortage(err)
 }
 
 func isOneOf(err error, list ...syscall.Errno) bool {
