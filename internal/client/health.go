@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 // Health is the state of a cluster's nodes and partitions.
@@ -36,6 +38,10 @@ type Health struct {
 	Moves       []MoveProgress       `json:"moves"`    // Empty if the user may not describe the cluster.
 	// Risks says why a cluster without problems only looks well: it would not survive the loss of a node.
 	Risks []string `json:"risks"`
+	// DiskProblems names the directories that are offline or full, and Damage the records that are damaged or lost.
+	// ProbeDisks sets them, if the user may describe the cluster.
+	DiskProblems []string `json:"disk_problems,omitempty"`
+	Damage       []string `json:"damage,omitempty"`
 	// Backup is nil if the cluster has no backup, or the user may not describe the cluster.
 	Backup *BackupStatus `json:"backup,omitempty"`
 
@@ -191,6 +197,25 @@ func (cl *Client) ProbeBrokers(ctx context.Context, h *Health) {
 	}
 }
 
+// ProbeDisks asks the brokers that are up for the state of their directories.
+func (cl *Client) ProbeDisks(ctx context.Context, h *Health) {
+	ctx, cancel := context.WithTimeout(ctx, brokerPatience)
+	defer cancel()
+	var up []int32
+	for _, n := range h.Nodes {
+		if n.Broker == "up" {
+			up = append(up, n.ID)
+		}
+	}
+	// Without topics, the response does not list each replica.
+	for _, d := range cl.describeDirs(ctx, up, scrubstate.Request{}, []kmsg.DescribeLogDirsRequestTopic{}) {
+		if problem := d.DescribeProblem(); problem != "" {
+			h.DiskProblems = append(h.DiskProblems, problem)
+		}
+		h.Damage = append(h.Damage, d.DescribeDamage("")...)
+	}
+}
+
 // ping uses a new connection, because an old one may still wait for an answer of the controller.
 func (cl *Client) ping(ctx context.Context, address string) error {
 	fresh, err := kgo.NewClient(append(slices.Clone(cl.Raw.Opts()), kgo.SeedBrokers(address))...)
@@ -223,6 +248,8 @@ func (h *Health) WorstProblem() string {
 		}
 	}
 	switch {
+	case len(h.DiskProblems) > 0:
+		return h.DiskProblems[0]
 	case h.UnderReplicated > 0:
 		return fmt.Sprintf("%d partitions are under-replicated", h.UnderReplicated)
 	case h.OfflineReplicas > 0:

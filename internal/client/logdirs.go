@@ -47,6 +47,17 @@ func (d LogDir) DescribeDamage(topic string) (texts []string) {
 	return texts
 }
 
+// DescribeProblem returns a sentence if the directory is full or offline, and otherwise "".
+func (d LogDir) DescribeProblem() string {
+	switch d.State {
+	case "full":
+		return fmt.Sprintf("%s of broker %d is full and refuses producers", d.Path, d.Broker)
+	case "offline":
+		return fmt.Sprintf("%s of broker %d is offline: %s", d.Path, d.Broker, d.Problem)
+	}
+	return ""
+}
+
 // UsedPercent returns how much of the volume is used, also by other programs; -1 if unknown.
 func (d LogDir) UsedPercent() int {
 	if d.TotalBytes <= 0 || d.FreeBytes < 0 {
@@ -63,11 +74,17 @@ func (cl *Client) LogDirs(ctx context.Context, brokers []int32) []LogDir {
 
 // Scrub is like LogDirs, and can also start a scrub.
 func (cl *Client) Scrub(ctx context.Context, brokers []int32, scrub scrubstate.Request) []LogDir {
+	return cl.describeDirs(ctx, brokers, scrub, nil)
+}
+
+// describeDirs counts the replicas of the given topics, or of all for nil.
+func (cl *Client) describeDirs(ctx context.Context, brokers []int32, scrub scrubstate.Request, topics []kmsg.DescribeLogDirsRequestTopic) []LogDir {
 	answers := make([][]LogDir, len(brokers))
 	var asking sync.WaitGroup
 	for i, id := range brokers {
 		asking.Go(func() {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = topics
 			dirstate.Ask(req)
 			scrubstate.Ask(req, scrub)
 			resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(id)))

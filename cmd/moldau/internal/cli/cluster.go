@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,8 +41,9 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 		Use: "status", Short: "Show the nodes, the quorum, moves and partitions with problems", Args: requireArgs(),
 		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, the moves in progress,\n" +
 			"and the partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
-			"have an offline replica (it cannot lead). The exit code is 1 if the cluster has a problem. It\n" +
-			"is 4 if the cluster only looks well, because it would not survive the loss of a node.",
+			"have an offline replica (it cannot lead). It warns of offline and full disks, and of damaged records.\n" +
+			"The exit code is 1 if the cluster has a problem. It is 4 if the cluster only looks well, because it\n" +
+			"would not survive the loss of a node.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
 				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
@@ -102,6 +104,7 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Cl
 		return nil, err
 	}
 	cl.ProbeBrokers(ctx, h)
+	cl.ProbeDisks(ctx, h)
 	if watching {
 		h.Backup = nil // Its age changes all the time. A late backup is among the risks.
 	}
@@ -123,8 +126,8 @@ func printHealthTables(w io.Writer, h *client.Health) error {
 	if h.Backup != nil {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}
-	for _, risk := range h.Risks {
-		fmt.Fprintln(w, "warning:", risk)
+	for _, text := range slices.Concat(h.DiskProblems, h.Damage[:min(len(h.Damage), shownRows)], h.Risks) {
+		fmt.Fprintln(w, "warning:", text)
 	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {

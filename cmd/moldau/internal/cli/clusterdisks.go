@@ -43,10 +43,8 @@ func tabulateDisks(dirs []client.LogDir) (t *table, problems error) {
 		}
 		t.addRow(d.Broker, d.Path, d.State, d.Replicas, d.Arriving, used, free, d.FormatUntilFull())
 		switch d.State {
-		case "full":
-			problems = errors.Join(problems, fmt.Errorf("%s of broker %d is full and refuses producers", d.Path, d.Broker))
-		case "offline":
-			problems = errors.Join(problems, fmt.Errorf("%s of broker %d is offline: %s", d.Path, d.Broker, d.Problem))
+		case "full", "offline":
+			problems = errors.Join(problems, errors.New(d.DescribeProblem()))
 		case "unknown":
 			problems = errors.Join(problems, fmt.Errorf("broker %d has not described its disks: %s", d.Broker, d.Problem))
 		}

@@ -2,12 +2,15 @@ package cli
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
 func TestClusterDisks(t *testing.T) {
@@ -28,6 +31,14 @@ func TestClusterDisks(t *testing.T) {
 				}
 				if !regexp.MustCompile(tc.row).MatchString(out.String()) {
 					t.Errorf("no %q in:\n%s", tc.row, &out)
+				}
+				out.Reset()
+				status := clusterCommand(&app{bootstrap: mb.Addrs()[0], timeout: 30 * time.Second, dial: mb.Dial})
+				status.SetArgs([]string{"status"})
+				status.SetOut(&out)
+				status.SetErr(&out)
+				if err := status.ExecuteContext(t.Context()); (err == nil) != (tc.problem == "") || !strings.Contains(out.String(), tc.problem) {
+					t.Errorf("the status ends with %v:\n%s", err, &out)
 				}
 			})
 		})
@@ -57,4 +68,18 @@ func TestClusterScrub(t *testing.T) {
 			t.Errorf("with a stopped broker: %v:\n%s", err, out)
 		}
 	})
+}
+
+// TestOldLossHidesNoProblemOfAScrub has lost records in another topic than the one that is scrubbed.
+func TestOldLossHidesNoProblemOfAScrub(t *testing.T) {
+	lost := []scrubstate.Damage{{Topic: "other", Lost: true}}
+	for want, status := range map[string]scrubstate.Status{
+		"not yet repaired": {Waiting: 1, Damage: lost},
+		"only the first":   {Damage: slices.Repeat(lost, scrubstate.MaxDamage)},
+	} {
+		s := scrubRun{request: scrubstate.Request{Topic: "orders"}, before: map[scrubbedDir]scrubstate.Status{{}: {}}, dirs: []client.LogDir{{Scrub: &status}}}
+		if _, err := s.tabulate(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator"
@@ -26,7 +26,7 @@ func scrubCommand(a *app) *cobra.Command {
 		Long: "Make each broker read its replicas from its disks and check them, as it does once a week. It repairs\n" +
 			"what is damaged from the other replicas. If you interrupt the command, the brokers go on. The exit code\n" +
 			"is 1 if records are lost or still damaged, or if a replica could not be checked. It needs the right\n" +
-			"ALTER on the cluster. See docs/guide/disks.md.",
+			"ALTER on the cluster, and DESCRIBE on TOPIC. See docs/guide/disks.md.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 				s := scrubRun{cl: cl, request: scrubstate.Request{Topic: strings.Join(args, ""), BytesPerSecond: max(mibPerSecond<<20, -1)}}
@@ -65,11 +65,11 @@ type scrubbedDir struct {
 
 // start starts the scrub on all brokers that have replicas of the topics, also on those that are down.
 func (s *scrubRun) start(ctx context.Context) error {
-	req := kmsg.NewPtrMetadataRequest()
+	var topics []string
 	if s.request.Topic != "" {
-		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.request.Topic}}
+		topics = []string{s.request.Topic}
 	}
-	m, err := req.RequestWith(ctx, s.cl.Raw)
+	m, err := s.cl.ReadMetadata(ctx, client.AnyBroker, topics)
 	if err != nil {
 		return err
 	}
@@ -152,13 +152,16 @@ func (s *scrubRun) tabulate() (t *table, problems error) {
 		case d.Scrub == nil:
 			problem("%s of broker %d is not scrubbed, because that broker has no scrub", d.Path, d.Broker)
 		case !started || d.Scrub.Process != was.Process:
-			problem("broker %d has started during the scrub; run it again", d.Broker)
+			problem("%s of broker %d is not scrubbed, because that broker has started meanwhile; run the scrub again", d.Path, d.Broker)
 		default:
 			t.addRow(d.Broker, d.Path, d.Scrub.DoneReplicas, d.Scrub.DoneBytes>>20, d.Scrub.Repaired-was.Repaired)
 			if n := d.Scrub.Unread; n > 0 {
 				problem("broker %d could not read %d replicas in %s; its log says why", d.Broker, n, d.Path)
 			}
-			if n := d.Scrub.Waiting; n > 0 && len(d.Scrub.Damage) == 0 {
+			if len(d.Scrub.Damage) >= scrubstate.MaxDamage {
+				problem("broker %d lists only the first %d damaged ranges in %s; its log has the others", d.Broker, scrubstate.MaxDamage, d.Path)
+			}
+			if n := d.Scrub.Waiting; n > 0 && !slices.ContainsFunc(d.Scrub.Damage, func(h scrubstate.Damage) bool { return !h.Lost }) {
 				problem("broker %d has not yet repaired %d replicas in %s; its log says why", d.Broker, n, d.Path)
 			}
 			for _, text := range d.DescribeDamage(s.request.Topic) {

@@ -105,6 +105,9 @@ func clusterVerifyCommand(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if len(partitions) == 0 {
+					return errors.New("nothing was compared: no partition has several replicas, or this user may not describe its topic")
+				}
 				bar := newProgressBar(cmd.ErrOrStderr())
 				findings, err := compare.Replicas(cmd.Context(), cl, partitions, func(p compare.Progress) {
 					bar.draw(operator.Progress{Done: p.DonePartitions, Moves: len(partitions), Copied: p.DoneBytes, Bytes: max(p.Bytes, p.DoneBytes)}, "partitions")

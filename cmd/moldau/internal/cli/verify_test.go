@@ -222,3 +222,10 @@ func TestClusterVerify(t *testing.T) {
 	c.Stop(3)
 	expect(ExitFailed, `unchecked +state +\d +\[3\] +0 +2 +the broker does not answer`, "state")
 }
+
+func TestClusterVerifyOfNothingIsNoSuccess(t *testing.T) {
+	c := brokertest.Start(t, brokertest.Topic("orders", 1))
+	if out, code := runForExitCode(t, clusterCommand(&app{bootstrap: c.Addrs()[0], timeout: 30 * time.Second, dial: c.Dial}), "verify"); code != ExitFailed {
+		t.Errorf("exit code %d:\n%s", code, out)
+	}
+}
