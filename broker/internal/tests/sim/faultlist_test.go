@@ -175,7 +175,7 @@ var faults = []injectedBug{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
 	}},
 	{"consumers read up to the end of the log", []sourceEdit{
-		{replicaDir + "read.go", "read := p.log.Read\n", "if FAULT { upTo = end }; CODE"},
+		{replicaDir + "read.go", "return p.readLog(q.Offset, q.MaxBytes, upTo, q.MinOne)", "if FAULT { upTo = p.log.EndPosition() }; CODE"},
 	}},
 	{"the offsets of an aborted transaction count", []sourceEdit{
 		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
