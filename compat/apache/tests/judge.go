@@ -53,30 +53,36 @@ func rows(text string) (all [][]string) {
 
 // judge compares the results with the list of tests and with expected.txt.
 func judge(list, results, expected string) (summary string, wrong []string) {
-	excused := map[test]bool{}
+	excuse := map[test]string{} // "deviation" or "internals".
 	for _, row := range rows(expected) {
-		excused[test{row[0], row[1]}] = true
+		excuse[test{row[0], row[1]}] = row[2]
 	}
 	failed, counts := map[test]bool{}, map[string]int{} // failed has every test that ran.
 	for line := range strings.Lines(results) {
 		// The columns are status, class, method, milliseconds, reason and the directory of the logs.
 		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		status, t := f[0], test{f[1], f[2]}
-		if counts[status]++; status == "SKIP" {
-			continue
+		if status != "SKIP" {
+			failed[t] = failed[t] || status != "PASS"
 		}
-		failed[t] = failed[t] || status != "PASS"
-		if status != "PASS" && (!excused[t] || status == "PANIC") {
+		switch {
+		case status == "PASS", status == "SKIP":
+			counts[status]++
+		case excuse[t] != "" && status != "PANIC":
+			counts["expected ("+excuse[t]+")"]++
+		default:
+			counts["WRONG"]++
 			wrong = append(wrong, fmt.Sprintf("%s %v: %s %s", status, t, f[4], f[5]))
 		}
 	}
 	classes := map[string]bool{}
 	for t, hasFailed := range failed {
-		if classes[t.class] = true; excused[t] && !hasFailed {
+		if classes[t.class] = true; excuse[t] != "" && !hasFailed {
 			wrong = append(wrong, fmt.Sprintf("%v passes; remove it from expected.txt", t))
 		}
 	}
 	for _, row := range rows(list) {
+		row = slices.DeleteFunc(row, func(word string) bool { return strings.ContainsAny(word, "=-") }) // No tests.
 		if len(row) == 2 && !classes[row[1]] {
 			wrong = append(wrong, "no test of "+row[1]+" has run")
 		}

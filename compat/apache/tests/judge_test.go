@@ -15,6 +15,7 @@ func TestJudge(t *testing.T) {
 		"it passes against the list": {"1 C", pass, excuse, "C m passes; remove it from expected.txt"},
 		"nothing excuses a panic":    {"1 C", "PANIC\tC\tm\t1\twhy\tlogs\n", excuse, "PANIC C m: why logs"},
 		"a method is misspelled":     {"1 C m n", pass, "", "C n has not run"},
+		"a setting is no method":     {"1 C a=b -n", pass, "", ""},
 		"a class is skipped":         {"1 C", "SKIP\tC\tm\t1\t\t\n", "", "no test of C has run"},
 	} {
 		if _, wrong := judge(tc.list, tc.results, tc.expected); strings.Join(wrong, "|") != tc.wrong {

@@ -13,10 +13,13 @@ import java.util.*;
 import java.util.concurrent.*;
 
 /**
- * Main OUT LIST runs the lines "THREADS CLASS [METHOD...]" of the file LIST, and writes
- * OUT/results.tsv.
+ * Main OUT runs the lines "THREADS CLASS [METHOD...] [SETTING=VALUE...]" of the file OUT/list, and
+ * writes OUT/results.tsv. Several processes may share the work.
  */
 public class Main {
+    /** The further settings of the nodes, from the line that runs. */
+    static volatile List<String> settings = List.of();
+
     public static void main(String[] args) throws Exception {
         // The tests default to the newest metadata version, which is not released. The script run
         // changes @ClusterTest alike.
@@ -25,8 +28,12 @@ public class Main {
         Runtime.getRuntime()
                 .addShutdownHook(new Thread(() -> Node.LIVE.forEach(Process::destroyForcibly)));
         Recorder recorder = new Recorder(Path.of(args[0]));
-        for (String line : Files.readAllLines(Path.of(args[1]))) {
-            List<String> words = List.of(line.trim().split("\\s+"));
+        int number = 0;
+        for (String line : Files.readAllLines(Path.of(args[0], "list"))) {
+            if (!new File(args[0], "tmp/taken-" + ++number).createNewFile()) continue;
+            List<String> words = new ArrayList<>(List.of(line.trim().split("\\s+")));
+            settings = words.stream().filter(word -> word.contains("=")).toList();
+            words.removeAll(settings);
             try {
                 runClass(words.get(0), words.get(1), words.subList(2, words.size()), recorder);
             } catch (RuntimeException | LinkageError e) {
@@ -36,24 +43,23 @@ public class Main {
         System.exit(0); // The tests leave threads behind.
     }
 
+    private static FilterResult select(TestDescriptor test, List<String> methods) {
+        if (!(test.getSource().orElse(null) instanceof MethodSource m))
+            return FilterResult.includedIf(true);
+        boolean all = methods.stream().allMatch(word -> word.startsWith("-"));
+        return FilterResult.includedIf(
+                all
+                        ? !methods.contains("-" + m.getMethodName())
+                        : methods.contains(m.getMethodName()));
+    }
+
     private static void runClass(
             String threads, String name, List<String> methods, Recorder recorder) {
         LauncherFactory.create()
                 .execute(
                         LauncherDiscoveryRequestBuilder.request()
                                 .selectors(DiscoverySelectors.selectClass(name))
-                                .filters(
-                                        (PostDiscoveryFilter)
-                                                d ->
-                                                        FilterResult.includedIf(
-                                                                methods.isEmpty()
-                                                                        || !(d.getSource()
-                                                                                        .orElse(
-                                                                                                null)
-                                                                                instanceof
-                                                                                MethodSource m)
-                                                                        || methods.contains(
-                                                                                m.getMethodName())))
+                                .filters((PostDiscoveryFilter) d -> select(d, methods))
                                 .configurationParameter(
                                         "junit.jupiter.extensions.autodetection.enabled", "true")
                                 .configurationParameter(

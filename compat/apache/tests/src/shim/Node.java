@@ -22,11 +22,13 @@ public class Node {
     public final ServiceViews services = new ServiceViews(this);
     public final SecurityViews security = new SecurityViews(this);
     public final LogViews logs = new LogViews(this);
+    public final MetricViews metrics = new MetricViews(this);
     public volatile boolean broker, controller;
     final TestRun run = TestRun.CURRENT.get();
     final Map<String, Integer> ports = new ConcurrentHashMap<>();
     final int id;
     volatile String metadataDir;
+    volatile int adminPort;
     private final boolean combined;
     private final Path log, ready;
     private Process process;
@@ -164,17 +166,20 @@ public class Node {
             Path file = run.dir.resolve("node-" + id + ".properties");
             settings.write(file);
             Files.deleteIfExists(ready);
+            metrics.register();
+            boolean patched = !settings.principals.isEmpty();
             List<String> command =
                     new ArrayList<>(
                             List.of(
-                                    System.getProperty("shim.moldau"),
+                                    System.getProperty(patched ? "shim.patched" : "shim.moldau"),
                                     "serve",
                                     "--config",
                                     file.toString()));
             if (withBroker) command.addAll(List.of("--port-file", ready.toString()));
+            ProcessBuilder builder = new ProcessBuilder(command);
+            builder.environment().putAll(settings.principals);
             process =
-                    new ProcessBuilder(command)
-                            .redirectErrorStream(true)
+                    builder.redirectErrorStream(true)
                             .redirectOutput(ProcessBuilder.Redirect.appendTo(log.toFile()))
                             .start();
             LIVE.add(process);

@@ -3,7 +3,9 @@ package shim;
 import kafka.server.*;
 
 import org.apache.kafka.common.config.types.Password;
+import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.auth.*;
+import org.apache.kafka.server.ServerSocketFactory;
 
 import java.io.*;
 import java.net.*;
@@ -19,6 +21,11 @@ import javax.crypto.spec.PBEKeySpec;
  * class.
  */
 final class NodeSettings {
+    private static final InetSocketAddress ANY_PORT = new InetSocketAddress("localhost", 0);
+
+    /** The variables for the patched binary, if the test needs it. See principals.go.txt. */
+    final Map<String, String> principals = new HashMap<>();
+
     private final Node node;
     private final Properties p = new Properties();
 
@@ -45,15 +52,51 @@ final class NodeSettings {
         String jaas = System.getProperty("java.security.auth.login.config");
         if (jaas != null && p.getProperty("listener.security.protocol.map", "").contains("SASL"))
             p.put("moldau.jaas.file", jaas);
+        String krb5 = System.getProperty("java.security.krb5.conf");
+        if (krb5 != null && new File(krb5).exists()) p.put("moldau.krb5.file", krb5);
         if (p.toString().contains("OAUTHBEARER")) p.put("moldau.oauthbearer.unsafe", "true");
         // Moldau has no plugin for tiered storage. The nodes of a cluster share a directory.
         if ("true".equals(p.getProperty("remote.log.storage.system.enable"))) {
             Path bucket = Path.of(metadataDir()).resolveSibling("bucket");
             p.put("moldau.remote.url", "file://" + Files.createDirectories(bucket));
         }
-        for (String line : System.getProperty("shim.set", "").split(";"))
-            if (line.contains("=")) p.putIfAbsent(line.split("=", 2)[0], line.split("=", 2)[1]);
+        for (String line : Main.settings) p.putIfAbsent(line.split("=")[0], line.split("=", 2)[1]);
+        if (p.containsKey("moldau.admin.listener")) {
+            try (var c = ServerSocketFactory.INSTANCE.openServerSocket("", ANY_PORT, 0, 0)) {
+                node.adminPort = c.socket().getLocalPort();
+            }
+            p.put("moldau.admin.listener", "localhost:" + node.adminPort);
+        }
+        if (p.containsKey("controller.quorum.auto.join.enable")) writeDirectoryId();
         decryptKeys();
+        askPrincipalBuilders();
+    }
+
+    /** The harness tells Kafka's nodes another id than it has formatted, and expects that one. */
+    private void writeDirectoryId() throws IOException {
+        var meta = node.shared.metaPropsEnsemble().logDirProps().get(metadataDir());
+        try (var out = Files.newOutputStream(Path.of(metadataDir(), "meta.properties"))) {
+            meta.toProperties().store(out, null);
+        }
+    }
+
+    /** Asks the test's Java classes who a client of each plaintext listener is. */
+    private void askPrincipalBuilders() throws ReflectiveOperationException {
+        String key = "principal.builder.class";
+        var protocols = node.shared.brokerConfig().effectiveListenerSecurityProtocolMap();
+        for (String listener : node.ports.keySet()) {
+            ListenerName name = new ListenerName(listener);
+            String type = p.getProperty(name.configPrefix() + key, p.getProperty(key));
+            if (type == null || protocols.get(name) != SecurityProtocol.PLAINTEXT) continue;
+            var builder = (KafkaPrincipalBuilder) Class.forName(type).getConstructor().newInstance();
+            var client = new PlaintextAuthenticationContext(ANY_PORT.getAddress(), listener);
+            try {
+                principals.put("PRINCIPAL_OF_" + listener, builder.build(client).toString());
+            } catch (IllegalArgumentException e) {
+                // The test does not use this listener.
+            }
+        }
+        if (!principals.isEmpty()) p.keySet().removeIf(k -> k.toString().endsWith(key));
     }
 
     String metadataDir() {

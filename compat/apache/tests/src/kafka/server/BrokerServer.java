@@ -62,6 +62,10 @@ public class BrokerServer implements KafkaBroker {
         return node.services.socketServer();
     }
 
+    public org.apache.kafka.common.metrics.Metrics metrics() {
+        return node.metrics.listeners();
+    }
+
     public KRaftMetadataCache metadataCache() {
         return node.metadata.cache;
     }
