@@ -78,6 +78,7 @@ func TestEnvironment(t *testing.T) {
 				return []string{
 					"KAFKA_BROKER_ID=-1", "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1", "KAFKA_ADVERTISED_PORT=" + port, "KAFKA_PORT=" + port,
 					"KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181", "KAFKA_CREATE_TOPICS=numbers:1:1",
+					"MOLDAU_ZOOKEEPER_DISCOVERY=false", // No ZooKeeper runs here. ../zookeeper has the tests with one.
 				}
 			},
 			serve:  func(string) []string { return []string{"serve", "--from-environment"} },
