@@ -130,7 +130,12 @@ public class LogViews {
                 UnifiedLog.class,
                 (method, args) ->
                         switch (method) {
-                            case "dir" -> dir;
+                            case "dir" -> node.broker ? dir : made(dir, p);
+                            case "renameDir" -> {
+                                Path from = made(dir, p).toPath();
+                                Files.move(from, from.resolveSibling((String) args[0]));
+                                yield null;
+                            }
                             case "parentDir" -> dir.getParent();
                             case "topicPartition" -> p;
                             case "logEndOffset" -> logEnd(dir);
@@ -141,6 +146,15 @@ public class LogViews {
                             }
                             default -> UNKNOWN;
                         });
+    }
+
+    /** Makes the directory of an empty replica as Kafka has it, for a test that moves it. */
+    private File made(File dir, TopicPartition p) throws IOException {
+        if (dir.mkdir())
+            Files.writeString(
+                    dir.toPath().resolve("partition.metadata"),
+                    "version: 0\ntopic_id: " + node.metadata.cache.getTopicId(p.topic()));
+        return dir;
     }
 
     public LogManager logManager() {
