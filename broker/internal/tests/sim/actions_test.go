@@ -36,6 +36,9 @@ var actions = map[coveragePoint]func(action){
 	"reassign":     func(a action) { a.reassignPartition([]int32{1, 2, 3, 4}) },
 	"elect":        func(a action) { a.reassignPartition(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
 
+	"bounce leader":     action.bounceLeader,
+	"power cut at roll": action.cutPowerAtRoll,
+
 	"throttled move": action.moveWithThrottle,
 	"rot":            action.rot,
 	"scrub":          func(a action) { a.scrub(a.Part) },
@@ -50,6 +53,7 @@ var actions = map[coveragePoint]func(action){
 	"stall all": action.stallAll,
 	"busy disk": action.makeDisksBusy,
 	"firewall":  action.raiseFirewall,
+	"vanish":    action.vanish,
 
 	// The following actions are in operator_test.go.
 	"late images":            action.holdImages,
@@ -97,17 +101,66 @@ func (a action) kill() {
 	a.stopAndScheduleRestart(false)
 }
 
-func (a action) cutPower() {
+func (a action) cutPower() { a.cutPowerIn(pick(a.dice, vfs.CrashModes()...)) }
+
+func (a action) cutPowerIn(mode vfs.CrashMode) {
 	// If several replicas lose records at once, the run often ends early with allowedLoss. To make
 	// that rarer, sync the logs in half of the cases in which the ISR is too small.
 	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
 		a.syncLogs()
 	}
 	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
-	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...)), true
-	a.powerless = true
+	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, mode), true
+	a.powerless, a.diesAtStart = true, a.dice.IntN(4) == 0
 	a.kill()
 	a.boots++
+}
+
+// cutPowerAtRoll waits until a log of the node begins a new segment. The one before may not be synced yet.
+func (a action) cutPowerAtRoll() {
+	log, ok := a.log(a.Part)
+	if !ok {
+		return
+	}
+	files, until := len(a.dataFiles(log)), a.endTime()
+	var look func()
+	look = func() {
+		if now, _ := a.log(a.Part); now != log || a.w.now() > until || a.hasOfflineDisk() {
+			return
+		}
+		if len(a.dataFiles(log)) > files {
+			a.cutPowerIn(vfs.CrashPrefix) // It may keep the new file, and lose the end of the old one.
+			return
+		}
+		a.after(50*time.Millisecond, look)
+	}
+	look()
+}
+
+// bounceLeader changes the leader several times, faster than the ISR shrinks, while some replicas cannot fetch.
+// So the replicas get records in epochs that the others never see.
+func (a action) bounceLeader() {
+	w, k := a.w, a.Part%dataParts
+	at := w.history.assigned[k]
+	if len(at.ISR) != replicationFactor || len(at.Replicas) != replicationFactor {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(at.Replicas), func(id int32) bool { return id == at.Leader })
+	x, y, z := at.Leader, others[0], others[1]
+	// Each turn lists the leader, and then the followers that cannot fetch.
+	turns := pick(a.dice, [][]int32{{x, z}, {z, y}, {x, y}}, [][]int32{{x, y, z}, {y, x, z}, {x, y, z}, {y, x, z}})
+	const length = lagTime / 3
+	for i, turn := range turns {
+		w.clients.after(time.Duration(i)*length, func() {
+			if len(w.history.assigned[k].Adding) > 0 || w.load.stopping {
+				return
+			}
+			for _, id := range turn[1:] {
+				w.network.faults = append(w.network.faults, linkFault{from: anyNode, to: id, traffic: replicaTraffic, until: w.now() + length, loss: 1})
+			}
+			w.reassignAndElect(k, append([]int32{turn[0]}, slices.DeleteFunc([]int32{x, y, z}, func(id int32) bool { return id == turn[0] })...))
+		})
+	}
 }
 
 // crashJoiningReplica waits until a leader proposes to add a replica to the ISR. It then delays the proposal

@@ -15,6 +15,31 @@ var plant = flag.Bool("sim.faults", false, "build the simulation with planted fa
 // faultSeeds is the number of seeds within which the simulation must detect each injected bug.
 const faultSeeds = 200
 
+// aims has the actions for the faults that few ordinary plans show. Every change of timing draws all runs anew,
+// so a fault that one seed in a hundred shows would often be missed. With these actions, about one in
+// ten or more shows it; -sim.all counts them.
+var aims = map[string]string{
+	"broker epochs of ISR members are not compared":                          "crash joiner,pause",
+	"a leader that has removed itself leads on":                              "raise kraft.version,remove voters,add voters",
+	"an older copy of a disk is not noticed":                                 "roll back disk",
+	"a repaired segment is not synced":                                       "rot,power cut",
+	"a probe that times out counts as refused":                               "vanish",
+	"a leader removes itself and never stands for election again":            "raise kraft.version,remove voters,add voters",
+	"a compacted log rolls without a sync":                                   "power cut at roll",
+	"the followers' progress survives a change of leader":                    "bounce leader",
+	"a follower truncates at the leader's end of an epoch, ignoring its own": "bounce leader",
+	"a follower begins without the producers in the bucket":                  "replace disk,reassign",
+	"a start that is killed hides a power cut from the next one":             "power cut,power cut at roll",
+	"a missing log is not noticed":                                           "delete log",
+	"a broker is unfenced before the controller knows of its lost records":   "roll back disk,delete log",
+	"a leader keeps the followers' progress if it also led the epoch before": "remove and add replica",
+	"a damaged replica serves no repair":                                     "rot",
+	"a proposal without a response counts as refused":                        "crash joiner,pause",
+	"a new disk counts as the voter that it replaces":                        "raise kraft.version,replace disk",
+	"a controller joins without removing its lost disk":                      "raise kraft.version,replace disk",
+	"old bytes are sent without a check":                                     "flip bit,elect",
+}
+
 // TestPlantedFaults checks that the simulation detects deliberately injected bugs. It builds one test
 // binary from a copy of the sources that contains all the bugs, and switches on one bug at a time.
 // Without -sim.faults, it only checks that the code edits still apply to the sources.
@@ -39,9 +64,9 @@ func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
 	}
 	program := sources.BuildTestBinary("broker/internal/tests/sim")
 	violates := regexp.MustCompile(`seed (\d+) violates ([^:]+): .*`)
-	run := func(name string, first, seeds string) ([]byte, error) {
+	run := func(name, actions, first, seeds string) ([]byte, error) {
 		return program.Run(t.Context(), name, "-test.run=^"+test+"$", "-test.cpu=1",
-			"-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, seedsFlag+seeds)
+			"-sim.actions="+actions, "-sim.shorten=false", "-sim.twice=0", "-sim.first="+first, seedsFlag+seeds)
 	}
 	for i, f := range all {
 		first := "1"
@@ -50,12 +75,12 @@ func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
 		}
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			out, _ := run(f.name, first, strconv.Itoa(faultSeeds))
+			out, _ := run(f.name, aims[f.name], first, strconv.Itoa(faultSeeds))
 			found := violates.FindStringSubmatch(string(out))
 			if found == nil {
 				t.Fatalf("not found within %d seeds:\n%s", faultSeeds, out)
 			}
-			if out, err := run("", found[1], "1"); err != nil {
+			if out, err := run("", aims[f.name], found[1], "1"); err != nil {
 				t.Fatalf("seed %s fails without the fault, too:\n%s", found[1], out)
 			}
 			t.Logf("%s\n| %s | `%s` | %s | %s |", found[0], f.name, f.edits[0].file, found[1], found[2])

@@ -117,6 +117,13 @@ func (a action) raiseFirewall() {
 	}
 }
 
+// vanish gives half of the evidence: the connection of the heartbeats closes, and then the node is cut off.
+func (a action) vanish() {
+	a.closeHeartbeatConnection()
+	a.Traffic = allTraffic
+	a.isolate()
+}
+
 // killAll ends all processes within a second, in a random order.
 func (a action) killAll() {
 	for _, n := range a.w.nodes {

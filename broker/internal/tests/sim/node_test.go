@@ -71,7 +71,7 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 	segmentBytes := int64(3000)
 	// The coordinators write little. In some runs their segments are smaller, so that a power cut comes
 	// soon after a roll.
-	if strings.HasPrefix(topic, "__") && w.seed%12 == 3 {
+	if strings.HasPrefix(topic, "__") && w.seed%3 == 0 {
 		segmentBytes = 700
 	}
 	c := replica.TopicConfig{
@@ -96,6 +96,7 @@ type node struct {
 	running  *process            // Nil while the node is down.
 
 	powerless     bool          // The machine answers no packet until the next start.
+	diesAtStart   bool          // The next process is killed before it has loaded its logs.
 	busyUntil     time.Duration // Until then, syncs take seconds.
 	firewallUntil time.Duration // Until then, the broker's port refuses connections.
 
@@ -184,6 +185,10 @@ func (w *simulation) startProcess(n *node) {
 		HeartbeatInterval: interval, ShutdownTimeout: 2 * time.Second,
 	})
 	p.startQuorum()
+	if n.diesAtStart {
+		n.diesAtStart = false
+		p.after(0, func() { p.stopAndScheduleRestart(false) })
+	}
 }
 
 func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} }

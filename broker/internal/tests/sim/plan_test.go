@@ -52,7 +52,7 @@ const faultsMs = 30_000
 // most of them at one partition, because some bugs only appear after several similar faults in a row.
 func randomPlan(seed uint64) faultPlan {
 	r := rand.New(rand.NewPCG(seed, 0))
-	if p, ok := themedPlan(seed, r); ok && !isTiered(seed) {
+	if p, ok := themedPlan(seed, r); ok && !isTiered(seed) && *onlyActions == "" {
 		return p
 	}
 	var chosen []coveragePoint
@@ -70,6 +70,12 @@ func randomPlan(seed uint64) faultPlan {
 		chosen, focus = append(chosen, pick(r, "isolate", "pause", "reassign", coveragePoint("replace disk"))), focus%dataParts
 		for range 3 {
 			chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(tieredActions))...))
+		}
+	}
+	if *onlyActions != "" {
+		chosen = nil
+		for name := range strings.SplitSeq(*onlyActions, ",") {
+			chosen = append(chosen, coveragePoint(name))
 		}
 	}
 	for at := 1000; at < faultsMs; at += r.IntN(pick(r, 100, gap, gap)) {

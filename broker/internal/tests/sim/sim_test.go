@@ -23,6 +23,9 @@ var (
 	tiered    = flag.Bool("sim.tiered", false, "play with tiered storage; the same as adding 1000000000000 to the seeds")
 	planFile  = flag.String("sim.plan", "", "a file with a plan for TestPlan")
 	shorten   = flag.Bool("sim.shorten", true, "shorten a plan that fails before its trace is printed")
+	goOn      = flag.Bool("sim.all", false, "go on after a seed has failed, and print no traces")
+
+	onlyActions = flag.String("sim.actions", "", "draw the operations only from these actions, with commas between them")
 )
 
 func TestSeeds(t *testing.T) {
@@ -43,6 +46,9 @@ func playSeeds(t *testing.T, first uint64) {
 		res := p.run(t, nil)
 		if res.failure != nil {
 			t.Errorf("seed %d violates %s", p.Seed, res.failure)
+			if *goOn {
+				continue
+			}
 			logMinimalPlan(t, p, res.failure)
 			return
 		}
@@ -60,7 +66,7 @@ func playSeeds(t *testing.T, first uint64) {
 		}
 	}
 	t.Logf("%d seeds with the digest %x; %d ended early, because every replica that could be elected had lost records", *seeds, digest, early)
-	reportCoverage(t, counts, *seeds >= coveringSeeds, isTiered(first))
+	reportCoverage(t, counts, *seeds >= coveringSeeds && *onlyActions == "", isTiered(first))
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
@@ -165,11 +166,25 @@ func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
 			end := r.LogEndOffset()
 			if err := q.StartFromBucket(p.ctx, time.Now, offset); r.LogEndOffset() > end {
 				p.w.countCoverage(startedFromBucket)
+				p.checkKnowsProducers(k, r)
 			} else {
 				p.w.tracef("node %d does not begin %s at %d: %v", p.id, parts[k], offset, err)
 			}
 		})
 	})
+}
+
+// checkKnowsProducers verifies that a replica that has begun after the records in the bucket knows who wrote
+// them. Otherwise it would append a repeated batch again when it leads.
+func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
+	known := r.ProducerStates()
+	for offset := p.w.bucket.deleted[k]; offset < r.LogEndOffset(); {
+		b := p.w.history.parts[k].batches[offset]
+		if id := b.ProducerID(); id >= 0 && !slices.ContainsFunc(known, func(e producer.SnapshotEntry) bool { return e.ProducerID == id }) {
+			failInvariant("once and in order", "node %d begins %s at offset %d without producer %d", p.id, parts[k], r.LogEndOffset(), id)
+		}
+		offset = b.NextOffset()
+	}
 }
 
 // askBounds handles OFFSET_OUT_OF_RANGE at a follower.

@@ -236,7 +236,10 @@ func (a action) removeVoters() {
 				w.voters.removed = append(w.voters.removed, n.directoryID())
 			}
 			if err == nil && n.id == leader && cutOff && !w.load.stopping {
-				w.network.faults = append(w.network.faults, linkFault{from: n.id, to: anyNode, traffic: quorumTraffic, until: a.endTime() + sessionTimeout, loss: 1})
+				until := a.endTime() + sessionTimeout
+				w.network.faults = append(w.network.faults,
+					linkFault{from: n.id, to: anyNode, traffic: quorumTraffic, until: until, loss: 1},
+					linkFault{from: anyNode, to: n.id, traffic: quorumTraffic, until: until, loss: 1})
 			}
 			return records, err
 		})
