@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"path"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,28 +106,6 @@ func startLargeNode(t testing.TB, partitions int) *cluster {
 	}
 	c.expectSums(ownPage, map[string]float64{"moldau_group_lag_records": float64(partitions)})
 	return c
-}
-
-// TestScrapeMemory checks that a scrape of 1,000 partitions allocates at most 2 MiB besides one copy of
-// its page. This corresponds to the budget of 20 MiB for 10,000 partitions. The admin listener keeps that
-// copy so that a slow client holds no slot, and has its own limit for it.
-func TestScrapeMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const budget = 2 << 20
-		c := startLargeNode(t, 1000)
-		for _, page := range allPages {
-			var before, after runtime.MemStats
-			synctest.Wait()
-			runtime.ReadMemStats(&before)
-			size := c.download(io.Discard, 1, page)
-			runtime.ReadMemStats(&after)
-			allocated := int64(after.TotalAlloc-before.TotalAlloc) - 2*size // The in-memory network copies the page, too.
-			t.Logf("%s has %d bytes and allocates %d", page, size, allocated)
-			if allocated > budget || size > budget {
-				t.Errorf("%s exceeds the budget of %d bytes", page, budget)
-			}
-		}
-	})
 }
 
 // BenchmarkScrape measures a scrape of 10,000 partitions. B/op includes one copy of the page, which

@@ -452,16 +452,20 @@ func TestFollowerWithoutItsDiskDelaysNoProducer(t *testing.T) {
 			}}}).RequestWith(t.Context(), cl)
 			mustSucceed(t, err)
 			produce(t, cl, topic, 0, 10)
-			time.Sleep(time.Second) // If node 1 saw both topics in one image, b might get the other disk.
+		}
+		time.Sleep(time.Second)
+		topic := "b" // Each disk gets one of the two.
+		if _, err := n.disks[1].Stat("/two/a-0"); err == nil {
+			topic = "a"
 		}
 		mustSucceed(t, n.disks[1].Remove("/two/meta.properties"))
 		time.Sleep(6 * time.Second)
 		began := time.Now()
-		produce(t, cl, "b", 10, 11)
+		produce(t, cl, topic, 10, 11)
 		took := time.Since(began)
 		topics, err := n.admin(3).ListTopics(t.Context())
-		if b := topics["b"].Partitions[0]; err != nil || len(b.ISR) != 2 || took > time.Second {
-			t.Errorf("a produce took %v, and b has %+v: %v", took, b, err)
+		if p := topics[topic].Partitions[0]; err != nil || len(p.ISR) != 2 || took > time.Second {
+			t.Errorf("a produce took %v, and the partition is %+v: %v", took, p, err)
 		}
 	})
 }
