@@ -94,7 +94,7 @@ func NewApacheBroker(t testing.TB) *ApacheBroker {
 	t.Helper()
 	// The controller gets its own free port. It cannot simply use the broker's port plus one, because
 	// that port may be in use.
-	port, controller := FindTwoFreePorts(t)
+	port, controller := FindFreePort(t), FindFreePort(t)
 	a := &ApacheBroker{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {
 		if a.running {
@@ -139,22 +139,4 @@ func (a *ApacheBroker) runStartStopScript(t testing.TB, args ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
-}
-
-// FindTwoFreePorts returns two different free ports.
-func FindTwoFreePorts(t testing.TB) (string, string) {
-	t.Helper()
-	var ports [2]string
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // Keep the first port in use until the second is chosen.
-		_, ports[i], err = net.SplitHostPort(l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return ports[0], ports[1]
 }

@@ -67,6 +67,13 @@ func FindFreeAddr(t testing.TB) string {
 	return ""
 }
 
+// FindFreePort returns the port of an address from FindFreeAddr.
+func FindFreePort(t testing.TB) string {
+	t.Helper()
+	_, port, _ := net.SplitHostPort(FindFreeAddr(t))
+	return port
+}
+
 // NewBroker returns a stopped broker of the kind that -against names.
 func NewBroker(t *testing.T) Broker {
 	t.Helper()

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"regexp"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -117,24 +118,22 @@ func newComposeProject(t *testing.T, file string) *composeProject {
 	return p
 }
 
-var issuedPorts sync.Map
+var portsTried atomic.Int32
 
-// freePort returns a free port, a different one in each call.
+// freePort returns a free port, a different one in each call. It is below the range of ephemeral ports, so no
+// outgoing connection takes it, neither on the host nor in a container.
 func freePort(t *testing.T) string {
 	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	const firstPort, ports = 29_000, 3000
+	for range ports {
+		port := fmt.Sprint(firstPort + (os.Getpid()*97+int(portsTried.Add(1)))%ports)
+		if l, err := net.Listen("tcp", ":"+port); err == nil {
+			l.Close()
+			return port
+		}
 	}
-	_, port, err := net.SplitHostPort(free.Addr().String())
-	free.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, issued := issuedPorts.LoadOrStore(port, true); issued {
-		return freePort(t)
-	}
-	return port
+	t.Fatal("no free port")
+	return ""
 }
 
 func (p *composeProject) run(ctx context.Context, args ...string) (string, error) {

@@ -38,7 +38,7 @@ type damageTestBroker struct {
 // start. The function end kills the broker and returns its log output.
 func (b damageTestBroker) start(dir string) (addr string, end func() string, ok bool) {
 	b.t.Helper()
-	port, controller := integration.FindTwoFreePorts(b.t)
+	port, controller := integration.FindFreePort(b.t), integration.FindFreePort(b.t)
 	addr = "127.0.0.1:" + port
 	cmd := exec.Command(integration.BinaryPath(b.t), "serve", "--listen", addr, "--data-dir", dir)
 	if b.name == "Apache" {

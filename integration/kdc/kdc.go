@@ -4,7 +4,6 @@ package kdc
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
+
+	"github.com/moldau-broker/moldau/integration"
 )
 
 // Realm is the Kerberos realm of a KDC.
@@ -56,7 +57,7 @@ func Start(t *testing.T) *KDC {
 		key_stash_file = %[3]s/stash
 		default_principal_flags = +preauth
 	}
-`, Realm, freeAddr(t), dir)
+`, Realm, integration.FindFreeAddr(t), dir)
 	if err := os.WriteFile(k.ConfigFile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -76,15 +77,6 @@ func Start(t *testing.T) *KDC {
 			t.Fatalf("the KDC does not answer: %v\n%s", err, out)
 		}
 	}
-}
-
-func freeAddr(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // AddPrincipal creates a principal, and returns the path of its keytab.
