@@ -101,7 +101,16 @@ public class Node {
         broker = false;
         if (combined && teardown || !hasBrokerRole) return;
         stop(kill);
-        if (combined && controller) launch(false, null);
+        if (!combined || !controller) return;
+        launch(false, null);
+        if (kill) return;
+        // Kafka's controller never pauses, so the other brokers learn of the stop at once.
+        long end = System.currentTimeMillis() + 10_000;
+        for (Node other : List.copyOf(run.nodes)) {
+            while (other.broker
+                    && other.metadata.cache.hasAliveBroker(id)
+                    && System.currentTimeMillis() < end) Fakes.sleep(40);
+        }
     }
 
     public synchronized void stopController() {
