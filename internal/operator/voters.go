@@ -40,6 +40,10 @@ func newQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) quorum {
 	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
 		now = max(now, r.LastFetchTimestamp)
 	}
+	newest := map[int32]int64{}
+	for _, r := range q.Observers {
+		newest[r.ReplicaID] = max(newest[r.ReplicaID], r.LastFetchTimestamp)
+	}
 	convert := func(replicas []kmsg.DescribeQuorumResponseTopicPartitionReplicaState) (members []member) {
 		for _, r := range replicas {
 			members = append(members, member{r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset, r.ReplicaID == q.LeaderID, now-r.LastFetchTimestamp <= maxFetchAgeMs})
@@ -47,7 +51,11 @@ func newQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) quorum {
 		slices.SortFunc(members, func(a, b member) int { return cmp.Compare(a.id, b.id) })
 		return members
 	}
-	return quorum{convert(q.CurrentVoters), convert(q.Observers), client.HasStaticVoters(q)}
+	// The leader also lists the earlier disks of a node. One that was replaced a moment ago seems to follow.
+	observers := slices.DeleteFunc(slices.Clone(q.Observers), func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+		return r.LastFetchTimestamp < newest[r.ReplicaID]
+	})
+	return quorum{convert(q.CurrentVoters), convert(observers), client.HasStaticVoters(q)}
 }
 
 func (q quorum) isVoter(id int32) bool {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/internal/operator/placement"
 )
@@ -81,5 +83,27 @@ func TestChangesOfVoters(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})
+	}
+}
+
+// TestLostDiskIsNotMadeVoterAgain has the state just after the removal: the lost disk is listed as an observer,
+// and its last fetch is only a second old.
+func TestLostDiskIsNotMadeVoterAgain(t *testing.T) {
+	type replica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+	lost, fresh := [16]byte{1}, [16]byte{2}
+	s := newState("Lvo")
+	s.quorum = newQuorum(&kmsg.DescribeQuorumResponseTopicPartition{
+		LeaderID:      1,
+		CurrentVoters: []replica{{ReplicaID: 1, LastFetchTimestamp: 9000}, {ReplicaID: 2, LastFetchTimestamp: 9000}},
+		Observers: []replica{
+			{ReplicaID: 3, ReplicaDirectoryID: lost, LastFetchTimestamp: 8000},
+			{ReplicaID: 3, ReplicaDirectoryID: fresh, LastFetchTimestamp: 8900},
+		},
+	})
+	if m, _ := s.quorum.observer(3); m.directory != fresh {
+		t.Errorf("replace would add %+v", m)
+	}
+	if spares := s.spareControllers(); len(spares) != 1 || spares[0].directory != fresh {
+		t.Errorf("grow and remove would add %+v", spares)
 	}
 }
