@@ -240,7 +240,9 @@ const maxReserveBytes = 50 << 30
 func (b *draftBroker) reserve() int64 { return min(b.TotalBytes/10, maxReserveBytes) }
 
 func (b *draftBroker) hasRoomFor(p *draftPartition) bool {
-	return b.TotalBytes <= 0 || p.Bytes == 0 || p.hasCopy(b.ID) || b.FreeBytes-b.incoming-p.Bytes >= b.reserve()
+	needed := b.incoming + p.Bytes
+	// A thousandth of the free space fills no disk, even one that is below its reserve already.
+	return b.TotalBytes <= 0 || p.Bytes == 0 || p.hasCopy(b.ID) || b.FreeBytes-needed >= b.reserve() || needed <= b.FreeBytes/1000
 }
 
 func (d *draft) countInRack(ids []int32, rack string) (n int) {
