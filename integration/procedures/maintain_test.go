@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/cluster"
@@ -167,17 +168,18 @@ func playReplaceDisks(p *player) {
 }
 
 // playUncleanElection kills two of three brokers, and then the third, which loses its disk. The first two
-// are killed together and keep their page cache, so they have all acknowledged records.
+// keep their page cache, so they have the acknowledged records.
 func playUncleanElection(p *player) {
 	controller, broker := p.controllerFile(p.pageFile()), p.brokerFile()
 	p.configure(controller, controller, controller, broker, broker, broker)
 	p.Start(p.t)
 	p.underLoad(func() {
-		// Freeze both first. The controller notices a killed broker at once, and the other two would
-		// acknowledge records without it. The election may lose those.
-		p.must(p.Nodes[4].Cmd.Process.Signal(syscall.SIGSTOP))
+		// The election picks broker 5 or 6, so both need all acknowledged records. Broker 6 leaves the ISR last
+		// and is frozen first: then only what it has can be acknowledged, and broker 5 gets all of that.
 		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
+		time.Sleep(*cluster.SessionTimeout / 4)
 		p.Nodes[4].Kill(p.t)
+		p.awaitPartitions("the fencing", func(p cluster.PartitionState) bool { return !slices.Contains(p.ISR, 5) })
 		p.Nodes[5].Kill(p.t)
 		p.awaitPartitions("the last leader", func(p cluster.PartitionState) bool { return slices.Equal(p.ISR, []int32{4}) })
 		p.Nodes[3].Kill(p.t)
