@@ -107,7 +107,7 @@ func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err er
 		f = (*faults)(c)
 	}
 	if f.Delay > 0 {
-		_ = sleep(ctx, f.Delay) // The next lines look at ctx.
+		_ = Sleep(ctx, f.Delay) // The next lines look at ctx.
 	}
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (m *Mem) call(ctx context.Context, c Call, apply func(Fault) error) (err er
 		m.mu.Unlock()
 	}
 	if f.Hang {
-		if f.Err = sleep(ctx, StallTimeout); f.Err == nil {
+		if f.Err = Sleep(ctx, StallTimeout); f.Err == nil {
 			f.Err = errStalled
 		}
 	}

@@ -25,13 +25,14 @@ func Retry(ctx context.Context, report func(error), call func() error) error {
 		if report != nil {
 			report(err)
 		}
-		if sleep(ctx, pause/2+rand.N(pause/2)) != nil { //nolint:forbidigo // The jitter must differ between nodes.
+		if Sleep(ctx, pause/2+rand.N(pause/2)) != nil { //nolint:forbidigo // The jitter must differ between nodes.
 			return err
 		}
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
+// Sleep is the pause between two calls to a store. It returns the error of ctx if that ends first.
+func Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -97,6 +97,35 @@ func (r *Reader) afterMiss(l *ledger.Ledger, end int64, err error) error {
 	return err
 }
 
+// explainGap returns the error for offsets that have left a disk, and that a ledger has no entry for. Nobody may skip
+// them, unless they are deleted. A newer ledger may have them, so it looks for one like any load that has failed.
+func (r *Reader) explainGap(l *ledger.Ledger, from, end int64) error {
+	if from < l.Start {
+		return &logstore.OffsetOutOfRangeError{Want: from, Start: l.Start, End: end}
+	}
+	_, err := get(r.cache, itemKey{r, l.Version.Key(), end}, 0, func(ctx context.Context) (bool, int64, error) {
+		newest, err := r.folder.NewestLedger(ctx)
+		if err == nil && newest.Version == l.Version {
+			err = fmt.Errorf("%s: %w", r.folder.Prefix, &ledger.MissingError{From: from, End: end})
+		}
+		return true, 0, err
+	})
+	if err != nil {
+		return err
+	}
+	r.SetLedger(nil)
+	_, _ = r.ledgerFor(end) // It starts the load.
+	return ErrLoading
+}
+
+// requireEnd is for a search that has found nothing. That proves nothing if the ledger ends before the range does.
+func (r *Reader) requireEnd(l *ledger.Ledger, from, end int64) error {
+	if from = max(from, l.Start, l.End); from < end {
+		return r.explainGap(l, from, end)
+	}
+	return nil
+}
+
 // entryAt returns the first entry that ends above offset, and whose newest timestamp is at least sinceMs.
 func (r *Reader) entryAt(l *ledger.Ledger, offset, sinceMs int64) (e ledger.Entry, ok bool, err error) {
 	first := func(entries []ledger.Entry) (ledger.Entry, bool) {
@@ -164,7 +193,7 @@ type Records struct {
 	Batches []byte
 	// Aborted lists the aborted transactions that overlap the batches. It is not nil.
 	Aborted []producer.AbortedTxn
-	// Gap is true if the bucket has no record in the range. The caller goes on at the end of the range.
+	// Gap is true if the log had no batch in the range when it was uploaded. The caller goes on at the end of the range.
 	Gap bool
 }
 
@@ -180,8 +209,13 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 		return Records{}, &logstore.OffsetOutOfRangeError{Want: from, Start: l.Deleted, End: end}
 	}
 	e, ok, err := r.entryAt(l, from, anyTime)
-	if err != nil || !ok || e.Base >= end {
-		return Records{Gap: err == nil}, r.afterMiss(l, end, err)
+	switch {
+	case err != nil:
+		return Records{}, r.afterMiss(l, end, err)
+	case !ok:
+		return Records{}, r.explainGap(l, from, end)
+	case e.Base > from:
+		return Records{}, r.explainGap(l, from, min(e.Base, end))
 	}
 	aux, err := get(r.auxLoad(e))
 	if err != nil {
@@ -271,8 +305,11 @@ func (r *Reader) OffsetByTime(from, end, tsMs int64) (found logstore.TimestampAn
 	}
 	for from = max(from, l.Deleted); from < end; {
 		var e ledger.Entry
-		if e, ok, err = r.entryAt(l, from, tsMs); !ok || e.Base >= end {
+		if e, ok, err = r.entryAt(l, from, tsMs); err != nil {
 			return found, false, r.afterMiss(l, end, err)
+		}
+		if !ok || e.Base >= end {
+			return found, false, r.requireEnd(l, from, end)
 		}
 		if found, ok, err = r.searchEntry(e, from, tsMs); ok || err != nil {
 			return found, ok && found.Offset < end, r.afterMiss(l, end, err)
@@ -331,8 +368,11 @@ func (r *Reader) MaxTimestamp(from, end int64) (int64, error) {
 	newest := int64(-1)
 	for from = max(from, l.Deleted); ; {
 		e, ok, err := r.entryAt(l, from, max(newest+1, newestWithin(l, from, end)))
+		if err != nil {
+			return -1, r.afterMiss(l, end, err)
+		}
 		if !ok || e.Base >= end {
-			return newest, r.afterMiss(l, end, err)
+			return newest, r.requireEnd(l, from, end)
 		}
 		newest, from = e.MaxTimestampMs, e.End
 	}

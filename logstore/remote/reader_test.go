@@ -151,19 +151,24 @@ func TestSequentialReaderGetsBlocksAhead(t *testing.T) {
 
 // A follower may load the ledger just before an unclean leader cuts it.
 func TestLedgerCountsOnlyBelowTheLocalStartOfItsLoad(t *testing.T) {
-	s := newMadeUpStore(t, 3, 1, 0)
-	f := Folder{Store: s}
-	r := newWaitingReader(t, f)
-	r.mustRead(t, 0, 1)
-	cut, err := f.NewestLedger(t.Context())
-	cut.Cut(1, nil)
-	cut.Version.Epoch++
-	if err := errors.Join(err, f.PutLedger(t.Context(), cut)); err != nil {
-		t.Fatal(err)
-	}
-	if got := r.mustRead(t, 1, 3); len(got) > 0 {
-		t.Error("got a record that was cut off")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newMadeUpStore(t, 3, 1, 0)
+		f := Folder{Store: s}
+		r := newWaitingReader(t, f)
+		r.mustRead(t, 0, 1)
+		cut, err := f.NewestLedger(t.Context())
+		cut.Cut(1, nil)
+		cut.Version.Epoch++
+		if err := errors.Join(err, f.PutLedger(t.Context(), cut)); err != nil {
+			t.Fatal(err)
+		}
+		for err = ErrLoading; errors.Is(err, ErrLoading); time.Sleep(time.Second) {
+			_, err = r.Read(1, 3, math.MaxInt32, true)
+		}
+		if got, ok := errors.AsType[*ledger.MissingError](err); !ok || *got != (ledger.MissingError{From: 1, End: 3}) {
+			t.Errorf("a read of records that were cut off ends with %v", err)
+		}
+	})
 }
 
 // BenchmarkColdRead reads one partition from a store that takes 50 ms for each request.

@@ -103,6 +103,7 @@ type reply struct {
 
 	Notes          []*catalog.Note `json:",omitempty"`
 	MetadataOffset int64           `json:",omitzero"`
+	Lack           string          `json:",omitzero"` // Names a partition whose tiered records the store lacks.
 
 	Results []catalog.Result `json:",omitempty"`
 }
@@ -240,7 +241,7 @@ func (a *Agent) hold(ctx context.Context) error {
 	txns := a.cfg.Transactions
 	txns.HoldMarkers(time.Now().Add(holdLimit))
 	for pause := 250 * time.Microsecond; txns.HoldState() == marker.Draining; pause = min(2*pause, 10*time.Millisecond) {
-		if err := sleep(ctx, pause); err != nil {
+		if err := objectstore.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -267,6 +268,9 @@ func (a *Agent) finish() (r reply, err error) {
 	}
 	a.cfg.Transactions.HoldMarkers(time.Time{})
 	for _, n := range a.round.notes {
+		if s := n.replica.BucketStatus(); s.Stall == replica.StallMissing {
+			r.Lack = fmt.Sprintf("a restore would lack records of %s-%d: %v", n.replica.Topic(), n.ID.Index, s.Err)
+		}
 		if n.End < 0 {
 			continue
 		}
@@ -303,15 +307,4 @@ func (a *Agent) State() backupstate.State {
 		s.Trouble = fmt.Sprintf("broker %d should lead the backup, and is silent; check its log and its moldau.backup.enable", leaderOf(a.cfg.Cluster.Image()))
 	}
 	return s
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

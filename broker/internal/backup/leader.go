@@ -33,6 +33,7 @@ type Leader struct {
 
 	whole   time.Time // When the cluster was last as the newest whole cut has it; zero if unknown.
 	trouble string    // Of the last round.
+	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
 	sweeper sweeper
 }
@@ -61,7 +62,7 @@ func (l *Leader) Run(ctx context.Context) {
 		if l.Round(ctx) {
 			l.keepUp(ctx, began.Add(l.cfg.Interval/2))
 		}
-		if sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
+		if objectstore.Sleep(ctx, max(l.cfg.Interval-time.Since(began), l.cfg.Interval/10)) != nil {
 			return
 		}
 	}
@@ -92,12 +93,13 @@ func (l *Leader) cut(ctx context.Context) (trouble string, err error) {
 		}
 	}
 	m := l.observe(ctx)
-	for try := 1; try < 3 && m.trouble != "" && sleep(ctx, l.cfg.Interval/20) == nil; try++ {
+	for try := 1; try < 3 && m.trouble != "" && objectstore.Sleep(ctx, l.cfg.Interval/20) == nil; try++ {
 		m = l.observe(ctx) // A new topic or leader spoils only one try, and a try costs no request to the store.
 	}
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
+	l.lack = m.lack
 	l.term.Observe(m.at, m.expected, m.notes, m.trouble)
 	l.term.setMetadata(m.image, l.cfg.Cluster)
 	for saved, jobs := time.Now(), l.term.Jobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = l.term.Jobs() {
@@ -250,10 +252,11 @@ func (l *Leader) save(ctx context.Context) (trouble string, err error) {
 		}
 		t.last = cut
 	}
-	if cut.Name.Whole {
+	// A cut that lacks tiered records keeps its name, because its transactions are whole. But nobody may rely on it.
+	if cut.Name.Whole && l.lack == "" {
 		l.whole = cut.Time
 	}
-	return cut.Trouble, nil
+	return cmp.Or(l.lack, cut.Trouble), nil
 }
 
 // checkNoRival fails if somebody else has written a newer cut. That broker's sweeps do not know which packs this

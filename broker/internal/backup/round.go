@@ -12,6 +12,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
 // stepTimeout is how long a leader waits for a step of a round. It is longer than any wait in an agent.
@@ -24,6 +25,7 @@ type moment struct {
 	expected []catalog.Expected
 	notes    map[catalog.ID]*catalog.Note
 	trouble  string // Why the notes may not show one moment; empty if they do.
+	lack     string // Which tiered records the store lacks; empty if it has all.
 }
 
 // leaderOf returns the broker that leads the backup, or -1.
@@ -56,7 +58,7 @@ func (l *Leader) observe(ctx context.Context) moment {
 	}
 	var newest int64
 	for _, r := range replies {
-		newest = max(newest, r.MetadataOffset)
+		newest, m.lack = max(newest, r.MetadataOffset), max(m.lack, r.Lack)
 		for _, n := range r.Notes {
 			if other := m.notes[n.ID]; other == nil || other.LeaderEpoch < n.LeaderEpoch {
 				m.notes[n.ID] = n
@@ -64,7 +66,7 @@ func (l *Leader) observe(ctx context.Context) moment {
 		}
 	}
 	for until := time.Now().Add(stepTimeout); l.cfg.Cluster.Image().Offset < newest; {
-		if time.Now().After(until) || sleep(ctx, 5*time.Millisecond) != nil {
+		if time.Now().After(until) || objectstore.Sleep(ctx, 5*time.Millisecond) != nil {
 			m.trouble = cmp.Or(m.trouble, fmt.Sprintf("broker %d lacks the newest metadata", l.cfg.NodeID))
 			break
 		}

@@ -140,7 +140,7 @@ func (c *Config) put(ctx context.Context, key string, data []byte) error {
 func retry(ctx context.Context, tries int, call func() error) (err error) {
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 10*time.Second) {
 		err = call()
-		if tries--; err == nil || tries == 0 || isFinal(err) || sleep(ctx, pause) != nil {
+		if tries--; err == nil || tries == 0 || isFinal(err) || objectstore.Sleep(ctx, pause) != nil {
 			return err
 		}
 	}

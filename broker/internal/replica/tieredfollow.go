@@ -106,7 +106,7 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*bucketS
 		if err != nil {
 			return nil, err
 		}
-		if e.Base >= offset { // The records before the offset are deleted or lost, and their producers with them.
+		if e.Base >= offset {
 			break
 		}
 		aux, err := b.folder.Aux(ctx, e)
@@ -114,9 +114,12 @@ func (b *partitionBucket) findStart(ctx context.Context, offset int64) (*bucketS
 			return nil, err
 		}
 		start.end, start.producers = e.End, aux.Producers
-		break
+		return start, nil
 	}
-	return start, nil
+	if offset > l.Start { // Without the producers of these records, this replica could accept a batch twice.
+		return nil, fmt.Errorf("%s: %w", b.folder.Prefix, &ledger.MissingError{From: min(max(l.Start, l.End), offset-1), End: offset})
+	}
+	return start, nil // The records before the offset are deleted, and their producers with them.
 }
 
 func (p *Partition) continueFromBucket(now time.Time, q TieredQuestion, start *bucketStart) {

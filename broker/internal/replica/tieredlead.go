@@ -41,13 +41,14 @@ type StallReason string
 // The reasons of a stall.
 const (
 	StallStore       StallReason = "store"       // A call fails, or an object is missing or damaged.
+	StallMissing     StallReason = "missing"     // The bucket's ledger lacks records that have left this disk.
 	StallFenced      StallReason = "fenced"      // A newer leader or a restored cluster has the partition.
 	StallDamage      StallReason = "damage"      // The segment on this disk is damaged.
 	StallTransaction StallReason = "transaction" // An open transaction keeps the last stable offset in a closed segment.
 )
 
 // StallReasons lists all reasons.
-var StallReasons = []StallReason{StallStore, StallFenced, StallDamage, StallTransaction}
+var StallReasons = []StallReason{StallStore, StallMissing, StallFenced, StallDamage, StallTransaction}
 
 // BucketStatus returns the status as of the last NextBucketTask.
 func (p *Partition) BucketStatus() BucketStatus {
@@ -206,6 +207,8 @@ func (p *Partition) describeBucket(now time.Time, lead *bucketLeadership, backlo
 		s.LagBytes, s.LagSegments, s.Lag = backlog.ClosedBytes, int64(backlog.Segments), max(now.Sub(backlog.Oldest), 0)
 	}
 	switch s.Err = errors.Join(diskErr, lead.writer.Err()); {
+	case isErrorOfType[*ledger.MissingError](s.Err):
+		s.Stall = StallMissing
 	case isErrorOfType[*ledger.FencedError](s.Err):
 		s.Stall = StallFenced
 	case isErrorOfType[*logstore.DamagedError](s.Err), isErrorOfType[*logstore.StorageError](s.Err):

@@ -109,7 +109,7 @@ func (p *Partition) readLog(from int64, maxBytes int, upTo logstore.LogPosition,
 		return span, []producer.AbortedTxn{}, nil
 	}
 	got, err := b.reader.Read(from, end, maxBytes, minOne)
-	if got.Gap { // The leader has reported the loss.
+	if got.Gap {
 		return p.readLog(end, maxBytes, upTo, minOne)
 	}
 	return logstore.NewMemorySpan(got.Batches, from), got.Aborted, err

@@ -17,7 +17,7 @@ import (
 //
 // Invariants: the entries of the pages and then Entries are in the order of their offsets, and do not overlap.
 // The objects of each entry that ends above Start exist. Between two entries there is a gap only if
-// records were deleted or lost.
+// it is below Start.
 type Ledger struct {
 	Version Version
 	// Start is the log start offset. Entries below it stay until their objects are deleted; see Trims.

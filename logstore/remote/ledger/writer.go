@@ -17,6 +17,7 @@ import (
 //  3. After each ledger it lists again. The ledger is confirmed only if no higher term shows.
 //  4. An adopted ledger is not confirmed, because a rival may have overtaken it. The writer stores its own first.
 //  5. Only a confirmed ledger permits a deletion, on a disk or in the bucket.
+//  6. It stores no ledger that lacks records which have left its disk. So the right bucket can still replace a wrong one.
 //
 // A rival with a higher term either claims before the listing of rule 3, and stops this writer, or afterwards,
 // and then adopts the confirmed ledger or a later one.
@@ -139,9 +140,14 @@ func (e *FencedError) Error() string {
 	return fmt.Sprintf("a leader with epoch %d has claimed the partition in the bucket, and this leader has epoch %d", e.Theirs.Epoch, e.Ours.Epoch)
 }
 
-// ErrLedgerMissing means that records were moved to the bucket, and that the bucket knows nothing of them.
-var ErrLedgerMissing = errors.New("the bucket has no ledger, although records were moved there; correct moldau.remote.url or bring the objects back, " +
-	"or give the records up by deleting them up to the local start offset with kafka-delete-records")
+// MissingError means that the offsets from From to End have left a disk, and that the ledger does not have them. The
+// bucket is another one or an old copy, or an unclean election has cut the ledger.
+type MissingError struct{ From, End int64 }
+
+func (e *MissingError) Error() string {
+	return fmt.Sprintf("the offsets %d to %d were moved to the bucket, but this bucket lacks them; correct moldau.remote.url or bring the objects back, "+
+		"or give up all records before offset %d with kafka-delete-records", e.From, e.End-1, e.End)
+}
 
 var errNotListed = errors.New("the store does not list an object that it has just stored; run moldau remote check")
 
@@ -241,14 +247,8 @@ func (w *Writer) decide(nowMs int64, f Facts) Task {
 
 // beginFirstLedger makes the adopted ledger agree with the log.
 func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
-	moved := f.Start < f.LocalStart && !f.StartIsGuess // The replica has deleted segments because the bucket had them.
-	next := &Ledger{Start: f.LocalStart}
-	switch {
-	case w.current == nil && moved:
-		w.phase = listing
-		w.fail(nowMs, ledgerLane, ErrLedgerMissing)
-		return Task{}
-	case w.current != nil:
+	next, notices := &Ledger{Start: f.Start}, len(w.notices)
+	if w.current != nil {
 		next = w.current.Clone()
 		if g := w.term.Generation; next.Version.Generation < g || g > 0 && next.Version == Handover(g) {
 			if load := w.takeOver(nowMs, next, f); load.Kind != None {
@@ -263,10 +263,14 @@ func (w *Writer) beginFirstLedger(nowMs int64, f Facts) Task {
 			w.cut(next, at, page, f)
 		}
 	}
-	if from := max(next.End, next.Start, f.Start); moved && from < f.LocalStart {
-		w.notices = append(w.notices, fmt.Errorf("the offsets from %d to %d are neither in the bucket nor on this disk, and consumers skip them", from, f.LocalStart))
+	isEmpty := next.End <= max(next.Start, f.Start) // Nothing can be read from the bucket.
+	// Without its log start offset, a replica cannot tell whether an empty bucket should have anything.
+	if from := max(next.End, next.Start, f.Start); from < f.LocalStart && (!isEmpty || !f.StartIsGuess) {
+		w.phase, w.current, w.puts, w.notices = listing, nil, nil, w.notices[:notices] // The objects may come back.
+		w.fail(nowMs, ledgerLane, &MissingError{from, f.LocalStart})
+		return Task{}
 	}
-	if next.End <= max(next.Start, f.Start) { // Nothing can be read from the bucket.
+	if isEmpty {
 		next.raiseStart(nowMs, f, f.LocalStart)
 	}
 	next.Start = min(next.Start, f.End) // An unclean election may have brought a shorter log.

@@ -75,7 +75,9 @@ func TestFirstLedger(t *testing.T) {
 		"an unclean one cuts within a page":      {1300, nil, 0, Facts{LocalStart: 30, End: 35, Epochs: []Epoch{{0, 0}}}, outcome{0, 35, 1300, 1}},
 		"an empty leader deletes no object":      {5, nil, 0, Facts{}, outcome{0, 0, 5, 1}},
 		"a lost log start comes from the ledger": {5, []Trim{{20, now}}, 0, Facts{StartIsGuess: true, LocalStart: 50, End: 50}, outcome{20, 50, 5, 0}},
-		"a gap before the disk is reported":      {5, nil, 0, Facts{LocalStart: 70, End: 70}, outcome{0, 50, 5, 1}},
+		"a gap before the disk confirms nothing": {5, nil, 0, Facts{LocalStart: 51, End: 70}, outcome{0, 0, 5, 0}},
+		"nor does a cut that would leave a gap":  {5, nil, 0, Facts{LocalStart: 50, End: 70, Epochs: []Epoch{{0, 0}, {1, 35}}}, outcome{0, 0, 5, 0}},
+		"a gap below the log start is no loss":   {5, nil, 0, Facts{Start: 55, LocalStart: 55, End: 70}, outcome{55, 50, 5, 0}},
 		"a restore drops what is on disk":        {5, nil, 1, Facts{LocalStart: 25, End: 45}, outcome{0, 30, 5, 0}},
 		"a restore undoes a later deletion":      {5, []Trim{{10, 0}, {40, now}}, 1, Facts{LocalStart: 30, End: 45}, outcome{10, 30, 5, 0}},
 	} {

@@ -63,7 +63,7 @@ func TestSeeds(t *testing.T) {
 			t.Fatalf("seed %d violates %s: %s", seed, v.invariant, v.detail)
 		}
 	}
-	for _, what := range []string{"fenced", "late call", "orphan", "expired", "page", "deleted page"} {
+	for _, what := range []string{"fenced", "late call", "orphan", "expired", "page", "deleted page", "old copy"} {
 		if t.Logf("%8d %s", counts[what], what); counts[what] == 0 {
 			t.Errorf("never happened: %s", what)
 		}
@@ -87,10 +87,14 @@ func play(seed uint64, counts map[string]int) (found *violation) {
 		w.retentionBytes = []int64{30, -1}[seed/50%2]
 	}
 	w.elect()
-	for range 600 {
-		w.step()
+	var old map[string][]byte
+	for i := range 600 {
+		if w.step(); i == 300 {
+			old = maps.Clone(w.objects)
+		}
 	}
 	w.heal()
+	w.startOnOldCopy(old)
 	return nil
 }
 
@@ -353,4 +357,21 @@ func (w *world) heal() {
 			fail("no leak", "%s is left", key)
 		}
 	}
+}
+
+// startOnOldCopy gives the next leader an old copy of the bucket. It must not go on there if the copy lacks records.
+func (w *world) startOnOldCopy(objects map[string][]byte) {
+	w.objects = objects
+	w.elect()
+	last := w.leaders[len(w.leaders)-1]
+	if old, _ := w.newest(); max(old.End, old.Start, last.start) >= last.localStart {
+		return
+	}
+	for range 30 {
+		w.advance(last)
+	}
+	if _, missing := errors.AsType[*ledger.MissingError](last.Err()); !missing || last.Confirmed() != nil {
+		fail("no loss", "a leader whose disk begins at %d goes on in an old copy of the bucket: %v", last.localStart, last.Err())
+	}
+	w.counts["old copy"]++
 }

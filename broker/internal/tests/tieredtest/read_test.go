@@ -242,13 +242,7 @@ func TestDamageInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
 				whole := c.store.Clone()
 				harm(c)
 				c.must(c.Restart(1))
-				c.await("the fetch fails", func() bool {
-					p := c.fetch(1, fetchRequest("t", 0))
-					if len(p.RecordBatches) > 0 || p.ErrorCode != 0 && p.ErrorCode != kerr.KafkaStorageError.Code {
-						t.Fatalf("a fetch gets %d bytes and %v", len(p.RecordBatches), kerr.ErrorForCode(p.ErrorCode))
-					}
-					return p.ErrorCode != 0
-				})
+				c.expectStorageError(0)
 				c.expectOffset(earliest, 0)
 				c.expectLog("a read from the bucket has failed", 1)
 				c.store.SetFaults(nil)
