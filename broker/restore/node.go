@@ -28,8 +28,8 @@ import (
 type Options struct {
 	// Node is the configuration with which the node will run. Only its settings, directory, cluster id and file system count.
 	Node broker.Config
-	// Store has the backup. Default: that of the node's moldau.remote.url.
-	Store objectstore.Store
+	// From is the URL of the store with the backup. Default: the node's moldau.remote.url.
+	From string
 	Choice
 	// SingleNode gives all partitions to this node, with one replica.
 	SingleNode bool
@@ -64,6 +64,7 @@ type nodeRestore struct {
 	cut        *catalog.Cut
 	old        *controller.Image // As the cut has it.
 	generation int32
+	previewed  []string // The losses of tiered records that the preview has printed.
 }
 
 // Node fills the empty data directories of a stopped node from a backup. If it is interrupted, the node cannot start,
@@ -138,13 +139,13 @@ func (r *nodeRestore) checkDirectories(context.Context) error {
 }
 
 func (r *nodeRestore) openStore(ctx context.Context) (err error) {
-	store := cmp.Or(r.Options.Store, r.Node.Harness.Remote)
+	store, url := r.Node.Harness.Remote, cmp.Or(r.From, r.settings.Remote.URL)
 	if store == nil {
-		if r.settings.Remote.URL == "" {
+		if url == "" {
 			return fmt.Errorf("name the store with --from or %s", config.RemoteURL)
 		}
-		if store, err = objectstore.Open(r.settings.Remote.URL, r.fs); err != nil {
-			return err
+		if store, err = objectstore.Open(url, r.fs); err != nil {
+			return fmt.Errorf("the URL of the store: %w", err)
 		}
 	}
 	if r.source, err = openSource(ctx, store); err != nil {
@@ -188,6 +189,9 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 	switch {
 	case isTiered && s.Roles.Broker && s.Remote.URL == "":
 		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store; give this node its URL in %s", config.RemoteURL)
+	case isTiered && s.Roles.Broker && r.From != "" && r.From != s.Remote.URL: // Even a copy would lack the ledgers that the restore writes.
+		return fmt.Errorf("the backup has tiered topics, whose older records stay in the store, and %[1]s of this node differs from --from; "+
+			"set %[1]s to the store with the backup, and leave out --from. To move to another store, copy all objects first", config.RemoteURL)
 	case r.SingleNode && !(s.IsSingleNode() && s.Roles.Broker && s.Roles.Controller):
 		return errors.New("--single-node needs the settings of a node that is broker and controller, and names no other node")
 	case r.SingleNode:
@@ -203,7 +207,7 @@ func (r *nodeRestore) checkNodeFits(context.Context) error {
 }
 
 // chooseGeneration joins the restore that other nodes have begun, or else takes the next generation.
-func (r *nodeRestore) chooseGeneration(context.Context) error {
+func (r *nodeRestore) chooseGeneration(ctx context.Context) (err error) {
 	newest := r.listing.Generation()
 	var from catalog.Name
 	hasFinished := false
@@ -213,6 +217,12 @@ func (r *nodeRestore) chooseGeneration(context.Context) error {
 		}
 	}
 	_, hasRun := r.listing.Newest(func(n catalog.Name) bool { return n.Generation == newest })
+	// A cluster without a backup leaves no cut. Its twin would have the same epochs, and so adopt its tiered records.
+	if !hasRun && hasFinished && from == r.cut.Name && r.resumed == nil && !r.ReadOnly {
+		if hasRun, err = r.hasLeaderClaimed(ctx, r.cut, newest); err != nil {
+			return err
+		}
+	}
 	switch {
 	case r.resumed != nil:
 		if r.generation = r.resumed.Generation; r.generation < newest && !r.ReadOnly {
@@ -278,7 +288,8 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	fmt.Fprintf(r.out, "Node %d gets %d replicas with %s.\n\n", r.settings.NodeID, len(p.replicas), formatBytes(p.sizeBytes))
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
 	r.listKnownLosses(ctx)
-	if _, err := r.listTieredLosses(ctx, r.cut, r.old, r.out); err != nil {
+	var err error
+	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
 	}
 	newest := r.listing.Cuts[len(r.listing.Cuts)-1]

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
+	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -59,14 +62,32 @@ func (s *source) openTiered(ctx context.Context, generation int32, id catalog.ID
 	return t, nil
 }
 
+// hasLeaderClaimed reports whether a leader of the given generation has claimed a partition of the cut in the store.
+func (s *source) hasLeaderClaimed(ctx context.Context, cut *catalog.Cut, generation int32) (bool, error) {
+	var claimed atomic.Bool
+	err := forEach(ctx, slices.Collect(maps.Keys(cut.Partitions)), parallel, func(ctx context.Context, id catalog.ID) error {
+		prefix := remote.FolderOf(s.Store, id.Topic, id.Index).Prefix
+		return s.Retry(ctx, func() error {
+			objects, err := s.Store.List(ctx, prefix+ledger.Folder, "", 0)
+			for _, o := range objects { // A restore claims with the epoch 0.
+				if v, ok := ledger.ParseVersion(strings.TrimPrefix(o.Key, prefix)); ok && v.Generation == generation && v.Epoch > 0 {
+					claimed.Store(true)
+				}
+			}
+			return err
+		})
+	})
+	return claimed.Load(), err
+}
+
 // describeLoss names the tiered offsets of a partition that lie below the first one in the store.
 func describeLoss(topic string, partition int32, from, start int64) string {
 	return fmt.Sprintf("LOST: the offsets %d to %d of %s-%d, because these tiered records are no longer in the store.", from, start-1, topic, partition)
 }
 
-// listTieredLosses prints a line for each partition of a cut whose tiered records are gone, and counts them. Tiered
+// listTieredLosses prints a line for each partition of a cut whose tiered records are gone, and returns the lines. Tiered
 // segments may be terabytes, so it reads only their ledgers.
-func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) (int, error) {
+func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) (losses []string, err error) {
 	type item struct {
 		id          catalog.ID
 		topic, loss string
@@ -77,7 +98,7 @@ func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *con
 			items = append(items, &item{id: idOf(t, p), topic: t.Name})
 		}
 	}
-	err := forEach(ctx, items, parallel, func(ctx context.Context, i *item) error {
+	err = forEach(ctx, items, parallel, func(ctx context.Context, i *item) error {
 		p := cut.Partitions[i.id]
 		t, err := s.openTiered(ctx, cut.Name.Generation, i.id, p)
 		if err == nil && t.start > p.LogStart {
@@ -85,11 +106,13 @@ func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *con
 		}
 		return err
 	})
-	items = slices.DeleteFunc(items, func(i *item) bool { return i.loss == "" })
 	for _, i := range items {
-		fmt.Fprintln(out, i.loss)
+		if i.loss != "" {
+			losses = append(losses, i.loss)
+			fmt.Fprintln(out, i.loss)
+		}
 	}
-	return len(items), err
+	return losses, err
 }
 
 // forEachBlock calls visit with the batches of each block that ends above an offset, until visit returns false.
@@ -148,8 +171,8 @@ func (w *logWriter) beginLog(ctx context.Context, log *logstore.Log, p replica) 
 	if err != nil {
 		return err
 	}
-	if t.start > p.LogStart { // It may be more than in the preview.
-		w.progress.printf("%s\n", describeLoss(p.topic.Name, p.index, p.LogStart, t.start))
+	if loss := describeLoss(p.topic.Name, p.index, p.LogStart, t.start); t.start > p.LogStart && !slices.Contains(w.previewed, loss) {
+		w.progress.printf("%s\n", loss) // The old cluster has deleted more since the preview.
 	}
 	if t.start == t.end {
 		return log.TruncateFully(p.Start)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -83,11 +84,71 @@ func TestLostTieredRecordsAreNamed(t *testing.T) {
 			tier(old, "k=later")
 
 			const want = "LOST: the offsets 0 to 1 of t-0"
-			preview, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at})
-			must(t, err)
-			expectText(t, preview, want)
+			report, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at, ReadOnly: true, Apply: true})
+			if must(t, err); strings.Count(report, want) != 1 {
+				t.Errorf("the report must say %q once:\n%s", want, report)
+			}
 			expectText(t, restore.Verify(t.Context(), store, at, io.Discard), "would lack tiered records")
 			expectText(t, expectCopy(t, store, at, "").Losses, want)
 		}
+	})
+}
+
+func TestTieredRecordsNeedTheStoreOfTheRestore(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		old := startWithTieredTopic(t, store)
+		waitForCut()
+		untiered := restore.Choice{At: time.Now()}
+		tiered := tier(old, "k=0")
+		try := func(at restore.Choice, from string) error {
+			_, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at, From: from})
+			return err
+		}
+		expectText(t, try(tiered, "s3://other"), "differs from --from")
+		must(t, try(tiered, "s3://test"))
+		must(t, try(untiered, "s3://other"))
+	})
+}
+
+func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := startWithTieredTopic(t, store)
+		tier(c, "k=0", "k=1")
+		c.stop(nil)
+		c.nodes[0].Harness.Remote, c.nodes[0].Settings["moldau.remote.url"] = objectstore.NewMem(), "s3://empty"
+		c.start()
+		time.Sleep(2 * time.Minute)
+		s := c.backupState()
+		if expectText(t, s.Trouble, "would lack records of t-0: the offsets 0 to 1"); !s.IsLate() {
+			t.Errorf("the backup is not late: %v", s)
+		}
+
+		var before kadm.Offsets
+		before.AddOffset("t", 0, 2, -1)
+		_, err := c.admin.DeleteRecords(t.Context(), before)
+		must(t, err)
+		time.Sleep(time.Minute)
+		if s := c.backupState(); s.IsLate() || s.Trouble != "" {
+			t.Errorf("the records are given up, and the state is: %v", s)
+		}
+	})
+}
+
+func TestGarbageCollectionListsUnknownTopicsAndKeepsThem(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		tier(startWithTieredTopic(t, store), "k=0")
+		unknown, deleted := [16]byte{1}, [16]byte{2}
+		for _, id := range [][16]byte{unknown, deleted} {
+			must(t, objectstore.PutBytes(t.Context(), store, remote.TopicFolder(id)+"0/x.log", []byte("abc")))
+		}
+		must(t, remote.MarkDeleted(t.Context(), store, deleted))
+		var out strings.Builder
+		must(t, restore.CollectGarbage(t.Context(), store, time.Minute, true, &out))
+		expectText(t, out.String(), remote.TopicFolder(unknown)+"  1 objects, 3 B")
+		if strings.Count(out.String(), remote.TopicsFolder) != 1 {
+			t.Errorf("other folders are listed, too:\n%s", out.String())
+		}
+		_, err := objectstore.GetAll(t.Context(), store, remote.TopicFolder(unknown)+"0/x.log")
+		must(t, err)
 	})
 }

@@ -55,8 +55,8 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 	}
 	done.finish()
 	lost, err := s.listTieredLosses(ctx, cut, im, out)
-	if err == nil && lost > 0 {
-		err = fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", lost)
+	if err == nil && len(lost) > 0 {
+		err = fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", len(lost))
 	}
 	if err != nil && len(found.byKey) == 0 {
 		return err
@@ -111,31 +111,4 @@ func (s *source) describeCuts(out io.Writer) {
 		fmt.Fprintf(out, "The store has %d whole cuts, from %s to %s, and %d loose ones.\n", len(whole),
 			formatTime(time.UnixMilli(whole[0].Ms)), formatTime(time.UnixMilli(whole[len(whole)-1].Ms)), len(s.listing.Cuts)-len(whole))
 	}
-}
-
-// CollectGarbage lists the objects of the backup that no restore to a time within keep needs. It deletes them if apply is
-// true. The newest whole cut always stays.
-func CollectGarbage(ctx context.Context, store objectstore.Store, keep time.Duration, apply bool, out io.Writer) error {
-	s, err := openSource(ctx, store)
-	if err != nil {
-		return err
-	}
-	s.describeCuts(out)
-	oldest := time.Now().Add(-keep)
-	g, err := s.FindGarbage(ctx, oldest)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(out, "No restore to %s or later needs %d cuts and %d packs with %s.\n", formatTime(oldest), len(g.Cuts), len(g.Packs), formatBytes(g.Bytes))
-	switch {
-	case len(g.Cuts)+len(g.Packs) == 0:
-	case !apply:
-		fmt.Fprintln(out, "Nothing was changed. To delete them, run this command again with --apply.")
-	default:
-		if err := s.Delete(ctx, g); err != nil {
-			return err
-		}
-		fmt.Fprintln(out, "They are deleted.")
-	}
-	return nil
 }

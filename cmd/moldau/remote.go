@@ -82,7 +82,8 @@ func remoteGCCommand() *cobra.Command {
 		Use:   "gc [URL]",
 		Short: "Delete the objects of the backup that no restore needs any more",
 		Long: "A running cluster does this by itself. Use the command for the backup of a cluster that is gone,\n" +
-			"or to erase records sooner. The newest whole cut always stays.",
+			"or to erase records sooner. The newest whole cut always stays.\n\n" +
+			"It also lists the folders of tiered topics that the backup does not know. It never deletes those.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keep < time.Minute {

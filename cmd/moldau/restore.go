@@ -13,7 +13,6 @@ import (
 func restoreCommand() *cobra.Command {
 	var f serveFlags
 	var o restore.Options
-	var from string
 	var ifEmpty bool
 	cmd := &cobra.Command{
 		Use:   "restore [server.properties]",
@@ -27,11 +26,6 @@ func restoreCommand() *cobra.Command {
 			if o.Node, err = f.loadConfig(); err != nil {
 				return err
 			}
-			if from != "" {
-				if o.Store, err = cli.OpenStore(from); err != nil {
-					return err
-				}
-			}
 			if err = restore.Node(cmd.Context(), o, cmd.OutOrStdout()); ifEmpty && errors.Is(err, restore.ErrNotEmpty) {
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), "The node has data, so nothing is restored.")
 			}
@@ -41,7 +35,7 @@ func restoreCommand() *cobra.Command {
 	f.defineSettingFlags(cmd)
 	cli.AddChoiceFlags(cmd, &o.Choice)
 	flags := cmd.Flags()
-	flags.StringVar(&from, "from", "", "the `URL` of the store (default: the setting moldau.remote.url)")
+	flags.StringVar(&o.From, "from", "", "the `URL` of the store (default: the setting moldau.remote.url)")
 	flags.BoolVar(&o.SingleNode, "single-node", false, "give all partitions to this node, with one replica")
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "a drill: neither this command nor the restored cluster writes to the store")
 	flags.BoolVar(&o.StartOver, "start-over", false, "abandon an earlier restore; the command says when this is needed")
