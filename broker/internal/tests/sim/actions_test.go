@@ -82,14 +82,13 @@ func (w *simulation) runOperation(op operation) {
 		if w.theme == kills && op.Action == "kill" {
 			w.expectQuickFailover(p)
 		}
-		do, ok := actions[op.Action]
-		if !ok {
-			do, ok = diskActions[op.Action]
+		for _, table := range []map[coveragePoint]func(action){actions, diskActions, tieredActions, backupActions} {
+			if do, ok := table[op.Action]; ok {
+				do(action{op, p, dice})
+				return
+			}
 		}
-		if !ok {
-			do = tieredActions[op.Action]
-		}
-		do(action{op, p, dice})
+		failInvariant("no failure", "the plan has the unknown action %q", op.Action)
 	}
 }
 
@@ -261,7 +260,9 @@ func (w *simulation) reassignAndElect(k partitionIndex, replicas []int32) {
 func (w *simulation) createTopics() {
 	req := &kmsg.CreateTopicsRequest{Version: 4}
 	for _, topic := range parts {
-		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 1, ReplicationFactor: replicationFactor})
+		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{
+			Topic: topic, NumPartitions: 1, ReplicationFactor: replicationFactor, Configs: w.storedTopicSettings(topic),
+		})
 	}
 	w.load.busy++
 	w.clients.askController(w.history.controller, requestTraffic, req, func(resp kmsg.Response) {

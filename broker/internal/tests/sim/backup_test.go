@@ -57,7 +57,7 @@ func backupPlan(seed uint64) faultPlan {
 		p = faultPlan{Seed: seed}
 		for at := 1000; at < faultsMs; at += r.IntN(1200) {
 			p.Operations = append(p.Operations, operation{
-				AtMs: at, Action: pick[coveragePoint](r, "elect", "elect", "elect", "delay", "late images"), Target: pick(r, "leader", "replica"),
+				AtMs: at, Action: pick[coveragePoint](r, "elect", "elect", "strand markers", "delay", "late images"), Target: pick(r, "leader", "replica"),
 				Part: pick(r, 0, 1, offsetsPart, txnPart, txnPart), ForMs: r.IntN(1500), Traffic: pick[trafficKinds](r, requestTraffic, replicaTraffic), Dice: r.Uint64N(1000),
 			})
 		}
@@ -65,6 +65,21 @@ func backupPlan(seed uint64) faultPlan {
 	p.Backup = true
 	return p
 }
+
+var backupActions = map[coveragePoint]func(action){"strand markers": action.strandMarkers}
+
+// strandMarkers lets the transaction coordinator write only some markers of each transaction, and then replaces it.
+func (a action) strandMarkers() {
+	at := a.w.history.assigned[txnPart]
+	if at.Leader < 0 || len(at.Adding) > 0 || a.w.nodes[at.Leader-1].running == nil {
+		return
+	}
+	a.w.nodes[at.Leader-1].running.strandedUntil = a.w.now() + time.Second
+	next := slices.Index(at.Replicas, at.Leader) + 1
+	a.w.clients.after(400*time.Millisecond, func() { a.w.reassignAndElect(txnPart, slices.Concat(at.Replicas[next:], at.Replicas[:next])) })
+}
+
+const backupRetention = 12 * time.Second
 
 // backupWorld is the store, and what its checks need.
 type backupWorld struct {
@@ -74,10 +89,17 @@ type backupWorld struct {
 	// dataEnds has, by the end of each batch of the groups' log, how far the data was committed before that batch was.
 	dataEnds map[int64][dataParts]int64
 	packs    atomic.Uint64
+
+	firstWhole  time.Time // The name of the first whole cut has this time.
+	refusesCuts bool      // The store accepts all objects but cuts.
+	generation  int32
+	lost        map[int32]*lostCluster // By generation.
 }
 
-func newBackupWorld() *backupWorld {
-	return &backupWorld{store: objectstore.NewMem(), checked: map[catalog.Name]bool{}, dataEnds: map[int64][dataParts]int64{}}
+func newBackupWorld(store *objectstore.Mem) *backupWorld {
+	_, err := objectstore.NewGuard(store, objectstore.GuardConfig{ClusterID: clusterID}).List(context.Background(), "", "", 1) // It marks the store.
+	must(err)
+	return &backupWorld{store: store, checked: map[catalog.Name]bool{}, dataEnds: map[int64][dataParts]int64{}, lost: map[int32]*lostCluster{}}
 }
 
 func (c *backupWorld) onCommitted(k partitionIndex, b batch.Batch, h *commitHistory) {
@@ -104,8 +126,9 @@ func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
 	fmt.Fprint(h, c, w.now())
 	r := rand.New(rand.NewPCG(w.seed, h.Sum64()))
 	f.Delay = time.Duration(r.Int64N(int64(pick(r, 5*time.Millisecond, 5*time.Millisecond, 60*time.Millisecond))))
-	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && w.now()%(7*time.Second) < time.Second
-	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesCuts || r.IntN(10) == 0 {
+	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && (w.cuts.refusesCuts || w.now()%(7*time.Second) < time.Second)
+	refusesNode := c.Op == objectstore.OpPut && strings.Contains(c.Key, "Z-2-") && w.now()%(5*time.Second) < 2*time.Second // Only node 2 cannot upload.
+	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesCuts || refusesNode || r.IntN(10) == 0 {
 		f.Err, f.Applied = errors.New("503"), r.IntN(8) == 0
 	}
 	f.Corrupt = r.IntN(30) == 0
@@ -121,7 +144,7 @@ type backupNode struct {
 func (p *process) startBackup() {
 	b := &backupNode{p: p}
 	cfg := cuts.Config{
-		NodeID: p.id, Store: p.w.cuts.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: 12 * time.Second,
+		NodeID: p.id, Store: p.w.cuts.store.With(p.w.storeFault), Interval: 200 * time.Millisecond, Retention: backupRetention,
 		Limits: catalog.Limits{PackBytes: 4000, SmallExtents: 6}, Parallel: 1, Logger: slog.New(slog.DiscardHandler), Metrics: cuts.NewMetrics(nil),
 		Random: func() uint64 { return p.w.cuts.packs.Add(2) }, Replicas: p.replicas, Transactions: b, Cluster: b,
 	}
@@ -221,19 +244,43 @@ func (w *simulation) checkCuts() {
 }
 
 func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Batch) {
-	type txnKey struct {
-		producer int64
-		epoch    int16
-	}
 	var ends [offsetsPart + 1]int64
-	commits, hasOpen := map[txnKey]int{}, false
 	for k, log := range logs {
-		open := map[int64]txnKey{}
+		if ends[k] = cut.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].Start; len(log) > 0 {
+			ends[k] = min(ends[k], log[0].BaseOffset())
+		}
 		for _, b := range log {
 			if !bytes.Equal(b, w.history.parts[k].batches[ends[k]]) {
 				failInvariant("committed records in cuts", "cut %v has another batch than %s at offset %d", cut.Name, parts[k], ends[k])
 			}
 			ends[k] = b.NextOffset()
+		}
+	}
+	if !cut.Name.Whole {
+		w.countCoverage(looseCut)
+		return
+	}
+	if w.countCoverage(wholeCut); w.checkOneMoment(cut.Name, ends) {
+		w.countCoverage(openInCut)
+	}
+	if w.cuts.newest == nil {
+		w.cuts.firstWhole = time.UnixMilli(cut.Name.Ms)
+	}
+	w.cuts.newest = cut
+}
+
+// checkOneMoment checks the committed records up to the given offsets. It reports whether a transaction is open there.
+func (w *simulation) checkOneMoment(name catalog.Name, ends [offsetsPart + 1]int64) (hasOpen bool) {
+	type txnKey struct {
+		producer int64
+		epoch    int16
+	}
+	commits := map[txnKey]int{}
+	for k, end := range ends {
+		open := map[int64]txnKey{}
+		for at := int64(0); at < end; {
+			b := w.history.parts[k].batches[at]
+			at = b.NextOffset()
 			if key, ok := open[b.ProducerID()]; ok && b.IsControl() {
 				if delete(open, b.ProducerID()); isCommitMarker(b) {
 					commits[key]++
@@ -244,24 +291,17 @@ func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Ba
 		}
 		hasOpen = hasOpen || len(open) > 0
 	}
-	if !cut.Name.Whole {
-		w.countCoverage(looseCut)
-		return
-	}
-	if w.countCoverage(wholeCut); hasOpen {
-		w.countCoverage(openInCut)
-	}
-	w.cuts.newest = cut
 	for key, n := range commits {
-		if n != len(logs) {
-			failInvariant("whole transactions in cuts", "cut %v has the transaction %v in %d of %d partitions", cut.Name, key, n, len(logs))
+		if n != len(ends) {
+			failInvariant("whole transactions in cuts", "cut %v has the transaction %v in %d of %d partitions", name, key, n, len(ends))
 		}
 	}
 	for k, needed := range w.cuts.dataEnds[ends[offsetsPart]] {
 		if ends[k] < needed {
-			failInvariant("no group ahead in cuts", "cut %v ends %s at %d, but its groups may have read up to %d", cut.Name, parts[k], ends[k], needed)
+			failInvariant("no group ahead in cuts", "cut %v ends %s at %d, but its groups may have read up to %d", name, parts[k], ends[k], needed)
 		}
 	}
+	return hasOpen
 }
 
 func isCommitMarker(b batch.Batch) bool {
@@ -275,7 +315,7 @@ func isCommitMarker(b batch.Batch) bool {
 // checkBackupCatchesUp checks that a healthy cluster whose clients have stopped gets a whole cut with all records.
 func (w *simulation) checkBackupCatchesUp() {
 	isBehind := func(k partitionIndex) bool {
-		return w.cuts.newest == nil || w.cuts.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != w.history.parts[k].end
+		return w.cuts.newest == nil || w.cuts.newest.Name.Generation < w.cuts.generation || w.cuts.newest.Partitions[catalog.ID{Topic: w.history.topicIDs[k]}].End() != w.history.parts[k].end
 	}
 	for until := w.now() + time.Minute; slices.ContainsFunc([]partitionIndex{0, 1, offsetsPart}, isBehind); w.runFor(time.Second) {
 		if w.now() > until {
@@ -292,6 +332,12 @@ var backupFaults = []injectedBug{
 	{"a hold does not wait for markers under way", []sourceEdit{{"coordinator/txn/marker/hold.go", "case len(s.jobs) > 0:", "case !FAULT && len(s.jobs) > 0:"}}},
 	{"groups are noted with the records", []sourceEdit{{backupDir + "agent.go", "return stepGroups", "if FAULT { return stepRecords }; CODE"}}},
 	{"a hold that has run out counts", []sourceEdit{{backupDir + "agent.go", "a.cfg.Transactions.HoldState() != marker.Quiet", "!FAULT && CODE"}}},
+	{"a round does not wait for a new coordinator", []sourceEdit{{backupDir + "agent.go", "AwaitShard(ctx, n.ID.Index); err != nil", "CODE && !FAULT"}}},
+	{"the note of an earlier leader counts", []sourceEdit{{backupDir + "catalog/catalog.go", "n.LeaderEpoch != e.LeaderEpoch", "!FAULT && CODE"}}},
+	{"a cut is whole although an upload has failed", []sourceEdit{
+		{backupDir + "catalog/catalog.go", "t.note = nil; t.end() < t.HighWatermark", "CODE && !FAULT"},
+		{backupDir + "catalog/catalog.go", "p.End() != p.HighWatermark", "CODE && !FAULT"},
+	}},
 	{"a cut may lack the note of a partition", []sourceEdit{{backupDir + "catalog/catalog.go", "switch n := notes[e.ID]; {", "CODE\ncase FAULT:"}}},
 	{"a new leader's old high watermark counts", []sourceEdit{{replicaDir + "backup.go", "hw < start", "!FAULT && CODE"}}},
 	{"a cut builds on one whose upload has failed", []sourceEdit{

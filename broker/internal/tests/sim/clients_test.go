@@ -23,6 +23,7 @@ import (
 // workload is the state of the simulated clients that the invariant checks also need.
 type workload struct {
 	stopping     bool // If true, clients finish their work and start no new work.
+	paused       bool // If true, only the consumers work.
 	busy         int  // The number of clients that have work.
 	consumers    []*consumer
 	transactions map[string]*transaction // By the value of their records.
@@ -41,10 +42,11 @@ const (
 func (w *simulation) startClients() {
 	w.load.transactions = map[string]*transaction{}
 	for k := range partitionIndex(dataParts) {
-		w.repeatClientWork((&idempotentProducer{w: w, part: k}).send)
+		// The id is far above those that the controller allocates, and is new after a restore.
+		w.repeatClientWork((&idempotentProducer{w: w, part: k, id: 1<<40 + w.nodes[0].snapshot.End}).send)
 		w.repeatClientWork(func(done func()) { w.produceWithAcksOne(k, done) })
 		for _, isolation := range []replica.IsolationLevel{replica.Uncommitted, replica.Committed} {
-			c := &consumer{w: w, part: k, isolation: isolation}
+			c := &consumer{w: w, part: k, isolation: isolation, position: w.bucket.deleted[k]}
 			w.load.consumers = append(w.load.consumers, c)
 			c.poll()
 		}
@@ -65,6 +67,10 @@ func (w *simulation) startClients() {
 func (w *simulation) repeatClientWork(work func(done func())) {
 	w.clients.after(w.randomDuration(time.Second), func() {
 		if w.load.stopping {
+			return
+		}
+		if w.load.paused {
+			w.repeatClientWork(work)
 			return
 		}
 		w.load.busy++
@@ -179,12 +185,12 @@ func outcomeOf(err error) requestOutcome {
 type idempotentProducer struct {
 	w        *simulation
 	part     partitionIndex
+	id       int64
 	sequence int32
 }
 
 func (c *idempotentProducer) send(done func()) {
-	const id = 1 << 40 // Far above the ids that the controller allocates.
-	b := newBatch(batch.HeaderFields{ProducerID: id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
+	b := newBatch(batch.HeaderFields{ProducerID: c.id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
 	c.sequence += b.RecordCount()
 	c.w.sendToLeader(c.part, func(at *process, reply func(requestOutcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o requestOutcome) {

@@ -52,6 +52,11 @@ func TestPlantedBackupFaults(t *testing.T) {
 	findFaults(t, backupFaults, "TestBackupSeeds", "-sim.backups=")
 }
 
+// TestPlantedRestoreFaults is TestPlantedFaults for the rules of the restore. Its limit counts disasters, and not seeds.
+func TestPlantedRestoreFaults(t *testing.T) {
+	findFaults(t, restoreFaults, "TestDisasters", "-sim.disasters=")
+}
+
 func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
 	sources := planted.NewFaultInjector(t, "../../../..")
 	for _, f := range all {

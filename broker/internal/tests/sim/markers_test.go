@@ -38,6 +38,9 @@ func (p *process) stepMarkerSender(ev any) {
 	eff := p.shards.markers.Step(time.Now(), ev)
 	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkerSender(marker.TimerEvent{}) })
 	for _, q := range eff.Requests {
+		if p.w.now() < p.strandedUntil && q.Broker%2 == 1 {
+			q.Broker = -1
+		}
 		callNode(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
 			at.writeMarkers(q.Body, reply)
 		}, func(resp *kmsg.WriteTxnMarkersResponse) {

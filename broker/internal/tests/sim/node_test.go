@@ -101,6 +101,7 @@ type node struct {
 	firewallUntil time.Duration // Until then, the broker's port refuses connections.
 
 	bucketFaults bucketFaults
+	snapshot     metadataSnapshot
 
 	// The operator uses these fields.
 	disks     byte             // How often the disk was replaced.
@@ -156,6 +157,8 @@ type process struct {
 	assigning bool // The broker is sending AssignReplicasToDirs requests.
 
 	throttleAlarms [partCount]*event // The next fetches of slowed followers.
+
+	strandedUntil time.Duration // Until then, the markers for brokers with an odd id are lost.
 
 	backupNode *backupNode                      // Nil without a backup, and until the logs are loaded.
 	shownImage atomic.Pointer[controller.Image] // The field image, for the goroutines of the backup.

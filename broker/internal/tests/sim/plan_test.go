@@ -107,7 +107,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 			history: commitHistory{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
 		if p.Backup {
-			w.cuts = newBackupWorld()
+			w.cuts = newBackupWorld(w.bucket.Mem)
 		}
 		defer func() {
 			r := recover()
@@ -138,10 +138,11 @@ func (w *simulation) runOperations(operations []operation) {
 	w.createTopics()
 	w.runUntilHealthy()
 	w.startClients()
+	end := faultsMs
 	if w.cuts != nil {
 		w.startBackupChecks()
+		operations, end = w.playDisasters(operations)
 	}
-	end := faultsMs
 	for _, op := range operations {
 		w.schedule(nil, millis(op.AtMs), func() { w.runOperation(op) })
 		end = max(end, op.AtMs+op.ForMs)

@@ -16,7 +16,7 @@ import (
 )
 
 // quorumNode is a simplified replacement for quorum.Node. It uses the real KRaft state machine and
-// the real log, but has no snapshots.
+// the real log, but has no snapshots besides that of a restore.
 type quorumNode struct {
 	state     *kraft.StateMachine
 	log       *logstore.Log
@@ -45,14 +45,14 @@ func (p *process) startQuorum() {
 		ElectionTimeout: 300 * time.Millisecond, FetchTimeout: 1200 * time.Millisecond,
 		ElectionBackoff: 300 * time.Millisecond, RetryBackoff: 50 * time.Millisecond, ElectionStagger: 30 * time.Millisecond,
 	}
-	stored := kraft.LogSummary{End: log.EndPosition().Offset, Flushed: min(log.FlushedOffset(), log.EndPosition().Offset)}
-	for at := range stored.End {
-		if epoch := log.EpochForOffset(at); at == 0 || epoch != log.EpochForOffset(at-1) {
+	stored := p.snapshot.openLog(log)
+	for at := stored.Start; at < stored.End; at++ {
+		if epoch := log.EpochForOffset(at); at == stored.Start || epoch != log.EpochForOffset(at-1) {
 			stored.Epochs = append(stored.Epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		}
 	}
 	var summaries []kraft.BatchSummary
-	for b, err := range log.Batches(0, stored.End) {
+	for b, err := range log.Batches(stored.Start, stored.End) {
 		must(err)
 		summary, err := kraft.SummarizeBatches([]batch.Batch{b})
 		must(err)
@@ -63,7 +63,7 @@ func (p *process) startQuorum() {
 		p.election.CatchingUp, cfg.OthersHaveLog = true, true
 	}
 	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.PersistedState{Election: p.election, Log: stored})
-	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.RequestID]func(quorumResponse){}, images: controller.NewImageBuilder(clusterID, nil)}
+	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.RequestID]func(quorumResponse){}, images: p.snapshot.newImageBuilder(), read: stored.Start}
 	p.applyQuorumEffects(eff, nil)
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // coordinators holds the controller, the group coordinator and the transaction coordinator of a process.
@@ -28,7 +30,8 @@ func (p *process) startCoordinators() {
 	s := &p.shards
 	s.controller = p.newRuntime(func() coordinator.Shard {
 		return controller.NewFromSnapshot(controller.Config{
-			NodeID: p.id, ClusterID: clusterID, Schema: controller.KafkaConfigSchema{}, MinInsyncReplicas: minISR,
+			NodeID: p.id, ClusterID: clusterID, MinInsyncReplicas: minISR,
+			Schema:         controller.KafkaConfigSchema{Static: map[string]string{"moldau.remote.url": storeURL}},
 			SessionTimeout: kafkaSessionTimeout, ShortSessionTimeout: sessionTimeout, EarlyFencing: true,
 			BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
 			Predecessor: func() controller.Predecessor { return controller.Predecessor(p.quorum.state.LastLeader()) },
@@ -94,7 +97,12 @@ func submitToShard[R any](p *process, rt *coordinator.Runtime, in any, done func
 
 // becomeShardLeader makes rt the leader of partition 0, and waits while it loads the shard from log.
 func (p *process) becomeShardLeader(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
-	rt.BecomeLeader(0, epoch, &deterministicLog{log, p, p.w.nextSerial()})
+	l := &deterministicLog{Log: log, p: p, order: p.w.nextSerial()}
+	if p.w.cuts != nil && rt == p.shards.txns { // A round of the backup may come while a coordinator loads.
+		l.readable = make(chan struct{})
+		p.after(p.w.randomDuration(700*time.Millisecond), func() { close(l.readable) })
+	}
+	rt.BecomeLeader(0, epoch, l)
 	synctest.Wait()
 }
 
@@ -124,8 +132,20 @@ func (p *process) onLeadershipChange(l replica.LeadershipChange) {
 type deterministicLog struct {
 	coordinator.Log
 
-	p     *process
-	order int
+	p        *process
+	order    int
+	readable chan struct{} // If not nil, a replay waits until it is closed.
+}
+
+func (l *deterministicLog) Replay(ctx context.Context, visit func(batch.Batch) error) error {
+	if l.readable != nil {
+		select {
+		case <-l.readable:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return l.Log.Replay(ctx, visit)
 }
 
 func (l *deterministicLog) OnCommit(f func()) {

@@ -81,10 +81,15 @@ func (p *process) newTiering() *replica.Tiering {
 		}
 		return objectstore.Fault{Err: errStore, Applied: w.rand.IntN(2) == 0}
 	})
-	t := replica.NewTiering(replica.TieringOptions{
+	o := replica.TieringOptions{
 		Store: store, Seed: w.rand.Uint64(),
 		StartLoad: func(load func(context.Context)) { p.after(p.storeDelay(), func() { load(p.ctx) }) },
-	})
+	}
+	if w.cuts != nil {
+		o.Generation = func() int32 { return p.image.Restored().Generation }
+		o.MinDeleteDelay = func() time.Duration { return backupRetention }
+	}
+	t := replica.NewTiering(o)
 	t.SetLimits(replica.TieringLimits{
 		CacheBytes: 1 << 20, Loads: 10, CopyRate: throttle.Unlimited, FetchRate: throttle.Unlimited, SkipUploaded: w.seed%2 == 0,
 	})

@@ -162,13 +162,17 @@ func (p *process) commitTxnOffset(t *transaction, guard producer.VerificationGua
 	})
 }
 
-// checkConsumedTxnBatch counts a transactional batch that a read_committed consumer has received. The run
-// fails if the producer has not asked to commit that transaction.
-func (w *simulation) checkConsumedTxnBatch(b batch.Batch) {
+func (w *simulation) transactionOf(b batch.Batch) *transaction {
 	it := b.Records(1 << 20)
 	defer it.Close()
 	it.Next()
-	t := w.load.transactions[string(it.Record().Value)]
+	return w.load.transactions[string(it.Record().Value)]
+}
+
+// checkConsumedTxnBatch counts a transactional batch that a read_committed consumer has received. The run
+// fails if the producer has not asked to commit that transaction.
+func (w *simulation) checkConsumedTxnBatch(b batch.Batch) {
+	t := w.transactionOf(b)
 	if !t.commitSent {
 		failInvariant("atomic transactions", "a consumer reads %s, which its producer has not committed", t)
 	}

@@ -270,6 +270,9 @@ func (w *simulation) hasIntactMajority(voters []metadata.VoterNode, lost *node) 
 // mayLoseDisk reports whether the metadata survives the loss of a node's disk, whichever change of voters
 // gets committed.
 func (w *simulation) mayLoseDisk(n *node) bool {
+	if n.snapshot.End > 0 {
+		return false // A simulated node cannot fetch a snapshot.
+	}
 	sets := []kraft.VoterSet{w.voters.committed}
 	if !w.hasDynamicVoters() {
 		sets[0].Voters = staticVoters()

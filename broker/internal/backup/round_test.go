@@ -1,0 +1,86 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// The rules in this file matter only if several faults meet within the milliseconds of a round. Package sim has the others.
+
+// fakeBroker is the only broker of a cluster without partitions.
+type fakeBroker struct {
+	Cluster
+	Transactions
+
+	image        *controller.Image
+	noController bool
+	answer       reply
+}
+
+func newFakeBroker(t *testing.T) (*fakeBroker, Config) {
+	images := controller.NewImageBuilder("cluster", nil)
+	if err := images.Replay(coordinator.RecordMetadata{}, coordinator.Record{Value: metadata.EncodeRecord(&metadata.RegisterBrokerRecord{BrokerID: 1}, 0)}); err != nil {
+		t.Fatal(err)
+	}
+	b := new(fakeBroker)
+	b.image, _ = images.Image(10, -1, 0)
+	return b, Config{NodeID: 1, Cluster: b, Transactions: b, Random: func() uint64 { return 1 }}
+}
+
+func (b *fakeBroker) Image() *controller.Image  { return b.image }
+func (b *fakeBroker) HasController() bool       { return !b.noController }
+func (*fakeBroker) HoldMarkers(time.Time)       {}
+func (*fakeBroker) HoldState() marker.HoldState { return marker.Quiet }
+
+func (b *fakeBroker) Call(context.Context, int32, []byte) ([]byte, error) {
+	return encode(b.answer), nil
+}
+
+func expectTrouble(t *testing.T, got, want string) {
+	t.Helper()
+	if !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("the trouble is %q, want %q", got, want)
+	}
+}
+
+func TestRoundNeedsMetadataAsNewAsThatOfEachBroker(t *testing.T) {
+	for offset, want := range map[int64]string{10: "", 11: "lacks the newest metadata"} {
+		synctest.Test(t, func(t *testing.T) {
+			b, cfg := newFakeBroker(t)
+			b.answer.MetadataOffset = offset
+			expectTrouble(t, NewLeader(cfg).observe(t.Context()).trouble, want)
+		})
+	}
+}
+
+func TestLastStepOfARound(t *testing.T) {
+	for name, c := range map[string]struct {
+		round        uint64
+		noController bool
+		want         string
+	}{
+		"it succeeds":                           {1, false, ""},
+		"it belongs to a rival's round":         {3, false, "another broker has begun a round"},
+		"the broker may have missed a failover": {1, true, "no active controller"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, cfg := newFakeBroker(t)
+			a := NewAgent(cfg)
+			b.noController, a.round.id, a.round.quiet = c.noController, 1, true
+			var r reply
+			if err := json.Unmarshal(a.ServeStep(t.Context(), encode(request{Step: stepFinish, Round: c.round})), &r); err != nil {
+				t.Fatal(err)
+			}
+			expectTrouble(t, r.Trouble, c.want)
+		})
+	}
+}
