@@ -47,12 +47,21 @@ func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState)
 	for _, p := range partitions {
 		want := readLogBytes(t, c.ReplicaDir(p, p.Replicas[0]))
 		for _, id := range p.Replicas[1:] {
-			if got := readLogBytes(t, c.ReplicaDir(p, id)); !bytes.Equal(got, want) {
+			got := readLogBytes(t, c.ReplicaDir(p, id))
+			isTiered := IsTiered(c.ReplicaDir(p, id)) || IsTiered(c.ReplicaDir(p, p.Replicas[0]))
+			// Tiered replicas roll at different offsets, so one may begin later.
+			if !bytes.Equal(got, want) && !(isTiered && (bytes.HasSuffix(got, want) || bytes.HasSuffix(want, got))) {
 				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.Name(), len(want), p.Replicas[0], len(got), id)
 			}
 		}
 	}
 	return ""
+}
+
+// IsTiered reports whether the replica in dir has moved segments to a store.
+func IsTiered(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, ".moldau_tiered"))
+	return err == nil
 }
 
 // ReplicaDir returns the directory of a partition on the node with the given id.

@@ -60,6 +60,9 @@ func TestFaults(t *testing.T) {
 	r.AwaitFullISR(t)
 	r.checkNoNodeCrashed()
 	r.CheckNoFatalLogLines(t)
+	if *faultsStore {
+		r.checkStore()
+	}
 	r.CheckReplicas(t)
 	r.logSummary(drawn, counts)
 }
@@ -67,11 +70,12 @@ func TestFaults(t *testing.T) {
 // enabledFaultNames returns the names of the faults that -faults.only allows.
 func enabledFaultNames(t *testing.T) []string {
 	all := slices.Concat(slices.Sorted(maps.Keys(faultKinds)), slices.Sorted(maps.Keys(operatorTasks)))
+	all = slices.DeleteFunc(all, func(kind string) bool { return !fitsStoreFlag(kind) })
 	switch *faultsOnly {
 	case "":
 		return all
 	case "operator":
-		return all[len(faultKinds):]
+		return slices.DeleteFunc(all, func(kind string) bool { return operatorTasks[kind] == nil })
 	}
 	chosen := strings.Split(*faultsOnly, ",")
 	for _, name := range chosen {
@@ -91,7 +95,8 @@ type faultRun struct {
 	disks  []testbed.RAMDisk
 	load   *cluster.Workload
 	random *rand.Rand
-	whole  bool // The cluster had recovered from the last fault when the current one began.
+	store  string // The directory of -faults.store.
+	whole  bool   // The cluster had recovered from the last fault when the current one began.
 
 	target   cluster.PartitionState   // A partition that the first node of the current fault leads.
 	orphaned []cluster.PartitionState // The targets whose leader was killed since the last recovery.
@@ -125,6 +130,9 @@ func newFaultRun(t *testing.T) *faultRun {
 	}
 	t.Logf("seed %d; the nodes log to %s", *faultsSeed, evidence)
 	t.Cleanup(func() { r.keepFilesIfFailed(evidence) }) // It runs after the nodes have ended.
+	if *faultsStore {
+		settings = append(settings, r.createStore(evidence)...)
+	}
 	r.Cluster = cluster.NewStopped(t, addrs, controllers)
 	for i, n := range r.Nodes {
 		n.Wrapper, n.DataDir = r.hosts[i].Exec, filepath.Join(r.disks[i].Dir, "data")
@@ -140,6 +148,9 @@ func newFaultRun(t *testing.T) *faultRun {
 	r.Start(t)
 	r.AwaitFullISR(t)
 	r.load = r.NewWorkload(t, *faultsSeed, *faultsInterval)
+	if *faultsStore {
+		r.tierTopics()
+	}
 	if *faultsJoin {
 		r.Controllers[spare], r.afterRise = spareController, append(bootstrap, "--set", "controller.quorum.auto.join.enable=true")
 	}
@@ -160,6 +171,9 @@ func (r *faultRun) injectRandomFaults(kinds []string) map[string]int {
 	for end := time.Now().Add(*faultsTime); time.Now().Before(end); deck = deck[1:] {
 		if len(deck) == 0 {
 			deck = r.random.Perm(len(kinds))
+			if i := slices.Index(kinds, storeDown); i >= 0 { // Even a short run must have it.
+				deck = slices.Insert(cluster.Without(deck, i), min(1, len(deck)-1), i)
+			}
 		}
 		kind := kinds[deck[0]]
 		drawn[kind]++

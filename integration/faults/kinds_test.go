@@ -23,6 +23,8 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"full-disk": func(r *faultRun, nodes []int) { r.fillDisk(nodes[0]) },
 	"rolling":   (*faultRun).rollingRestart,
 
+	storeDown: (*faultRun).takeStoreDown,
+
 	// These faults are in fencing_test.go.
 	"kill-early":   (*faultRun).killAndExpectEarlyFencing,
 	"kill-in-turn": (*faultRun).killOneAfterTheOther,
