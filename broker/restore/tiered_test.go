@@ -117,7 +117,9 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		c.stop(nil)
 		c.nodes[0].Harness.Remote, c.nodes[0].Settings["moldau.remote.url"] = objectstore.NewMem(), "s3://empty"
 		c.start()
-		time.Sleep(2 * time.Minute)
+		for range 6 {
+			waitForCut()
+		}
 		s := c.backupState()
 		if expectText(t, s.Trouble, "would lack records of t-0: the offsets 0 to 1"); !s.IsLate() {
 			t.Errorf("the backup is not late: %v", s)
@@ -127,7 +129,8 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		before.AddOffset("t", 0, 2, -1)
 		_, err := c.admin.DeleteRecords(t.Context(), before)
 		must(t, err)
-		time.Sleep(time.Minute)
+		waitForCut()
+		waitForCut()
 		if s := c.backupState(); s.IsLate() || s.Trouble != "" {
 			t.Errorf("the records are given up, and the state is: %v", s)
 		}
@@ -150,5 +153,26 @@ func TestGarbageCollectionListsUnknownTopicsAndKeepsThem(t *testing.T) {
 		}
 		_, err := objectstore.GetAll(t.Context(), store, remote.TopicFolder(unknown)+"0/x.log")
 		must(t, err)
+	})
+}
+
+func TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		settings := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
+		old := newCluster(t, store, 3, settings...).start()
+		old.createTopic("t", 1, "remote.storage.enable=true", "local.retention.ms=1000")
+		o := restore.Options{Choice: tier(old, "k=0")}
+		old.stop(nil)
+		newCluster(t, store, 3, settings...).restore(o)
+		first := newCluster(t, store, 3, append(settings, "moldau.backup.enable=")...)
+		expectText(t, first.restore(o), "as generation 1") // The nodes before it have not run.
+		tier(first.start(), "k=first")
+		first.stop(nil)
+
+		second := newCluster(t, store, 3, settings...)
+		_, err := second.restoreNode(t.Context(), 1, o)
+		expectText(t, err, "that cluster has run since")
+		o.StartOver = true
+		expectText(t, second.restore(o), "as generation 2")
 	})
 }

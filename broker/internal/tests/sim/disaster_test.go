@@ -239,7 +239,7 @@ func (w *simulation) runRestore(n *node, o restore.Options, dice *rand.Rand) str
 		}
 		w.countCoverage(restoreRepeated)
 		patience = time.Hour
-		time.Sleep(300 * time.Millisecond)
+		w.runFor(300 * time.Millisecond)
 	}
 }
 
