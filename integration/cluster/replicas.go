@@ -3,10 +3,12 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,12 +47,18 @@ func (c *Cluster) CheckReplicas(t *testing.T) {
 func (c *Cluster) findReplicaMismatch(t *testing.T, partitions []PartitionState) string {
 	t.Helper()
 	for _, p := range partitions {
-		want := readLogBytes(t, c.ReplicaDir(p, p.Replicas[0]))
+		first := c.ReplicaDir(p, p.Replicas[0])
+		want, wantActive := readLogBytes(t, first)
 		for _, id := range p.Replicas[1:] {
-			got := readLogBytes(t, c.ReplicaDir(p, id))
-			isTiered := IsTiered(c.ReplicaDir(p, id)) || IsTiered(c.ReplicaDir(p, p.Replicas[0]))
-			// Tiered replicas roll at different offsets, so one may begin later.
-			if !bytes.Equal(got, want) && !(isTiered && (bytes.HasSuffix(got, want) || bytes.HasSuffix(want, got))) {
+			got, gotActive := readLogBytes(t, c.ReplicaDir(p, id))
+			compared := max(len(got), len(want)) // These bytes at the end must be equal.
+			switch {
+			case IsTiered(first) || IsTiered(c.ReplicaDir(p, id)): // Replicas roll at different offsets, so one may begin later.
+				compared = min(len(got), len(want))
+			case strings.HasPrefix(p.Topic, "__") && len(got) != len(want): // A repair rolls the log of one replica, and its cleaner goes on.
+				compared = max(min(gotActive, wantActive), 1)
+			}
+			if !bytes.Equal(got[max(len(got)-compared, 0):], want[max(len(want)-compared, 0):]) {
 				return fmt.Sprintf("%s has %d bytes on node %d, and %d other bytes on node %d", p.Name(), len(want), p.Replicas[0], len(got), id)
 			}
 		}
@@ -69,20 +77,19 @@ func (c *Cluster) ReplicaDir(p PartitionState, id int32) string {
 	return filepath.Join(c.Nodes[id-1].DataDir, string(p.Name()))
 }
 
-// readLogBytes returns the concatenated segment files of the partition in dir.
-func readLogBytes(t *testing.T, dir string) []byte {
+// readLogBytes returns the concatenated segment files of the partition in dir, and the size of the last one.
+func readLogBytes(t *testing.T, dir string) (all []byte, activeBytes int) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []byte
 	for _, file := range files { // Glob sorts the names, which are offsets.
 		text, err := os.ReadFile(file)
-		if err != nil {
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // Local retention may have removed it.
 			t.Fatal(err)
 		}
-		all = append(all, text...)
+		all, activeBytes = append(all, text...), len(text)
 	}
-	return all
+	return all, activeBytes
 }
