@@ -11,6 +11,7 @@ import (
 
 	"github.com/jcmturner/gokrb5/v8/client"
 	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
@@ -64,10 +65,20 @@ func (l *Login) exchange(granting *ticket, realm string, name ...string) (*ticke
 	cl, service := l.newClient(granting.client, keytab.New()), Principal{name, realm}
 	defer cl.Destroy()
 	_, reply, err := cl.TGSREQGenerateAndExchange(service.forLibrary(), realm, granting.Ticket, granting.key, false)
+	// ApacheDS decodes the request, and checks the checksum over its own encoding of it. That encoding has lost the key
+	// types of RFC 8009, which it does not know. The library returns the KDC's error code only as text.
+	if older := slices.DeleteFunc(slices.Clone(l.config.keyTypes), usesSHA2); err != nil && len(older) > 0 && strings.Contains(err.Error(), "KRB_AP_ERR_MODIFIED") {
+		cl.Config.LibDefaults.DefaultTGSEnctypeIDs = older
+		_, reply, err = cl.TGSREQGenerateAndExchange(service.forLibrary(), realm, granting.Ticket, granting.key, false)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", service, err)
 	}
 	return newTicket(granting.client, reply.KDCRepFields), nil
+}
+
+func usesSHA2(keyType int32) bool {
+	return keyType == etypeID.AES256_CTS_HMAC_SHA384_192 || keyType == etypeID.AES128_CTS_HMAC_SHA256_128
 }
 
 func (l *Login) grantingTicket() (*ticket, error) {
@@ -93,6 +104,7 @@ func (l *Login) grantingTicket() (*ticket, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.PAData = nil // The library would send an empty list, which RFC 4120 forbids and ApacheDS refuses.
 	req.ReqBody.EType = slices.DeleteFunc(slices.Clone(l.config.keyTypes), func(id int32) bool { return !slices.Contains(held, id) })
 	reply, err := cl.ASExchange(l.principal.Realm, req, 0)
 	if err != nil {
