@@ -485,3 +485,24 @@ func TestKnownHoleIsNeverServed(t *testing.T) {
 		})
 	}
 }
+
+// TestReadLooksAtSealedSegment changes the length of a batch that is still among the newest, in a segment that is no
+// longer the active one. As in Kafka, the read must notice it.
+func TestReadLooksAtSealedSegment(t *testing.T) {
+	disk := vfs.NewMemFS()
+	_, l := openLog(t, disk, Config{SegmentBytes: 200, IndexIntervalBytes: 4096, RetentionAge: -1})
+	for range 6 {
+		if _, err := l.Append(t0, plainBatch(1, t0, "v"), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(file vfs.File) error {
+		_, err := file.WriteAt(make([]byte, 4), 8)
+		return err
+	})
+	span, err := l.Read(0, 1<<20, l.EndPosition(), true)
+	defer span.Release()
+	if _, refused := errors.AsType[*DamagedError](err); !refused {
+		t.Errorf("the read returns %d bytes and the error %v", span.Len(), err)
+	}
+}

@@ -131,7 +131,7 @@ func (l *Log) findEndOfLastWholeBatch(seg *segment.Segment, first segment.BatchP
 	l.mu.Lock()
 	end, ok := l.mu.recent.findEndOfLastWholeBatch(seg.BaseOffset(), limit)
 	l.mu.Unlock()
-	if ok {
+	if ok && len(seg.Holes()) == 0 {
 		return end, nil
 	}
 	return seg.FindEndOfLastWholeBatch(first.Position+first.SizeBytes, limit)
@@ -140,22 +140,17 @@ func (l *Log) findEndOfLastWholeBatch(seg *segment.Segment, first segment.BatchP
 // locateBatchForRead finds the first batch whose last offset is at least the given offset. It also
 // returns the batch's segment and the byte position in that segment where reading must stop.
 func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
-	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
 	r, ok := l.mu.recent.findByOffset(offset)
 	l.mu.Unlock()
-	if ok {
-		for ; i < len(st.segments); i++ {
-			// The cache knows nothing of holes, and a read does not check the bytes that this process has written.
-			if st.segments[i].BaseOffset() == r.Segment && len(st.segments[i].Holes()) == 0 {
-				p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
-				limit := st.maxReadPositionInSegment(i, upTo)
-				return st.segments[i], p, limit, p.Position < limit, nil
-			}
-		}
-		i = st.segmentIndexOf(offset) // The segment of the cached batch has holes, or was created after the snapshot st.
+	// Only a reader at the end of the log is spared the look at the file. The cache knows nothing of holes, and
+	// nothing of a file that was changed after the append.
+	if last := len(st.segments) - 1; ok && st.segments[last].BaseOffset() == r.Segment && len(st.segments[last].Holes()) == 0 {
+		p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
+		limit := st.maxReadPositionInSegment(last, upTo)
+		return st.segments[last], p, limit, p.Position < limit, nil
 	}
-	for ; i < len(st.segments); i++ {
+	for i := st.segmentIndexOf(offset); i < len(st.segments); i++ {
 		seg, limit := st.segments[i], st.maxReadPositionInSegment(i, upTo)
 		if limit == 0 && seg.BaseOffset() > upTo.Segment {
 			break
