@@ -65,3 +65,13 @@ func RepairMetadata(cfg Config, apply bool, out io.Writer) error {
 	}
 	return datadir.New(o).Repair(apply, out)
 }
+
+// StoredVoters returns the newest voters in the metadata log of a stopped node, with their controller listeners. It
+// returns none if there is no log, or if only controller.quorum.voters names them. It changes no file.
+func StoredVoters(cfg Config) ([]metadata.VoterNode, error) {
+	o, err := cfg.dirOptions()
+	if err != nil {
+		return nil, err
+	}
+	return datadir.StoredVoters(o)
+}

@@ -220,6 +220,34 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	s.await("a running broker to notice another cluster", func() bool { return b.HasCrashed() && strings.Contains(b.LogOutput(), "there are two clusters") })
 }
 
+// TestDataWithoutHiddenFiles starts all brokers on what `cp -r DIR/*` copies, with and without a ZooKeeper that knows them.
+func TestDataWithoutHiddenFiles(t *testing.T) {
+	s := startServer(t)
+	all := []*integration.MoldauBroker{s.newBroker(), s.newBroker(), s.newBroker()}
+	s.launch(all...)
+	id := s.awaitCluster(all...)
+	s.writeRecord(integration.NewAdminClient(t, all[0].Address), all[0])
+	for _, emptied := range []bool{false, true} {
+		s.killAll(all...)
+		if emptied {
+			s.kill()
+			s.start()
+		}
+		for _, b := range all {
+			s.must(os.Remove(filepath.Join(b.DataDir, ".moldau_zookeeper")))
+			hidden, _ := filepath.Glob(filepath.Join(b.DataDir, ".*"))
+			for _, f := range hidden {
+				s.must(os.RemoveAll(f))
+			}
+		}
+		s.launch(all...)
+		if now := s.awaitCluster(all...); now != id {
+			t.Fatalf("the cluster is %s, not %s", now, id)
+		}
+		s.wantRecord(all[0])
+	}
+}
+
 func (s *server) connect() *zk.Conn {
 	conn, _, err := zk.Connect([]string{s.addr}, time.Minute, zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, 0)))
 	s.must(err)

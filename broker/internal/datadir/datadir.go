@@ -14,10 +14,13 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
 	"github.com/moldau-broker/moldau/broker/internal/control/quorum"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // MetadataDir is the directory of the metadata log within a data directory.
@@ -68,6 +71,15 @@ func (d *Dir) Check() (err error) {
 	}
 	d.Findings, err = content.check()
 	return err
+}
+
+// StoredVoters returns the newest readable voter set of the metadata log, or none with static voters.
+func StoredVoters(o Options) ([]metadata.VoterNode, error) {
+	log, err := quorum.ScanLog(o.FS, filepath.Join(o.Settings.Dir, MetadataDir), false, func(batch.Batch, bool) {})
+	if err != nil || log.Voters == nil {
+		return nil, err
+	}
+	return log.Voters.Voters, nil
 }
 
 func (d *directory) check() (Findings, error) {

@@ -110,7 +110,9 @@ func newMeeting(cfg *broker.Config, s map[string]string, get config.SettingValue
 	m := &Meeting{log: cfg.Logger, dir: dirs[0], peers: peers}
 	m.servers, m.chroot = parseConnect(s["zookeeper.connect"])
 	meta, metaErr := readMeta(dirs)
-	m.state, err = loadState(m.dir)
+	if m.state, err = loadState(m.dir); err == nil && m.state.Token == "" && meta != nil {
+		m.state = restoreState(*cfg, meta)
+	}
 	switch {
 	case cmp.Or(metaErr, err) != nil:
 		return nil, cmp.Or(metaErr, err)
@@ -296,7 +298,7 @@ func (m *Meeting) presence() presence {
 // look shows this broker to the others, and returns what it sees, with the version of the roster.
 func (m *Meeting) look(ctx context.Context) (s situation, version int32, err error) {
 	if m.state.Token == "" {
-		m.state.Token = rand.Text()
+		m.state.Token = newToken()
 		if err := m.state.save(m.dir); err != nil {
 			return s, 0, refusal(err.Error())
 		}
@@ -320,6 +322,8 @@ func (m *Meeting) look(ctx context.Context) (s situation, version int32, err err
 	}
 	return s, version, err
 }
+
+func newToken() string { return rand.Text() }
 
 func newClusterID() string {
 	var id [16]byte

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -61,6 +62,27 @@ func loadState(dir string) (state, error) {
 		return st, fmt.Errorf("%s cannot be read: %w; restore it, or empty the data directory so that the broker copies its replicas again", path, err)
 	}
 	return st, nil
+}
+
+// restoreState replaces a lost stateFile, which `cp -r DIR/*` leaves out, by what the metadata log says. The result has no
+// token if the directory was not formatted for a meeting. meta is its meta.properties.
+func restoreState(cfg broker.Config, meta map[string]string) state {
+	voters, _ := broker.StoredVoters(cfg) // The start reports a log that cannot be read.
+	r := roster{meta["cluster.id"], map[int32]member{}}
+	for _, v := range voters {
+		for _, e := range v.Endpoints {
+			if e.Name == quorumListener {
+				name := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
+				r.Brokers[v.ID] = member{Name: name, Address: name}
+			}
+		}
+	}
+	id, err := strconv.ParseInt(meta["node.id"], 10, 32)
+	if err != nil || len(r.Brokers) == 0 {
+		return state{ID: noID}
+	}
+	cfg.Logger.Warn("the list of brokers was missing, and was restored from the metadata log", slog.String("file", stateFile), slog.Any("brokers", r.ids()))
+	return state{Token: newToken(), ID: int32(id), Name: r.Brokers[int32(id)].Name, Roster: r}
 }
 
 // dataDirs returns the data directories, that of the metadata log first.
