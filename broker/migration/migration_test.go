@@ -36,7 +36,7 @@ func mustSucceed(t *testing.T, errs ...error) {
 }
 
 // writeStores writes a keystore whose certificate has the given signature, and the truststore of its issuer. The
-// result puts their paths in place of KEYSTORE and TRUSTSTORE.
+// result puts their paths in place of KEYSTORE and TRUSTSTORE. ODDSTORE is that truststore with one more, unreadable certificate.
 func writeStores(t *testing.T, signature x509.SignatureAlgorithm) *strings.Replacer {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	mustSucceed(t, err)
@@ -49,7 +49,9 @@ func writeStores(t *testing.T, signature x509.SignatureAlgorithm) *strings.Repla
 	keystore, truststore := filepath.Join(t.TempDir(), "node.pem"), filepath.Join(t.TempDir(), "ca.pem")
 	mustSucceed(t, rootErr, leafErr, keyErr, os.WriteFile(keystore, append(encode("PRIVATE KEY", private), encode("CERTIFICATE", leaf)...), 0o600),
 		os.WriteFile(truststore, encode("CERTIFICATE", root), 0o600))
-	return strings.NewReplacer("KEYSTORE", filepath.ToSlash(keystore), "TRUSTSTORE", filepath.ToSlash(truststore))
+	odd := truststore + ".odd"
+	mustSucceed(t, os.WriteFile(odd, append(encode("CERTIFICATE", root), encode("CERTIFICATE", []byte{0x30, 0})...), 0o600))
+	return strings.NewReplacer("KEYSTORE", filepath.ToSlash(keystore), "TRUSTSTORE", filepath.ToSlash(truststore), "ODDSTORE", filepath.ToSlash(odd))
 }
 
 func parse(t *testing.T, text string) map[string]string {
@@ -120,6 +122,10 @@ func TestSettings(t *testing.T) {
 			want:     []string{"^differs certificate.*offer TLS_RSA_WITH_AES_128_GCM_SHA256, TLSv1.1;"},
 		},
 
+		"a trusted certificate that Go cannot read": {
+			settings: "ssl.keystore.location=KEYSTORE\nssl.truststore.location=ODDSTORE\n" + protocols + "IN:SSL,OUT:PLAINTEXT", want: []string{"^differs certificate.*skips"},
+		},
+
 		"back, nothing":                   {to: "kafka"},
 		"back, small segments":            {to: "kafka", settings: "log.segment.bytes=1048575", want: []string{"^stops setting.*log.segment.bytes"}},
 		"back, the smallest segments":     {to: "kafka", settings: "log.segment.bytes=1048576"},
@@ -130,6 +136,9 @@ func TestSettings(t *testing.T) {
 		"back, Moldau's own settings": {
 			to: "kafka", settings: protocols + "IN:PLAINTEXT,OUT:SASL_PLAINTEXT\nmoldau.users=a:b\nmoldau.admin.listener=localhost:1",
 			want: []string{"^stops login.*moldau.users", "^stops login.*listener OUT has no sasl.enabled.mechanisms", "^differs setting.*moldau.admin.listener"},
+		},
+		"back, a folder as a store": {
+			to: "kafka", settings: "ssl.keystore.location=testdata\n" + protocols + "IN:SSL,OUT:SSL", want: []string{"^stops certificate testdata.*a folder"},
 		},
 		"back, PEM without its type": {
 			to: "kafka", settings: stores + protocols + "IN:SSL,OUT:SSL\nssl.truststore.type=PEM", want: []string{"^stops certificate.*ssl.keystore.type=PEM"},
@@ -148,6 +157,34 @@ func TestSettings(t *testing.T) {
 	}
 }
 
+// TestEveryPluginIsAFinding names a foreign class in each setting that takes one. It must stop the move, unless the
+// plugin can neither guard access nor hold records.
+func TestEveryPluginIsAFinding(t *testing.T) {
+	harmless := []string{
+		"client.quota.callback.class", "group.consumer.assignors", "group.share.assignors", "group.streams.assignors",
+		"group.streams.topology.description.plugin.class", "kafka.metrics.reporters", "metric.reporters", "replica.selector.class", "security.providers",
+		"group.share.dlq.manager.class.name", "group.share.persister.class.name", // Kafka accepts only its own classes.
+		"remote.log.metadata.manager.class.name", "remote.log.storage.manager.class.name", // Tiered storage is off.
+	}
+	names := slices.Clone(harmless)
+	for _, d := range config.AllSettings()["broker"] {
+		if d.Type == config.ClassRef || regexp.MustCompile(`\.class(es|\.name)?$`).MatchString(d.Name) {
+			names = append(names, d.Name)
+		}
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		t.Run(name, func(t *testing.T) {
+			want := "^stops plugin"
+			if slices.Contains(harmless, name) {
+				want = "^differs plugin.*" + name
+			}
+			var r migration.Report
+			r.CheckNode(migration.Node{Settings: parse(t, kraftNode+name+"=org.example.Plugin"), SkipData: true})
+			wantFindings(t, &r, want)
+		})
+	}
+}
+
 func TestCluster(t *testing.T) {
 	topic := func(name string) migration.Resource {
 		return migration.Resource{Type: kmsg.ConfigResourceTypeTopic, Name: name}
@@ -157,6 +194,7 @@ func TestCluster(t *testing.T) {
 		to, static string
 		features   map[string]int16
 		dynamic    map[migration.Resource]map[string]string
+		byApache   bool
 		want       []string
 	}{
 		"the newest Kafka": {},
@@ -169,6 +207,11 @@ func TestCluster(t *testing.T) {
 		"tiered topics share one finding": {
 			dynamic: map[migration.Resource]map[string]string{topic("b"): tiered, topic("a"): tiered}, want: []string{"^stops tiered topic a, topic b:"},
 		},
+		"a topic that Moldau has tiered": {static: "moldau.remote.url=s3://b", dynamic: map[migration.Resource]map[string]string{topic("a"): tiered}},
+		"a bucket does not help a topic that Kafka has tiered": {
+			static: "moldau.remote.url=s3://b", dynamic: map[migration.Resource]map[string]string{topic("a"): tiered}, byApache: true, want: []string{"^stops tiered topic a:"},
+		},
+		"an old version of TLS": {static: protocols + "IN:SSL,OUT:SSL\nssl.enabled.protocols=TLSv1,TLSv1.2", want: []string{"^differs certificate broker 1.*TLSv1;"}},
 		"hidden values are no mistakes": {
 			static: protocols + "IN:SASL_SSL,OUT:SSL\nsasl.enabled.mechanisms=PLAIN\nssl.keystore.location=/elsewhere\nlistener.name.in.plain.sasl.jaas.config=" + migration.Hidden,
 		},
@@ -194,7 +237,7 @@ func TestCluster(t *testing.T) {
 			r.To, _ = migration.ParseTarget(c.to)
 			features := map[string]int16{"metadata.version": 33}
 			maps.Copy(features, c.features)
-			r.CheckCluster(migration.Cluster{Features: features, Dynamic: c.dynamic, Brokers: map[int32]map[string]string{1: parse(t, kraftNode+c.static)}})
+			r.CheckCluster(migration.Cluster{Features: features, Dynamic: c.dynamic, TieredByApache: c.byApache, Brokers: map[int32]map[string]string{1: parse(t, kraftNode+c.static)}})
 			wantFindings(t, &r, c.want...)
 		})
 	}

@@ -54,8 +54,10 @@ func (r *Report) addSettingFindings(where string, found []config.Finding, accept
 }
 
 func kindOfSetting(name string) Kind {
-	if strings.HasSuffix(name, ".class") || strings.HasSuffix(name, ".class.name") || strings.HasSuffix(name, ".reporters") {
-		return KindPlugin
+	for _, suffix := range []string{".class", ".class.name", ".reporters", ".assignors", "security.providers"} {
+		if strings.HasSuffix(name, suffix) {
+			return KindPlugin
+		}
 	}
 	return KindSetting
 }

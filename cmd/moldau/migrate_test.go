@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
@@ -45,6 +48,8 @@ func TestMigrateCheckOfANode(t *testing.T) {
 	wantCommand(t, "migrate check", 2)
 	wantCommand(t, "migrate check --to kafka-2.8 "+file, 2, "kafka-3.3")
 	wantCommand(t, "migrate check "+file+".typo", 1)
+	t.Setenv("KAFKA_JMX_PORT", "9999")
+	wantCommand(t, "migrate check --from-environment "+file, 0, `DIFFERS \[environment\] .*\n.*KAFKA_JMX_PORT`)
 	t.Setenv("MOLDAU_USER", "typo")
 	wantCommand(t, "migrate check "+file, 5, `STOPS \[environment\]`, "metric.reporters")
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
@@ -56,4 +61,20 @@ func TestMigrateCheckOfACluster(t *testing.T) {
 	c := brokertest.Start(t, brokertest.Topic("small", 1, "segment.bytes=100000"), brokertest.Config("metric.reporters=a.B"))
 	wantCommand(t, "migrate check -b "+c.Addr(), 0, `DIFFERS \[plugin\] broker 1`, `DIFFERS \[single-replica\] .*topic small`)
 	wantCommand(t, "migrate check --to kafka -b "+c.Addr(), 5, `STOPS \[setting\] topic small\n.*segment.bytes`)
+}
+
+func TestMigrateCheckNamesHiddenTopics(t *testing.T) {
+	c := brokertest.Start(t, brokertest.Topic("hidden", 1),
+		brokertest.Config("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"), brokertest.Config("allow.everyone.if.no.acl.found=true"))
+	wantCommand(t, "migrate check -b "+c.Addr(), 0)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	forAnother := kadm.NewACLs().Allow("User:other").Topics("hidden").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead)
+	if _, err := kadm.NewClient(cl).CreateACLs(t.Context(), forAnother); err != nil {
+		t.Fatal(err)
+	}
+	wantCommand(t, "migrate check -b "+c.Addr(), 5, `STOPS \[unchecked\] topic hidden`)
 }

@@ -92,7 +92,9 @@ func streamsGroupSettings() []*SettingDefinition {
 		},
 		{
 			Name: "group.streams.topology.description.plugin.class", Type: ClassRef, NoDefault: true, Class: Works,
-			Doc: "If set to any class name, the broker collects the topology descriptions of streams groups.",
+			Doc:     "If set to any class name, the broker collects the topology descriptions of streams groups.",
+			Instead: "the descriptions stay in the broker's memory, as with Kafka's InMemoryTopologyDescriptionPlugin",
+			Same:    []string{"org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"},
 		},
 	}
 }

@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"archive/zip"
+	"bytes"
 	"maps"
 	"os"
 	"path/filepath"
@@ -138,6 +139,7 @@ func TestCheckAndStartAgree(t *testing.T) {
 			change: writing("/data/meta.properties", ofZooKeeper), settings: map[string]string{"log.dirs": "/data", "metadata.log.dir": "/new"}, want: "stops zookeeper",
 		},
 		"no data":               {settings: map[string]string{"log.dirs": "/typo"}, want: "differs directory /typo: it has no data"},
+		"back, no data":         {to: "kafka", settings: map[string]string{"log.dirs": "/typo"}, want: "format it with kafka-storage"},
 		"back, small segments":  {to: "kafka", change: setting(controller.KindTopic, "last", "segment.bytes", "100000"), want: "stops setting topic last"},
 		"back, a stray folder":  {to: "kafka", change: writing("/data/last-0.bak/x", ""), want: "stops directory /data/last-0.bak"},
 		"back, a higher level":  {to: "kafka-4.2", want: "stops feature the cluster: metadata.version is at level 33"},
@@ -198,6 +200,30 @@ func TestForgottenDirectoryOfKafka(t *testing.T) {
 			t.Errorf("files have changed:\n%s", diff)
 		}
 	})
+}
+
+// TestWhatOtherNodesCanReplace checks the losses that do not stop the move of a node with peers.
+func TestWhatOtherNodesCanReplace(t *testing.T) {
+	archive, err := zip.OpenReader("testdata/kafka-3.9.1.zip")
+	mustSucceed(t, err)
+	defer archive.Close()
+	for want, change := range map[string]func(*vfs.MemFS){
+		"differs directory partition copied-0: it belongs": func(disk *vfs.MemFS) {
+			id, both := [16]byte{1, 2, 3}, []int32{1, 2}
+			appendMetadata(t, disk, encodeNewest(&metadata.TopicRecord{Name: "copied", TopicID: id}),
+				encodeNewest(&metadata.PartitionRecord{TopicID: id, Replicas: both, ISR: both, Leader: 2, Directories: make([][16]byte, 2)}))
+		},
+		"differs directory /data: the metadata log is damaged": func(disk *vfs.MemFS) {
+			mustSucceed(t, editFile(disk, firstSegment, func(log []byte) []byte { return bytes.Replace(log, []byte("alice"), []byte("malic"), 1) }))
+		},
+	} {
+		disk := copyToMemory(t, archive, "data")
+		change(disk)
+		var r migration.Report
+		if r.CheckDirs(disk, []string{"/data"}); r.Count(migration.Stops) > 0 || !strings.Contains(describeFindings(&r), want) {
+			t.Errorf("no %q, or a stop, in:\n%s", want, describeFindings(&r))
+		}
+	}
 }
 
 // TestControllersAtNewAddressesSayWhy starts all voters of a quorum with bootstrap servers on other ports. They cannot
