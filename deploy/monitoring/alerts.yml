@@ -176,11 +176,11 @@ groups:
           summary: "{{ $value }} tiered partitions on {{ $labels.instance }} do not advance in the bucket. The reason is: {{ $labels.reason }}."
           description: Their disks grow. The node's log has the error, and the guide to tiered storage says what to do.
       - alert: MoldauBucketReadsFail
-        expr: rate(moldau_tiered_errors_total{call="get"}[5m]) > 0.5 * rate(moldau_tiered_requests_total{call="get"}[5m])
+        expr: moldau_tiered_unreadable_objects > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Most reads from the bucket fail on {{ $labels.instance }}."
+          summary: "Records in the bucket cannot be read on {{ $labels.instance }}."
           description: Consumers of old records wait. The node's log names the object; run moldau remote check.
       - alert: MoldauInternalError
         expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // ErrLoading means that the answer needs bytes that are being loaded. Ask again after the Reader's callback, or
@@ -69,6 +71,8 @@ type itemKey struct {
 	part   int64
 }
 
+func (k itemKey) isBlock() bool { return strings.HasSuffix(k.key, ".log") }
+
 type item struct {
 	key   itemKey
 	load  func(context.Context) (value any, sizeBytes int64, err error)
@@ -77,7 +81,7 @@ type item struct {
 	value any
 	err   error // Of the last attempt.
 
-	unread bool      // Nobody has got it.
+	unread bool      // Nobody has used it.
 	began  time.Time // Of the first attempt.
 	asked  time.Time // When it was last asked for.
 	used   time.Time // The same, or when the last attempt ended.
@@ -116,6 +120,19 @@ func (c *Cache) Usage() (bytes int64, waiting int) {
 	return c.mu.bytes, len(c.mu.queue)
 }
 
+// Unreadable counts the objects, or parts of them, for which a reader has lately got an *UnavailableError.
+func (c *Cache) Unreadable() (n int) {
+	now := c.opt.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, it := range c.mu.items {
+		if it.state != loaded && !it.began.IsZero() && it.asked.Sub(it.began) >= Patience && now.Sub(it.asked) < Patience {
+			n++
+		}
+	}
+	return n
+}
+
 // Tidy drops what nobody has asked for lately, and starts loads that have waited for room or have failed. Call it about
 // once a second.
 func (c *Cache) Tidy() {
@@ -134,6 +151,7 @@ func (c *Cache) Tidy() {
 }
 
 // get returns an item, or starts to load it. The error is ErrLoading, an *UnavailableError, or a *missingError.
+// A block counts as read only after markRead, because the response that wants it may be full.
 func get[T any](c *Cache, key itemKey, estimate int64, load func(context.Context) (T, int64, error)) (v T, err error) {
 	now := c.opt.Now()
 	c.mu.Lock()
@@ -145,6 +163,9 @@ func get[T any](c *Cache, key itemKey, estimate int64, load func(context.Context
 	}
 	if it.state == idle && now.Sub(it.used) >= Patience/3 { // An old failure says nothing about the store now.
 		it.began = time.Time{}
+	}
+	if it.state == loaded && key.isBlock() {
+		return it.value.(T), nil
 	}
 	it.asked, it.used = now, now
 	if it.state == loaded {
@@ -214,15 +235,33 @@ func (c *Cache) startLoadsAndUnlock(now time.Time) {
 	}
 }
 
-// makeRoomLocked evicts items until the given bytes fit, and reports whether they do.
+// makeRoomLocked evicts items until the given bytes fit, and reports whether a load of that size may start.
 func (c *Cache) makeRoomLocked(now time.Time, bytes int64) bool {
-	for e := c.mu.loaded.Front(); e != nil && c.mu.bytes+bytes > c.mu.maxBytes; {
+	isFull := func() bool { return c.mu.bytes+bytes > c.mu.maxBytes }
+	// Few blocks are read twice, and the garbage collector needs as much memory again as the cache has. Even the
+	// smallest cache must keep an Aux while its block is loaded.
+	keepsTooMuch := func() bool { return c.mu.bytes-c.mu.unreadBytes > max(c.mu.maxBytes/2, ledger.BlockBytes) }
+	for e := c.mu.loaded.Front(); e != nil && (isFull() || keepsTooMuch()); {
 		it := e.Value.(*item)
-		if e = e.Next(); !it.unread || now.Sub(it.used) >= keepUnread {
+		// An Aux that is in use stays, because its reader waits for a block, and could not find that block without it.
+		isSpent := !it.unread && it.key.isBlock() || now.Sub(it.used) >= keepUnread
+		if e = e.Next(); isFull() && isSpent || keepsTooMuch() && !it.unread {
 			c.dropLocked(it)
 		}
 	}
-	return c.mu.bytes+bytes <= c.mu.maxBytes || c.mu.bytes == 0
+	return !isFull() || c.mu.unreadBytes == 0
+}
+
+// markRead says that a reader has taken records from a block. The block's room may then go to a load that waits.
+func (c *Cache) markRead(key itemKey) {
+	now := c.opt.Now()
+	c.mu.Lock()
+	defer c.startLoadsAndUnlock(now)
+	if it := c.mu.items[key]; it != nil && it.state == loaded {
+		c.markReadLocked(it)
+		it.used = now
+		c.mu.loaded.MoveToBack(it.place)
+	}
 }
 
 func (c *Cache) markReadLocked(it *item) {

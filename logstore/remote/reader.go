@@ -252,7 +252,9 @@ func (r *Reader) Read(from, end int64, maxBytes int, minOne bool) (Records, erro
 		}
 		n, next = n+b.Size(), b.NextOffset()
 	}
-	out.Batches = data[begin : begin+n : begin+n]
+	if out.Batches = data[begin : begin+n : begin+n]; n > 0 {
+		r.cache.markRead(itemKey{r, e.LogKey(), aux.Blocks[i].Position})
+	}
 	for _, a := range aux.Aborted {
 		if a.Last >= from && a.First < next {
 			out.Aborted = append(out.Aborted, a)
@@ -332,6 +334,7 @@ func (r *Reader) searchEntry(e ledger.Entry, from, tsMs int64) (found logstore.T
 		if err != nil {
 			return found, false, err
 		}
+		r.cache.markRead(itemKey{r, e.LogKey(), block.Position})
 		if found, ok, err = searchBatches(data, from, tsMs); err != nil {
 			return found, false, &UnavailableError{fmt.Errorf("%s%s: %w", r.folder.Prefix, e.LogKey(), err)}
 		}

@@ -142,7 +142,7 @@ func TestSequentialReaderGetsBlocksAhead(t *testing.T) {
 			if trips, gets := time.Since(began)/s.latency, s.gets.Load(); int64(trips) > 20+15/blocks || gets != 1+100+100/blocks {
 				t.Errorf("%s: %d round trips and %d reads", name, trips, gets)
 			}
-			if bytes, _ := r.cache.Usage(); bytes > 64<<20 {
+			if bytes, _ := r.cache.Usage(); bytes > (32+readAhead+2)<<20 { // Half of the cache, and what was ahead.
 				t.Errorf("%s: the cache has %d bytes", name, bytes)
 			}
 		})

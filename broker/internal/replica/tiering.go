@@ -143,6 +143,9 @@ func (t *Tiering) Traffic(op objectstore.Op) *BucketTraffic { return &t.store.tr
 // CacheUsage returns the bytes in the cache, and the number of loads that wait for room or for their turn.
 func (t *Tiering) CacheUsage() (bytes int64, waiting int) { return t.cache.Usage() }
 
+// Unreadable counts the objects, or parts of them, for which readers get KAFKA_STORAGE_ERROR.
+func (t *Tiering) Unreadable() int { return t.cache.Unreadable() }
+
 // meteredStore counts the calls of a store, and limits the bytes of segments per second (KIP-956).
 type meteredStore struct {
 	objectstore.Store

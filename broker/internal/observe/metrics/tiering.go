@@ -55,6 +55,10 @@ func tieringMetrics() []*metricDefinition {
 			own: "moldau_tiered_waiting_loads", help: "Loads that wait for their turn or for room in the cache.",
 			from: tieringMetric(func(t *replica.Tiering) int64 { _, waiting := t.CacheUsage(); return int64(waiting) }),
 		},
+		{
+			own: "moldau_tiered_unreadable_objects", help: "Objects or blocks that consumers want, and that could not be loaded for 30 s.",
+			from: tieringMetric(func(t *replica.Tiering) int64 { return int64(t.Unreadable()) }),
+		},
 	}
 }
 

@@ -280,6 +280,13 @@ func (c *cluster) metric(series string) float64 {
 	return -1
 }
 
+func (c *cluster) expectMetric(series string, want float64) {
+	c.t.Helper()
+	if got := c.metric(series); got != want {
+		c.t.Errorf("%s is %v, want %v", series, got, want)
+	}
+}
+
 var errDown = errors.New("503 Slow Down")
 
 func (c *cluster) takeStoreDown() {

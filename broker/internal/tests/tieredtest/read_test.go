@@ -3,9 +3,13 @@ package tieredtest
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +20,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/harness/testcluster"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 func TestOffsetsAndRecordsComeFromTheBucket(t *testing.T) {
@@ -82,6 +87,29 @@ func TestReadersThatLeaveHarmNoOthers(t *testing.T) {
 	})
 }
 
+// plugin#696.
+func TestCutLoadsHarmNoReader(t *testing.T) {
+	run(t, 1, "", "", func(c *cluster) {
+		c.produce(60)
+		c.awaitEmptyDisks("t", 1)
+		c.restart(1)
+		var tries sync.Map
+		c.store.SetFaults(func(call objectstore.Call) objectstore.Fault {
+			n, _ := tries.LoadOrStore(call, new(atomic.Uint32))
+			if n.(*atomic.Uint32).Add(1) <= crc32.ChecksumIEEE([]byte(call.Key))%4 { // Each object is cut up to three times.
+				return objectstore.Fault{Delay: 100 * time.Millisecond, Err: io.ErrUnexpectedEOF}
+			}
+			return objectstore.Fault{}
+		})
+		for from := int64(100); from >= 0; from -= 25 {
+			c.expectRecords(1, from)
+		}
+		if cut := c.metric(`moldau_tiered_errors_total{call="get"}`); cut < 10 {
+			t.Errorf("only %v loads were cut", cut)
+		}
+	})
+}
+
 // committedFrom returns the values that a read_committed consumer gets from one fetch after the other.
 func (c *cluster) committedFrom(topic string, offset, end int64) (values []string) {
 	for offset < end {
@@ -142,23 +170,48 @@ func TestTransactionsReadAsFromAnUntieredTwin(t *testing.T) {
 	})
 }
 
+// kafka#17659. There are so many segments that the ledger has a page.
+func TestAbortFarAheadCostsOneAux(t *testing.T) {
+	run(t, 1, "", "internal.segment.bytes=1400", func(c *cluster) {
+		cl := c.client(kgo.TransactionalID("long"))
+		defer cl.Close()
+		c.must(cl.BeginTransaction())
+		c.must(cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value(7)}).FirstErr())
+		c.next++
+		c.produce(ledger.KeptEntries + ledger.PageEntries)
+		c.must(cl.EndTransaction(c.ctx(), kgo.TryAbort))
+		c.awaitEmptyDisks("t", 1)
+		c.restart(1)
+		gets := c.countCalls(objectstore.OpGet, objectstore.Fault{})
+		if got := c.committedFrom("t", 0, 1); len(got) > 0 {
+			t.Errorf("an aborted record is shown: %q", got)
+		}
+		if all := fmt.Sprint(gets()); strings.Count(all, ".aux") != 1 || strings.Count(all, ".log") != 1 || strings.Count(all, ledger.PageFolder) != 1 {
+			t.Errorf("one fetch has loaded %s", all)
+		}
+		c.expectRecords(1, 2040) // The page ends at offset 2047.
+	})
+}
+
 // kafka#20045, kafka#20088, kafka#20654.
 func TestManyColdPartitionsAndAHotOneAllAdvance(t *testing.T) {
-	const partitions, cacheBytes, maxBytes = 120, 20_000, 8000
+	const partitions, blockBytes = 500, 8000
+	const cacheBytes, maxBytes = 64 * blockBytes, 10 * blockBytes // The default cache holds as many blocks.
 	run(t, 1, fmt.Sprint("moldau.remote.cache.bytes=", cacheBytes), "remote.storage.enable=false", func(c *cluster) {
-		c.createTopic("cold", partitions, tieredTopic)
+		c.createTopic("cold", partitions, tieredTopic, "internal.segment.bytes=10000")
 		req := fetchRequest("t", 0)
 		req.MaxBytes, req.Topics = maxBytes, append(req.Topics, kmsg.FetchRequestTopic{Topic: "cold"})
 		var records []testcluster.Record
 		for i := range int32(partitions) {
 			p := req.Topics[0].Partitions[0]
 			p.Partition = i
-			req.Topics[1].Partitions, records = append(req.Topics[1].Partitions, p), append(records, testcluster.Record{Partition: i, Value: value(0)})
+			req.Topics[1].Partitions, records = append(req.Topics[1].Partitions, p), append(records, testcluster.Record{Partition: i, Value: make([]byte, blockBytes)})
 		}
 		c.must(c.Produce(c.ctx(), "cold", records))
 		c.awaitEmptyDisks("cold", 1)
 		c.wait(5 * time.Second)
 		c.countCalls(objectstore.OpGet, objectstore.Fault{Delay: 50 * time.Millisecond})
+		gets := c.store.Count(objectstore.OpGet)
 		for cold, rounds := &req.Topics[1].Partitions, 0; len(*cold) > 0; rounds++ {
 			c.produce(1)
 			c.wait(100 * time.Millisecond)
@@ -182,6 +235,10 @@ func TestManyColdPartitionsAndAHotOneAllAdvance(t *testing.T) {
 			if cached := c.metric("moldau_tiered_cache_bytes"); size > maxBytes || cached < 0 || cached > cacheBytes*1.25 {
 				t.Fatalf("the response has %d bytes, and the cache %v", size, cached)
 			}
+		}
+		// Loads must not evict what others still need, although the response has room for only half of those that end.
+		if gets = c.store.Count(objectstore.OpGet) - gets; gets > 2*partitions*11/10 {
+			t.Errorf("%d loads for %d partitions with an aux and a block each", gets, partitions)
 		}
 	})
 }
@@ -228,10 +285,24 @@ func TestDamageInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
 			}
 		}
 	}
+	overwrite := func(part string, change func([]byte) []byte) func(*cluster) {
+		return func(c *cluster) {
+			for _, key := range c.store.Keys() {
+				if data, _ := objectstore.GetAll(c.ctx(), c.store, key); strings.Contains(key, part) && len(data) > 0 {
+					c.must(objectstore.PutBytes(c.ctx(), c.store, key, change(data)))
+				}
+			}
+		}
+	}
+	flipBit := func(data []byte) []byte { data[len(data)/2] ^= 1; return data }
 	for name, harm := range map[string]func(*cluster){
 		"a missing segment": remove(".log"),
 		"a missing aux":     remove(".aux"),
 		"a missing ledger":  remove("/ledger/"),
+		"a damaged segment": overwrite(".log", flipBit),
+		"a short segment":   overwrite(".log", func(data []byte) []byte { return data[:100] }),
+		"a damaged aux":     overwrite(".aux", flipBit),
+		"a damaged ledger":  overwrite("/ledger/", flipBit),
 		"wrong bytes":       func(c *cluster) { c.countCalls(objectstore.OpGet, objectstore.Fault{Corrupt: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -245,6 +316,7 @@ func TestDamageInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
 				c.expectStorageError(0)
 				c.expectOffset(earliest, 0)
 				c.expectLog("a read from the bucket has failed", 1)
+				c.expectMetric("moldau_tiered_unreadable_objects", 1)
 				c.store.SetFaults(nil)
 				for _, key := range whole.Keys() {
 					data, _ := objectstore.GetAll(c.ctx(), whole, key)
@@ -252,6 +324,7 @@ func TestDamageInTheBucketIsAnErrorAndNeverAJump(t *testing.T) {
 				}
 				c.await("the error ends", func() bool { return len(c.fetch(1, fetchRequest("t", 0)).RecordBatches) > 0 })
 				c.expectRecords(1, 0)
+				c.expectMetric("moldau_tiered_unreadable_objects", 0)
 			})
 		})
 	}
@@ -300,6 +373,15 @@ func TestFetchQuotaSlowsColdReads(t *testing.T) {
 		if c.expectRecords(1, 0); time.Since(began) < 7*time.Second || time.Since(began) > 12*time.Second {
 			t.Errorf("the read took %v", time.Since(began))
 		}
+	})
+}
+
+func TestCacheWithoutRoomStillServes(t *testing.T) {
+	run(t, 1, "moldau.remote.cache.bytes=0", "", func(c *cluster) {
+		c.produce(9)
+		c.awaitEmptyDisks("t", 1)
+		c.countCalls(objectstore.OpGet, objectstore.Fault{Delay: 50 * time.Millisecond})
+		c.expectRecords(1, 0)
 	})
 }
 
