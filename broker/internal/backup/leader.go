@@ -32,6 +32,7 @@ type Leader struct {
 	term *term // Nil until the leader has read the store, and after it has lost its role.
 
 	whole   time.Time // When the cluster was last as the newest whole cut has it; zero if unknown.
+	began   time.Time // Of this round.
 	trouble string    // Of the last round.
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
@@ -75,6 +76,7 @@ func (l *Leader) Round(ctx context.Context) (stored bool) {
 		l.term = nil
 		return false
 	}
+	l.began = time.Now()
 	trouble, err := l.cut(ctx)
 	if err != nil {
 		trouble = err.Error()
@@ -281,8 +283,9 @@ func (l *Leader) checkNoRival(ctx context.Context) error {
 // announce tells all brokers the age of the backup, and logs a trouble that lasts.
 func (l *Leader) announce(ctx context.Context, trouble string) {
 	s := backupstate.State{Age: time.Since(l.whole), Known: !l.whole.IsZero(), Trouble: trouble}
+	lasts := l.trouble != "" || time.Since(l.began) > time.Minute // With a store that hangs, one round takes minutes.
 	switch {
-	case trouble != "" && l.trouble != "" && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
+	case trouble != "" && lasts && (l.warned.IsZero() || time.Since(l.warned) > 10*time.Minute):
 		l.cfg.Logger.Error("the backup has no new whole cut, so a disaster would lose more and more", slog.String("reason", trouble), slog.Time("newest", l.whole))
 		l.warned = time.Now()
 	case trouble == "" && !l.warned.IsZero():
