@@ -30,22 +30,26 @@ func newBucket(segments int, change func(*Ledger)) bucket {
 	return b
 }
 
-// run performs tasks until the writer has none.
-func (b bucket) run(w *Writer, nowMs int64, f Facts) {
+// run performs tasks until the writer has none. It counts the deletions of segments.
+func (b bucket) run(w *Writer, nowMs int64, f Facts) (deleted int) {
 	for t := w.Next(nowMs, f); t.Kind != None; t = w.Next(nowMs, f) {
 		r := Result{Data: b[t.Key], Entry: Entry{Base: t.From, End: t.From + 10, SizeBytes: 10, ID: t.ID}}
 		switch t.Kind {
 		case Put:
 			b[t.Key] = t.Data
 		case List:
-			r.Keys = slices.DeleteFunc(slices.Sorted(maps.Keys(b)), func(key string) bool { return key <= t.After || !strings.HasPrefix(key, t.Key) })
+			r.Keys = slices.DeleteFunc(slices.Collect(maps.Keys(b)), func(key string) bool { return key <= t.After || !strings.HasPrefix(key, t.Key) })
+			slices.Sort(r.Keys)
 		default:
 			for _, key := range t.Keys {
-				delete(b, key)
+				if delete(b, key); strings.HasSuffix(key, ".log") {
+					deleted++
+				}
 			}
 		}
 		w.Done(nowMs, r)
 	}
+	return deleted
 }
 
 func (b bucket) segments() (n int) {
@@ -98,6 +102,27 @@ func TestFirstLedger(t *testing.T) {
 				t.Errorf("%d objects are left", b.segments())
 			}
 		})
+	}
+}
+
+// A million segments expire at once. The next leader must find nothing of them (Aiven's plugin, issue 557).
+func TestAMillionSegmentsExpire(t *testing.T) {
+	const segments, kept = 1_000_000, 10
+	b, l := bucket{}, &Ledger{Version: Version{Number: 1}}
+	for i := range int64(segments) {
+		if page := l.Append(Entry{Base: 10 * i, End: 10*i + 10, SizeBytes: 10, ID: ObjectID{Random: uint64(i)}}, nil); page != nil {
+			b[l.Pages[len(l.Pages)-1].PageKey()] = EncodePage(page)
+		}
+	}
+	b[l.Version.Key()] = l.Encode()
+	f := Facts{LocalStart: l.End, End: l.End, RetentionBytes: 10 * kept, RetentionMs: -1}
+	w, deleted := NewWriter(Term{Epoch: 1}, rand.New(rand.NewPCG(1, 1))), 0
+	for now := range int64(segments/PageEntries + 10) { // A round passes one page.
+		f.Start = w.Start(now, f)
+		deleted += b.run(w, now, f)
+	}
+	if size := len(w.Confirmed().Encode()); deleted != segments-kept || size > 1000 || len(b) != 2 {
+		t.Errorf("%d segments are deleted, the ledger has %d bytes, and the bucket has %d pages, ledgers and claims", deleted, size, len(b))
 	}
 }
 

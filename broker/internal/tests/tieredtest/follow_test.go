@@ -2,6 +2,7 @@ package tieredtest
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -93,6 +94,55 @@ func TestNewReplicaCopiesOnlyWhatIsLocal(t *testing.T) {
 			c.expectRecords(2, 0)
 		})
 	}
+}
+
+// kafka#20201. logstore has the power cuts within the step on disk.
+func TestNewReplicaCrashesAtEachCall(t *testing.T) {
+	for at, reached := int32(1), true; reached; at++ {
+		run(t, 3, "min.insync.replicas=1", "", func(c *cluster) {
+			c.reassign(1)
+			c.awaitReplicas(1)
+			c.produceIdempotent(0)
+			c.produce(6)
+			c.awaitEmptyDisks("t", 1)
+			c.awaitTidyBucket()
+			var calls atomic.Int32
+			c.store.SetFaults(func(objectstore.Call) objectstore.Fault { return objectstore.Fault{Hang: calls.Add(1) >= at} })
+			c.reassign(1, 2)
+			c.wait(5 * time.Second)
+			if reached = calls.Load() >= at; !reached && at < 4 {
+				t.Errorf("the start has only %d calls", at-1)
+			}
+			c.must(c.Crash(2))
+			c.store.SetFaults(nil)
+			c.must(c.Restart(2))
+			c.awaitReplicas(1, 2)
+			c.reassign(2)
+			c.awaitReplicas(2)
+			if offset := c.produceIdempotent(0); offset != 0 {
+				t.Errorf("after a crash at call %d, the new leader has appended a duplicate at offset %d", at, offset)
+			}
+			c.expectRecords(2, 0)
+		})
+	}
+}
+
+func TestEmptyReplicaCopiesATenth(t *testing.T) {
+	const segments, batches = 100, 3
+	run(t, 3, "min.insync.replicas=1", "local.retention.bytes=-2", func(c *cluster) {
+		c.reassign(1)
+		c.awaitReplicas(1)
+		c.produce(segments * batches)
+		segmentBytes := c.metric("moldau_replica_produced_bytes_total") / segments
+		c.must(c.alter("t", fmt.Sprint("local.retention.bytes=", segments/10*segmentBytes)))
+		c.await("nine tenths leave the disk", func() bool { return c.offset(earliestLocal) == int64(c.next*9/10) })
+		c.reassign(1, 2)
+		c.awaitReplicas(1, 2)
+		copied := c.metric("moldau_replica_replication_out_bytes_total") / segmentBytes
+		if t.Logf("the new replica has copied %v of %d segments", copied, segments); copied < segments/10 || copied > segments/10+1 {
+			t.Fail()
+		}
+	})
 }
 
 // kafka#16237.

@@ -135,8 +135,10 @@ func TestRequestsOfAnUploadAndOfAnIdleHour(t *testing.T) {
 		if got := counts(); got != want {
 			t.Errorf("after an upload, the puts, gets, lists and deletes are %v, want %v", got, want)
 		}
-		if c.wait(20 * time.Minute); counts() != want {
-			t.Errorf("an idle broker has made requests: %v, want %v", counts(), want)
+		// Each hour one broker looks for deleted topics. Before and after that, it checks that the bucket is still ours.
+		want[1], want[2] = want[1]+2, want[2]+1
+		if c.wait(time.Hour); counts() != want {
+			t.Errorf("after an idle hour they are %v, want %v", counts(), want)
 		}
 	})
 }
@@ -194,10 +196,19 @@ func TestRecordsExpireDuringAnOutage(t *testing.T) {
 		if c.expectOffset(earliest, 24); c.metric(`moldau_tiered_lag_bytes{topic="t"}`) < 3000 {
 			t.Error("no metric shows the lag")
 		}
+		for range 60 {
+			c.produce(3)
+			c.wait(time.Minute)
+		}
+		kept := int64(c.next - 6)
+		if local := c.offset(earliestLocal); local < kept-6 || c.metric(`moldau_tiered_stalled_partitions{reason="store"}`) != 1 {
+			t.Errorf("after an hour the disk has the offsets from %d to %d, or no metric shows the stall", local, c.next)
+		}
+		c.expectLog("uploads or deletions in the bucket are stalled", 1)
 		c.store.SetFaults(nil)
 		c.awaitEmptyDisks("t", 1)
 		c.awaitTidyBucket()
-		c.expectRecords(1, 24)
+		c.expectRecords(1, kept)
 	})
 }
 
