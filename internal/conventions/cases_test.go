@@ -1,6 +1,7 @@
 package conventions
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -23,7 +24,7 @@ var (
 	caseRow    = regexp.MustCompile(`(?m)^\| ([A-Z]+\d\d) \|(.*)\|(.*)\|(.*)\|(.*)\|$`)
 	caseRef    = regexp.MustCompile(`"case ([A-Z]+\d\d)"`)
 	scenarioID = regexp.MustCompile(`\{ID: "([a-z0-9.-]+)"`)
-	goTest     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
+	goTest     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
 )
 
 // bugCaseRow is a row of the table in casesPage: the id of a case, a remark, and the names of the
@@ -130,7 +131,7 @@ func checkBugCaseTable(t *testing.T, root, table string) (wrong []string) {
 
 func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
-// testNamesIn returns the names of the test and fuzz functions in one folder.
+// testNamesIn returns the names of the tests, fuzz tests and benchmarks in one folder.
 func testNamesIn(t *testing.T, root, folder string) (names []string) {
 	t.Helper()
 	for _, path := range glob(t, root, folder+"/*_test.go") {
@@ -144,6 +145,16 @@ func testNamesIn(t *testing.T, root, folder string) (names []string) {
 func TestCasesAreTested(t *testing.T) {
 	for _, w := range checkBugCaseTable(t, ".", readFile(t, casesPage)) {
 		t.Errorf("%s: %s", casesPage, w)
+	}
+}
+
+// TestBucketPageNamesTests checks that the tests on the page about tiered storage and the backup exist.
+func TestBucketPageNamesTests(t *testing.T) {
+	named := regexp.MustCompile("`(?:(\\S+) )?((?:Test|Benchmark)\\w+)`")
+	for _, m := range named.FindAllStringSubmatch(readFile(t, "docs/evidence/bucket.md"), -1) {
+		if folder := cmp.Or(m[1], "broker/internal/tests/tieredtest"); !slices.Contains(testNamesIn(t, ".", folder), m[2]) {
+			t.Errorf("there is no %s in %s", m[2], folder)
+		}
 	}
 }
 
