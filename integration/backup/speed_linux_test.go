@@ -252,17 +252,29 @@ func report(b *testing.B, figures map[string]float64) {
 // BenchmarkRestore restores 1,000 partitions with 1 GiB, beside 128 MiB that are tiered. The time ends when all
 // partitions report their records, and the node has served a tiered one.
 func BenchmarkRestore(b *testing.B) {
-	old := startMoldau(b, "moldau.backup.enable=true")
+	old := startMoldau(b, "moldau.backup.enable=true", "moldau.backup.interval.ms=2000")
 	cl := connect(b, old.Addr())
 	cold, _ := fillColdTopic(b, cl, 128)
 	topic, records := fillTopic(b, cl, 1000, "", 1024)
+	filled := time.Now()
+	waitUntil(b, "a cut has all records", func() bool {
+		<-time.After(time.Second)
+		since := time.Since(filled)
+		out, _ := exec.Command(integration.BinaryPath(b), "cluster", "status", "-b", old.Addr()).Output() // It has the age also if it warns.
+		_, rest, _ := strings.Cut(string(out), "the newest whole cut is ")
+		text, _, _ := strings.Cut(rest, " ")
+		age, err := time.ParseDuration(text)
+		return err == nil && age+time.Second < since
+	})
 	cl.Close()
-	old.Stop(b) // It takes a last cut.
+	old.Kill(b)
 	must(b, os.RemoveAll(old.Dir()))
 
 	url := "file://" + old.bucket
 	m, began := newMoldau(b, "moldau.remote.url="+url, "moldau.backup.enable=true"), time.Now()
-	if out, err := exec.Command(m.Bin, "restore", "--from", url, "--data-dir", m.DataDir, "--apply").CombinedOutput(); err != nil {
+	restore := exec.Command(m.Bin, "restore", "--data-dir", m.DataDir, "--apply")
+	restore.Env = append(os.Environ(), "MOLDAU_REMOTE_URL="+url)
+	if out, err := restore.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
 	restored := time.Since(began)
