@@ -57,23 +57,17 @@ func TestZooKeeperFiles(t *testing.T) {
 }
 
 func newZooKeeperProject(t *testing.T, file string, variables ...string) *composeProject {
-	skipWithoutTools(t, "java", "keytool")
-	java, _ := exec.LookPath("java")
-	java, _ = filepath.EvalSymlinks(java)
-	security, _ := filepath.EvalSymlinks(filepath.Join(java, "../../conf/security/java.security"))
-	if _, err := os.Stat("/usr/share/java/zookeeper.jar"); err != nil || !strings.HasPrefix(java, "/usr/lib/") {
-		t.Skip("SKIP files for ZooKeeper: they need Debian's Java and libzookeeper-java")
+	skipWithoutTools(t, "keytool")
+	java := hostJava(t)
+	if _, err := os.Stat("/usr/share/java/zookeeper.jar"); err != nil {
+		t.Skip("SKIP files for ZooKeeper: they need Debian's libzookeeper-java")
 	}
 	const dir = "../../integration/containers/zookeeper/"
 	secrets := t.TempDir() // It must outlive the project.
 	p := newComposeProject(t, dir+file)
 	p.command = append(p.command, "-f", dir+"common.yml")
-	loader := "/usr/lib64"
-	if _, err := os.Stat(loader); err != nil {
-		loader = "/usr/lib"
-	}
-	p.env = slices.Concat(p.env, variables, []string{
-		"JAVA_BINARY=" + java, "JAVA_SETTINGS=" + filepath.Dir(filepath.Dir(security)), "LOADER_DIR=" + loader, "SECRETS=" + secrets,
+	p.env = slices.Concat(p.env, variables, java, []string{
+		"SECRETS=" + secrets,
 		"HOST_ADDRESS=" + bridgeAddress(t), "ENGINE_SOCKET=" + cmp.Or(strings.TrimPrefix(os.Getenv("DOCKER_HOST"), "unix://"), "/var/run/docker.sock"),
 	})
 	if file == "kafkajs.yml" {
@@ -91,6 +85,21 @@ func newZooKeeperProject(t *testing.T, file string, variables ...string) *compos
 		}
 	}
 	return p
+}
+
+// hostJava returns the variables with which a compose file mounts and runs the Java of the host.
+func hostJava(t *testing.T) []string {
+	skipWithoutTools(t, "java")
+	java, _ := exec.LookPath("java")
+	if java, _ = filepath.EvalSymlinks(java); !strings.HasPrefix(java, "/usr/lib/") {
+		t.Skip("SKIP Java in a container: it needs Debian's Java")
+	}
+	security, _ := filepath.EvalSymlinks(filepath.Join(java, "../../conf/security/java.security"))
+	loader := "/usr/lib64"
+	if _, err := os.Stat(loader); err != nil {
+		loader = "/usr/lib"
+	}
+	return []string{"JAVA_BINARY=" + java, "JAVA_SETTINGS=" + filepath.Dir(filepath.Dir(security)), "LOADER_DIR=" + loader}
 }
 
 func (p *composeProject) containerOfBroker(t *testing.T, id string) string {

@@ -115,7 +115,7 @@ var notPlayedHere = map[string]string{
 	"migrate.md: Check":               "the play of In place, which does read its commands",
 	"migrate.md: With systemd":        "the same, with a script in place of systemd",
 	"migrate.md: The way back":        "the same",
-	"migrate.md: With Docker Compose": "nothing: it needs the image of Apache Kafka",
+	"migrate.md: With Docker Compose": "TestMigrateWithCompose in integration/containers, which does read its commands",
 	"migrate.md: With Kubernetes":     "nothing: it needs Kubernetes",
 
 	"operations.md: add brokers":                                    "TestPods",
