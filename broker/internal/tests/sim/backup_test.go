@@ -90,8 +90,7 @@ type backupWorld struct {
 	dataEnds map[int64][dataParts]int64
 	packs    atomic.Uint64
 
-	firstWhole  time.Time // The name of the first whole cut has this time.
-	refusesCuts bool      // The store accepts all objects but cuts.
+	refusesCuts bool // The store accepts all objects but cuts.
 	generation  int32
 	lost        map[int32]*lostCluster // By generation.
 }
@@ -262,9 +261,6 @@ func (w *simulation) checkCut(cut *catalog.Cut, logs [offsetsPart + 1][]batch.Ba
 	}
 	if w.countCoverage(wholeCut); w.checkOneMoment(cut.Name, ends) {
 		w.countCoverage(openInCut)
-	}
-	if w.cuts.newest == nil {
-		w.cuts.firstWhole = time.UnixMilli(cut.Name.Ms)
 	}
 	w.cuts.newest = cut
 }

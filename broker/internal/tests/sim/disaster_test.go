@@ -184,8 +184,12 @@ func (w *simulation) loseEverything() {
 
 // restoreNodes follows docs/guide/backup.md: a preview on one node, and then the restore of its cut on each.
 func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
+	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
+	listing, err := r.List(ctx, "")
+	must(err)
 	var o restore.Options
-	if at := w.cuts.newest.Time.Add(-millis(dice.IntN(3000))); dice.IntN(4) == 0 && at.After(w.cuts.firstWhole) {
+	at := w.cuts.newest.Time.Add(-millis(dice.IntN(3000)))
+	if _, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Ms <= at.UnixMilli() }); dice.IntN(4) == 0 && ok {
 		o.At = at
 	}
 	o.StartOver = true // The last disaster may have restored the same cut.
@@ -200,9 +204,6 @@ func (w *simulation) restoreNodes(dice *rand.Rand) *catalog.Cut {
 			failInvariant("equal restores", "nodes 1 and %d have different metadata", n.id)
 		}
 	}
-	ctx, r := context.Background(), cuts.Reader{Store: w.cuts.store, Tries: 1}
-	listing, err := r.List(ctx, "")
-	must(err)
 	name, _ := catalog.ParseName(o.Cut)
 	cut, err := r.Load(ctx, listing, name)
 	must(err)
@@ -305,6 +306,7 @@ func (w *simulation) rewindHistory(cut *catalog.Cut) {
 		w.history.topicIDs[k], w.history.parts[k] = id, log
 		if p.LogStart < p.Start {
 			w.countCoverage(restoreKeepsTiered)
+			w.bucket.restored[k] = p.Start
 		}
 	}
 	for generation, lost := range w.cuts.lost { // Later generations share the older objects of tiered topics.

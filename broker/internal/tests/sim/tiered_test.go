@@ -31,6 +31,8 @@ type bucket struct {
 
 	// The offsets below deleted may be gone, and those below evicted have left at least one disk.
 	deleted, evicted [dataParts]int64
+	// restored is the first offset that the last restore has put on the disks. It forgets the producers before it.
+	restored [dataParts]int64
 }
 
 // bucketFaults is how the store behaves towards one node.
@@ -183,7 +185,7 @@ func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
 // them. Otherwise it would append a repeated batch again when it leads.
 func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
 	known := r.ProducerStates()
-	for offset := p.w.bucket.deleted[k]; offset < r.LogEndOffset(); {
+	for offset := max(p.w.bucket.deleted[k], p.w.bucket.restored[k]); offset < r.LogEndOffset(); {
 		b := p.w.history.parts[k].batches[offset]
 		if id := b.ProducerID(); id >= 0 && !slices.ContainsFunc(known, func(e producer.SnapshotEntry) bool { return e.ProducerID == id }) {
 			failInvariant("once and in order", "node %d begins %s at offset %d without producer %d", p.id, parts[k], r.LogEndOffset(), id)
