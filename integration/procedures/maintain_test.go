@@ -177,7 +177,7 @@ func playUncleanElection(p *player) {
 		// The election picks broker 5 or 6, so both need all acknowledged records. Broker 6 leaves the ISR last
 		// and is frozen first: then only what it has can be acknowledged, and broker 5 gets all of that.
 		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
-		time.Sleep(*cluster.SessionTimeout / 4)
+		<-time.After(*cluster.SessionTimeout / 4)
 		p.Nodes[4].Kill(p.t)
 		p.awaitPartitions("the fencing", func(p cluster.PartitionState) bool { return !slices.Contains(p.ISR, 5) })
 		p.Nodes[5].Kill(p.t)
