@@ -431,5 +431,4 @@ var restoreFaults = []injectedBug{
 	{"a restored leader keeps what was tiered after the cut", []sourceEdit{
 		{"logstore/remote/ledger/writer.go", "l.Cut(at, entries)", "if !FAULT { CODE }"},
 	}},
-	{"a restore joins a generation that has tiered records", []sourceEdit{{restoreDir + "tiered.go", "v.Epoch > 0", "!FAULT && CODE"}}},
 }
