@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/moldau-broker/moldau/integration"
 	"github.com/moldau-broker/moldau/integration/cluster"
@@ -177,7 +178,7 @@ func playUncleanElection(p *player) {
 		// The election picks broker 5 or 6, so both need all acknowledged records. Broker 6 leaves the ISR last
 		// and is frozen first: then only what it has can be acknowledged, and broker 5 gets all of that.
 		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
-		<-time.After(*cluster.SessionTimeout / 4)
+		cluster.Retry(p.t, "broker 5", func(context.Context) error { return hasAllOf(p.Nodes[4].DataDir, p.Nodes[5].DataDir) })
 		p.Nodes[4].Kill(p.t)
 		p.awaitPartitions("the fencing", func(p cluster.PartitionState) bool { return !slices.Contains(p.ISR, 5) })
 		p.Nodes[5].Kill(p.t)
@@ -191,6 +192,18 @@ func playUncleanElection(p *player) {
 		p.awaitPartitions("offline partitions", func(p cluster.PartitionState) bool { return p.Leader < 0 })
 		p.wantOutput(p.runStep("unclean"), "Successfully completed")
 	})
+}
+
+// hasAllOf returns an error if a segment of a partition is shorter in dir than in other.
+func hasAllOf(dir, other string) error {
+	segments, err := fs.Glob(os.DirFS(other), "*/*.log")
+	for _, name := range segments {
+		theirs, _ := os.Stat(filepath.Join(other, name)) // Its broker is frozen, so the file stays.
+		if ours, err := os.Stat(filepath.Join(dir, name)); err != nil || ours.Size() < theirs.Size() {
+			return cmp.Or(err, fmt.Errorf("%s is behind", name))
+		}
+	}
+	return err
 }
 
 // replaceDisksOfVoters is playReplaceDisks for a quorum with bootstrap servers.
