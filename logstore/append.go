@@ -72,7 +72,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	if limit := l.config.Load().SegmentBytes; int64(len(b)) > limit {
 		return AppendResult{}, &BatchTooLargeError{int64(len(b)), limit}
 	}
-	marker, err := parseTxnMarker(b)
+	marker, err := ParseTxnMarker(b)
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -138,7 +138,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 	}
 	for rest := batches; len(rest) > 0; {
 		b, after, _ := batch.ParseStoredHeader(rest) // Already validated by validateReplicaBatches.
-		marker, err := parseTxnMarker(b)
+		marker, err := ParseTxnMarker(b)
 		if err != nil {
 			marker = nil // Keep the batch anyway, because the leader accepted it.
 		}

@@ -116,8 +116,7 @@ func (s *Store) writeOffsetCheckpoints() error {
 // start offset that equals the base offset of the log's first segment. Deleted segments may reappear
 // after a power failure, and the stored start offset then keeps their records hidden.
 func (s *Store) writeStartOffsetsLocked() error {
-	return s.pointsFile.starts.write(s, func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
-		func(p checkpointOffsets) int64 { return p.start })
+	return s.pointsFile.starts.write(s, (*Log).startForCheckpoint, func(p checkpointOffsets) int64 { return p.start })
 }
 
 func (s *Store) writeRecoveryPointsLocked() error {

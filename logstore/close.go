@@ -152,7 +152,7 @@ func (l *Log) runIfLeaderEpochFileStale(do func(path string, list checkpoint.Lea
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()
-	dirty, list := l.mu.epochsDirty, slices.Clone(l.mu.epochs)
+	dirty, list := l.mu.epochsDirty, l.epochsForFileLocked()
 	l.mu.Unlock()
 	if !dirty {
 		return nil

@@ -39,8 +39,8 @@ type Config struct {
 	Delete, Compact bool
 
 	// Tiered is Kafka's remote.storage.enable: segments may leave the disk once a bucket has them; see tiered.go.
-	// DeleteTiered is remote.log.delete.on.disable.
-	Tiered, DeleteTiered bool
+	// DeleteTiered is remote.log.delete.on.disable, and CopyDisabled is remote.log.copy.disable; see tieredkafka.go.
+	Tiered, DeleteTiered, CopyDisabled bool
 	// LocalRetentionBytes and LocalRetentionAge are like RetentionBytes and RetentionAge, for what a tiered log keeps
 	// on disk. Zero keeps nothing, and a negative value means no limit. They correspond to Kafka's local.retention.bytes
 	// and local.retention.ms.

@@ -173,7 +173,7 @@ func (l *Log) writeEpochs() error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()
-	dirty, list := l.mu.epochsDirty, slices.Clone(l.mu.epochs)
+	dirty, list := l.mu.epochsDirty, l.epochsForFileLocked()
 	l.mu.epochsDirty = false
 	l.mu.Unlock()
 	if !dirty {

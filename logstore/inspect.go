@@ -115,7 +115,7 @@ func (c *abortCheck) compare(b batch.Batch) {
 	before, hasEnded := c.ended[id]
 	delete(c.open, id)
 	c.ended[id] = offset
-	m, _ := parseTxnMarker(b) // Nil if compaction has emptied it.
+	m, _ := ParseTxnMarker(b) // Nil if compaction has emptied it.
 	if len(c.entries) == 0 || c.entries[0].Last != offset || c.entries[0].ProducerID != id {
 		if m != nil && m.Abort && isOpen {
 			c.fault = fmt.Errorf("it lacks the transaction that offset %d aborts", offset)

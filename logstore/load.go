@@ -96,7 +96,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 			return err
 		}
 	}
-	if clean { // The leader epoch file must be correct up to the recovery point.
+	if clean && !l.keepsKafkaFiles() { // The leader epoch file must be correct up to the recovery point. See also loadTiered.
 		return l.writeEpochs()
 	}
 	return nil
@@ -269,7 +269,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, known
 // callback updates the producer state p and the transaction index of seg.
 func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.StateManager) func(batch.Batch) error {
 	return func(b batch.Batch) error {
-		m, err := parseTxnMarker(b)
+		m, err := ParseTxnMarker(b)
 		if err != nil {
 			m = nil // Not disk damage, because the checksum is valid.
 		}

@@ -88,7 +88,8 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	start := found.bases[0]
 	if known.manifest != nil {
 		start = known.manifest.start
-	} else if epochs, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); err == nil && len(epochs) > 0 && !known.clean {
+	} else if epochs, err := checkpoint.ReadLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs)); err == nil && len(epochs) > 0 && !known.clean &&
+		!l.epochsReachIntoBucket(epochs[0].Start) {
 		start = max(known.start, epochs[0].Start)
 	}
 	if start >= found.bases[0] {

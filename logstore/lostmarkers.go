@@ -55,7 +55,7 @@ func inspectHole(seg *segment.Segment, h segment.Hole, index []producer.AbortedT
 	b := batch.Batch(head)
 	if len(b) == markerBytes && h.SizeBytes == markerBytes {
 		if b, ok := correctOneBit(b); ok && h.From+int64(b.LastOffsetDelta())+1 == h.To {
-			if m, _ := parseTxnMarker(b); m != nil {
+			if m, _ := ParseTxnMarker(b); m != nil {
 				lost.marker = b
 			}
 			return lost, nil
@@ -107,7 +107,7 @@ func (l *Log) lostMarkers(lost lostBatches, producers []producer.SnapshotEntry) 
 		attrs := []slog.Attr{slog.String("dir", l.Dir()), slog.Int64("producer_id", e.ProducerID), slog.Int64("first_offset", e.TxnFirst)}
 		switch i := slices.IndexFunc(lost.aborted, own); {
 		case lost.marker != nil && lost.marker.ProducerID() == e.ProducerID:
-			m, _ := parseTxnMarker(lost.marker)
+			m, _ := ParseTxnMarker(lost.marker)
 			commit, meta.ProducerEpoch = !m.Abort, lost.marker.ProducerEpoch()
 		case i >= 0 && lost.aborted[i].Last < lost.to:
 			meta.BaseOffset = lost.aborted[i].Last

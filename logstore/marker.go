@@ -5,9 +5,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// parseTxnMarker returns the transaction marker in a control batch. It returns nil for other batches,
+// ParseTxnMarker returns the transaction marker in a control batch. It returns nil for other batches,
 // for control batches that compaction has emptied, and for unknown control types.
-func parseTxnMarker(b batch.Batch) (*producer.TxnMarker, error) {
+func ParseTxnMarker(b batch.Batch) (*producer.TxnMarker, error) {
 	if !b.IsControl() || b.ProducerID() < 0 {
 		return nil, nil
 	}

@@ -143,7 +143,7 @@ func addAbortedTxns(seg *segment.Segment, aborted []producer.AbortedTxn) error {
 func (p *Patch) replaySegment(seg, old *segment.Segment, patched bool) (aborted []producer.AbortedTxn, err error) {
 	r := &p.txns
 	apply := func(b batch.Batch, _ int64) (bool, error) {
-		m, _ := parseTxnMarker(b) // As in a recovery, a marker that cannot be parsed ends nothing.
+		m, _ := ParseTxnMarker(b) // As in a recovery, a marker that cannot be parsed ends nothing.
 		if done := r.state.ApplyBatch(b, m); done != nil && done.Aborted {
 			aborted = append(aborted, done.ToAbortedTxn())
 		}

@@ -152,7 +152,7 @@ func replayBatchesIntoProducerState(p *producer.StateManager, st *logState, end 
 	err := st.forEachBatch(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
 		var m *producer.TxnMarker
 		if err == nil {
-			m, err = parseTxnMarker(b)
+			m, err = ParseTxnMarker(b)
 		}
 		if err != nil {
 			failed = err

@@ -141,6 +141,13 @@ func (l *Log) applyTieredConfig(c *Config) {
 // loadTiered reads the file after the log is loaded. Without the file, a tiered log assumes that the bucket has all
 // earlier records.
 func (l *Log) loadTiered(exists bool) error {
+	if err := l.readTiered(exists); err != nil || !l.keepsKafkaFiles() {
+		return err
+	}
+	return l.writeEpochs() // Only now are all epochs known.
+}
+
+func (l *Log) readTiered(exists bool) error {
 	c := l.config.Load()
 	if c.Tiered {
 		l.tiered.state.Store(&tieredState{isGuess: l.StartOffset() > 0})
@@ -213,8 +220,16 @@ func (l *Log) saveTieredLocked() (err error) {
 
 // allEpochsLocked returns the leader epochs from the log start offset on. The caller holds l.mu.
 func (l *Log) allEpochsLocked() checkpoint.LeaderEpochList {
-	t, local := l.tiered.state.Load(), l.state.Load().start
-	if t == nil || len(t.epochs) == 0 || t.start >= local {
+	if t := l.tiered.state.Load(); t != nil {
+		return l.joinEpochsLocked(t, t.start)
+	}
+	return l.mu.epochs
+}
+
+// joinEpochsLocked returns the leader epochs of the bucket from an offset on, and those of the disk.
+func (l *Log) joinEpochsLocked(t *tieredState, from int64) checkpoint.LeaderEpochList {
+	local := l.state.Load().start
+	if len(t.epochs) == 0 || t.start >= local {
 		return l.mu.epochs
 	}
 	all := append(make(checkpoint.LeaderEpochList, 0, len(t.epochs)+len(l.mu.epochs)), t.epochs...)
@@ -222,7 +237,7 @@ func (l *Log) allEpochsLocked() checkpoint.LeaderEpochList {
 		local = max(local, l.mu.epochs[0].Start) // Retention cuts the epochs before it publishes the new start.
 	}
 	all.TruncateFromEnd(local)
-	all.TruncateFromStart(t.start)
+	all.TruncateFromStart(from)
 	for _, e := range l.mu.epochs {
 		all.Assign(e.Epoch, e.Start)
 	}
@@ -444,6 +459,7 @@ func (l *Log) ContinueFromBucket(start, end int64, epochs []ledger.Epoch, produc
 	l.sync.flushed.Store(end) // An empty segment has nothing to sync.
 	l.mu.Lock()
 	l.mu.producers.LoadSnapshot(entries, end, now.UnixMilli())
+	l.mu.epochsDirty = l.mu.epochsDirty || l.keepsKafkaFiles()
 	l.mu.Unlock()
 	return nil
 }

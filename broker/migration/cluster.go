@@ -2,6 +2,7 @@ package migration
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/broker/internal/settings/dynamic"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -37,6 +39,11 @@ type Cluster struct {
 	Dynamic        map[Resource]map[string]string
 	SingleReplica  []string // The topics that have a partition with one replica.
 	TieredByApache bool     // The cluster has config.ApacheTieringTopic.
+
+	// The rest is needed only with TieredByApache.
+	ID       string
+	Tiered   []*TieredPartition // Those whose uploads are paused.
+	StoreURL string             // Apache Kafka does not tell its moldau.remote.url.
 }
 
 func clusterOf(found *datadir.Survey) Cluster {
@@ -55,12 +62,15 @@ func clusterOf(found *datadir.Survey) Cluster {
 	return c
 }
 
-// CheckCluster checks what a running cluster has told. It reads no file.
-func (r *Report) CheckCluster(c Cluster) {
+// CheckCluster checks what a running cluster has told. It reads no file, but the store of an import.
+func (r *Report) CheckCluster(ctx context.Context, c Cluster) {
 	var nodes []*settings.Settings
 	for _, id := range slices.Sorted(maps.Keys(c.Brokers)) {
 		static := maps.Clone(c.Brokers[id])
 		delete(static, "config.providers") // Another machine must not make this one read its files.
+		if url := static[config.RemoteURL]; url == Hidden || url == "" && c.StoreURL != "" && !r.To.isKafka() {
+			static[config.RemoteURL] = cmp.Or(c.StoreURL, "s3://hidden") // The check of the node sees whether it has the setting.
+		}
 		if s := r.checkSettings(fmt.Sprint("broker ", id), static, ""); s != nil {
 			nodes = append(nodes, s)
 			r.checkMechanisms(fmt.Sprint("broker ", id), s)
@@ -70,6 +80,9 @@ func (r *Report) CheckCluster(c Cluster) {
 		r.addZooKeeper("the cluster")
 	}
 	r.checkMetadata(c, nodes)
+	if !r.To.isKafka() {
+		r.checkImported(ctx, vfs.OS, c.StoreURL, c.ID, c.Tiered)
+	}
 	r.Add(Note, KindUnchecked, "the cluster", "it does not tell its keystores, JAAS settings and files, or the settings of nodes that are only controllers",
 		"also run `moldau migrate check server.properties` on each node")
 }
@@ -96,11 +109,7 @@ func (r *Report) checkMetadata(c Cluster, nodes []*settings.Settings) {
 			r.checkDynamicForKafka(where, set)
 			continue
 		}
-		if res.Type == kmsg.ConfigResourceTypeTopic && config.IsTiered(set) {
-			r.Add(Stops, KindTiered, where, "Moldau cannot read the remote storage of Apache Kafka (remote.storage.enable=true)",
-				"copy the topic to one without tiered storage and delete it, or let its remote records expire and turn tiered storage off")
-			delete(set, "remote.storage.enable")
-		}
+		r.checkKafkaTiering(where, set, c, nodes)
 		for _, s := range nodes {
 			own := Resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(s.NodeID))}
 			if res.Type == own.Type && res.Name != "" && res != own {

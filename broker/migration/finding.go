@@ -1,5 +1,5 @@
 // Package migration finds what stops a move from Apache Kafka to Moldau or back, and what will differ
-// afterwards. It changes nothing. docs/guide/migrate.md lists the kinds of finding.
+// afterwards. Only a Bucket changes anything, for `moldau remote import`. docs/guide/migrate.md lists the kinds of finding.
 //
 // It has few rules of its own for the way to Moldau. It calls what a start calls (the parser of the settings, the
 // set-up of TLS and SASL, the check of the data directories), and collects the errors instead of stopping at the
@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -109,6 +110,8 @@ func (t Target) String() string {
 // A Report collects the findings for one move. Only one goroutine at a time may use it.
 type Report struct {
 	To Target
+	// Store, if it is not nil, replaces the store that moldau.remote.url names.
+	Store objectstore.Store
 
 	findings []Finding
 }

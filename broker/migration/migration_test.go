@@ -151,7 +151,7 @@ func TestSettings(t *testing.T) {
 			}
 			var r migration.Report
 			r.To, _ = migration.ParseTarget(c.to)
-			r.CheckNode(migration.Node{Settings: parse(t, writeStores(t, signature).Replace(kraftNode+c.settings)), SkipData: true})
+			r.CheckNode(t.Context(), migration.Node{Settings: parse(t, writeStores(t, signature).Replace(kraftNode+c.settings)), SkipData: true})
 			wantFindings(t, &r, c.want...)
 		})
 	}
@@ -179,7 +179,7 @@ func TestEveryPluginIsAFinding(t *testing.T) {
 				want = "^differs plugin.*" + name
 			}
 			var r migration.Report
-			r.CheckNode(migration.Node{Settings: parse(t, kraftNode+name+"=org.example.Plugin"), SkipData: true})
+			r.CheckNode(t.Context(), migration.Node{Settings: parse(t, kraftNode+name+"=org.example.Plugin"), SkipData: true})
 			wantFindings(t, &r, want)
 		})
 	}
@@ -237,7 +237,7 @@ func TestCluster(t *testing.T) {
 			r.To, _ = migration.ParseTarget(c.to)
 			features := map[string]int16{"metadata.version": 33}
 			maps.Copy(features, c.features)
-			r.CheckCluster(migration.Cluster{Features: features, Dynamic: c.dynamic, TieredByApache: c.byApache, Brokers: map[int32]map[string]string{1: parse(t, kraftNode+c.static)}})
+			r.CheckCluster(t.Context(), migration.Cluster{Features: features, Dynamic: c.dynamic, TieredByApache: c.byApache, Brokers: map[int32]map[string]string{1: parse(t, kraftNode+c.static)}})
 			wantFindings(t, &r, c.want...)
 		})
 	}
@@ -271,7 +271,7 @@ func TestRealFiles(t *testing.T) {
 
 func stoppingKinds(t *testing.T, settings map[string]string) string {
 	var r migration.Report
-	r.CheckNode(migration.Node{Settings: settings, Dir: "/data", FS: vfs.NewMemFS()})
+	r.CheckNode(t.Context(), migration.Node{Settings: settings, Dir: "/data", FS: vfs.NewMemFS()})
 	var kinds []string
 	for _, f := range r.Findings() {
 		t.Log(f.Level, f.Kind, f)

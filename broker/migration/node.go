@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/datadir"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -27,7 +29,7 @@ const inSettings = "the settings"
 
 // CheckNode checks the settings of a node, the files that they name, and its data directories. It locks these
 // while it reads them.
-func (r *Report) CheckNode(n Node) {
+func (r *Report) CheckNode(ctx context.Context, n Node) {
 	s := r.checkSettings(inSettings, n.Settings, n.Dir)
 	if s == nil {
 		return
@@ -38,12 +40,12 @@ func (r *Report) CheckNode(n Node) {
 		r.checkSecurity(inSettings, s)
 	}
 	if !n.SkipData {
-		r.checkDirs(n.FS, s)
+		r.checkDirs(ctx, n.FS, s)
 	}
 }
 
 // CheckDirs checks all data directories of one stopped node, without its settings.
-func (r *Report) CheckDirs(fsys vfs.FS, dirs []string) {
+func (r *Report) CheckDirs(ctx context.Context, fsys vfs.FS, dirs []string) {
 	given := map[string]string{"log.dirs": strings.Join(dirs, ",")}
 	for _, dir := range dirs {
 		reader, err := logstore.OpenDirReader(fsys, dir)
@@ -65,11 +67,11 @@ func (r *Report) CheckDirs(fsys vfs.FS, dirs []string) {
 		r.Add(Stops, KindDirectory, dirs[0], err.Error(), "")
 		return
 	}
-	r.checkDirs(fsys, s)
+	r.checkDirs(ctx, fsys, s)
 	r.Add(Note, KindUnchecked, inSettings, "the check has only the directories, and assumes the default settings", "name the node's server.properties instead")
 }
 
-func (r *Report) checkDirs(fsys vfs.FS, s *settings.Settings) {
+func (r *Report) checkDirs(ctx context.Context, fsys vfs.FS, s *settings.Settings) {
 	d, empty, err := datadir.Preview(datadir.Options{Settings: s, FS: fsys, Logger: slog.New(slog.DiscardHandler)})
 	switch {
 	case empty && r.To.isKafka():
@@ -82,7 +84,7 @@ func (r *Report) checkDirs(fsys vfs.FS, s *settings.Settings) {
 	if d.Survey == nil {
 		return
 	}
-	r.checkSurvey(d)
+	r.checkSurvey(ctx, d)
 	if d.Findings.LostRecords {
 		r.Add(Differs, KindDirectory, d.Path, "the metadata log is damaged, so this check has seen only a part of it", "let the node copy it from the other voters, and check again")
 	}
@@ -115,7 +117,8 @@ func (r *Report) addDirError(path string, err error) {
 	r.Add(Stops, kind, path, err.Error(), do)
 }
 
-func (r *Report) checkSurvey(d *datadir.Dir) {
+func (r *Report) checkSurvey(ctx context.Context, d *datadir.Dir) {
+	r.checkTieredReplicas(ctx, d)
 	r.checkMetadata(clusterOf(d.Survey), []*settings.Settings{d.Settings})
 	for _, dir := range d.Set.Dirs {
 		if err := dir.Err(); err != nil {
@@ -137,15 +140,15 @@ func (r *Report) checkSurvey(d *datadir.Dir) {
 
 // CheckStart applies the rules that a start would otherwise meet only after it has changed files. Call it after
 // d.Check, if that has left a survey. It logs what will differ, and returns an error that names all that stops
-// the start.
-func CheckStart(d *datadir.Dir) error {
-	var r Report
+// the start. store is Report.Store.
+func CheckStart(ctx context.Context, d *datadir.Dir, store objectstore.Store) error {
+	r := Report{Store: store}
 	for _, l := range d.Settings.Security.Listeners {
 		if l.Protocol.UsesTLS() {
 			r.checkCertificates(inSettings, d.Settings, l)
 		}
 	}
-	r.checkSurvey(d)
+	r.checkSurvey(ctx, d)
 	var stops []string
 	for _, f := range r.Findings() {
 		switch {

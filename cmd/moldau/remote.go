@@ -17,10 +17,10 @@ func remoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remote",
 		Short: "Check the object store of tiered topics and backups",
-		Long: "These commands talk to the object store, and need no running broker. They take the value of\n" +
-			"moldau.remote.url as their argument, or from MOLDAU_REMOTE_URL.",
+		Long: "These commands talk to the object store, and only import needs a running cluster. They take the\n" +
+			"value of moldau.remote.url as their argument, or from MOLDAU_REMOTE_URL.",
 	}
-	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand())
+	cmd.AddCommand(remoteCheckCommand(), remoteVerifyCommand(), remoteGCCommand(), cli.RemoteImportCommand())
 	return cmd
 }
 

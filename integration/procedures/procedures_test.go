@@ -77,8 +77,9 @@ var plays = map[string]struct {
 	"disks.md: merge directories":                     {long, playMergeDirectories},
 	"disks.md: go back to release 0.1.0":              {long, playBackToOneDirectory},
 
-	"migrate.md: In place":     {withJava, playInPlace},
-	"migrate.md: By new nodes": {withJava, playNewNodes},
+	"migrate.md: In place":      {withJava, playInPlace},
+	"migrate.md: By new nodes":  {withJava, playNewNodes},
+	"migrate.md: Tiered topics": {withJava, playImport},
 
 	"operations.md: The admin listener":       {isolated, playAdminListener},
 	"operations.md: Health checks":            {quick, playRestartWithReadyz},

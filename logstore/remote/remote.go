@@ -15,6 +15,8 @@
 // confirmed, and only then may replicas delete their copies. Otherwise the writer stops for good. This needs no
 // conditional writes: it is enough that a finished PUT shows in the next LIST.
 //
+// Folder.Import writes in the same way, in place of a leader that runs Apache Kafka.
+//
 // # Who reads
 //
 // Readers need no claim. The methods of Folder wait for the store, and suit tools such as a restore. A broker

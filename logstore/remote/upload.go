@@ -76,14 +76,18 @@ func (f Folder) Upload(ctx context.Context, log *logstore.Log, from, upTo int64,
 	if log.StartOffset() >= e.End { // Retention has removed the segment, and the aborted transactions with it.
 		return ledger.Entry{}, logstore.ErrSegmentRemoved
 	}
-	body := &checkedBody{span: span, blocks: aux.Blocks, at: -1}
+	return e, f.putSegment(ctx, aux, &checkedBody{span: span, blocks: aux.Blocks, at: -1})
+}
+
+func (f Folder) putSegment(ctx context.Context, aux *ledger.Aux, body io.ReaderAt) error {
+	e := aux.Entry
 	if err := f.Store.Put(ctx, f.Prefix+e.LogKey(), body, e.SizeBytes); err != nil {
-		return ledger.Entry{}, f.describe(e.LogKey(), err)
+		return f.describe(e.LogKey(), err)
 	}
 	if err := f.put(ctx, e.AuxKey(), aux.Encode()); err != nil {
-		return ledger.Entry{}, err
+		return err
 	}
-	return e, f.describe(e.LogKey(), f.readBack(ctx, e, body))
+	return f.describe(e.LogKey(), f.readBack(ctx, e, body))
 }
 
 // readBack proves that the segment can be read. Credentials may have only the right to write.

@@ -21,7 +21,8 @@ const (
 )
 
 // ApacheTieringTopic is the topic in which Apache Kafka lists its tiered segments. While it exists, tiered topics are
-// Apache's: their segments are in a plugin's layout, which Moldau cannot read.
+// Apache's: their segments are in a plugin's layout, which Moldau cannot read. It serves such a topic only if the topic
+// uploads nothing more (IsCopyDisabled), from the copy that `moldau remote import` has made.
 const ApacheTieringTopic = "__remote_log_metadata"
 
 const (
@@ -45,6 +46,11 @@ func needsTieringPlugin(static map[string]string) bool {
 // IsTiered reports whether a topic's own settings switch tiered storage on.
 func IsTiered(topic map[string]string) bool {
 	return strings.EqualFold(strings.TrimSpace(topic[RemoteStorageEnable]), "true")
+}
+
+// IsCopyDisabled reports whether a topic's own settings pause its uploads.
+func IsCopyDisabled(topic map[string]string) bool {
+	return strings.EqualFold(strings.TrimSpace(topic[RemoteCopyDisable]), "true")
 }
 
 // LocalRetention returns the effective value of LocalRetentionBytes or LocalRetentionMs. -1 is no limit.

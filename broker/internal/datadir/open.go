@@ -108,6 +108,11 @@ func (d *Dir) Open(f Founding, metrics prometheus.Registerer, skippedSince func(
 	if _, err := d.NeedsFormat(); err != nil {
 		return err
 	}
+	if d.Survey != nil { // Before the store removes the mark of the clean shutdown, by which a start recognizes Apache Kafka.
+		if err := d.Survey.takeOverTiered(); err != nil {
+			return err
+		}
+	}
 	d.Survey = nil
 	opts := d.Settings.Log.Store
 	opts.Dir = d.Path

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Survey is what package migration needs to know of the directories.
@@ -16,10 +18,21 @@ type Survey struct {
 	// Missing has the partitions of this node that no directory holds, with the number of their replicas. It is
 	// empty unless Apache Kafka has run last, because Moldau gives an empty partition no folder.
 	Missing map[string]int
+	// Tiered has this node's replicas of the topics that Apache Kafka has tiered, and whose uploads are paused.
+	Tiered []TieredReplica
 
 	// Only Preview fills in the rest, because that reads a file of each partition.
 	OldFormats []string // The partitions that begin with a message of format 0 or 1.
 	Strangers  []string // The paths of folders whose names are not those of partitions.
+}
+
+// TieredReplica is a replica of a topic that Apache Kafka has tiered.
+type TieredReplica struct {
+	logstore.PartitionDir
+	logstore.KafkaTieredLog
+
+	TopicID [16]byte
+	Err     error // Its folder cannot be listed.
 }
 
 // Preview returns the error with which a start would refuse the directories, and whether it would format them. It
@@ -54,6 +67,9 @@ func (d *directory) survey() *Survey {
 	if d.isFromKafka() && d.log.RanOnKafka { // The first alone also fits a lost file, the second also release 0.1.0.
 		s.Missing = d.missingPartitions(s.Metadata)
 	}
+	if _, byApache := s.Metadata.Topic(config.ApacheTieringTopic); byApache {
+		s.Tiered = d.tieredReplicas(s.Metadata)
+	}
 	if !d.preview {
 		return s
 	}
@@ -72,6 +88,34 @@ func (d *directory) survey() *Survey {
 		}
 	}
 	return s
+}
+
+func (d *directory) tieredReplicas(im *controller.Image) (list []TieredReplica) {
+	starts := map[*logstore.DirReader]map[logstore.PartitionDir]int64{}
+	for _, p := range d.partitions {
+		t, ok := im.Topic(p.Topic)
+		set := im.ResourceConfig(controller.KindTopic, p.Topic)
+		if !ok || !config.IsTiered(set) || !config.IsCopyDisabled(set) || !logstore.IsCorruptedTopicID(p.topicID(), t.ID) && p.topicID() != t.ID {
+			continue
+		}
+		if starts[p.reader] == nil {
+			starts[p.reader] = p.reader.LogStarts()
+		}
+		log, err := p.reader.KafkaTieredLog(p.FoundDir, starts[p.reader][p.PartitionDir])
+		list = append(list, TieredReplica{p.PartitionDir, log, t.ID, err})
+	}
+	return list
+}
+
+// takeOverTiered lets the tiered replicas keep their log start offsets and epochs. It must come before the metadata log
+// is written, because only a start on the files of Apache Kafka has a survey.
+func (s *Survey) takeOverTiered() error {
+	for _, t := range s.Tiered {
+		if err := t.TakeOver(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *directory) missingPartitions(im *controller.Image) map[string]int {

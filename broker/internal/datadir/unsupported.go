@@ -49,15 +49,18 @@ func (e *TieredError) Error() string {
 	if e.ByApache {
 		return fmt.Sprintf("topic %s has remote.storage.enable=true, and Apache Kafka has tiered it (%s exists). Moldau cannot read the objects of "+
 			"its plugin: it would report the oldest local record as the start of the log, and Apache Kafka would then delete the remote segments; "+
-			"run Apache Kafka on this node, or first turn tiered storage off for all topics", e.Topic, config.ApacheTieringTopic)
+			"run Apache Kafka on this node, copy the records with `moldau remote import --pause --apply`, and set moldau.remote.url", e.Topic, config.ApacheTieringTopic)
 	}
 	return fmt.Sprintf("topic %s has remote.storage.enable=true, and this node has no moldau.remote.url, or has a plugin in "+
 		"remote.log.metadata.manager.class.name. If Moldau has tiered the topic, give this node the URL of the other nodes. If Apache Kafka has, "+
-		"Moldau cannot read its objects: run Apache Kafka on this node, or first turn tiered storage off for all topics", e.Topic)
+		"Moldau cannot read its objects: run Apache Kafka on this node, and see `moldau remote import`", e.Topic)
 }
 
-func isTiered(im *controller.Image, topic string) bool {
-	return config.IsTiered(im.ResourceConfig(controller.KindTopic, topic))
+// isOutOfReach reports whether a topic is tiered, and not by Moldau alone. While its uploads are paused, a node with a
+// store relies on an import. migration.CheckStart, and later each replica, check that the import is whole.
+func isOutOfReach(im *controller.Image, topic string, static map[string]string) bool {
+	set := im.ResourceConfig(controller.KindTopic, topic)
+	return config.IsTiered(set) && (!config.CanTier(static) || !config.IsCopyDisabled(set))
 }
 
 // CheckNoTieredTopic returns a *TieredError if any topic has tiered storage that a node with these static settings
@@ -68,7 +71,7 @@ func CheckNoTieredTopic(im *controller.Image, static map[string]string) error {
 		return nil
 	}
 	for r := range im.ConfigResources() {
-		if r.Kind == controller.KindTopic && isTiered(im, r.Name) {
+		if r.Kind == controller.KindTopic && isOutOfReach(im, r.Name, static) {
 			return &TieredError{r.Name, byApache}
 		}
 	}
@@ -93,7 +96,7 @@ func CheckNoTieredReplica(im *controller.Image, broker int32, static map[string]
 		}
 	}
 	for _, t := range topics {
-		if isTiered(im, t.Name) && slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return slices.Contains(p.Replicas, broker) }) {
+		if isOutOfReach(im, t.Name, static) && slices.ContainsFunc(t.Partitions, func(p *controller.Partition) bool { return slices.Contains(p.Replicas, broker) }) {
 			return &TieredError{t.Name, byApache}
 		}
 	}

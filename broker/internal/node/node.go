@@ -186,7 +186,7 @@ func (n *Node) openDataDir(ctx context.Context) error {
 		return err
 	}
 	if n.dir.Survey != nil {
-		if err := migration.CheckStart(n.dir); err != nil {
+		if err := migration.CheckStart(ctx, n.dir, n.Harness.Remote); err != nil {
 			return err
 		}
 	}

@@ -42,6 +42,7 @@ func (b *brokerRole) newTieredStorage() *tieredStorage {
 		Store: n.remote, Logger: n.Logger, Seed: rand.Uint64(),
 		Generation:     func() int32 { return n.images.Newest().Restored().Generation },
 		ReadOnly:       func() bool { return n.images.Newest().Restored().ReadOnly },
+		Importing:      func() bool { _, ok := n.images.Newest().Topic(config.ApacheTieringTopic); return ok },
 		MinDeleteDelay: func() time.Duration { return n.Settings.Remote.BackupRetention },
 	}
 	return &tieredStorage{

@@ -17,8 +17,6 @@ import (
 type TopicConfig struct {
 	// Log configures the log: segments, retention, flush.
 	Log logstore.Config
-	// CopyDisabled is remote.log.copy.disable: a tiered topic uploads nothing more.
-	CopyDisabled bool
 	// MinISR is min.insync.replicas; 0 means 1.
 	MinISR int
 	// Rules are the validation rules for produced batches. Partition.Produce fills in their fields
@@ -94,7 +92,7 @@ func (c *TopicConfig) setTiering(v config.SettingValueGetter) {
 		localAge = v.DurationFromMillis(config.RetentionMs)
 	}
 	l.LocalRetentionBytes, l.LocalRetentionAge = localBytes, localAge
-	if c.CopyDisabled = v.Bool(config.RemoteCopyDisable); c.CopyDisabled {
+	if l.CopyDisabled = v.Bool(config.RemoteCopyDisable); l.CopyDisabled {
 		l.LocalRetentionBytes, l.LocalRetentionAge = -1, -1
 	}
 	if l.CopyLagBytes = v.Int(config.RemoteCopyLagBytes); l.CopyLagBytes < 0 {

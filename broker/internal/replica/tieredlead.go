@@ -179,16 +179,16 @@ func (p *Partition) leaveBucket() {
 }
 
 func (p *Partition) bucketFacts(backlog logstore.Backlog) ledger.Facts {
-	cfg := p.config.Load()
-	c := &cfg.Log
+	c := &p.config.Load().Log
 	f := ledger.Facts{
-		StartIsGuess: p.log.IsTieredStartGuess(),
+		// During an import, an empty bucket is no reason to raise the log start. Apache Kafka would delete its remote records.
+		StartIsGuess: p.log.IsTieredStartGuess() && !p.opt.Tiering.opt.Importing(),
 		End:          p.LogEndOffset(), Epochs: p.log.Epochs(), BytesAbove: backlog.Bytes, RetentionBytes: -1, RetentionMs: -1,
 		DeleteDelayMs: max(c.FileDeleteDelay, p.opt.Tiering.opt.MinDeleteDelay()).Milliseconds(),
 		Purge:         !c.Tiered && c.DeleteTiered,
 	}
 	f.Start, f.LocalStart = p.log.StartOffsets()
-	if c.Tiered && !c.Compact && !cfg.CopyDisabled {
+	if c.Tiered && !c.Compact && !c.CopyDisabled {
 		f.Ready = backlog.Due
 	}
 	if effective := p.log.Config(); c.Delete {
@@ -203,7 +203,7 @@ func (p *Partition) describeBucket(now time.Time, lead *bucketLeadership, backlo
 	if l := lead.writer.Confirmed(); l != nil {
 		s.SizeBytes, s.Segments = l.SizeBytes(), int64(l.SegmentCount())
 	}
-	if cfg := p.config.Load(); cfg.Log.Tiered && !cfg.CopyDisabled && backlog.Segments > 0 {
+	if cfg := p.config.Load(); cfg.Log.Tiered && !cfg.Log.CopyDisabled && backlog.Segments > 0 {
 		s.LagBytes, s.LagSegments, s.Lag = backlog.ClosedBytes, int64(backlog.Segments), max(now.Sub(backlog.Oldest), 0)
 	}
 	switch s.Err = errors.Join(diskErr, lead.writer.Err()); {

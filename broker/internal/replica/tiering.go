@@ -23,6 +23,9 @@ type TieringOptions struct {
 	Generation func() int32
 	// ReadOnly reports whether the broker must change nothing in the bucket. Default: false.
 	ReadOnly func() bool
+	// Importing reports whether the cluster has Apache Kafka's tiered storage, whose records an import must have put
+	// into the bucket. Default: false.
+	Importing func() bool
 	// MinDeleteDelay returns the least time by which objects outlive their records. Default: 0.
 	MinDeleteDelay func() time.Duration
 	// Seed makes the names of objects repeatable. Each process needs its own.
@@ -77,6 +80,9 @@ func NewTiering(o TieringOptions) *Tiering {
 	}
 	if o.ReadOnly == nil {
 		o.ReadOnly = func() bool { return false }
+	}
+	if o.Importing == nil {
+		o.Importing = func() bool { return false }
 	}
 	if o.MinDeleteDelay == nil {
 		o.MinDeleteDelay = func() time.Duration { return 0 }

@@ -46,7 +46,7 @@ func TestDirectoriesOfOlderKafka(t *testing.T) {
 					"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "controller.quorum.voters": "1@node-1:9093",
 				})
 				var r migration.Report
-				r.CheckDirs(n.disks[1], []string{"/data"})
+				r.CheckDirs(t.Context(), n.disks[1], []string{"/data"})
 				if found := describeFindings(&r); r.Count(migration.Stops) > 0 || strings.Contains(found, "kafka-3") != strings.Contains(path, "kafka-3.") {
 					t.Errorf("the check has found:\n%s", found)
 				}
@@ -157,7 +157,7 @@ func TestCheckAndStartAgree(t *testing.T) {
 				maps.Copy(node.Settings, cfg.Settings)
 				var r migration.Report
 				r.To, _ = migration.ParseTarget(c.to)
-				if r.CheckNode(node); !strings.Contains(describeFindings(&r), c.want) {
+				if r.CheckNode(t.Context(), node); !strings.Contains(describeFindings(&r), c.want) {
 					t.Errorf("no %q in:\n%s", c.want, describeFindings(&r))
 				}
 				if c.to == "" {
@@ -188,7 +188,7 @@ func TestForgottenDirectoryOfKafka(t *testing.T) {
 		mustSucceed(t, disk.RemoveAll("/data/orders-0"))
 		before := readTree(t, disk, "/")
 		var r migration.Report
-		if r.CheckDirs(disk, []string{"/data"}); r.Count(migration.Stops) != 1 || !strings.Contains(describeFindings(&r), "stops directory partition orders-0:") {
+		if r.CheckDirs(t.Context(), disk, []string{"/data"}); r.Count(migration.Stops) != 1 || !strings.Contains(describeFindings(&r), "stops directory partition orders-0:") {
 			t.Errorf("the check has found:\n%s", describeFindings(&r))
 		}
 		if _, err := tryStartBroker(t, disk, map[string]string{
@@ -220,7 +220,7 @@ func TestWhatOtherNodesCanReplace(t *testing.T) {
 		disk := copyToMemory(t, archive, "data")
 		change(disk)
 		var r migration.Report
-		if r.CheckDirs(disk, []string{"/data"}); r.Count(migration.Stops) > 0 || !strings.Contains(describeFindings(&r), want) {
+		if r.CheckDirs(t.Context(), disk, []string{"/data"}); r.Count(migration.Stops) > 0 || !strings.Contains(describeFindings(&r), want) {
 			t.Errorf("no %q, or a stop, in:\n%s", want, describeFindings(&r))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/migration"
 	"github.com/moldau-broker/moldau/internal/client"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // errMoveStopped is the error of a check that has found something that stops the move.
@@ -113,10 +114,10 @@ func (a *app) checkMove(cmd *cobra.Command, r *migration.Report, flags NodeFlags
 	case dirs && node != nil:
 		return usageErrorf("name either directories or settings; see %s --help", cmd.CommandPath())
 	case dirs:
-		r.CheckDirs(vfs.OS, args)
+		r.CheckDirs(cmd.Context(), vfs.OS, args)
 	case node != nil:
 		node.SkipData = askCluster
-		r.CheckNode(*node)
+		r.CheckNode(cmd.Context(), *node)
 	case !askCluster:
 		return usageErrorf("name a cluster with --bootstrap-server, a server.properties or data directories; see %s --help", cmd.CommandPath())
 	}
@@ -126,7 +127,10 @@ func (a *app) checkMove(cmd *cobra.Command, r *migration.Report, flags NodeFlags
 	return a.runWithClient(cmd, func(ctx context.Context, cl *client.Client) error {
 		c, err := readCluster(ctx, cl, r)
 		if err == nil {
-			r.CheckCluster(c)
+			if c.StoreURL = os.Getenv("MOLDAU_REMOTE_URL"); node != nil && node.Settings[config.RemoteURL] != "" {
+				c.StoreURL = node.Settings[config.RemoteURL]
+			}
+			r.CheckCluster(cmd.Context(), c) // The store has its own time limits.
 		}
 		return err
 	})

@@ -54,6 +54,15 @@ func readCluster(ctx context.Context, cl *client.Client, r *migration.Report) (m
 			return c, err
 		}
 	}
+	if c.TieredByApache && r.To.Kafka == 0 && len(down) == 0 && m.ClusterID != nil {
+		c.ID = *m.ClusterID
+		if c.Tiered, err = readTieredPartitions(ctx, cl, m, func(topic string) bool {
+			set := c.Dynamic[migration.Resource(client.TopicResource(topic))]
+			return config.IsTiered(set) && config.IsCopyDisabled(set)
+		}); err != nil {
+			return c, err
+		}
+	}
 	for _, id := range slices.Sorted(maps.Keys(down)) {
 		r.Add(migration.Stops, migration.KindUnchecked, fmt.Sprint("broker ", id), "it has replicas and is down, so it cannot be checked", "start it, or remove it from the cluster")
 	}

@@ -65,7 +65,10 @@ func formatCell(c any) string {
 	return fmt.Sprint(c)
 }
 
-func (t *table) writeJSON(w io.Writer) error {
+func (t *table) writeJSON(w io.Writer) error { return writeJSON(w, t.objects()) }
+
+// objects returns the rows for JSON.
+func (t *table) objects() []map[string]any {
 	out := make([]map[string]any, len(t.rows))
 	for i, row := range t.rows {
 		out[i] = map[string]any{}
@@ -73,7 +76,7 @@ func (t *table) writeJSON(w io.Writer) error {
 			out[i][strings.ReplaceAll(strings.ToLower(t.columns[j]), " ", "_")] = c
 		}
 	}
-	return writeJSON(w, out)
+	return out
 }
 
 func writeJSON(w io.Writer, v any) error {

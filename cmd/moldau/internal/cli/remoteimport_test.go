@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/internal/client"
+	"github.com/moldau-broker/moldau/logstore/objectstore"
+)
+
+// TestRemoteImport takes Moldau's own tiered topic for one of Apache Kafka. The check "import" plays the real thing.
+func TestRemoteImport(t *testing.T) {
+	inCluster(t, 2, []int32{1, 2}, func(c testCluster) {
+		var changes []kadm.AlterConfig
+		for name, value := range map[string]string{"remote.storage.enable": "true", "local.retention.ms": "1"} {
+			changes = append(changes, kadm.AlterConfig{Name: name, Value: &value})
+		}
+		if altered, err := c.cl.AlterTopicConfigs(c.t.Context(), changes, "orders"); err != nil || altered[0].Err != nil {
+			c.t.Fatal(altered, err)
+		}
+		c.awaitAllUploaded()
+		store := objectstore.NewMem()
+		run := func(r *remoteImport, product string, wantErr error, want ...string) {
+			c.t.Helper()
+			var out strings.Builder
+			r.cl, r.log, r.parallel = c.cl, &out, 2
+			r.identify = func(context.Context, int32, string) (string, error) { return product, nil }
+			err := r.run(c.t.Context(), store, &out, true)
+			for _, text := range append(want, "") {
+				if !errors.Is(err, wantErr) || !strings.Contains(out.String(), text) {
+					c.t.Fatalf("got %v, want %v and %q:\n%s", err, wantErr, text, &out)
+				}
+			}
+		}
+		const kafka = "Apache Kafka"
+		run(&remoteImport{pause: true}, kafka, nil, `"imported": 0`, `"complete": false`, "Nothing was changed")
+		run(&remoteImport{apply: true}, "Moldau", errLedByMoldau)
+		run(&remoteImport{apply: true, finish: true}, "Moldau", errMoveStopped)
+		run(&remoteImport{apply: true, cancel: true}, "Moldau", errMoveStopped)
+		if keys := store.Keys(); len(keys) > 0 {
+			c.t.Errorf("a preview or a refusal has stored %v", keys)
+		}
+		first, second := &remoteImport{apply: true}, &remoteImport{apply: true}
+		run(first, kafka, nil, `"missing": 0`, `"complete": false`, "--apply --pause")
+		run(second, kafka, nil, `"copied_bytes": 0`)
+		if first.progress.offsets != orderCount {
+			c.t.Errorf("%d of %d offsets were copied", first.progress.offsets, orderCount)
+		}
+		if err := objectstore.PutBytes(c.t.Context(), store, objectstore.ClusterKey, []byte("moldau store 1\ncluster.id=other\n")); err != nil {
+			c.t.Fatal(err)
+		}
+		run(&remoteImport{apply: true}, kafka, objectstore.ErrForeign)
+	}, brokertest.Disk(), brokertest.Config("log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0", "moldau.remote.url=file://"+filepath.ToSlash(t.TempDir())))
+}
+
+func (c testCluster) awaitAllUploaded() {
+	for range 100 {
+		m, err := c.cl.ReadMetadata(c.t.Context(), client.AnyBroker, []string{"orders"})
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		found, err := c.cl.ReadTieredOffsets(c.t.Context(), m, func(client.TopicPartition) bool { return true })
+		if err == nil && !slices.ContainsFunc(found, func(o *client.TieredOffsets) bool { return o.RemoteEnd < o.HighWatermark }) {
+			return
+		}
+		<-time.After(time.Second)
+	}
+	c.t.Fatal("the records were not uploaded")
+}
