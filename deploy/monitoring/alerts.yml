@@ -182,6 +182,13 @@ groups:
         annotations:
           summary: "Records in the bucket cannot be read on {{ $labels.instance }}."
           description: Consumers of old records wait. The node's log names the object; run moldau remote check.
+      - alert: MoldauBucketReadsWait
+        expr: min_over_time(moldau_tiered_waiting_loads[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Reads from the bucket have waited for their turn on {{ $labels.instance }} for half an hour."
+          description: Consumers of old records are slow. Raise moldau.remote.cache.bytes or remote.log.reader.threads.
       - alert: MoldauInternalError
         expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0
         labels: {severity: warning}

@@ -112,6 +112,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"overrideConfiguration: {ssl.key.password: 007}":  "in quotes",
 		"overrideConfiguration: {a: 9223372036854775807}": "in quotes",
 		"controller: {replicaCount: 5}":                   "must stay 3",
+		"backup: {enabled: true}":                         "needs remote.url",
 		"controller: {resources: {limit: {}}}":            "unknown field",
 	} {
 		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
@@ -196,5 +197,24 @@ func TestSchemaRegistryIsOneValue(t *testing.T) {
 		if ports := findObject[*core.Service](t, objects, "moldau").Spec.Ports; listens != want || (ports[len(ports)-1].Port == 8081) != want {
 			t.Errorf("with %q, the listener is %v and the ports are %v", values, listens, ports)
 		}
+	}
+}
+
+func TestStoreValuesReachTheNodeAndItsRestore(t *testing.T) {
+	const url = "s3://backups/kafka?endpoint=https://s3.example&region=eu"
+	objects := must(renderChart("remote: {url: '"+url+"', existingSecret: keys, serviceAccountName: role}\nbackup: {enabled: true, restoreCut: '0007'}", nil))
+	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.remote.url="+url+"\nmoldau.backup.enable=true\n") {
+		t.Errorf("the settings are\n%s", settings)
+	}
+	pod := findObject[*apps.StatefulSet](t, objects, "moldau").Spec.Template.Spec
+	node, restore := pod.Containers[0], pod.InitContainers[0]
+	hasKey := slices.ContainsFunc(node.Env, func(v core.EnvVar) bool {
+		return v.Name == "AWS_SECRET_ACCESS_KEY" && v.ValueFrom.SecretKeyRef.Name == "keys"
+	})
+	if !hasKey || pod.ServiceAccountName != "role" || !strings.HasSuffix(strings.Join(restore.Command, " "), "--if-empty --apply --cut 0007") {
+		t.Errorf("the pod is %+v", pod)
+	}
+	if diff := cmp.Diff(node.Env, restore.Env) + cmp.Diff(node.VolumeMounts, restore.VolumeMounts); diff != "" {
+		t.Errorf("the restore does not see what the node sees:\n%s", diff)
 	}
 }

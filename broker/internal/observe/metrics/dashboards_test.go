@@ -37,7 +37,7 @@ func startBusyCluster(t *testing.T) *cluster {
 		},
 	}})
 	c.requireNoError(err)
-	c.createTopic("orders", 3, 3, nil)
+	c.createTopic("orders", 3, 3, map[string]*string{"remote.storage.enable": new("true")})
 	if _, err := c.admin.CreateTopic(t.Context(), 1, 1, nil, "orders"); err == nil {
 		t.Fatal("a topic was created twice")
 	}

@@ -1,0 +1,52 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/moldau-broker/moldau/integration"
+	"github.com/moldau-broker/moldau/integration/testbed"
+)
+
+// TestComposeFile runs the commands and variables of deploy/compose/backup.yml as processes on their default ports, and
+// plays the disaster of its comment. It does not test SeaweedFS's image, whose entry point passes its arguments to weed.
+func TestComposeFile(t *testing.T) {
+	if !strings.Contains(*s3, "seaweedfs") {
+		t.Skip("it needs SeaweedFS; run make check WHAT=backup SERVERS=seaweedfs")
+	}
+	weed := install(t, "weed", "seaweedfs=4.18")
+	if !testbed.EnsureLinuxNamespaces(t, "-binary", integration.BinaryPath(t)) {
+		return
+	}
+	file := strings.NewReplacer("${PORT:-9092}", "9092", "=s3 ", "=127.0.0.1 ", "=s3:", "=127.0.0.1:", "//s3:", "//127.0.0.1:", "-dir=/data", "-dir="+t.TempDir()).
+		Replace(string(integration.ReadFile(t, integration.RepoPath("deploy/compose/backup.yml"))))
+	find := func(pattern string) string {
+		match := regexp.MustCompile(pattern).FindStringSubmatch(file)
+		if match == nil {
+			t.Fatalf("the file has no %s", pattern)
+		}
+		return match[1]
+	}
+	for _, m := range regexp.MustCompile(`(?m)^ +([A-Z_]+): (?:&\w+ )?"?([^*"\n]+)"?$`).FindAllStringSubmatch(file, -1) {
+		t.Setenv(m[1], m[2])
+	}
+	p := newPlayer(t, "")
+	data := filepath.Join(p.dirs[0], "data")
+	p.env = []string{p.env[0] + ":" + filepath.Dir(weed), "KAFKA_LOG_DIRS=" + data}
+	startServer(t, weed, strings.Fields(find(`seaweedfs:4\.18\n +command: (.*)`))...)
+	p.run(0, "timeout 180 sh -c '"+strings.Join(strings.Fields(find(`(?s)>-\n(.*?)\n\n`)), " ")+"'", "")
+
+	node, wait := p.serve(p.dirs[0], "moldau serve --from-environment")
+	wait()
+	p.run(0, "moldau topics create numbers; seq 100 | moldau produce numbers", "")
+	repeatUntil(t, "1 partitions with 100 offsets", "", integration.BinaryPath(t), "restore", "topic", "numbers")
+	node.Kill(t)
+	must(t, os.RemoveAll(data))
+	p.run(0, find(`run --rm kafka (.*)`), "")
+	_, wait = p.serve(p.dirs[0], "moldau serve --from-environment")
+	wait()
+	p.run(0, "moldau tool kafka-console-consumer --bootstrap-server localhost:9092 --topic numbers --from-beginning --max-messages 100 --timeout-ms 60000", `(?s)^1\n.*\n100\n`)
+}
