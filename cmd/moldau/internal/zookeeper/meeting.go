@@ -58,6 +58,7 @@ type Meeting struct {
 	session  *session // Nil without a connection.
 	since    time.Time
 	attempts int
+	silences int // How many of the last attempts have ended with errNoSession.
 	sawKafka bool
 	// current is the roster while there is a session, and otherwise nil.
 	current atomic.Pointer[roster]
@@ -260,7 +261,12 @@ func (m *Meeting) connect(ctx context.Context) (err error) {
 				"Several brokers need a real ZooKeeper; " + withoutMeeting)
 		}
 	}
-	m.session, err = openSession(ctx, server, m.chroot)
+	// A ZooKeeper that is starting accepts connections which it never answers. The next attempt must come within
+	// settleTime, or a new broker founds a second cluster there. Only a server that stays slow gets longer.
+	m.session, err = openSession(ctx, server, m.chroot, min(runInterval<<m.silences, sessionTimeout))
+	if m.silences = min(m.silences+1, 4); !errors.Is(err, errNoSession) {
+		m.silences = 0
+	}
 	m.since = time.Now()
 	return err
 }

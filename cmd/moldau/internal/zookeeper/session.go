@@ -40,8 +40,11 @@ func parseConnect(text string) (servers []string, chroot string) {
 	return servers, path.Clean("/" + strings.TrimSpace(chroot))
 }
 
-// openSession connects to a server. The session ends with ctx.
-func openSession(ctx context.Context, server, chroot string) (*session, error) {
+// errNoSession means that a server has accepted the connection, but not answered in time.
+var errNoSession = errors.New("it gives no session")
+
+// openSession connects to a server, and waits at most patience for its answer. The session ends with ctx.
+func openSession(ctx context.Context, server, chroot string, patience time.Duration) (*session, error) {
 	socket, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return nil, err
@@ -63,10 +66,14 @@ func openSession(ctx context.Context, server, chroot string) (*session, error) {
 		end()
 	}
 	// The library would wait 40 s for a server that accepts connections and does not answer.
-	defer time.AfterFunc(sessionTimeout, end).Stop()
-	if _, _, err := s.conn.Exists("/"); err != nil {
-		s.close()
-		return nil, fmt.Errorf("%s gives no session: %w", server, err)
+	timer := time.AfterFunc(patience, func() { socket.Close() })
+	_, _, err = s.conn.Exists("/")
+	if !timer.Stop() {
+		err = errNoSession
+	}
+	if err != nil {
+		go s.close() // The library waits a second for the answer to its goodbye.
+		return nil, fmt.Errorf("%s: %w", server, err)
 	}
 	return s, nil
 }
@@ -100,7 +107,7 @@ func (s *session) path(names ...string) string {
 // hasKafka reports whether a broker of Apache Kafka has ever used this ZooKeeper and chroot.
 func (s *session) hasKafka() (bool, error) {
 	found, _, err := s.conn.Exists(path.Join(s.chroot, "brokers", "ids"))
-	return found, err
+	return found && err == nil, err // The library says true with each error.
 }
 
 // tell makes this broker's ephemeral node say p.
