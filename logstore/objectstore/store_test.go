@@ -117,7 +117,7 @@ func (b *slowBody) Read([]byte) (int, error) {
 	if b.n--; b.n < 0 {
 		<-b.req.Context().Done()
 	}
-	if err := sleep(b.req.Context(), 20*time.Second); err != nil {
+	if err := Sleep(b.req.Context(), 20*time.Second); err != nil {
 		return 0, err
 	}
 	return 1, nil
