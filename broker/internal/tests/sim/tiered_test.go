@@ -184,11 +184,14 @@ func (p *process) askTieredQuestion(k partitionIndex, r *replica.Partition) {
 // checkKnowsProducers verifies that a replica that has begun after the records in the bucket knows who wrote
 // them. Otherwise it would append a repeated batch again when it leads.
 func (p *process) checkKnowsProducers(k partitionIndex, r *replica.Partition) {
+	if r.Err() != nil {
+		return // Its disk has failed half-way, so it serves nobody.
+	}
 	known := r.ProducerStates()
 	for offset := max(p.w.bucket.deleted[k], p.w.bucket.restored[k]); offset < r.LogEndOffset(); {
 		b := p.w.history.parts[k].batches[offset]
 		if id := b.ProducerID(); id >= 0 && !slices.ContainsFunc(known, func(e producer.SnapshotEntry) bool { return e.ProducerID == id }) {
-			failInvariant("once and in order", "node %d begins %s at offset %d without producer %d", p.id, parts[k], r.LogEndOffset(), id)
+			failInvariant("once and in order", "node %d begins %s at offset %d without the producer of offset %d: %+v", p.id, parts[k], r.LogEndOffset(), offset, known)
 		}
 		offset = b.NextOffset()
 	}
