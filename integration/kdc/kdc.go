@@ -15,8 +15,6 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
-
-	"github.com/moldau-broker/moldau/integration"
 )
 
 // Realm is the Kerberos realm of a KDC.
@@ -29,8 +27,8 @@ type KDC struct {
 	Env        []string // Makes Kerberos' commands, librdkafka and Java use this KDC.
 }
 
-// Start starts a KDC that runs until the test ends. It skips the test if MIT Kerberos is not installed.
-func Start(t *testing.T) *KDC {
+// Start starts a KDC that listens on addr until the test ends. It skips the test if MIT Kerberos is not installed.
+func Start(t *testing.T, addr string) *KDC {
 	t.Helper()
 	for _, name := range []string{"krb5kdc", "kadmin.local", "kinit"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -57,7 +55,7 @@ func Start(t *testing.T) *KDC {
 		key_stash_file = %[3]s/stash
 		default_principal_flags = +preauth
 	}
-`, Realm, integration.FindFreeAddr(t), dir)
+`, Realm, addr, dir)
 	if err := os.WriteFile(k.ConfigFile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

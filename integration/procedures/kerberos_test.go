@@ -15,7 +15,7 @@ import (
 // playKerberos logs in four client libraries and our tools. The load is franz-go's. All nodes have the host name localhost.
 func playKerberos(p *player) {
 	integration.KcatPath(p.t)
-	realm := kdc.Start(p.t)
+	realm := kdc.Start(p.t, integration.FindFreeAddr(p.t))
 	local := strings.NewReplacer("/etc/moldau", p.dir, "/etc/krb5.conf", realm.ConfigFile, "kafka/host-1", "kafka/localhost")
 	p.run(local.Replace(p.step("addprinc")), realm.Env...)
 	f := p.pageFile().withBlock(local.Replace(p.step("listener.security.protocol.map")))
