@@ -256,7 +256,7 @@ func TestSessionThatEndsDuringTheWaitMakesRoom(t *testing.T) {
 		b := q.newMember("b")
 		waiting := b.startFetch(1)
 		a.client.Close()
-		q.expectEqual(<-waiting, "") // Its time is over, but it has a session.
-		q.expectEqual(b.fetch(1), "x#2")
+		// It gets a session. The record of a is released at the same moment, so either fetch may have it.
+		q.expectEqual(<-waiting+b.fetch(1), "x#2")
 	}, brokertest.Config("group.share.max.share.sessions=1", "group.share.max.size=1"))
 }
