@@ -94,9 +94,10 @@ type topicRestore struct {
 	resume, apply bool
 	out           io.Writer
 
-	client  *kgo.Client
-	written int64
-	printed time.Time
+	client   *kgo.Client
+	written  int64
+	answered atomic.Int64 // The records that the cluster has taken or refused.
+	printed  time.Time
 }
 
 // largestBatch bounds the batches of the copy. A record that was compressed may need more than its topic allowed.
@@ -129,7 +130,7 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 		return nil
 	}
 	cl, err := a.newClient(ctx, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedBytes(2*largestBatch),
-		kgo.ProducerBatchMaxBytes(largestBatch), kgo.MaxBufferedRecords(2000), kgo.RecordDeliveryTimeout(max(4*a.timeout, time.Second)))
+		kgo.ProducerBatchMaxBytes(largestBatch), kgo.MaxBufferedRecords(2000))
 	if err != nil {
 		return err
 	}
@@ -139,12 +140,7 @@ func (r *topicRestore) run(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	for partition := range r.Partitions {
-		if err = r.copyPartition(ctx, partition, have[partition]); err != nil {
-			break
-		}
-	}
-	if err == nil {
+	if err = r.copyAll(ctx, have, max(4*a.timeout, time.Second)); err == nil {
 		err = r.restoreSettings(ctx, a.timeout)
 	}
 	if err != nil {
@@ -198,6 +194,31 @@ func (r *topicRestore) createOrResume(ctx context.Context, timeout time.Duration
 	return have, nil
 }
 
+var errCopyStalled = errors.New("the cluster takes no records")
+
+// copyAll gives up when records have waited for the given time, and none was answered. kgo.RecordDeliveryTimeout cannot
+// do that: it counts from a record's timestamp, so old records would fail before they are sent.
+func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64, patience time.Duration) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	go func() {
+		const checks = 10
+		for idle, answered := 0, int64(0); pauseFor(ctx, patience/checks) == nil; {
+			if n := r.answered.Load(); n > answered || r.client.BufferedProduceRecords() == 0 {
+				idle, answered = 0, n
+			} else if idle++; idle > checks {
+				stop(fmt.Errorf("%w, for %v now", errCopyStalled, patience))
+			}
+		}
+	}()
+	for partition := range r.Partitions {
+		if err := r.copyPartition(ctx, partition, have[partition]); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+	return nil
+}
+
 // copyPartition writes all records but the first ones. The n-th record must get the offset n, so that a later run can
 // tell from the end offset where to go on.
 func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have int64) error {
@@ -216,7 +237,7 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 			record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: bytes.Clone(h.Value)})
 		}
 		r.client.Produce(ctx, record, func(got *kgo.Record, err error) {
-			if err == nil && got.Offset != offset {
+			if r.answered.Add(1); err == nil && got.Offset != offset {
 				err = fmt.Errorf("record %d of partition %d got the offset %d; delete the topic and begin again", offset, partition, got.Offset)
 			}
 			if err != nil {
