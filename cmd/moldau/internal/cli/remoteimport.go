@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -198,6 +199,9 @@ func (r *remoteImport) copyAndPause(ctx context.Context) error {
 
 func (r *remoteImport) pauseUploads(ctx context.Context) error {
 	if !r.hasApacheTopic() { // A plugin keeps the list of segments elsewhere. Moldau knows the import by this topic.
+		if err := r.checkNoBrokerRunsMoldau(ctx); err != nil {
+			return err
+		}
 		if _, err := r.cl.CreateTopic(ctx, 1, -1, nil, config.ApacheTieringTopic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return fmt.Errorf("creating %s, which marks the tiered topics as those of Apache Kafka: %w", config.ApacheTieringTopic, err)
 		}
@@ -222,6 +226,20 @@ func (r *remoteImport) pauseUploads(ctx context.Context) error {
 	return nil
 }
 
+// checkNoBrokerRunsMoldau keeps an import from beginning after its end. The mark would stop each broker with a tiered topic.
+func (r *remoteImport) checkNoBrokerRunsMoldau(ctx context.Context) error {
+	for _, b := range r.metadata.Brokers {
+		product, err := r.productOf(ctx, r.metadata, b.NodeID)
+		if err != nil {
+			return err
+		}
+		if product == client.Moldau {
+			return fmt.Errorf("%w: broker %d runs Moldau, and no import has begun or it is finished, so there is nothing to pause", errMoveStopped, b.NodeID)
+		}
+	}
+	return nil
+}
+
 // endPause gives the topics their old settings. For Moldau it first deletes the topic that ties them to Apache Kafka.
 func (r *remoteImport) endPause(ctx context.Context) (result string, err error) {
 	if err := r.checkAllBrokersRun(ctx, r.finish); err != nil {
@@ -229,15 +247,20 @@ func (r *remoteImport) endPause(ctx context.Context) (result string, err error) 
 	}
 	for _, p := range r.partitions {
 		if r.finish && p.Missing() > 0 {
-			return "", fmt.Errorf("%w: the bucket lacks %d offsets of %s; let Apache Kafka lead it, and import again", errMoveStopped, p.Missing(), p)
+			return "", fmt.Errorf("%w: the bucket lacks %d offsets of %s; give the URL that the brokers have in %s, "+
+				"or let Apache Kafka lead the partition and import again", errMoveStopped, p.Missing(), p, config.RemoteURL)
 		}
+	}
+	warning, err := r.describeLastingPauses(ctx)
+	if err != nil {
+		return "", err
 	}
 	switch {
 	case !r.apply && r.finish:
 		return "Nothing was changed. With --apply, the topic " + config.ApacheTieringTopic + " is deleted, and Moldau begins to upload. " +
-			"Then the tiered topics have no way back to Apache Kafka.", nil
+			"Then the tiered topics have no way back to Apache Kafka." + warning, nil
 	case !r.apply:
-		return "Nothing was changed. With --apply, Apache Kafka uploads again.", nil
+		return "Nothing was changed. With --apply, Apache Kafka uploads again." + warning, nil
 	case r.finish && r.hasApacheTopic():
 		if _, err := r.cl.DeleteTopic(ctx, config.ApacheTieringTopic); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return "", fmt.Errorf("deleting %s: %w", config.ApacheTieringTopic, err)
@@ -251,9 +274,36 @@ func (r *remoteImport) endPause(ctx context.Context) (result string, err error) 
 		}
 	}
 	if r.finish {
-		return "The import is finished. The objects of Apache Kafka's plugin are no longer needed.", nil
+		return "The import is finished. The objects of Apache Kafka's plugin are no longer needed." + warning, nil
+	}
+	if warning != "" {
+		return "The pause has not ended for all topics." + warning, nil
 	}
 	return "The pause has ended. A later import goes on with what the bucket has.", nil
+}
+
+// describeLastingPauses returns a warning about the paused topics whose old settings the bucket lacks, or "". A person may
+// have paused them, or a run with another URL. A restore also brings back a pause whose settings are dropped.
+func (r *remoteImport) describeLastingPauses(ctx context.Context) (string, error) {
+	var topics []string
+	for _, p := range r.partitions {
+		if p.Partition != 0 || !r.isPaused(p.Topic) {
+			continue
+		}
+		old, err := r.bucket.SavedSettings(ctx, p.TopicID)
+		if err != nil {
+			return "", err
+		}
+		if old == nil {
+			topics = append(topics, p.Topic)
+		}
+	}
+	if len(topics) == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf("\nWARNING: these topics stay paused and their disks grow, because this store does not have their old settings: %s.\n"+
+		"If --pause had another URL, run this command with that one, too. Otherwise set %s=false and the local retention with kafka-configs.",
+		strings.Join(topics, ", "), config.RemoteCopyDisable), nil
 }
 
 func (r *remoteImport) restoreSettings(ctx context.Context, p *migration.TieredPartition) error {

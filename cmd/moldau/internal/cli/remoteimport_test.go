@@ -54,6 +54,16 @@ func TestRemoteImport(t *testing.T) {
 		if first.progress.offsets != orderCount {
 			c.t.Errorf("%d of %d offsets were copied", first.progress.offsets, orderCount)
 		}
+		run(&remoteImport{apply: true, pause: true}, "Moldau", errMoveStopped)
+		paused := []kadm.AlterConfig{{Name: "remote.log.copy.disable", Value: new("true")}, {Name: "local.retention.ms", Value: new("-2")}}
+		if altered, err := c.cl.AlterTopicConfigs(c.t.Context(), paused, "orders"); err != nil || altered[0].Err != nil {
+			c.t.Fatal(altered, err)
+		}
+		<-time.After(5 * time.Second) // The brokers learn of the settings one by one.
+		const lasting = "does not have their old settings: orders"
+		run(&remoteImport{cancel: true}, kafka, nil, lasting)
+		run(&remoteImport{apply: true, cancel: true}, kafka, nil, "has not ended", lasting)
+		run(&remoteImport{apply: true, finish: true}, "Moldau", nil, lasting)
 		if err := objectstore.PutBytes(c.t.Context(), store, objectstore.ClusterKey, []byte("moldau store 1\ncluster.id=other\n")); err != nil {
 			c.t.Fatal(err)
 		}
