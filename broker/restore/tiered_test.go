@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,6 +135,42 @@ func TestBackupInAnEmptyBucketSaysWhatItLacks(t *testing.T) {
 		if s := c.backupState(); s.IsLate() || s.Trouble != "" {
 			t.Errorf("the records are given up, and the state is: %v", s)
 		}
+	})
+}
+
+func TestDamagedLedgerIsNamedWithItsWayOut(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := startWithTieredTopic(t, store)
+		at := tier(c, "k=0", "k=1")
+		c.stop(nil)
+		var damaged []string
+		for _, key := range store.Keys() {
+			if data, _ := objectstore.GetAll(t.Context(), store, key); strings.Contains(key, "/ledger/") && len(data) > 0 {
+				data, damaged = slices.Clone(data), append(damaged, key)
+				data[len(data)/2]++
+				must(t, objectstore.PutBytes(t.Context(), store, key, data))
+			}
+		}
+		const wayOut = "or delete it"
+		c.start()
+		for range 6 {
+			waitForCut()
+		}
+		s := c.backupState()
+		if expectText(t, s.Trouble, wayOut); !s.IsLate() {
+			t.Errorf("the backup is not late: %v", s)
+		}
+		c.stop(nil)
+
+		began := time.Now()
+		_, err := newTieringNode(t, store).restoreNode(t.Context(), 1, restore.Options{Choice: at, ReadOnly: true, Apply: true})
+		if expectText(t, err, wayOut); time.Since(began) > 10*time.Second {
+			t.Errorf("the restore has tried for %v", time.Since(began))
+		}
+		for _, key := range damaged {
+			must(t, store.Delete(t.Context(), key))
+		}
+		expectText(t, newTieringNode(t, store).restore(restore.Options{Choice: at, ReadOnly: true}), "LOST: the offsets 0 to 1 of t-0")
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -268,7 +269,7 @@ func (a *Agent) finish() (r reply, err error) {
 	}
 	a.cfg.Transactions.HoldMarkers(time.Time{})
 	for _, n := range a.round.notes {
-		if s := n.replica.BucketStatus(); s.Stall == replica.StallMissing {
+		if s := n.replica.BucketStatus(); s.Stall == replica.StallMissing || errors.Is(s.Err, ledger.ErrDamaged) {
 			r.Lack = fmt.Sprintf("a restore would lack records of %s-%d: %v", n.replica.Topic(), n.ID.Index, s.Err)
 		}
 		if n.End < 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // Reader reads the backup in a store, and deletes what has expired. It needs no cluster. Any goroutine may call it.
@@ -37,7 +38,7 @@ func (r Reader) Retry(ctx context.Context, call func() error) error {
 	var lasting error
 	err := retry(ctx, r.Tries, func() error {
 		err := call()
-		if errors.Is(err, catalog.ErrDamaged) {
+		if errors.Is(err, catalog.ErrDamaged) || errors.Is(err, ledger.ErrDamaged) {
 			if damaged++; damaged == 3 { // The object is damaged, and not the way from it.
 				lasting, err = err, nil
 			}

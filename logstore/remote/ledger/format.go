@@ -63,7 +63,11 @@ func Decode(v Version, data []byte) (*Ledger, error) {
 	l.Epochs, l.Trims, l.Pages, l.Entries = readList[Epoch](d), readList[Trim](d), readList[Entry](d), readList[Entry](d)
 	end, ordered := endOfOrdered(0, l.Pages)
 	end, alsoOrdered := endOfOrdered(end, l.Entries)
-	return l, d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End)
+	err := d.finish(l.Version == v && ordered && alsoOrdered && end <= l.End)
+	if errors.Is(err, ErrDamaged) {
+		err = fmt.Errorf("%w; if that lasts, bring this list of segments back from a copy, or delete it, which gives up the partition's tiered records", err)
+	}
+	return l, err
 }
 
 // EncodePage returns the object of a page.
