@@ -103,6 +103,9 @@ type topicRestore struct {
 // largestBatch bounds the batches of the copy. A record that was compressed may need more than its topic allowed.
 const largestBatch = 64 << 20
 
+// lastTimestampMs is the highest timestamp that franz-go sends unchanged, because it converts each to nanoseconds.
+const lastTimestampMs = math.MaxInt64 / 1_000_000
+
 // copySettings are the settings of the topic while it is filled. They make it accept and keep each record as it is.
 // The retention stays off afterwards, because it may be what has deleted the records.
 var copySettings = map[string]string{
@@ -224,6 +227,7 @@ func (r *topicRestore) copyAll(ctx context.Context, have map[int32]int64, patien
 func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have int64) error {
 	var failure atomic.Pointer[error]
 	var next int64
+	warned := false
 	err := r.ForEachRecord(ctx, partition, func(timestampMs int64, from *batch.Record) error {
 		offset := next
 		if next++; offset < have {
@@ -231,6 +235,11 @@ func (r *topicRestore) copyPartition(ctx context.Context, partition int32, have 
 		}
 		if err := failure.Load(); err != nil {
 			return *err
+		}
+		if timestampMs > lastTimestampMs && !warned {
+			warned = true
+			fmt.Fprintf(r.out, "WARNING: partition %d has timestamps after the year 2262, first at offset %d of the copy. The copy changes them; a restore of the cluster does not.\n",
+				partition, offset)
 		}
 		record := &kgo.Record{Topic: r.name, Partition: partition, Timestamp: time.UnixMilli(timestampMs), Key: bytes.Clone(from.Key), Value: bytes.Clone(from.Value)}
 		for _, h := range from.Headers {

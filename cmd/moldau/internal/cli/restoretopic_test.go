@@ -21,10 +21,12 @@ import (
 func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 	url := "file://" + filepath.ToSlash(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 3, "retention.ms=-1"), brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
+		c := brokertest.Start(t, brokertest.Disk(), brokertest.Topic("orders", 3, "retention.ms=-1", "message.timestamp.after.max.ms=9000000000000000"),
+			brokertest.Config("moldau.remote.url="+url, "moldau.backup.enable=true"))
 		for partition := range int32(3) {
 			c.Produce("orders", brokertest.Record{Partition: partition, Time: time.Now().AddDate(-1, 0, 0), Value: []byte("old")})
 		}
+		c.Produce("orders", brokertest.Record{Partition: 2, Time: time.UnixMilli(lastTimestampMs + 1)})
 		<-time.After(30 * time.Second)
 		store, err := OpenStore(url)
 		if err != nil {
@@ -34,8 +36,9 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		var out strings.Builder
 		run := func(resume bool) error {
-			r := &topicRestore{Topic: topic, name: "copy", apply: true, resume: resume, out: io.Discard}
+			r := &topicRestore{Topic: topic, name: "copy", apply: true, resume: resume, out: &out}
 			return r.run(t.Context(), &app{bootstrap: c.Addr(), timeout: time.Second, dial: c.Dial})
 		}
 
@@ -48,8 +51,11 @@ func TestRestoreTopicCopiesOldRecords(t *testing.T) {
 		if err := run(true); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(c.Records("orders"), c.Records("copy")); diff != "" {
+		if diff := cmp.Diff(c.Records("orders")[:3], c.Records("copy")[:3]); diff != "" {
 			t.Errorf("the copy differs:\n%s", diff)
+		}
+		if !strings.Contains(out.String(), "partition 2 has timestamps after the year 2262, first at offset 1") {
+			t.Errorf("the changed timestamp is not named:\n%s", &out)
 		}
 	})
 }
