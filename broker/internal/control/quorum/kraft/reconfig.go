@@ -43,16 +43,16 @@ func (s *StateMachine) BuildRemoveVoterRecord(now time.Time, r ReplicaKey) (*met
 		return nil, fmt.Errorf("node %d with this directory id is no voter, or the only one: %w", r.ID, kerr.VoterNotFound)
 	}
 	// The new set counts from its append on. Without a running majority, it could commit nothing, not even
-	// a change that undoes it.
+	// a change that undoes it. To answer is not enough: a voter with a new disk gives no vote until it has caught up.
 	var silent []int32
 	for i, v := range rest {
-		if !voterMatchesReplica(&v, s.cfg.Replica) && now.Sub(s.voterProgress(&rest[i]).heardAt) > s.cfg.FetchTimeout {
+		if !voterMatchesReplica(&v, s.cfg.Replica) && now.Sub(s.voterProgress(&rest[i]).CaughtUpAt) > s.cfg.FetchTimeout {
 			silent = append(silent, v.ID)
 		}
 	}
 	if 2*len(silent) >= len(rest) {
-		return nil, fmt.Errorf("without node %d the quorum would have no majority, because the voters %v do not answer; "+
-			"start them, or remove them first: %w", r.ID, silent, kerr.RequestTimedOut)
+		return nil, fmt.Errorf("without node %d the quorum would have no majority, because the voters %v do not answer or have not caught up; "+
+			"start them and wait, or remove them first: %w", r.ID, silent, kerr.RequestTimedOut)
 	}
 	return &metadata.VotersRecord{Voters: rest}, nil
 }

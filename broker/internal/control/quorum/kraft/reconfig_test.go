@@ -87,6 +87,21 @@ func TestRemovalKeepsAMajority(t *testing.T) {
 	}
 }
 
+// A voter with a new disk fetches, but gives no vote until it has copied the log. If the leader removed itself and
+// failed meanwhile, nobody could be elected again.
+func TestRemovalWaitsForAVoterThatCopiesTheLog(t *testing.T) {
+	s := electNodeZero(entry{epoch: 1, voters: testVoterSet(0, 1, 2)})
+	fetchAll(s, epoch0, testEntry(1))
+	s.leader.progress = append(s.leader.progress, ReplicaProgress{Replica: testConfig(2, 3).Replica, FetchedAt: epoch0, heardAt: epoch0})
+	if _, err := s.BuildRemoveVoterRecord(epoch0, s.cfg.Replica); !errors.Is(err, kerr.RequestTimedOut) {
+		t.Errorf("while node 2 copies: %v", err)
+	}
+	fetchAll(s, epoch0, testEntry(2))
+	if _, err := s.BuildRemoveVoterRecord(epoch0, s.cfg.Replica); err != nil {
+		t.Errorf("afterwards: %v", err)
+	}
+}
+
 func TestVoterTask(t *testing.T) {
 	oldDisk, moved := testVoterSet(0, 1, 2), testVoterSet(0, 1, 2)
 	oldDisk.Voters[2].DirectoryID[0], moved.Voters[2].Endpoints = 9, testEndpoints(7)
