@@ -187,10 +187,13 @@ public class Node {
             if (withBroker) command.addAll(List.of("--port-file", ready.toString()));
             ProcessBuilder builder = new ProcessBuilder(command);
             builder.environment().putAll(settings.principals);
-            process =
-                    builder.redirectErrorStream(true)
-                            .redirectOutput(ProcessBuilder.Redirect.appendTo(log.toFile()))
-                            .start();
+            builder.redirectErrorStream(true)
+                    .redirectOutput(ProcessBuilder.Redirect.appendTo(log.toFile()));
+            // Until its start has returned, a child holds all sockets of this JVM, also the one
+            // with which another thread has just reserved the port of its node.
+            synchronized (Node.class) {
+                process = builder.start();
+            }
             LIVE.add(process);
             hasBrokerRole = withBroker;
         } catch (Exception e) {
