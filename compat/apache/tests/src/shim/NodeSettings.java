@@ -60,7 +60,7 @@ final class NodeSettings {
             Path bucket = Path.of(metadataDir()).resolveSibling("bucket");
             p.put("moldau.remote.url", "file://" + Files.createDirectories(bucket));
         }
-        for (String line : Main.settings) p.putIfAbsent(line.split("=")[0], line.split("=", 2)[1]);
+        for (String line : Main.settings) p.put(line.split("=")[0], line.split("=", 2)[1]);
         if (p.containsKey("moldau.admin.listener")) {
             try (var c = ServerSocketFactory.INSTANCE.openServerSocket("", ANY_PORT, 0, 0)) {
                 node.adminPort = c.socket().getLocalPort();
