@@ -113,6 +113,8 @@ var notPlayedHere = map[string]string{
 
 	"disks.md: Move replicas": "the play of remove a working disk, which does read its commands",
 
+	"tiered-storage.md: A full bucket does not free itself": "nothing: its only step is to give the store more room",
+
 	"migrate.md: Check":               "the play of In place, which does read its commands",
 	"migrate.md: With systemd":        "the same, with a script in place of systemd",
 	"migrate.md: The way back":        "the same",
