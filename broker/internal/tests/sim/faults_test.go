@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"bytes"
 	"flag"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -55,6 +57,42 @@ func TestPlantedBackupFaults(t *testing.T) {
 // TestPlantedRestoreFaults is TestPlantedFaults for the rules of the restore. Its limit counts disasters, and not seeds.
 func TestPlantedRestoreFaults(t *testing.T) {
 	findFaults(t, restoreFaults, "TestDisasters", "-sim.disasters=")
+}
+
+// rareFaults break the rules of the backup and the restore that drawn plans do not reach. The first three need several
+// faults within the milliseconds of a round, and the last one needs two restores of the same cut. So each is looked for
+// by a test that sets its case up, in the package of the edited file.
+var rareFaults = []struct {
+	name, test string
+	sourceEdit
+}{
+	{"a round accepts older metadata than a broker has", "TestRoundNeedsMetadataAsNewAsThatOfEachBroker",
+		sourceEdit{backupDir + "round.go", "l.cfg.Cluster.Image().Offset < newest", "!FAULT && CODE"}},
+	{"a step of a rival's round counts", "TestLastStepOfARound",
+		sourceEdit{backupDir + "agent.go", "q.Round != a.round.id", "CODE && !FAULT"}},
+	{"the notes of a broker without a controller count", "TestLastStepOfARound",
+		sourceEdit{backupDir + "agent.go", "!a.cfg.Cluster.HasController()", "CODE && !FAULT"}},
+	{"a restore takes the generation of a cluster that has run", "TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords",
+		sourceEdit{restoreDir + "node.go", "!(hasRun && hasFinished)", "(FAULT || CODE)"}},
+}
+
+func TestPlantedRareFaults(t *testing.T) {
+	for _, f := range rareFaults {
+		t.Run(f.name, func(t *testing.T) {
+			sources := planted.NewFaultInjector(t, "../../../..")
+			sources.InjectFault(f.name, f.file, f.code, f.replacement)
+			if !*plant || t.Failed() {
+				return
+			}
+			program := sources.BuildTestBinary(path.Dir(f.file))
+			if out, _ := program.Run(t.Context(), f.name, "-test.run=^"+f.test+"$"); !bytes.Contains(out, []byte("--- FAIL: "+f.test)) {
+				t.Errorf("%s does not find it:\n%s", f.test, out)
+			}
+			if out, err := program.Run(t.Context(), "", "-test.run=^"+f.test+"$"); err != nil {
+				t.Errorf("%s fails without the fault, too:\n%s", f.test, out)
+			}
+		})
+	}
 }
 
 func findFaults(t *testing.T, all []injectedBug, test, seedsFlag string) {
