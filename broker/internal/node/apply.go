@@ -86,9 +86,11 @@ func (b *brokerRole) updateReplicationSettings(im *controller.Image) {
 // disconnectFencedBrokers ends the requests to fenced brokers. A frozen broker would otherwise keep them, and
 // with them transactions and share groups, until replica.socket.timeout.ms.
 func (b *brokerRole) disconnectFencedBrokers(im *controller.Image) {
+	b.peers.Lock()
+	defer b.peers.Unlock()
 	for other := range im.Brokers() {
 		if other.Fenced {
-			for _, brokers := range b.peers {
+			for _, brokers := range b.peers.all {
 				brokers.Disconnect(other.ID)
 			}
 		}

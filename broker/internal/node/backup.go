@@ -36,14 +36,14 @@ func (r *backupRole) create(b *brokerRole) {
 	}
 	options := n.peers
 	options.RequestTimeout = backup.UploadTimeout
-	r.node, r.peers = n, peer.NewBrokers(options, s.InterBrokerListener, n.images.Newest)
+	r.node, r.peers = n, b.newBrokersWith(options)
 	cfg := backup.Config{
 		NodeID: s.NodeID, Store: n.remote, Interval: s.Remote.BackupInterval, Retention: s.Remote.BackupRetention,
 		Limits: catalog.DefaultLimits, Parallel: 4, Logger: n.Logger, Metrics: backup.NewMetrics(n.Metrics), Random: rand.Uint64,
 		Replicas: b.replicas, Transactions: b.coordinators.Transactions, Cluster: r,
 	}
 	r.Agent, r.leader = backup.NewAgent(cfg), backup.NewLeader(cfg)
-	b.env.Backup, b.peers = r, append(b.peers, r.peers)
+	b.env.Backup = r
 }
 
 func (r *backupRole) start(context.Context) error {

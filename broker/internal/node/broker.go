@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,7 +40,11 @@ type brokerRole struct {
 	repairs      *peer.Brokers
 	coordinators *shards.Coordinators
 	member       *control.Membership
-	peers        []*peer.Brokers // All results of newBrokers.
+	// peers has all connections to other brokers. The schema registry adds its own while images are being applied.
+	peers struct {
+		sync.Mutex
+		all []*peer.Brokers
+	}
 
 	sharePartitions *share.Manager
 	deadLetters     deadLetterWriter
@@ -62,10 +67,14 @@ func (b *brokerRole) epoch() int64 {
 }
 
 // newBrokers returns new connections to the other brokers. Each purpose has its own, because a
-// connection carries one request at a time. Call it only before the broker applies images.
-func (b *brokerRole) newBrokers() *peer.Brokers {
-	brokers := peer.NewBrokers(b.node.peers, b.node.Settings.InterBrokerListener, b.node.images.Newest)
-	b.peers = append(b.peers, brokers)
+// connection carries one request at a time.
+func (b *brokerRole) newBrokers() *peer.Brokers { return b.newBrokersWith(b.node.peers) }
+
+func (b *brokerRole) newBrokersWith(options peer.Options) *peer.Brokers {
+	brokers := peer.NewBrokers(options, b.node.Settings.InterBrokerListener, b.node.images.Newest)
+	b.peers.Lock()
+	defer b.peers.Unlock()
+	b.peers.all = append(b.peers.all, brokers)
 	return brokers
 }
 
