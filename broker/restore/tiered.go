@@ -115,10 +115,9 @@ func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *con
 	return losses, err
 }
 
-// forEachBlock calls visit with the batches of each block that ends above an offset, until visit returns false.
-func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]byte) bool) error {
-	var entries []ledger.Entry
-	err := t.Retry(ctx, func() error {
+// entries returns the segments of the part that end above an offset.
+func (t tieredPart) entries(ctx context.Context, from int64) (entries []ledger.Entry, err error) {
+	err = t.Retry(ctx, func() error {
 		entries = nil
 		for e, err := range t.folder.Entries(ctx, t.ledger, max(from, t.start)) {
 			if err != nil || e.Base >= t.end {
@@ -128,6 +127,12 @@ func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]b
 		}
 		return nil
 	})
+	return entries, err
+}
+
+// forEachBlock calls visit with the batches of each block that ends above an offset, until visit returns false.
+func (t tieredPart) forEachBlock(ctx context.Context, from int64, visit func([]byte) bool) error {
+	entries, err := t.entries(ctx, from)
 	if err != nil {
 		return err
 	}

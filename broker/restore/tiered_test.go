@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/logstore/remote"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -91,6 +92,38 @@ func TestLostTieredRecordsAreNamed(t *testing.T) {
 			}
 			expectText(t, restore.Verify(t.Context(), store, at, io.Discard), "would lack tiered records")
 			expectText(t, expectCopy(t, store, at, "").Losses, want)
+		}
+	})
+}
+
+func TestVerifyNamesEachMissingTieredObject(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := startWithTieredTopic(t, store)
+		tier(c, "k=0")
+		at := tier(c, "k=1")
+		c.stop(nil)
+		must(t, restore.Verify(t.Context(), store, at, io.Discard))
+		expectNamed := func(s *objectstore.Mem, want string) {
+			var out strings.Builder
+			expectText(t, restore.Verify(t.Context(), s, at, &out), "1 objects of tiered records")
+			expectText(t, out.String(), want)
+		}
+		var objects int
+		for _, key := range keysBelow(store, "topics/") {
+			if strings.Contains(key, ledger.Folder) {
+				continue
+			}
+			objects++
+			missing, short := store.Clone(), store.Clone()
+			must(t, missing.Delete(t.Context(), key))
+			expectNamed(missing, key+" is missing")
+			if strings.HasSuffix(key, ".log") {
+				must(t, objectstore.PutBytes(t.Context(), short, key, []byte("cut")))
+				expectNamed(short, key+" is damaged")
+			}
+		}
+		if objects != 4 {
+			t.Errorf("two segments have %d objects", objects)
 		}
 	})
 }

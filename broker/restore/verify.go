@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 )
 
-// Verify reads all that a restore of a cut would read, and checks its checksums. It names each object that is missing or
-// damaged, and then returns an error. It changes nothing.
+// Verify reads all that a restore of a cut would read, and checks its checksums. Of tiered segments, which may be
+// terabytes, it checks that they exist and have their size. It names each object that is missing or damaged, and then
+// returns an error. It changes nothing.
 func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Writer) error {
 	s, err := openSource(ctx, store)
 	if err != nil {
@@ -54,14 +56,73 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 		return err
 	}
 	done.finish()
-	lost, err := s.listTieredLosses(ctx, cut, im, out)
-	if err == nil && len(lost) > 0 {
-		err = fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", len(lost))
+	if found.print(out) > 0 {
+		err = fmt.Errorf("the cut cannot be restored, because %d objects are missing or damaged. If the cluster runs, delete the damaged ones below %s: "+
+			"it uploads their records again within an hour. Otherwise try an older cut with --at", len(found.byKey), catalog.PacksFolder)
 	}
-	if err != nil && len(found.byKey) == 0 {
+	if err = errors.Join(err, s.verifyTiered(ctx, cut, im, out)); err == nil {
+		fmt.Fprintln(out, "The cut can be restored.")
+	}
+	return err
+}
+
+func (s *source) verifyTiered(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) error {
+	lost, err := s.listTieredLosses(ctx, cut, im, out)
+	if err != nil {
 		return err
 	}
-	return errors.Join(err, found.report(out))
+	names, found := map[catalog.ID]string{}, new(findings)
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			names[idOf(t, p)] = fmt.Sprintf("%s-%d", t.Name, p.ID)
+		}
+	}
+	err = forEach(ctx, slices.Collect(maps.Keys(names)), parallel, func(ctx context.Context, id catalog.ID) error {
+		t, err := s.openTiered(ctx, cut.Name.Generation, id, cut.Partitions[id])
+		if err != nil || t.start == t.end {
+			return err
+		}
+		return t.findMissing(ctx, names[id], found)
+	})
+	if len(lost) > 0 {
+		err = errors.Join(err, fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", len(lost)))
+	}
+	if n := found.print(out); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d objects of tiered records are missing or damaged. Consumers would stop there. "+
+			"Bring the objects back, or give up all records up to them with kafka-delete-records", n))
+	}
+	return err
+}
+
+// findMissing compares the ledger with one listing of the folder. A leader stores objects before the ledger that names
+// them, so the listing must come second.
+func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
+	entries, err := t.entries(ctx, t.start)
+	if err != nil {
+		return err
+	}
+	sizes := map[string]int64{}
+	err = t.Retry(ctx, func() error {
+		objects, err := t.Store.List(ctx, t.folder.Prefix, "", 0)
+		for _, o := range objects {
+			sizes[o.Key] = o.Size
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		holds, log := fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition), t.folder.Prefix+e.LogKey()
+		for _, key := range []string{log, t.folder.Prefix + e.AuxKey()} {
+			if size, ok := sizes[key]; !ok {
+				found.note(key+" is missing", holds)
+			} else if key == log && size != e.SizeBytes {
+				found.note(key+" is damaged", holds)
+			}
+		}
+	}
+	return nil
 }
 
 // findings collects the objects that cannot be read. Any goroutine may call it.
@@ -74,26 +135,26 @@ type findings struct {
 func (f *findings) add(key, holds string, err error) error {
 	switch {
 	case errors.Is(err, objectstore.ErrNotFound):
-		key += " is missing"
+		f.note(key+" is missing", holds)
 	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, objectstore.ErrRange):
-		key += " is damaged"
+		f.note(key+" is damaged", holds)
 	default:
 		return err
 	}
+	return nil
+}
+
+func (f *findings) note(key, holds string) {
 	f.Lock()
 	defer f.Unlock()
 	if f.byKey == nil {
 		f.byKey = map[string][]string{}
 	}
 	f.byKey[key] = append(f.byKey[key], holds)
-	return nil
 }
 
-func (f *findings) report(out io.Writer) error {
-	if len(f.byKey) == 0 {
-		fmt.Fprintln(out, "The cut can be restored.")
-		return nil
-	}
+// print prints a line for each object, and returns their number.
+func (f *findings) print(out io.Writer) int {
 	for _, key := range slices.Sorted(maps.Keys(f.byKey)) {
 		fmt.Fprintf(out, "%s: %s", key, slices.Min(f.byKey[key]))
 		if more := len(f.byKey[key]) - 1; more > 0 {
@@ -101,8 +162,7 @@ func (f *findings) report(out io.Writer) error {
 		}
 		fmt.Fprintln(out)
 	}
-	return fmt.Errorf("the cut cannot be restored, because %d objects are missing or damaged. If the cluster runs, delete the damaged ones below %s: "+
-		"it uploads their records again within an hour. Otherwise try an older cut with --at", len(f.byKey), catalog.PacksFolder)
+	return len(f.byKey)
 }
 
 func (s *source) describeCuts(out io.Writer) {
