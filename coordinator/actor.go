@@ -168,8 +168,8 @@ func (a *shardActor) tryAcquireShardLocked() bool {
 // stop stops the actor. Callers that wait for a reply get err immediately. If the shard is handling
 // an input, stop does not interrupt it.
 func (a *shardActor) stop(err error) {
-	a.cancel()
 	a.mu.Lock()
+	a.cancel() // Under the lock, or a load that this ends would not see the new phase, and count as a failure.
 	was := a.mu.phase
 	if was == stopped {
 		a.mu.Unlock()

@@ -113,3 +113,25 @@ func TestLoadThatFailsIsTriedOnce(t *testing.T) {
 		}
 	})
 }
+
+// The load ends in another goroutine than the one that resigns, so the test needs many tries to meet each order.
+func TestLoadThatIsGivenUpIsNotAFailure(t *testing.T) {
+	withTestRuntime(t, func(t *testing.T, _ *testRuntime) {
+		var shards atomic.Int32
+		rt := coordinator.New(coordinator.Options{
+			Name:     "toy",
+			NewShard: func(int32) coordinator.Shard { shards.Add(1); return newKVShard() },
+			Logger:   slog.New(slog.DiscardHandler),
+		})
+		const elections = 100_000
+		for epoch := range int32(elections) {
+			rt.BecomeLeader(0, 2*epoch, &gatedLog{coordtest.NewLog(), make(chan struct{})})
+			synctest.Wait()
+			rt.ResignLeadership(0, 2*epoch+1)
+			synctest.Wait()
+		}
+		if n := shards.Load(); n != elections {
+			t.Errorf("%d elections began %d loads", elections, n)
+		}
+	})
+}
