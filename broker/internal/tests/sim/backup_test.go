@@ -90,7 +90,7 @@ type backupWorld struct {
 	dataEnds map[int64][dataParts]int64
 	packs    atomic.Uint64
 
-	refusesCuts bool // The store accepts all objects but cuts.
+	refusesCuts atomic.Bool // The store accepts all objects but cuts.
 	generation  int32
 	lost        map[int32]*lostCluster // By generation.
 }
@@ -125,7 +125,7 @@ func (w *simulation) storeFault(c objectstore.Call) (f objectstore.Fault) {
 	fmt.Fprint(h, c, w.now())
 	r := rand.New(rand.NewPCG(w.seed, h.Sum64()))
 	f.Delay = time.Duration(r.Int64N(int64(pick(r, 5*time.Millisecond, 5*time.Millisecond, 60*time.Millisecond))))
-	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && (w.cuts.refusesCuts || w.now()%(7*time.Second) < time.Second)
+	refusesCuts := c.Op == objectstore.OpPut && strings.HasPrefix(c.Key, catalog.CutsFolder) && (w.cuts.refusesCuts.Load() || w.now()%(7*time.Second) < time.Second)
 	refusesNode := c.Op == objectstore.OpPut && strings.Contains(c.Key, "Z-2-") && w.now()%(5*time.Second) < 2*time.Second // Only node 2 cannot upload.
 	if isOutage := w.now()%(13*time.Second) < time.Second; isOutage || refusesCuts || refusesNode || r.IntN(10) == 0 {
 		f.Err, f.Applied = errors.New("503"), r.IntN(8) == 0

@@ -129,7 +129,7 @@ func (w *simulation) playDisasters(operations []operation) (rest []operation, fo
 		w.surviveDisaster(rand.New(rand.NewPCG(op.Dice, 2)))
 		began, rest, forMs = began+op.AtMs, nil, 0
 	}
-	w.cuts.refusesCuts = false
+	w.cuts.refusesCuts.Store(false)
 	return rest, forMs
 }
 
@@ -153,7 +153,7 @@ func (w *simulation) surviveDisaster(dice *rand.Rand) {
 		w.countCoverage(restoreOfOlder)
 	}
 	w.rewindHistory(cut)
-	w.cuts.refusesCuts = dice.IntN(6) == 0 // The next disaster finds tiered records of this generation, but no cut.
+	w.cuts.refusesCuts.Store(dice.IntN(6) == 0) // The next disaster finds tiered records of this generation, but no cut.
 	for _, n := range w.nodes {
 		w.startProcess(n)
 	}
@@ -178,7 +178,8 @@ func (w *simulation) loseEverything() {
 		w.nodes[i] = &node{id: n.id, disk: vfs.NewMemFS(), election: kraft.NoElection}
 	}
 	w.cuts.lost[w.cuts.generation] = &lostCluster{w.history, w.cuts.dataEnds, w.bucket.deleted}
-	w.clients.dead, w.cuts.refusesCuts = true, false
+	w.clients.dead = true
+	w.cuts.refusesCuts.Store(false)
 	w.clients, w.queue, w.network, w.voters, w.load, w.onJoin = &process{node: &node{}, w: w}, nil, network{}, voterHistory{}, workload{}, nil
 }
 
