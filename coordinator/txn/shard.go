@@ -185,6 +185,9 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 			s.replyWithError(q, errorCodeForFailedAppend(err))
 		}
 	}
+	for i := range s.eff.Replies {
+		s.eff.Replies[i].Immediate = true
+	}
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.scheduleCompletionRetry(in.TransactionalID)
