@@ -35,7 +35,9 @@ func playKerberos(p *player) {
 		if err := p.produceWithSarama(realm, "bob", realm.AddPrincipal(p.t, "bob")); err == nil {
 			p.t.Error("bob has written without an ACL")
 		}
-		p.wantOutput(p.Nodes[0].LogOutput()+p.Nodes[1].LogOutput()+p.Nodes[2].LogOutput(), `access denied.*principal=User:bob\b`)
+		p.awaitOutput(func() (string, error) { // The line may still be in the pipe.
+			return p.Nodes[0].LogOutput() + p.Nodes[1].LogOutput() + p.Nodes[2].LogOutput(), nil
+		}, "access denied principal=User:bob ")
 
 		// The restarted node has no tickets. It gets some for the new key, which the others must read from the keytab.
 		p.run(local.Replace(p.step("# A new key")), realm.Env...)
