@@ -220,9 +220,6 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 			_ = p.handleLogErrorLocked(err)
 		}
 	}
-	for _, a := range eff.Answers {
-		p.completeOffsetWaiterLocked(a)
-	}
 	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
@@ -235,6 +232,10 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		p.opt.AssignDirectory()
 	}
 	p.notifyWatchersLocked(what)
+	// Last, so that a client that fetches at once after its answer finds the partition marked in its fetch session.
+	for _, a := range eff.Answers {
+		p.completeOffsetWaiterLocked(a)
+	}
 	return eff
 }
 

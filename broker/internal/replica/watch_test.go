@@ -175,3 +175,19 @@ func BenchmarkMarkHundredConsumers(b *testing.B) {
 		p.watches.notifyPartitionChanged(changedWatermark)
 	}
 }
+
+// A fetch session reads only marked partitions. A client that fetches at once after its produce must find the records.
+func TestWatchesAreMarkedBeforeTheProducerIsAnswered(t *testing.T) {
+	runWithTwoBrokers(t, func(t *testing.T, c *cluster) {
+		p := c.homes[0].partition()
+		a, answer, waiting := mustProduce(t, p, "a"), make(chan error), 0
+		go func() { answer <- p.WaitUntilCommitted(t.Context(), a) }()
+		synctest.Wait()
+		p.onCommit.Store(new(func() { waiting = len(p.owner.waits) })) // It runs with the marking, under the lock.
+		replicateOnce(t, c.homes[0], c.homes[1])
+		replicateOnce(t, c.homes[0], c.homes[1])
+		if err := <-answer; err != nil || waiting != 1 {
+			t.Errorf("%d producers waited while the watches were marked, want 1; the answer is %v", waiting, err)
+		}
+	})
+}
