@@ -66,14 +66,22 @@ var rareFaults = []struct {
 	name, test string
 	sourceEdit
 }{
-	{"a round accepts older metadata than a broker has", "TestRoundNeedsMetadataAsNewAsThatOfEachBroker",
-		sourceEdit{backupDir + "round.go", "l.cfg.Cluster.Image().Offset < newest", "!FAULT && CODE"}},
-	{"a step of a rival's round counts", "TestLastStepOfARound",
-		sourceEdit{backupDir + "agent.go", "q.Round != a.round.id", "CODE && !FAULT"}},
-	{"the notes of a broker without a controller count", "TestLastStepOfARound",
-		sourceEdit{backupDir + "agent.go", "!a.cfg.Cluster.HasController()", "CODE && !FAULT"}},
-	{"a restore takes the generation of a cluster that has run", "TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords",
-		sourceEdit{restoreDir + "node.go", "!(hasRun && hasFinished)", "(FAULT || CODE)"}},
+	{
+		"a round accepts older metadata than a broker has", "TestRoundNeedsMetadataAsNewAsThatOfEachBroker",
+		sourceEdit{backupDir + "round.go", "l.cfg.Cluster.Image().Offset < newest", "!FAULT && CODE"},
+	},
+	{
+		"a step of a rival's round counts", "TestLastStepOfARound",
+		sourceEdit{backupDir + "agent.go", "q.Round != a.round.id", "CODE && !FAULT"},
+	},
+	{
+		"the notes of a broker without a controller count", "TestLastStepOfARound",
+		sourceEdit{backupDir + "agent.go", "!a.cfg.Cluster.HasController()", "CODE && !FAULT"},
+	},
+	{
+		"a restore takes the generation of a cluster that has run", "TestRestoredClusterWithoutACutCountsAsRunIfItHasTieredRecords",
+		sourceEdit{restoreDir + "node.go", "!(hasRun && hasFinished)", "(FAULT || CODE)"},
+	},
 }
 
 func TestPlantedRareFaults(t *testing.T) {
