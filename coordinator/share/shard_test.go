@@ -171,6 +171,19 @@ func TestIdleLogShrinksToOneSnapshotPerState(t *testing.T) {
 	}
 }
 
+// Too few replicas cannot commit the earlier records either.
+func TestRefusalDoesNotWaitForEarlierRecords(t *testing.T) {
+	s := newTestShard(500)
+	s.Log.PauseCommits()
+	if _, ok := s.SubmitAndGetReply(PartitionStateRequest{PartitionKey: PartitionKey{Group: "a"}, Operation: Initialize}); ok {
+		t.Fatal("the first write was answered before its commit")
+	}
+	s.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("too few replicas")})
+	if r, ok := s.SubmitAndGetReply(PartitionStateRequest{PartitionKey: PartitionKey{Group: "b"}, Operation: Initialize}); !ok || r.Err == nil {
+		t.Errorf("the refused write has the answer %+v (%t), want an error at once", r, ok)
+	}
+}
+
 func TestMergeAtExtremeOffsets(t *testing.T) {
 	got := sortAndMergeBatches([]StateBatch{{math.MaxInt64, math.MaxInt64, 2, 1}, {math.MinInt64, math.MaxInt64, 0, 1}}, Unknown)
 	if diff := cmp.Diff([]StateBatch{{0, math.MaxInt64 - 1, 0, 1}, {math.MaxInt64, math.MaxInt64, 2, 1}}, got); diff != "" {
