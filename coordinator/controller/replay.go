@@ -146,7 +146,9 @@ func (mr *metadataReplayer) applyRecord(r metadata.Record) error {
 	return nil
 }
 
-func scramCredentialKey(mechanism int8, user string) string { return string(byte(mechanism)) + user }
+func scramCredentialKey(mechanism int8, user string) string {
+	return string([]byte{byte(mechanism)}) + user
+}
 
 // quotaKey returns the map key of a quota. Keys sort by entity and then by quota name. The
 // order of the entity's components does not affect the key.

@@ -186,7 +186,7 @@ func (s *clusterState) setPartition(t *Topic, p *Partition) {
 
 // configKey returns a resource's key in clusterState.configs. Keys sort by resource type, then by
 // name.
-func configKey(r ConfigResource) string { return string(byte(r.Kind)) + r.Name }
+func configKey(r ConfigResource) string { return string([]byte{byte(r.Kind)}) + r.Name }
 
 func (s *clusterState) resourceConfig(r ConfigResource) map[string]string {
 	c, _ := s.configs.Get(configKey(r))
