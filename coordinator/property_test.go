@@ -112,7 +112,7 @@ func (h *propertyTester) rejectNextAppend(rt *rapid.T) {
 	h.log.FailNextAppend(&coordinator.AppendRejectedError{Err: why})
 	h.puts++
 	a := h.submit(put{randomKey(rt), "refused"})
-	if a.result.done && !errors.Is(a.result.err, why) {
+	if !errors.Is(a.result.err, why) {
 		rt.Fatalf("refused, and answered %+v", a.result)
 	}
 	if !maps.Equal(before, h.toy.values) {

@@ -160,8 +160,8 @@ func TestPublishedAfterFailure(t *testing.T) {
 	})
 }
 
-// TestRefused checks that a rejected append fails only its own input, and neither changes nor reloads
-// the shard.
+// TestRefused checks that a rejected append fails only its own input, does not wait for earlier records,
+// and neither changes nor reloads the shard.
 func TestRefused(t *testing.T) {
 	withTestRuntime(t, func(t *testing.T, r *testRuntime) {
 		r.becomeLeader()
@@ -170,15 +170,13 @@ func TestRefused(t *testing.T) {
 		before := r.submitAsync(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: short})
-		refused := r.submitAsync(t.Context(), put{"a", "2"})
-		synctest.Wait()
+		r.expectError(put{"a", "2"}, short)
+		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: short})
+		r.expectError(coordinator.TxnMarker{ProducerID: 7}, short)
 		r.log.ResumeCommits()
 		synctest.Wait()
 		if !before.done || before.err != nil {
 			t.Errorf("the input before: %+v", *before)
-		}
-		if !errors.Is(refused.err, short) {
-			t.Errorf("the refused input: %+v", *refused)
 		}
 		if got := r.mustSubmit(get{"a"}); got != "1" {
 			t.Errorf("the refused record shows: %v", got)

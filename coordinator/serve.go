@@ -143,14 +143,24 @@ func (a *shardActor) callShardAndApplyEffects(t RequestID, in any, decide func(C
 			return err
 		}
 		if refused != nil {
-			eff = a.shard.OnAppendRejected(a.newCallContext(), t, in, refused)
-			if len(eff.Records) > 0 {
-				panic(fmt.Sprintf("BUG: shard wrote %d records because an append was refused: %v", len(eff.Records), refused))
-			}
+			eff = RejectAppend(a.shard, a.newCallContext(), t, in, refused)
 		}
 	}
 	a.applyEffects(call.Now, eff)
 	return nil
+}
+
+// RejectAppend calls Shard.OnAppendRejected, and makes the reply to the rejected input Immediate, as in Kafka.
+// A log that lacks in-sync replicas does not commit its earlier records either, so that reply would time out.
+func RejectAppend(s Shard, call CallContext, id RequestID, in any, err error) Effects {
+	eff := s.OnAppendRejected(call, id, in, err)
+	if len(eff.Records) > 0 {
+		panic(fmt.Sprintf("BUG: shard wrote %d records because an append was refused: %v", len(eff.Records), err))
+	}
+	for i, r := range eff.Replies {
+		eff.Replies[i].Immediate = r.Immediate || r.To == id
+	}
+	return eff
 }
 
 // appendAndReplay appends eff.Records to the log and applies them to the shard. If the log rejects

@@ -82,8 +82,8 @@ type Shard interface {
 	// OnAppendRejected is called if the log rejected the records returned by Step, OnTimer or
 	// OnLoaded. Nothing was written, so the runtime does not call Replay. The runtime discards the
 	// Effects that held the records, and executes the Effects from OnAppendRejected instead. These
-	// new Effects must not contain records. A reply that has only the error should be Immediate, as in
-	// Kafka: a log that lacks in-sync replicas does not commit its earlier records either.
+	// new Effects must not contain records. The reply to "id" leaves at once (see RejectAppend), so it
+	// must not show uncommitted state.
 	//
 	// The arguments depend on the method that returned the rejected records:
 	//   - Step: "id" and "in" are the same as in that call.

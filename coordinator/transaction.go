@@ -67,7 +67,7 @@ func (a *shardActor) writeTxnMarker(t RequestID, m TxnMarker) error {
 	err := a.txnLog().AppendTxnMarker(now, m)
 	if refused, ok := errors.AsType[*AppendRejectedError](err); ok {
 		a.rt.opts.Metrics.Refused.Inc()
-		a.applyEffects(now, Effects{Replies: []Reply{{To: t, Err: refused.Err}}})
+		a.applyEffects(now, Effects{Replies: []Reply{{To: t, Err: refused.Err, Immediate: true}}})
 		return nil
 	}
 	if err != nil {

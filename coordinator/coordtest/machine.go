@@ -175,10 +175,7 @@ func (m *ShardSimulator) callShardAndApplyEffects(t coordinator.RequestID, in an
 	if len(eff.Records) > 0 {
 		base, err := m.appendRecords(eff)
 		if refused, ok := errors.AsType[*coordinator.AppendRejectedError](err); ok {
-			eff = m.shard.OnAppendRejected(m.newCallContext(), t, in, refused)
-			if len(eff.Records) > 0 {
-				panic("BUG: OnAppendRejected returned records")
-			}
+			eff = coordinator.RejectAppend(m.shard, m.newCallContext(), t, in, refused)
 		} else if err != nil {
 			panic(fmt.Sprintf("append: %v", err))
 		}
@@ -229,14 +226,15 @@ func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinato
 	reply := coordinator.Reply{To: t}
 	err := m.Log.AppendTxnMarker(m.now, marker)
 	if refused, ok := errors.AsType[*coordinator.AppendRejectedError](err); ok {
-		reply.Err = refused.Err
+		reply.Err, reply.Immediate = refused.Err, true
 	} else if err != nil {
 		panic(fmt.Sprintf("append: %v", err))
 	} else {
 		m.shard.ReplayTxnMarker(marker.ProducerID, marker.Epoch, marker.Commit)
 	}
-	m.pending = append(m.pending, pendingReplyOrMessage{end: m.Log.LogEndOffset(), reply: reply})
-	m.deliverRepliesAndMessages()
+	m.callShardAndApplyEffects(t, marker, func(coordinator.CallContext) coordinator.Effects {
+		return coordinator.Effects{Replies: []coordinator.Reply{reply}}
+	})
 }
 
 // deliverRepliesAndMessages delivers the shard's pending replies and messages. Each is delivered only

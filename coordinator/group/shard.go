@@ -177,7 +177,6 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	}
 	if id != 0 && !s.hasReplyFor(id) {
 		s.replyWithAppendError(id, in, err)
-		s.eff.Replies[len(s.eff.Replies)-1].Immediate = true
 	}
 	// Log only at debug level, because every commit fails here while too few replicas are in
 	// sync. The coordinator runtime counts these errors.

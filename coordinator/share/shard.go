@@ -203,7 +203,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	if id == 0 {
 		return coordinator.Effects{Timers: []coordinator.TimerUpdate{s.nextIdleStateCleanupTimer(call.Now)}}
 	}
-	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err, Immediate: true}}}
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: id, Err: err}}}
 }
 
 // ReplayTxnMarker implements coordinator.Shard. It does nothing, because __share_group_state contains

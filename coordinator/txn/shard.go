@@ -185,7 +185,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 			s.replyWithError(q, errorCodeForFailedAppend(err))
 		}
 	}
-	for i := range s.eff.Replies {
+	for i := range s.eff.Replies { // One append may hold the records of several requests.
 		s.eff.Replies[i].Immediate = true
 	}
 	switch in := in.(type) {
