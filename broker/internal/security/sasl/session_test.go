@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"math"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,9 @@ import (
 )
 
 var testNow = time.Unix(1_000_000, 0)
+
+// namesInError matches the two user names that Kafka's error repeats. The fuzzer may choose the secret as a name.
+var namesInError = regexp.MustCompile(`(?s)authorization id \(.*\) that is different from the token's principal name \(.*\)$`)
 
 // checkTestToken accepts every token of the form hunter2.USER. The token expires after an hour.
 func checkTestToken(_ context.Context, now time.Time, token string) (string, time.Time, error) {
@@ -54,7 +58,7 @@ func sendSASLMessage(t *testing.T, s *Session, now time.Time, message string) st
 	reply, failure := s.Authenticate(t.Context(), now, []byte(message))
 	switch id, ok := s.Identity(); {
 	case failure != nil:
-		if ok || s.ExpectsAuthMessage() || strings.Contains(failure.Error(), "hunter2") {
+		if ok || s.ExpectsAuthMessage() || strings.Contains(namesInError.ReplaceAllString(failure.Error(), ""), "hunter2") {
 			t.Errorf("%.80q: the session continues after a failure, or the error has a secret: %v", message, failure)
 		}
 		return failure.Message

@@ -145,6 +145,11 @@ func newLibrary(t testing.TB, s *Schema) library {
 
 // decode returns the JSON of a payload, as a value that can be compared.
 func (l library) decode(payload []byte) (value any, err error) {
+	defer func() { // The library panics on a map entry that has its key again, with another wire type.
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the library panics: %v", p)
+		}
+	}()
 	m := dynamicpb.NewMessage(l.message)
 	if err := proto.Unmarshal(payload, m); err != nil {
 		return nil, err
