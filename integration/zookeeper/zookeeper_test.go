@@ -172,8 +172,12 @@ func TestOneClusterThroughRestarts(t *testing.T) {
 	s.kill()
 	s.launch(a, b, c)
 	wantSame("a restart without ZooKeeper")
+	earlier := len(a.LogOutput())
 	s.start()
-	s.await("the roster", func() bool { return strings.Contains(a.LogOutput(), "ZooKeeper answers again") })
+	s.await("the roster", func() bool { // The kill may have come before a read that c has joined.
+		remembered, _ := os.ReadFile(filepath.Join(a.DataDir, ".moldau_zookeeper"))
+		return strings.Contains(a.LogOutput()[earlier:], "ZooKeeper answers again") && bytes.Contains(remembered, []byte(`"1003"`))
+	})
 
 	a.Stop(t) // If all crashed and the last leader lost its disk, the partition would wait for an operator.
 	s.killAll(b, c)
