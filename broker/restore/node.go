@@ -289,7 +289,7 @@ func (r *nodeRestore) preview(ctx context.Context, p *plan) {
 	fmt.Fprintf(r.out, "LOST: all that happened after %s. Transactions that had not ended by then are aborted.\n", formatTime(r.cut.Time))
 	r.listKnownLosses(ctx)
 	var err error
-	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out); err != nil {
+	if r.previewed, err = r.listTieredLosses(ctx, r.cut, r.old, r.out, nil); err != nil {
 		fmt.Fprintf(r.out, "WARNING: a list of tiered records cannot be read: %v\n", err)
 	}
 	newest := r.listing.Cuts[len(r.listing.Cuts)-1]

@@ -86,8 +86,9 @@ func describeLoss(topic string, partition int32, from, start int64) string {
 }
 
 // listTieredLosses prints a line for each partition of a cut whose tiered records are gone, and returns the lines. Tiered
-// segments may be terabytes, so it reads only their ledgers.
-func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) (losses []string, err error) {
+// segments may be terabytes, so it reads only their ledgers. Unless missing is nil, it also notes there which of the
+// other objects the store lacks.
+func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer, missing *findings) (losses []string, err error) {
 	type item struct {
 		id          catalog.ID
 		topic, loss string
@@ -104,7 +105,10 @@ func (s *source) listTieredLosses(ctx context.Context, cut *catalog.Cut, im *con
 		if err == nil && t.start > p.LogStart {
 			i.loss = describeLoss(i.topic, i.id.Index, p.LogStart, t.start)
 		}
-		return err
+		if err != nil || missing == nil || t.start == t.end {
+			return err
+		}
+		return t.findMissing(ctx, fmt.Sprintf("%s-%d", i.topic, i.id.Index), missing)
 	})
 	for _, i := range items {
 		if i.loss != "" {

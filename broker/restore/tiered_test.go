@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"io"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -124,6 +125,30 @@ func TestVerifyNamesEachMissingTieredObject(t *testing.T) {
 		}
 		if objects != 4 {
 			t.Errorf("two segments have %d objects", objects)
+		}
+	})
+}
+
+func TestVerifyGoesOnAfterALostPage(t *testing.T) {
+	inBubble(t, func(t *testing.T, store *objectstore.Mem) {
+		c := startWithTieredTopic(t, store)
+		tier(c, "k=0")
+		at := tier(c, "k=1")
+		c.stop(nil)
+		prefix := path.Dir(keysBelow(store, "topics/")[0]) + "/"
+		folder := remote.Folder{Store: store, Prefix: prefix}
+		l, err := folder.NewestLedger(t.Context())
+		must(t, err)
+		l.Pages, l.Entries = l.Entries[:1], l.Entries[1:]
+		must(t, folder.PutLedger(t.Context(), l))
+		page, later := prefix+l.Pages[0].PageKey(), prefix+l.Entries[0].LogKey()
+		must(t, store.Delete(t.Context(), later))
+		for _, state := range []string{"missing", "damaged"} {
+			var out strings.Builder
+			expectText(t, restore.Verify(t.Context(), store, at, &out), "2 objects of tiered records")
+			expectText(t, out.String(), page+" is "+state+": offsets 0 to 0 of t-0")
+			expectText(t, out.String(), later+" is missing")
+			must(t, objectstore.PutBytes(t.Context(), store, page, []byte("no page")))
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
+	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 )
 
 // Verify reads all that a restore of a cut would read, and checks its checksums. Of tiered segments, which may be
@@ -67,23 +68,8 @@ func Verify(ctx context.Context, store objectstore.Store, c Choice, out io.Write
 }
 
 func (s *source) verifyTiered(ctx context.Context, cut *catalog.Cut, im *controller.Image, out io.Writer) error {
-	lost, err := s.listTieredLosses(ctx, cut, im, out)
-	if err != nil {
-		return err
-	}
-	names, found := map[catalog.ID]string{}, new(findings)
-	for t := range im.Topics() {
-		for _, p := range t.Partitions {
-			names[idOf(t, p)] = fmt.Sprintf("%s-%d", t.Name, p.ID)
-		}
-	}
-	err = forEach(ctx, slices.Collect(maps.Keys(names)), parallel, func(ctx context.Context, id catalog.ID) error {
-		t, err := s.openTiered(ctx, cut.Name.Generation, id, cut.Partitions[id])
-		if err != nil || t.start == t.end {
-			return err
-		}
-		return t.findMissing(ctx, names[id], found)
-	})
+	found := new(findings)
+	lost, err := s.listTieredLosses(ctx, cut, im, out, found)
 	if len(lost) > 0 {
 		err = errors.Join(err, fmt.Errorf("a restore of the cut would lack tiered records of %d partitions", len(lost)))
 	}
@@ -97,12 +83,18 @@ func (s *source) verifyTiered(ctx context.Context, cut *catalog.Cut, im *control
 // findMissing compares the ledger with one listing of the folder. A leader stores objects before the ledger that names
 // them, so the listing must come second.
 func (t tieredPart) findMissing(ctx context.Context, partition string, found *findings) error {
-	entries, err := t.entries(ctx, t.start)
-	if err != nil {
-		return err
+	holds := func(e ledger.Entry) string { return fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition) }
+	var entries []ledger.Entry
+	for _, page := range t.within(t.ledger.Pages) {
+		var listed []ledger.Entry
+		err := t.Retry(ctx, func() (err error) { listed, err = t.folder.Page(ctx, page); return err })
+		if err := found.add(t.folder.Prefix+page.PageKey(), holds(page), err); err != nil {
+			return err
+		}
+		entries = append(entries, listed...)
 	}
 	sizes := map[string]int64{}
-	err = t.Retry(ctx, func() error {
+	err := t.Retry(ctx, func() error {
 		objects, err := t.Store.List(ctx, t.folder.Prefix, "", 0)
 		for _, o := range objects {
 			sizes[o.Key] = o.Size
@@ -112,17 +104,22 @@ func (t tieredPart) findMissing(ctx context.Context, partition string, found *fi
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		holds, log := fmt.Sprintf("offsets %d to %d of %s", e.Base, e.End-1, partition), t.folder.Prefix+e.LogKey()
+	for _, e := range t.within(append(entries, t.ledger.Entries...)) {
+		log := t.folder.Prefix + e.LogKey()
 		for _, key := range []string{log, t.folder.Prefix + e.AuxKey()} {
 			if size, ok := sizes[key]; !ok {
-				found.note(key+" is missing", holds)
+				found.note(key+" is missing", holds(e))
 			} else if key == log && size != e.SizeBytes {
-				found.note(key+" is damaged", holds)
+				found.note(key+" is damaged", holds(e))
 			}
 		}
 	}
 	return nil
+}
+
+// within returns those of the sorted entries or pages that have records of the part.
+func (t tieredPart) within(entries []ledger.Entry) []ledger.Entry {
+	return slices.DeleteFunc(slices.Clone(ledger.Above(entries, t.start)), func(e ledger.Entry) bool { return e.Base >= t.end })
 }
 
 // findings collects the objects that cannot be read. Any goroutine may call it.
@@ -136,7 +133,7 @@ func (f *findings) add(key, holds string, err error) error {
 	switch {
 	case errors.Is(err, objectstore.ErrNotFound):
 		f.note(key+" is missing", holds)
-	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, objectstore.ErrRange):
+	case errors.Is(err, catalog.ErrDamaged), errors.Is(err, ledger.ErrDamaged), errors.Is(err, objectstore.ErrRange):
 		f.note(key+" is damaged", holds)
 	default:
 		return err
