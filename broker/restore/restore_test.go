@@ -213,6 +213,7 @@ func TestFailoverOfTheLeader(t *testing.T) {
 		c.createTopic("t", 3)
 		c.produce(c.kafka, "t", "a=1")
 		waitForCut()
+		waitForCut() // While the brokers start, two may lead the backup. A round is then repeated, with its upload.
 		first := keysBelow(store, catalog.PacksFolder)
 		c.stopNode(1, broker.ErrAbort)
 		c.produce(c.kafka, "t", "b=2")
@@ -222,10 +223,15 @@ func TestFailoverOfTheLeader(t *testing.T) {
 		after.restore(restore.Options{SingleNode: true, ReadOnly: true})
 		after.start().expect("t", "0:a=1 1:b=2")
 
-		must(t, store.Delete(t.Context(), first[0])) // The new leader has not uploaded its record again.
+		for _, key := range first { // The new leader has not uploaded their record again.
+			must(t, store.Delete(t.Context(), key))
+		}
 		var out strings.Builder
 		expectText(t, restore.Verify(t.Context(), store, restore.Choice{}, &out), "cannot be restored")
-		expectText(t, out.String(), first[0]+" is missing: offsets 0 to 0 of t-0")
+		expectText(t, out.String(), " is missing: offsets 0 to 0 of t-0")
+		if !slices.ContainsFunc(first, func(key string) bool { return strings.Contains(out.String(), key) }) {
+			t.Errorf("none of %v is named: %s", first, &out)
+		}
 	})
 }
 
