@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -129,7 +130,10 @@ func (w *simulation) checkQuorumElection(p *process) {
 	if w.theme == busyDisks && w.load.consumers != nil {
 		failInvariant("no flapping", "a busy disk has caused the election of epoch %d", epoch)
 	}
-	h.leaders[epoch], h.controller, h.electedAt = p.id, p.id, w.now()
+	h.leaders[epoch] = p.id
+	if epoch == slices.Max(slices.Collect(maps.Keys(h.leaders))) { // A late vote may still win an epoch that has ended.
+		h.controller, h.electedAt = p.id, w.now()
+	}
 }
 
 func (w *simulation) checkQuorum(p *process) {
