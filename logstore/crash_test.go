@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -351,6 +352,38 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 		t.Error("the truncation synced no directory")
 	}
 	closeStore(t, s)
+}
+
+// TestFlushAndReadDuringTruncateFully lets others open the new segment before its file is made. At offset 0 they
+// would find the old file of that name, and keep it open for the next appends. At another they would find none.
+func TestFlushAndReadDuringTruncateFully(t *testing.T) {
+	for _, start := range []int64{0, 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfs.NewMemFS()
+			fs := vfs.NewFaultFS(disk)
+			s, l := openLog(t, fs, Config{SegmentBytes: 300})
+			fillSegments(t, l, 4)
+			end, flushed := l.EndPosition().Offset, make(chan error)
+			fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {
+				fs.SetBeforeSyncHook(func(vfs.FileSystemCall) {})
+				go func() { flushed <- l.flushTo(end, true) }() // It has read the end before the truncation.
+				synctest.Wait()
+				if f, err := l.state.Load().activeSegment().PinDataFile(); err == nil {
+					f.Unpin()
+				}
+			})
+			if err := errors.Join(l.TruncateFully(start), <-flushed); err != nil {
+				t.Fatalf("at %d: %v", start, err)
+			}
+			mustAppend(t, l, plainBatch(1, t0, "value"))
+			closeStore(t, s)
+			s, l = openLog(t, disk, Config{SegmentBytes: 300})
+			if got := l.EndPosition().Offset; got != start+1 {
+				t.Errorf("at %d: the log ends at %d after one record and a restart", start, got)
+			}
+			closeStore(t, s)
+		})
+	}
 }
 
 // TestCrashInRecovery simulates power cuts while recovery truncates a log at a damaged batch. The

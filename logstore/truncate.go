@@ -142,6 +142,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 
 // resetToEmptyWith is resetToEmptyAt for a log on disk that gets a producer snapshot, unless that is nil.
 func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) error {
+	defer l.excludeSyncs()() // The new segment is published before it has a file.
 	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
 	l.writer.retired, l.writer.touched = nil, true
 	fresh := segment.New(l.pool, l.dir, start, l.config.Load().IndexIntervalBytes, now)

@@ -113,6 +113,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 			return err
 		}
 	}
+	s.CloseFiles() // A reader may have opened an old file of this name. Appends to that one would be lost.
 	f, err := s.data.Pin(true)
 	if err != nil {
 		return err
