@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,15 +32,33 @@ func (c *Cluster) CheckReplicas(t *testing.T) {
 	for _, i := range c.Members() {
 		n := c.Nodes[i]
 		n.Kill(t)
-		files, err := filepath.Glob(filepath.Join(n.DataDir, "*-*", "*.log"))
-		if err != nil || len(files) == 0 {
-			t.Fatalf("no logs in %s: %v", n.DataDir, err)
-		}
-		out, err := exec.Command(n.Bin, append([]string{"dump-log"}, files...)...).CombinedOutput()
-		if err != nil || bytes.Contains(out, []byte("isvalid: false")) {
-			t.Errorf("dump-log of %s: %v\n%s", n.DataDir, err, out[max(0, len(out)-2000):])
+		if err := checkLogs(n.Bin, n.DataDir); err != nil {
+			t.Error(err)
 		}
 	}
+}
+
+// checkLogs returns an error if the dump-log command of the binary finds damage in the logs of a data directory.
+func checkLogs(bin, dataDir string) error {
+	files, _ := filepath.Glob(filepath.Join(dataDir, "*-*", "*.log"))
+	// A node keeps a damaged metadata log there, for its operator.
+	files = slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(filepath.Dir(file), "-stray") })
+	if len(files) == 0 {
+		return fmt.Errorf("no logs in %s", dataDir)
+	}
+	out, err := exec.Command(bin, append([]string{"dump-log"}, files...)...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("dump-log of %s: %w\n%s", dataDir, err, out[max(0, len(out)-2000):])
+	}
+	var file string
+	for line := range strings.Lines(string(out)) {
+		if strings.HasPrefix(line, dataDir) {
+			file = line
+		} else if strings.HasPrefix(line, "  offsets ") && !strings.Contains(line, ", crc ok") { // The command goes on, and exits with 0.
+			return fmt.Errorf("a damaged batch in %s%s", file, line)
+		}
+	}
+	return nil
 }
 
 // findReplicaMismatch describes the first partition whose log is not the same on all its replicas. It
