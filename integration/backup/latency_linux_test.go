@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"flag"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"testing"
@@ -12,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-var latencyRounds = flag.Int("latency.rounds", 3, "how often each phase of the producer's latency runs")
+var latencyRounds = flag.Int("latency.rounds", 9, "how often each phase of the producer's latency runs")
 
 // A phase is not measured until its first segment is being uploaded, and the work of the phase before has ended.
 const settleTime, measureTime = 1500 * time.Millisecond, 2500 * time.Millisecond
@@ -25,13 +26,14 @@ type phase struct {
 	read     string // A topic from which a consumer takes 32 MB/s meanwhile, or "".
 	outage   bool
 
-	offset, records int64 // Of the consumer. It goes on where it has stopped, so that no cache has its records.
-	took            []time.Duration
-	files           int // Added to the bucket.
+	offset, records int64     // Of the consumer. It goes on where it has stopped, so that no cache has its records.
+	p50, p99        []float64 // Of each round, in microseconds.
+	files           int       // Added to the bucket.
 }
 
 // measureLatencies runs the phases in turn, so that a change of the machine's speed meets them all. It reports each
 // against the first. "nothing again" shows the noise, and "local reads" what any consumer costs.
+// A figure is the lower quartile of the rounds: a busy host only adds time, and would decide the p99 of all records together.
 func measureLatencies(b *testing.B, n, withBackup node, cold string, coldRecords int64) {
 	local, records := fillTopic(b, connect(b, n.Addr()), 1, keptTopic, 128)
 	phases := []*phase{
@@ -45,24 +47,39 @@ func measureLatencies(b *testing.B, n, withBackup node, cold string, coldRecords
 	if withBackup.Broker != nil { // The setting needs a restart, so it has a node of its own.
 		phases = append(phases, &phase{name: "backup", node: withBackup, settings: untieredTopic})
 	}
+	keepCoresAwake(b)
 	(&phase{node: n, settings: untieredTopic}).run(b) // Java compiles this path.
 	for range *latencyRounds {
-		for _, p := range phases {
-			p.run(b)
+		for _, i := range rand.Perm(len(phases)) { // No phase always inherits the work of the same other.
+			phases[i].run(b)
 		}
 	}
 	for _, p := range phases {
 		b.Run("produce beside "+p.name, func(b *testing.B) {
+			b.Logf("p99 of the rounds: %v", p.p99)
 			report(b, map[string]float64{
-				"p50-us": p.percentile(50), "p99-us": p.percentile(99), "p99-ratio": p.percentile(99) / phases[0].percentile(99), "new-objects": float64(p.files),
+				"p50-us": percentile(p.p50, 25), "p99-us": percentile(p.p99, 25), "p99-ratio": percentile(p.p99, 25) / percentile(phases[0].p99, 25),
+				"new-objects": float64(p.files),
 			})
 		})
 	}
 }
 
-func (p *phase) percentile(n int) float64 {
-	slices.Sort(p.took)
-	return float64(p.took[len(p.took)*n/100].Microseconds())
+func percentile(values []float64, n int) float64 {
+	return slices.Sorted(slices.Values(values))[len(values)*n/100]
+}
+
+// keepCoresAwake asks Linux to poll on idle cores until the benchmark ends. A virtual machine gives a sleeping core
+// back to its host, and may wait milliseconds to get it again.
+func keepCoresAwake(b *testing.B) {
+	f, err := os.OpenFile("/dev/cpu_dma_latency", os.O_WRONLY, 0)
+	if err != nil {
+		b.Logf("idle cores may sleep, which adds noise: %v", err)
+		return
+	}
+	b.Cleanup(func() { f.Close() })
+	_, err = f.Write(make([]byte, 4)) // Zero microseconds.
+	must(b, err)
 }
 
 func (p *phase) run(b *testing.B) {
@@ -79,15 +96,17 @@ func (p *phase) run(b *testing.B) {
 	f, read := newFetcher(b, p.node.Addr()), make(chan error, 1)
 	go func() { read <- p.consume(ctx, f) }()
 
+	var took []float64
 	every := time.NewTicker(2 * time.Millisecond)
 	defer every.Stop()
 	for began := time.Now(); ctx.Err() == nil; <-every.C {
 		sent := time.Now()
 		if must(b, cl.ProduceSync(b.Context(), new(record)).FirstErr()); sent.Sub(began) > settleTime {
-			p.took = append(p.took, time.Since(sent))
+			took = append(took, float64(time.Since(sent).Microseconds()))
 		}
 	}
 	must(b, <-read)
+	p.p50, p.p99 = append(p.p50, percentile(took, 50)), append(p.p99, percentile(took, 99))
 	after, _ := countFiles(p.node.bucket)
 	p.files += max(after-before, 0)
 	_, err := kadm.NewClient(cl).DeleteTopic(b.Context(), record.Topic) // Otherwise its uploads would go on in the next phase.
