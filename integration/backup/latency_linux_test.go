@@ -49,8 +49,9 @@ func measureLatencies(b *testing.B, n, withBackup node, cold string, coldRecords
 	}
 	keepCoresAwake(b)
 	(&phase{node: n, settings: untieredTopic}).run(b) // Java compiles this path.
+	order := rand.New(rand.NewPCG(1, 1))
 	for range *latencyRounds {
-		for _, i := range rand.Perm(len(phases)) { // No phase always inherits the work of the same other.
+		for _, i := range order.Perm(len(phases)) { // No phase always inherits the work of the same other.
 			phases[i].run(b)
 		}
 	}
