@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -39,6 +40,9 @@ func (l *Log) roll(now time.Time, base int64) error {
 	began := l.store.now()
 	st := l.state.Load()
 	old := st.activeSegment()
+	if base <= old.BaseOffset() { // The new segment would take the files of the old one.
+		return fmt.Errorf("the active segment begins at offset %d, so no other can begin at %d", old.BaseOffset(), base)
+	}
 	if err := old.FinalizeIndexes(); err != nil {
 		return err
 	}

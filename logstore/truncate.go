@@ -76,7 +76,9 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		return l.wrapIOError("locate", err)
 	}
 	end := LogPosition{to, seg.BaseOffset(), seg.Size()}
-	if ok {
+	if to <= seg.BaseOffset() {
+		end.Position = 0
+	} else if ok {
 		end.Position = at.Position
 	}
 	l.invalidateCachesAboveOffset(to)
@@ -97,6 +99,9 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 	}
 	if l.writer.tail, err = seg.ScanForEndOffset(); err != nil {
 		return err
+	}
+	if l.writer.tail == seg.BaseOffset() && seg.Size() > 0 { // Only damage is left. The next segment needs another name.
+		l.writer.tail = to
 	}
 	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
 	// recovery would not check the records that are appended next.

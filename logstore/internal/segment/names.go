@@ -47,6 +47,21 @@ func ParseFileName(name string) (base int64, suffix string, ok bool) {
 type SharedDirPath struct {
 	path  atomic.Pointer[string]
 	opens sync.RWMutex // Read-locked while a segment opens a file; see BlockOpens.
+
+	// Only the goroutine that writes the log uses the following fields.
+	deletedBelow int64 // No segment at or above this base offset was deleted yet.
+	reused       int   // How many deleted segments got a number.
+}
+
+// nextDeletedSuffix returns the suffix for the files of a segment that is deleted now. No two segments get the same
+// names, because a slow reader may still open the files of the earlier one.
+func (d *SharedDirPath) nextDeletedSuffix(base int64) string {
+	if base >= d.deletedBelow {
+		d.deletedBelow = base + 1
+		return DeletedSuffix
+	}
+	d.reused++
+	return "." + strconv.Itoa(d.reused) + DeletedSuffix
 }
 
 // NewSharedDirPath returns a Dir at path.

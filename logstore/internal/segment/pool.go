@@ -306,7 +306,8 @@ func (f *PooledFile) Close() {
 
 // remove deletes the file, even if it is open. It ignores a missing file.
 func (f *PooledFile) remove() error {
-	f.Close()
+	f.Close()       // Windows cannot remove an open file.
+	defer f.Close() // A reader may have opened it again. Later writes to that handle would be lost.
 	if err := f.seg.pool.fs.Remove(f.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}

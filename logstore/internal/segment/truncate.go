@@ -16,6 +16,9 @@ func (s *Segment) Truncate(to int64, now time.Time) error {
 	if err := s.truncateIndexes(to); err != nil {
 		return err
 	}
+	if to <= s.base && s.Size() > 0 { // Damaged bytes go too. A segment with bytes but no offsets could not be rolled.
+		p.Position, ok = 0, true
+	}
 	if ok {
 		if err := s.truncateData(p.Position); err != nil {
 			return err
@@ -90,13 +93,13 @@ func (s *Segment) reloadMaxTimestamp() error {
 	return nil
 }
 
-// MarkDeleted appends ".deleted" to the file names and returns the new paths. Reads in
+// MarkDeleted gives the files names that end in ".deleted", and returns the new paths. Reads in
 // progress continue. Leftover ".deleted" files are removed at startup.
 func (s *Segment) MarkDeleted() ([]string, error) {
 	s.CloseFiles() // Windows cannot rename an open file.
 	var paths []string
 	var errs []error
-	suffix := DeletedSuffix
+	suffix := s.dir.nextDeletedSuffix(s.base)
 	// Rename the data file first. If a crash follows, the next start deletes the index files,
 	// because they have no data file.
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
@@ -109,6 +112,7 @@ func (s *Segment) MarkDeleted() ([]string, error) {
 		}
 	}
 	s.suffix.Store(&suffix)
+	s.CloseFiles() // This waits for a reader that is opening the old name, which another segment may get next.
 	return paths, errors.Join(errs...)
 }
 

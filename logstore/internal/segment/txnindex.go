@@ -48,10 +48,13 @@ func (x *txnIndex) add(a producer.AbortedTxn) error {
 }
 
 func (x *txnIndex) sync() error {
+	x.sum.Lock() // A truncation must not remove the file in between.
 	if x.size.Load() == 0 {
+		x.sum.Unlock()
 		return nil
 	}
 	f, err := x.file.Pin(false)
+	x.sum.Unlock()
 	if err != nil {
 		return err
 	}
@@ -174,7 +177,7 @@ func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.AbortedTxn)) (more bool, err error) {
 	more = true
 	i, err := s.txns.searchByMarkerOffset(from)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && !s.HasAbortedTxns() { // Truncated meanwhile. A renamed file still has its aborts.
 		return true, nil
 	}
 	if err != nil {
