@@ -506,3 +506,37 @@ func TestReadLooksAtSealedSegment(t *testing.T) {
 		t.Errorf("the read returns %d bytes and the error %v", span.Len(), err)
 	}
 }
+
+// TestHoleStaysKnownAfterATruncationAndARoll truncates to the end of a hole. The next segment must not cover its offsets.
+func TestHoleStaysKnownAfterATruncationAndARoll(t *testing.T) {
+	const damaged = 1
+	cfg := Config{SegmentBytes: 700, Delete: true, RetentionAge: -1, RetentionBytes: -1}
+	disk := vfs.NewMemFS()
+	s, l := openLog(t, disk, cfg)
+	small, large := plainBatch(1, t0, "v"), plainBatch(1, t0, strings.Repeat("x", 400))
+	for _, b := range []batch.Batch{small, large, small} {
+		mustAppend(t, l, slices.Clone(b))
+	}
+	commitAll(l)
+	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { b[len(small)+70] ^= 0x40; return b })
+	l.closeIdleFiles() // damageFile has made a new file.
+	wantDamage := func(when string) {
+		t.Helper()
+		span, err := l.ReadChecked(damaged, 1000, l.EndPosition(), true)
+		defer span.Release()
+		if _, is := errors.AsType[*DamagedError](err); !is {
+			t.Errorf("%s: a read of the damaged batch got %d bytes and the error %v", when, span.Len(), err)
+		}
+	}
+	wantDamage("at first")
+
+	large.SetBaseOffset(damaged + 1)
+	large.SetLeaderEpoch(2)
+	if err := errors.Join(l.Truncate(damaged+1), l.AppendAsFollower(t0, large)); err != nil || len(l.state.Load().segments) != 2 {
+		t.Fatalf("no roll, or the error %v", err)
+	}
+	wantDamage("after the roll")
+	closeStore(t, s)
+	_, l = openLog(t, disk, cfg)
+	wantDamage("after a restart")
+}

@@ -100,6 +100,9 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 	if l.writer.tail, err = seg.ScanForEndOffset(); err != nil {
 		return err
 	}
+	if holes := seg.Holes(); len(holes) > 0 { // A next segment that began below their end would hide them.
+		l.writer.tail = max(l.writer.tail, min(holes[len(holes)-1].To, to))
+	}
 	if l.writer.tail == seg.BaseOffset() && seg.Size() > 0 { // Only damage is left. The next segment needs another name.
 		l.writer.tail = to
 	}
