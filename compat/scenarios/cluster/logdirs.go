@@ -117,6 +117,23 @@ func testAppendAndSubtractCordonedLogDirs(t *scenario.T) {
 	t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting+"="+dir)
 	t.RequireErrorCode("appending * to a directory", validate(kmsg.IncrementalAlterConfigOpAppend, "*"), kerr.InvalidRequest)
 	t.RequireNoErrorCode("subtracting an unknown directory", validate(kmsg.IncrementalAlterConfigOpSubtract, "/unknown"))
+
+	// The next scenario needs a broker that gets replicas. Only a refusal shows that no older cordon is on its way.
+	cordonAndWait(t, "*", kerr.InvalidReplicaAssignment.Code)
+	cordonAndWait(t, "", 0)
+}
+
+// cordonAndWait sets cordoned.log.dirs, and waits until a new topic on this broker gets the error code. The controller
+// learns of the change only from a heartbeat.
+func cordonAndWait(t *scenario.T, dirs string, code int16) {
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.ValidateOnly = true
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: t.UniqueName("t"), NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{t.CurrentBrokerID()}}},
+	}}
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), "cordoned.log.dirs="+dirs)
+	t.WaitUntil("the effect on new topics", func() bool { return t.TryCreateTopic(7, create).ErrorCode == code })
 }
 
 func testCordonedLogDirs(t *scenario.T) {
@@ -125,19 +142,12 @@ func testCordonedLogDirs(t *scenario.T) {
 	}
 	const setting = "cordoned.log.dirs"
 	topic := t.CreateUniqueTopic(1)
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.ValidateOnly = true
-	create.Topics = []kmsg.CreateTopicsRequestTopic{{
-		Topic: t.UniqueName("t"), NumPartitions: -1, ReplicationFactor: -1,
-		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{t.CurrentBrokerID()}}},
-	}}
 	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting)
 	for _, step := range []struct {
 		value string
 		code  int16
 	}{{"*", kerr.InvalidReplicaAssignment.Code}, {"", 0}} {
-		t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.CurrentBrokerIDString(), setting+"="+step.value)
-		t.WaitUntil("the effect on new topics", func() bool { return t.TryCreateTopic(7, create).ErrorCode == step.code })
+		cordonAndWait(t, step.value, step.code)
 		dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0]
 		scenario.RequireEqual(t, "cordoned", dir.IsCordoned, step.value != "")
 		move := &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{
