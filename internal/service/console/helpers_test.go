@@ -55,7 +55,9 @@ func parseSettings(settings []string) map[string]string {
 func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 	b, err := broker.New(broker.Config{
 		Dir: "/data", FS: vfs.NewMemFS(), Topics: []broker.Topic{{Name: "orders"}},
-		Settings: parseSettings(append(settings, "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0")),
+		Settings: parseSettings(append([]string{
+			"listeners=PLAINTEXT://127.0.0.1:0", "moldau.admin.listener=127.0.0.1:0", "connection.failed.authentication.delay.ms=0",
+		}, settings...)),
 		Registry: registry.Start,
 		Services: []broker.Service{{Name: "console", Start: func(node broker.ClientAccess) (http.Handler, func(context.Context)) {
 			console, _ = Service("dev").Start(node)
