@@ -177,8 +177,12 @@ func playUncleanElection(p *player) {
 	p.underLoad(func() {
 		// The election picks broker 5 or 6, so both need all acknowledged records. Broker 6 leaves the ISR last
 		// and is frozen first: then only what it has can be acknowledged, and broker 5 gets all of that.
+		// Broker 5 cannot get what broker 6 leads. A wait for that would end with the fencing of 6, and writes without it.
+		followed := slices.DeleteFunc(p.Partitions(p.t), func(p cluster.PartitionState) bool { return p.Leader == 6 })
 		p.must(p.Nodes[5].Cmd.Process.Signal(syscall.SIGSTOP))
-		cluster.Retry(p.t, "broker 5", func(context.Context) error { return hasAllOf(p.Nodes[4].DataDir, p.Nodes[5].DataDir) })
+		for _, partition := range followed {
+			cluster.Retry(p.t, "broker 5", func(context.Context) error { return hasAllOf(p.ReplicaDir(partition, 5), p.ReplicaDir(partition, 6)) })
+		}
 		p.Nodes[4].Kill(p.t)
 		p.awaitPartitions("the fencing", func(p cluster.PartitionState) bool { return !slices.Contains(p.ISR, 5) })
 		p.Nodes[5].Kill(p.t)
@@ -196,7 +200,7 @@ func playUncleanElection(p *player) {
 
 // hasAllOf returns an error if a segment of a partition is shorter in dir than in other.
 func hasAllOf(dir, other string) error {
-	segments, err := fs.Glob(os.DirFS(other), "*/*.log")
+	segments, err := fs.Glob(os.DirFS(other), "*.log")
 	for _, name := range segments {
 		theirs, _ := os.Stat(filepath.Join(other, name)) // Its broker is frozen, so the file stays.
 		if ours, err := os.Stat(filepath.Join(dir, name)); err != nil || ours.Size() < theirs.Size() {
