@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +23,9 @@ type clusterBench struct {
 	// rounds and apacheRounds say how often each outage is measured.
 	rounds, apacheRounds int
 
-	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
-	filled   bool       // ensurePartitionsPopulated has already run.
+	clusters  []*cluster // Moldau's, then Apache Kafka's if it is measured.
+	freeHosts []string   // The hosts from createNetwork that have no node yet.
+	filled    bool       // ensurePartitionsPopulated has already run.
 }
 
 // clusterMeasurementGroup is a group of measurements with its own section in the report.
@@ -42,6 +44,7 @@ var clusterParts = []clusterMeasurementGroup{
 	{"move", "A throttled move", true, (*clusterBench).measureThrottledMove},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
 	{"freeze", "A producer's longest pause at a frozen node", true, (*clusterBench).measureFreeze},
+	{"cut", "A producer's longest pause at a node that is cut off", true, (*clusterBench).measureCut},
 	{"overload", "An overloaded machine", true, (*clusterBench).measureOverload},
 	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
@@ -56,7 +59,7 @@ func newClusterBenchCommand() *cobra.Command {
 	cmd := b.newCommand("cluster", "three nodes of this broker and three of Apache Kafka", b.run)
 	set := cmd.Flags()
 	set.StringSliceVar(&b.parts, "parts", []string{"small", "speed", "move", "failover", "freeze", "restart"}, "some of "+listClusterParts())
-	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover and freeze measure each outage")
+	set.IntVar(&b.rounds, "rounds", 20, "how often the parts failover, freeze and cut measure each outage")
 	set.IntVar(&b.apacheRounds, "apache-rounds", 3, "the same for Apache Kafka, whose outages and restarts take longer")
 	set.DurationVar(&b.overload, "overload", 20*time.Minute, "the length of the part overload")
 	set.StringVar(&b.release, "release", "", "the `program` of release 0.1.0, for the targets of the part small")
@@ -82,6 +85,17 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	if min(b.rounds, b.apacheRounds) < 1 {
 		return errors.New("--rounds and --apache-rounds must be at least 1")
 	}
+	if slices.Contains(b.parts, "cut") {
+		if len(parts) > 1 {
+			return errors.New("--parts: name cut alone, because its network would change the figures of the other parts")
+		}
+		if os.Getenv(insideVariable) == "" {
+			return rerunInNamespaces(ctx, out, "--dir", b.dir)
+		}
+		if b.freeHosts, err = createNetwork(ctx, 2*clusterSize); err != nil {
+			return err
+		}
+	}
 	defer b.killClustersExceptFirstN(0)
 	if !parts[0].withApache {
 		b.apache = ""
@@ -100,6 +114,9 @@ func (b *clusterBench) startCluster(ctx context.Context, name string, command no
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
 	c := &cluster{name: name}
+	if len(b.freeHosts) > 0 {
+		c.hosts, b.freeHosts = b.freeHosts[:clusterSize], b.freeHosts[clusterSize:]
+	}
 	b.clusters = append(b.clusters, c)
 	return c.start(ctx, b.dir, command)
 }
@@ -120,7 +137,7 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGr
 		limit += b.idle
 	case "overload":
 		limit += b.overload
-	case "failover", "freeze":
+	case "failover", "freeze", "cut":
 		limit += time.Duration(b.rounds+b.apacheRounds) * time.Minute
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

@@ -15,8 +15,8 @@ import (
 type failoverScenario struct {
 	name       string
 	end        func(*brokerProcess) error
-	frozen     bool // The process still exists afterwards.
-	controller bool // The leader is also the active controller.
+	resume     func(*brokerProcess) error // Brings a silent node back. Nil if end ends the process.
+	controller bool                       // The leader is also the active controller.
 	limitMs    float64
 }
 
@@ -34,8 +34,8 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRo
 // measureFreeze is like measureFailover for a leader that falls silent.
 func (b *clusterBench) measureFreeze(ctx context.Context) ([]kafkaComparisonRow, error) {
 	return b.measureOutages(ctx, []failoverScenario{
-		{name: "the leader is frozen", end: (*brokerProcess).freeze, frozen: true, limitMs: 3500},
-		{name: "a leader that is the active controller is frozen", end: (*brokerProcess).freeze, frozen: true, controller: true, limitMs: 3500},
+		{name: "the leader is frozen", end: (*brokerProcess).freeze, resume: (*brokerProcess).thaw, limitMs: 3500},
+		{name: "a leader that is the active controller is frozen", end: (*brokerProcess).freeze, resume: (*brokerProcess).thaw, controller: true, limitMs: 3500},
 	})
 }
 
@@ -88,8 +88,9 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }),
 	}
-	if o.frozen { // Only its own timeout tells the client that a node is silent.
-		opts = append(opts, kgo.ProduceRequestTimeout(100*time.Millisecond), kgo.RequestTimeoutOverhead(100*time.Millisecond))
+	if o.resume != nil { // Only its own timeouts tell the client that a node is silent.
+		opts = append(opts, kgo.ProduceRequestTimeout(100*time.Millisecond), kgo.RequestTimeoutOverhead(100*time.Millisecond),
+			kgo.DialTimeout(100*time.Millisecond))
 	}
 	cl, err := t.newClient(opts...)
 	if err != nil {
@@ -115,10 +116,10 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o failoverScenari
 	if err != nil {
 		return 0, err
 	}
-	if !o.frozen {
+	if o.resume == nil {
 		return longest, c.startNodeAndAwaitISR(ctx, node)
 	}
-	if err := c.nodes[node].thaw(); err != nil {
+	if err := o.resume(c.nodes[node]); err != nil {
 		return 0, err
 	}
 	return longest, c.awaitReplicasInSync(ctx, (node+1)%clusterSize)

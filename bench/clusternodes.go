@@ -37,6 +37,7 @@ type cluster struct {
 	name   string
 	nodes  []*brokerProcess // By node id.
 	admins []string         // The addresses of the nodes' metrics.
+	hosts  []string         // The nodes' IP addresses from createNetwork. Empty if the nodes use the loopback interface.
 }
 
 // nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
@@ -65,17 +66,19 @@ func newKafkaCommandBuilder(home string) nodeCommandBuilder {
 	}
 }
 
-// startWithSettings starts a node with a new data directory under dir. It does not wait until the
-// node is ready.
-func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings string, command nodeCommandBuilder) (err error) {
+// startWithSettings starts a node with a new data directory under dir. It appends the node's command line
+// to p.argv. It does not wait until the node is ready.
+func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings string, command nodeCommandBuilder) error {
 	p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
 	p.log = p.data + ".log"
 	if err := os.WriteFile(p.data+".properties", []byte(settings+"log.dirs="+p.data+"\n"), 0o644); err != nil {
 		return err
 	}
-	if p.argv, err = command(ctx, p.data+".properties"); err != nil {
+	argv, err := command(ctx, p.data+".properties")
+	if err != nil {
 		return err
 	}
+	p.argv = append(p.argv, argv...)
 	return p.startWithoutWaiting()
 }
 
@@ -86,6 +89,11 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 	if err != nil {
 		return err
 	}
+	if len(c.hosts) > 0 {
+		for i := range addrs {
+			addrs[i] = fmt.Sprintf("%s:%d", c.hosts[i%clusterSize], 9092+i/clusterSize)
+		}
+	}
 	controllers := addrs[clusterSize : 2*clusterSize]
 	c.admins = addrs[2*clusterSize:]
 	voters := make([]string, clusterSize)
@@ -94,6 +102,9 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 	}
 	for id := range clusterSize {
 		p := &brokerProcess{name: fmt.Sprintf("%s %d", c.name, id), addr: addrs[id]}
+		if len(c.hosts) > 0 {
+			p.argv = commandOnHost(c.hosts[id])
+		}
 		settings := fmt.Sprintf(nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], c.admins[id])
 		if err := p.startWithSettings(ctx, dir, settings, command); err != nil {
 			return err
