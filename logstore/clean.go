@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"slices"
 	"time"
@@ -334,6 +335,9 @@ func (w *compactedSegmentWriter) finish(filled int64) error {
 		if err := seg.Sync(true); err != nil {
 			return err
 		}
+		if err := seg.CheckOutput(w.c.now); err != nil {
+			return err
+		}
 	}
 	return w.c.log.fs.SyncDir(w.c.log.Dir())
 }
@@ -388,6 +392,9 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 			return l.markFailed(fmt.Errorf("compaction: %w", err))
 		}
 		defer release()
+		if err := seg.CheckFileSizes(); err != nil { // From here on, the open files keep their bytes.
+			return l.undoSegmentSwap(fresh, err)
+		}
 	}
 	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
@@ -439,7 +446,11 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	}
 	l.sync.names.recordChange()
 	for _, seg := range fresh {
-		if err := seg.RenameFilesToSuffix(""); err != nil {
+		err := seg.RenameFilesToSuffix("")
+		if errors.Is(err, fs.ErrNotExist) { // The sources are gone, but the deleted file is still open.
+			_, err = seg.RestoreFiles()
+		}
+		if err != nil {
 			return err
 		}
 	}

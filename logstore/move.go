@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -160,7 +161,7 @@ func (m *Move) Empty() error {
 	return checkpoint.WriteTopicID(m.to.fs, filepath.Join(m.dir, checkpoint.PartitionMetadata), m.log.TopicID())
 }
 
-// errFileChanged means that a file of the log went away or got shorter during a pass.
+// errFileChanged means that a file of the log, or its copy, went away or got shorter during a pass.
 var errFileChanged = errors.New("a file of the log has changed")
 
 // planPass compares the log's files with their copies.
@@ -197,12 +198,19 @@ func (m *Move) planPass() error {
 		}
 		delete(m.files, name)
 	}
+	copies, _, err := listFiles(m.to.fs, m.dir)
+	if err != nil {
+		return err
+	}
 	m.todo, m.behind = nil, 0
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		f, known := m.files[name]
 		if !known {
 			f = new(movedFile)
 			m.files[name] = f
+		}
+		if f.copied > copies[name].sizeBytes { // Another program has deleted or emptied the copy.
+			m.forget(name, f)
 		}
 		// Only data files are known to change by appends alone.
 		if !isDataFile(name) && f.source != files[name] {
@@ -217,6 +225,14 @@ func (m *Move) planPass() error {
 		}
 	}
 	return nil
+}
+
+// forget makes the next pass copy a file from its start.
+func (m *Move) forget(name string, f *movedFile) {
+	if isDataFile(name) {
+		m.copied.Add(-f.copied)
+	}
+	f.copied = 0
 }
 
 func isDataFile(name string) bool { return strings.HasSuffix(name, segment.LogSuffix) }
@@ -267,6 +283,14 @@ func (m *Move) copyChunk(name string, f *movedFile, n int64) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
+	info, err := to.Stat()
+	if err != nil {
+		return err
+	}
+	if info.Size() < f.copied { // The write would put zeros in place of what is gone.
+		m.forget(name, f)
+		return errFileChanged
+	}
 	if _, err := to.WriteAt(m.buf, f.copied); err != nil {
 		return err
 	}
@@ -308,12 +332,23 @@ func (m *Move) Finish() (done bool, err error) {
 	if err := m.to.fs.SyncDir(m.dir); err != nil {
 		return false, err
 	}
-	if err := m.to.adopt(l); err != nil {
+	if err := errors.Join(m.to.adopt(l), m.checkCopies(m.dir)); err != nil {
 		m.to.drop(l)
 		return false, err
 	}
 	err = m.switchDirs()
 	return err == nil, err
+}
+
+// checkCopies returns an error if another program has deleted or emptied a copy during the last pass.
+func (m *Move) checkCopies(dir string) error {
+	copies, _, err := listFiles(m.to.fs, dir)
+	for name, f := range m.files {
+		if c, ok := copies[name]; err == nil && (!ok || c.sizeBytes < f.copied) {
+			return fmt.Errorf("another program has deleted or changed %s", filepath.Join(dir, name))
+		}
+	}
+	return err
 }
 
 // excludeSyncs waits for a running sync, and keeps others from starting until the result is called.
@@ -376,7 +411,7 @@ func (m *Move) switchDirs() error {
 	l.moving.Store(false)
 	future := m.dir
 	m.dir = ""
-	if err := renameDurably(l.fs, future, l.Dir()); err != nil {
+	if err := cmp.Or(renameDurably(l.fs, future, l.Dir()), m.checkCopies(l.Dir())); err != nil {
 		kept := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
 		return l.markFailed(errors.Join(fmt.Errorf("%w; the old files are kept in %s", err, kept), renameDurably(l.fs, old, kept)))
 	}

@@ -175,7 +175,17 @@ func (p *Patch) Prepare() error {
 		return err
 	}
 	// The sync of a sealed segment uses its old files.
-	return errors.Join(p.syncCopies(), p.log.flushSealedSegments())
+	if err := errors.Join(p.syncCopies(), p.log.flushSealedSegments()); err != nil {
+		return err
+	}
+	for _, c := range p.copies {
+		for _, seg := range c.made {
+			if err := seg.CheckOutput(p.log.store.now()); err != nil {
+				return p.explain(c.old, err)
+			}
+		}
+	}
+	return nil
 }
 
 func (p *Patch) syncCopies() error {
