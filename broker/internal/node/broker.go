@@ -23,6 +23,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/shards"
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -108,6 +109,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,
 		CheckSchemaID:   n.registry.checker(),
+		SchemasTopic:    s.Values(config.RegistryTopic),
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
 		IsCordoned:      s.IsDirCordoned,
 		Scrub:           s.Log.Scrub,

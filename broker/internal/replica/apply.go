@@ -30,8 +30,12 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	}
 	d := im.DeltaFromPreviousImage()
 	if d == nil || d.Full || d.Since != m.apply.offset {
+		a.noteFlushedTopics(nil)
 		a.applyFullImage()
 	} else {
+		if a.noteFlushedTopics(d) {
+			a.updateInternalTopicConfigs()
+		}
 		a.applyDelta(d)
 	}
 	m.apply.offset, m.start.replicas = im.Offset, nil
@@ -168,6 +172,9 @@ func (a *metadataImageApplier) topicConfig(topic string) *TopicConfig {
 	if cfg == nil {
 		cfg = new(TopicConfig)
 		*cfg = a.cfg(topic)
+		if a.inheritsFlush(topic) {
+			cfg.Log.FlushMessages = 1
+		}
 		a.configs[topic] = cfg
 	}
 	return cfg

@@ -232,9 +232,9 @@ func (m *Manager) TakeReplicasOffline(d *logdir.Dir) {
 
 // isInternalTopic reports whether a coordinator keeps its state in the topic. Such topics may use the reserve
 // of a disk, because consumers must be able to commit and transactions to end.
-func isInternalTopic(topic string) bool {
-	return topic == "__consumer_offsets" || topic == "__transaction_state" || topic == "__share_group_state"
-}
+func isInternalTopic(topic string) bool { return slices.Contains(internalTopics[:], topic) }
+
+var internalTopics = [...]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
 
 // admitLocked returns an error that wraps logdir.ErrFull if the disk has no room for n bytes of records.
 func (p *Partition) admitLocked(now time.Time, n int) error {

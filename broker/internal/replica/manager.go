@@ -50,6 +50,8 @@ type Options struct {
 	// CheckSchemaID asks the schema registry about a key or a value. It runs without a lock and may block. If
 	// it is nil, topics that check schema ids take only null.
 	CheckSchemaID func(schemaid.Use) (allowed bool, err error)
+	// SchemasTopic is the topic of the schema registry.
+	SchemasTopic string
 
 	// Scrub configures the periodic scrub. Default: none.
 	Scrub ScrubOptions
@@ -117,6 +119,8 @@ type Manager struct {
 		// flushed lets callers wait for the background log syncs that ApplyMetadataImage started. The
 		// channel is closed when all of them have finished. The pointer is nil before the first sync.
 		flushed atomic.Pointer[chan struct{}]
+		// flushedTopics has the topics of the whole cluster whose own setting is flush.messages=1.
+		flushedTopics map[string]struct{}
 	}
 }
 
@@ -147,7 +151,7 @@ func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 func New(o Options) *Manager {
 	o = o.withDefaults()
 	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
-	m.apply.offset = -1
+	m.apply.offset, m.apply.flushedTopics = -1, map[string]struct{}{}
 	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
 	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
 	for _, d := range o.Dirs.Dirs {

@@ -1,0 +1,65 @@
+package replica
+
+import (
+	"log/slog"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// The coordinators keep state that belongs to a topic: its transactions, the offsets of its groups, its share
+// partitions. A topic with flush.messages=1 is safe in a power cut only if that state is. So the coordinators' topics
+// get flush.messages=1 while any topic of the cluster has it. Every broker decides that from the metadata, so
+// followers sync too. A default of the broker needs no such rule, because it applies to all topics anyway.
+// docs/internals/adr/0020-state-of-flushed-topics.md has the reasons.
+
+// noteFlushedTopics updates the set of topics that have flush.messages=1 as their own setting. d is nil if the whole
+// image is new. It reports whether the coordinators' topics must begin or stop to sync.
+func (a *metadataImageApplier) noteFlushedTopics(d *controller.MetadataDelta) (changed bool) {
+	flushed := a.m.apply.flushedTopics
+	before := len(flushed) > 0
+	note := func(r controller.ConfigResource) {
+		switch {
+		case r.Kind != controller.KindTopic, isInternalTopic(r.Name):
+		case r.Name == a.m.opt.SchemasTopic: // The registry uses no coordinator.
+		case a.hasOwnFlushSetting(r.Name) && a.topicConfig(r.Name).commitRequiresFlush():
+			flushed[r.Name] = struct{}{}
+		default:
+			delete(flushed, r.Name)
+		}
+	}
+	if d == nil {
+		clear(flushed)
+		for r := range a.im.ConfigResources() {
+			note(r)
+		}
+	} else {
+		for _, r := range d.Configs {
+			note(r)
+		}
+	}
+	now := len(flushed) > 0
+	if now != before {
+		a.m.logger.Info("the logs of the coordinators follow the topics with flush.messages=1", slog.Bool("synced", now))
+	}
+	return now != before
+}
+
+// inheritsFlush reports whether a topic gets flush.messages=1 from other topics. Its own setting goes first.
+func (a *metadataImageApplier) inheritsFlush(topic string) bool {
+	return isInternalTopic(topic) && len(a.m.apply.flushedTopics) > 0 && !a.hasOwnFlushSetting(topic)
+}
+
+func (a *metadataImageApplier) hasOwnFlushSetting(topic string) bool {
+	_, ok := a.im.ResourceConfig(controller.KindTopic, topic)[config.FlushMessages]
+	return ok
+}
+
+// updateInternalTopicConfigs applies the result of noteFlushedTopics.
+func (a *metadataImageApplier) updateInternalTopicConfigs() {
+	for _, topic := range internalTopics {
+		for _, p := range a.localPartitionsOfTopic(topic) {
+			a.updatePartitionConfig(p)
+		}
+	}
+}
