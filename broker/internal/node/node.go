@@ -300,6 +300,7 @@ func (n *Node) checkStoredSettings(context.Context) error {
 // startControllerLoops finishes the start of a node that is only a controller.
 func (n *Node) startControllerLoops(context.Context) error {
 	n.loops.Go(n.control.WriteSnapshots)
+	n.loops.Go(n.dir.Set.Metadata.KeepUp) // On a broker, the replica manager does this.
 	n.live.WarnIfMinISROverridden(n.Logger)
 	n.loops.Go(n.control.ApplyUserList)
 	return nil

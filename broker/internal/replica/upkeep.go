@@ -3,8 +3,6 @@ package replica
 import (
 	"context"
 	"iter"
-	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
@@ -46,7 +44,7 @@ func (m *Manager) keepUp(ctx context.Context, d *logdir.Dir) {
 			return
 		case now := <-every.C:
 			d.Measure(now)
-			failing = m.runLogStoreMaintenance(d, now, failing)
+			failing = d.RunMaintenance(now, failing)
 			if c := m.opt.caretakers[d]; c != nil && d.Err() == nil {
 				c.startWork(ctx, now, &care)
 			}
@@ -74,25 +72,6 @@ func (m *Manager) partitionsIn(d *logdir.Dir) iter.Seq[*Partition] {
 			}
 		}
 	}
-}
-
-// runLogStoreMaintenance runs the store's periodic maintenance. It logs a persistent failure only once, not
-// every second.
-func (m *Manager) runLogStoreMaintenance(d *logdir.Dir, now time.Time, failing bool) bool {
-	if d.Err() != nil {
-		return failing
-	}
-	err := d.Store.RunMaintenance(now)
-	switch {
-	case d.Err() != nil:
-	case err != nil && !failing:
-		line, _, _ := strings.Cut(err.Error(), "\n")
-		m.logger.Error("maintenance of the data directory failed, it is tried again each second; check the disk and its free space",
-			slog.String("dir", d.Path), slog.String("err", line))
-	case err == nil && failing:
-		m.logger.Info("maintenance of the data directory works again", slog.String("dir", d.Path))
-	}
-	return err != nil
 }
 
 // Refresh tells the replicas of a directory what has happened to it and to their logs in the background. Run

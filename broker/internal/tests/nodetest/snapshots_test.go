@@ -88,3 +88,31 @@ func countSnapshots(t *testing.T, disk *vfs.MemFS) int {
 	}
 	return n
 }
+
+// TestEveryRoleDeletesOldMetadata checks that the files of the metadata log stay few while topics come and go.
+func TestEveryRoleDeletesOldMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t)
+		n.extra = map[string]string{
+			"metadata.log.segment.ms": "1000", "metadata.max.retention.bytes": "2048",
+			"metadata.log.max.record.bytes.between.snapshots": "2048", "log.retention.check.interval.ms": "1000",
+		}
+		roles := map[int]string{1: "controller", 2: "controller", 3: "broker,controller", 4: "broker"}
+		for id, role := range roles {
+			n.launch(id, role)
+		}
+		n.awaitReady(1, 2, 3, 4)
+		for i := range 20 {
+			n.createTopic(4, fmt.Sprint("t", i), 30, 1)
+			time.Sleep(11 * time.Second)
+		}
+		time.Sleep(2 * time.Minute)
+		for id, role := range roles {
+			files, err := n.disks[id].ReadDir("/data/" + metadataDir)
+			mustSucceed(t, err)
+			if len(files) > 20 || strings.HasPrefix(files[0].Name(), "00000000000000000000.") {
+				t.Errorf("node %d (%s) has %d files, and the first is %s", id, role, len(files), files[0].Name())
+			}
+		}
+	})
+}
