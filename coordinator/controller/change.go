@@ -87,15 +87,13 @@ func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 	return r
 }
 
-// completeReassignment ends a reassignment once the ISR contains all target replicas.
+// completeReassignment ends a reassignment once enough target replicas are in the ISR.
 func (c *partitionChange) completeReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}
 	isr, replicas := sliceDifference(c.isr, c.removing), sliceDifference(c.replicas, c.removing)
-	// The removed replicas delete their logs, so all others must have the records. This is Kafka 4.2's
-	// rule (PartitionReassignmentReplicas). Kafka 4.4 waits only for the added replicas, unless fewer remain.
-	if len(replicas) == 0 || !containsAll(isr, replicas) {
+	if len(replicas) == 0 || !containsAll(isr, replicas) && !c.mayEndWithoutStayingReplica(isr) {
 		return
 	}
 	if c.p.Leader == metadata.NoLeader && !slices.ContainsFunc(isr, c.canHostLeader) {

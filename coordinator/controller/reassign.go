@@ -108,6 +108,13 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 	return nil
 }
 
+// mayEndWithoutStayingReplica reports whether a reassignment may end although a replica that stays is out of
+// sync. isr is the ISR afterwards. The removed replicas delete their logs, so a complete new replica must take
+// the place of each (KAFKA-19975). Unlike Kafka, it also waits if producers need a removed replica for minISR.
+func (c *partitionChange) mayEndWithoutStayingReplica(isr []int32) bool {
+	return containsAll(isr, c.adding) && len(c.adding) >= len(c.removing) && (len(c.removing) == 0 || len(isr) >= c.minISR)
+}
+
 // listReassignments handles ListPartitionReassignments. Without topics it lists all
 // reassignments in progress.
 func (s *Shard) listReassignments(_ *handlerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {

@@ -137,3 +137,31 @@ func TestReassignShrinks(t *testing.T) {
 		t.Errorf("got %+v, want replicas and ISR [2 3] and no reassignment", p)
 	}
 }
+
+// TestReassignWithoutStayingReplica checks when a reassignment ends while broker 2, which stays, is out of sync.
+func TestReassignWithoutStayingReplica(t *testing.T) {
+	for name, tc := range map[string]struct {
+		minISR      string
+		target, isr []int32
+		ends        bool
+	}{
+		"a new replica takes the place of an old one": {"2", []int32{2, 3, 4}, []int32{1, 3, 4}, true},
+		"a replica is added":                          {"3", []int32{1, 2, 3, 4}, []int32{1, 4}, true},
+		"one of two new replicas still copies":        {"1", []int32{2, 4, 5}, []int32{1, 3, 4}, false},
+		"one new replica takes the place of two":      {"1", []int32{2, 4}, []int32{1, 3, 4}, false},
+		"producers need the old replica":              {"3", []int32{2, 3, 4}, []int32{1, 3, 4}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 5)
+			topic := newAssignedTopic("t", map[int32][]int32{0: {1, 2, 3}}, 0)
+			topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &tc.minISR}}
+			c.createTopics(topic)
+			c.proposeISR(1, []int32{1, 3})
+			c.reassign("t", 0, tc.target)
+			c.proposeISR(1, tc.isr)
+			if p := c.partition("t", 0); p.isReassigning() == tc.ends {
+				t.Errorf("got %+v, want ended = %v", p, tc.ends)
+			}
+		})
+	}
+}

@@ -34,7 +34,12 @@ type mover struct {
 
 	pending []placement.Move
 	// started has the moves that this run has asked for and not seen end. The request may have failed.
-	started     map[client.TopicPartition]placement.Move
+	started map[client.TopicPartition]placement.Move
+	// stuck has the targets of the moves that wait for a dead broker and cannot be cancelled.
+	stuck map[client.TopicPartition][]int32
+	// redirected has the stuck moves that this run has given another target. A cancel would leave the dead
+	// broker as one more replica, because the controller no longer knows that it was being added.
+	redirected  map[client.TopicPartition]bool
 	finished    Progress
 	downSince   map[int32]time.Time
 	throttle    throttle
@@ -44,7 +49,8 @@ type mover struct {
 func newMover(o *Operator) *mover {
 	return &mover{
 		Operator: o, started: map[client.TopicPartition]placement.Move{}, downSince: map[int32]time.Time{},
-		throttle: throttle{cl: o.Client, rate: o.Throttle, written: map[string]bool{}},
+		redirected: map[client.TopicPartition]bool{},
+		throttle:   throttle{cl: o.Client, rate: o.Throttle, written: map[string]bool{}},
 	}
 }
 
@@ -52,8 +58,8 @@ func partitionOf(m placement.Move) client.TopicPartition {
 	return client.TopicPartition{Topic: m.Topic, Partition: m.Partition}
 }
 
-// move starts the moves, and returns when no partition of the cluster is moving. It skips the moves that no
-// longer fit the cluster, so the caller must plan again.
+// move starts the moves, and returns when no partition of the cluster is moving, except those in m.stuck. It
+// skips the moves that no longer fit the cluster, so the caller must plan again.
 func (m *mover) move(ctx context.Context, moves []placement.Move) error {
 	m.pending = slices.Clone(moves)
 	for pause := minPollPause; ; pause = min(pause*3/2, maxPollPause) {
@@ -123,7 +129,10 @@ func (m *mover) poll(ctx context.Context) (busy bool, _ error) {
 	next = slices.DeleteFunc(next, func(move placement.Move) bool {
 		p := partitionOf(move)
 		isOutdated := v.isRunning[p] || !slices.Equal(v.partitions[p].Replicas, move.From) // Somebody else has changed the partition.
-		mustWait := len(placement.Without(move.To, v.live...)) > 0
+		if slices.Equal(m.stuck[p], move.From) {
+			isOutdated, m.redirected[p] = false, true
+		}
+		mustWait := len(placement.Without(move.Added(), v.live...)) > 0
 		settled[p] = isOutdated || !mustWait
 		return isOutdated || mustWait
 	})
@@ -135,7 +144,7 @@ func (m *mover) poll(ctx context.Context) (busy bool, _ error) {
 	}
 	m.pending = slices.DeleteFunc(m.pending, func(move placement.Move) bool { return settled[partitionOf(move)] })
 	m.reportProgress(ctx, v)
-	return len(m.pending)+len(m.started)+len(v.running) > 0, nil
+	return len(m.pending)+len(next) > 0 || len(v.running) > len(m.stuck), nil
 }
 
 // finishMoves lets the preferred leaders of the moves that have ended lead. Otherwise a new broker would lead
@@ -149,6 +158,7 @@ func (m *mover) finishMoves(ctx context.Context, v view) error {
 		m.finished.Done++
 		m.finished.Copied += bytesToCopy(m.started[p])
 		delete(m.started, p)
+		delete(m.redirected, p)
 	}
 	return nil
 }
@@ -158,13 +168,18 @@ func bytesToCopy(m placement.Move) int64 { return m.Bytes * int64(len(m.Added())
 // chooseNext returns the pending moves for which there is room.
 func (m *mover) chooseNext(v view) (next []placement.Move) {
 	copying := map[int32]int{}
+	active := 0
 	for _, r := range v.running {
+		if m.stuck[r.TopicPartition()] != nil {
+			continue
+		}
+		active++
 		for _, id := range r.Adding {
 			copying[id]++
 		}
 	}
 	for _, move := range m.pending {
-		if len(v.running)+len(next) >= maxMoves {
+		if active+len(next) >= maxMoves {
 			break
 		}
 		if added := move.Added(); !slices.ContainsFunc(added, func(id int32) bool { return copying[id] >= maxMovesPerBroker }) {
@@ -199,15 +214,28 @@ func (m *mover) start(ctx context.Context, moves []placement.Move) error {
 	return nil
 }
 
-// giveUpOnDeadBrokers cancels the moves that wait for a broker that has been down for too long. They would
-// never end, and the next plan can choose another broker.
+// awaitedBrokers returns the brokers without which a running move does not end.
+func (v view) awaitedBrokers(r client.Reassignment) []int32 {
+	switch p := v.partitions[r.TopicPartition()]; {
+	case !slices.Equal(p.Replicas, r.Replicas): // The move has just begun or ended.
+		return r.Adding
+	case p.Leader < 0:
+		return r.Replicas
+	case len(placement.Without(r.Adding, p.ISR...)) == 0: // All is copied, so the controller waits for a replica that stays.
+		return r.To()
+	}
+	return r.Adding
+}
+
+// giveUpOnDeadBrokers cancels the moves that wait for a broker that has been down for too long, or notes them in
+// m.stuck. They would never end, and the next plan can choose another broker.
 func (m *mover) giveUpOnDeadBrokers(ctx context.Context, v view, next []placement.Move) error {
 	var needed []int32
 	for _, r := range v.running {
-		needed = append(needed, r.To()...)
+		needed = append(needed, v.awaitedBrokers(r)...)
 	}
 	for _, move := range next {
-		needed = append(needed, move.To...)
+		needed = append(needed, move.Added()...)
 	}
 	maps.DeleteFunc(m.downSince, func(id int32, _ time.Time) bool { return slices.Contains(v.live, id) })
 	for _, id := range placement.Without(needed, v.live...) {
@@ -219,24 +247,25 @@ func (m *mover) giveUpOnDeadBrokers(ctx context.Context, v view, next []placemen
 	needsDead := func(ids []int32) bool {
 		return slices.ContainsFunc(ids, func(id int32) bool { return !m.downSince[id].IsZero() && time.Since(m.downSince[id]) > m.patience() })
 	}
-	m.pending = slices.DeleteFunc(m.pending, func(move placement.Move) bool { return needsDead(move.To) })
-	_, err := m.cancel(ctx, v, func(r client.Reassignment) bool { return needsDead(r.To()) })
+	m.pending = slices.DeleteFunc(m.pending, func(move placement.Move) bool { return needsDead(move.Added()) })
+	var err error
+	m.stuck, err = m.cancel(ctx, v, func(r client.Reassignment) bool { return needsDead(v.awaitedBrokers(r)) })
 	return err
 }
 
-// cancel cancels the chosen moves, and returns how many of them go on.
+// cancel cancels the chosen moves, and returns the targets of those that go on.
 //
 // A cancel drops the new replicas. It leaves a move alone if one of them is in sync and an old replica
 // is not, because the partition may need it to accept writes, or to keep its records.
-func (m *mover) cancel(ctx context.Context, v view, isChosen func(client.Reassignment) bool) (kept int, _ error) {
-	targets := map[client.TopicPartition][]int32{}
+func (m *mover) cancel(ctx context.Context, v view, isChosen func(client.Reassignment) bool) (kept map[client.TopicPartition][]int32, _ error) {
+	targets, kept := map[client.TopicPartition][]int32{}, map[client.TopicPartition][]int32{}
 	for _, r := range v.running {
 		isr := v.partitions[r.TopicPartition()].ISR
 		oldInSync := len(placement.Without(isr, r.Adding...))
 		switch {
 		case !isChosen(r):
-		case oldInSync == 0 || oldInSync < len(isr) && oldInSync < len(r.From()):
-			kept++
+		case oldInSync == 0 || oldInSync < len(isr) && oldInSync < len(r.From()) || m.redirected[r.TopicPartition()]:
+			kept[r.TopicPartition()] = r.To()
 		default:
 			targets[r.TopicPartition()] = nil
 		}
@@ -287,8 +316,8 @@ func (m *mover) cleanUp(ctx context.Context) error {
 			return err
 		}
 		kept, err := m.cancel(ctx, v, func(r client.Reassignment) bool { return slices.Equal(m.started[r.TopicPartition()].To, r.To()) })
-		if kept > 0 {
-			m.OnEvent(fmt.Sprintf("%d moves go on, because their partitions lack replicas in sync", kept))
+		if len(kept) > 0 {
+			m.OnEvent(fmt.Sprintf("%d moves go on, because their partitions lack replicas in sync", len(kept)))
 		}
 		return err
 	})

@@ -85,6 +85,8 @@ const (
 	maxRounds = 10
 	// settleTime is how long Apply waits for a refusal to go away that has come up during the run.
 	settleTime = 10 * time.Second
+	// noticeTime is how long a node that has died may still seem to follow the metadata log.
+	noticeTime = maxFetchAgeMs*time.Millisecond + time.Second
 	// cleanUpTime limits the requests after an interrupt.
 	cleanUpTime = 15 * time.Second
 	retryPause  = 250 * time.Millisecond
@@ -107,19 +109,27 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 	// A broker can be behind the controller, so a plan may ask again for a step that is done.
 	taken := map[string]bool{}
 	isNew := func(s Step) bool { return !taken[s.text] }
-	for round := 0; ; {
+	for round, failures := 0, 0; ; {
 		hasMoves := len(plan.Moves) > 0 || len(s.Moving) > 0
 		steps := plan.Before
 		if !hasMoves {
 			steps = slices.Concat(steps, plan.After)
 		}
+		var failed Step
+		var failure error
 		switch i := slices.IndexFunc(steps, isNew); {
 		case i >= 0:
 			o.OnEvent(steps[i].text)
-			if err := o.retry(ctx, func() error { return steps[i].run(ctx, o) }); err != nil {
-				return plan, fmt.Errorf("cannot %s: %w", steps[i], err)
+			err := o.retry(ctx, func() error { return steps[i].run(ctx, o) })
+			if err == nil {
+				taken[steps[i].text] = true
+				break
 			}
-			taken[steps[i].text] = true
+			// A node may have died. When the cluster has noticed that, the task may do without the step.
+			failed, failure = steps[i], fmt.Errorf("cannot %s: %w", steps[i], err)
+			if failures++; failures == maxRounds || sleep(ctx, noticeTime) != nil {
+				return plan, failure
+			}
 		case !hasMoves:
 			return plan, nil
 		case round == maxRounds:
@@ -133,20 +143,31 @@ func (o *Operator) Apply(ctx context.Context, s *State, task Task) (plan Plan, e
 			}
 			round += min(len(plan.Moves), 1)
 		}
-		if s, plan, err = o.planAgain(ctx, task, round > 0, taken); err != nil {
-			return plan, err
+		if s, plan, err = o.planAgain(ctx, task, round > 0, taken, m.stuck); err != nil {
+			return plan, errors.Join(failure, err)
+		}
+		if failure != nil {
+			if slices.ContainsFunc(slices.Concat(plan.Before, plan.After), func(s Step) bool { return s.text == failed.text }) {
+				return plan, failure
+			}
+			o.OnEvent(fmt.Sprintf("%v; the cluster has changed, and the new plan does without this step", failure))
 		}
 	}
 }
 
 // planAgain reads the state and asks the task. If the task refuses, it tries again for a while, because
 // a broker may just be restarting.
-func (o *Operator) planAgain(ctx context.Context, task Task, hasMoved bool, taken map[string]bool) (s *State, plan Plan, err error) {
+func (o *Operator) planAgain(
+	ctx context.Context, task Task, hasMoved bool, taken map[string]bool, stuck map[client.TopicPartition][]int32,
+) (s *State, plan Plan, err error) {
 	for began := time.Now(); ; {
 		if err := o.retry(ctx, func() (err error) { s, err = Observe(ctx, o.Client); return err }); err != nil {
 			return nil, plan, err
 		}
 		s.hasMoved, s.taken = hasMoved, taken
+		for i, p := range s.Partitions {
+			s.Partitions[i].Stuck = p.Moving && slices.Equal(stuck[client.TopicPartition{Topic: p.Topic, Partition: p.Number}], p.Replicas)
+		}
 		plan, err = task(s)
 		if err = cmp.Or(err, plan.Err()); err == nil || time.Since(began) > settleTime {
 			return s, plan, err

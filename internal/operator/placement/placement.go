@@ -47,7 +47,10 @@ type Partition struct {
 	Leader   int32 // -1 if the partition is offline.
 	Bytes    int64 // The size of the largest replica.
 	MinISR   int   // The topic's min.insync.replicas.
-	Moving   bool  // A reassignment is in progress. A plan leaves the partition alone.
+	Moving   bool  // A reassignment is in progress. A plan leaves the partition alone, unless Stuck is set.
+	// Stuck means that the reassignment waits for a broker that is down, and cannot be cancelled. A plan
+	// puts another broker in its place.
+	Stuck bool
 }
 
 func (p *Partition) String() string { return p.Topic + "-" + strconv.Itoa(int(p.Number)) }
@@ -91,8 +94,8 @@ func (r Refusal) Error() string { return r.Partition + ": " + r.Reason }
 // Plan returns the moves that bring the cluster to the goal, in the order of the partitions. It leaves
 // the refused partitions alone; the moves of the others are valid without them.
 //
-// No move names a broker that is down, cordoned or leaving. No move fills a disk, even if all copies are
-// made before the first old replica is deleted.
+// No move names a broker that is cordoned or leaving, or adds one that is down. No move fills a disk, even
+// if all copies are made before the first old replica is deleted.
 func Plan(c Cluster, goal Goal) (moves []Move, refused []Refusal) {
 	d := newDraft(c, goal)
 	for _, p := range d.partitions {
@@ -164,8 +167,8 @@ func newDraft(c Cluster, goal Goal) *draft {
 			d.topics = append(d.topics, t)
 		}
 		p := &draftPartition{Partition: partition, topic: t}
-		// A move ends only when all its replicas are in sync, and the controller refuses a move that names
-		// a cordoned broker.
+		// Balance is not worth a move of a partition that lacks a replica, and the controller refuses a move
+		// that names a cordoned broker.
 		p.free = goal.Balance && !p.Moving && p.Leader >= 0 && !slices.ContainsFunc(p.Replicas, func(id int32) bool {
 			return !d.brokers[id].isTarget || !slices.Contains(p.ISR, id)
 		})

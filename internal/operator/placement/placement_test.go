@@ -44,8 +44,17 @@ func TestPlan(t *testing.T) {
 		"more replicas":                    {newCluster("aaa", []int32{2}), nil, Goal{Factors: map[string]int{"t": 3}}, "t-0 [2 1 3]", ""},
 		"a moving partition is left alone": {newCluster("aa", []int32{1}), func(c *Cluster) { c.Partitions[0].Moving = true }, leave1, "", ""},
 		"an offline partition":             {newCluster("aa", []int32{1}), func(c *Cluster) { c.Partitions[0].Leader = -1 }, leave1, "", "no leader"},
-		"another replica is down":          {newCluster("aaaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Up = false }, leave1, "", "broker 2 is down"},
+		"another replica is down":          {newCluster("aaaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Up = false }, leave1, "t-0 [3 2]", ""},
 		"a cordoned replica goes too":      {newCluster("aaaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Cordoned = true }, leave1, "t-0 [3 4]", ""},
+		"producers need the replica that is down": {
+			newCluster("aaaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Up, c.Partitions[0].MinISR = false, 2 },
+			leave1, "", "broker 2 is down",
+		},
+		"a stuck move gets another target": {
+			newCluster("aaa", []int32{1, 2}), func(c *Cluster) { c.Brokers[1].Up, c.Partitions[0].Moving, c.Partitions[0].Stuck = false, true, true },
+			Goal{},
+			"t-0 [1 3]", "",
+		},
 		"fewer replicas drop the dead one": {
 			newCluster("aaa", []int32{1, 2, 3}), func(c *Cluster) { c.Brokers[1].Up, c.Partitions[0].MinISR = false, 2 },
 			Goal{Factors: map[string]int{"t": 2}},
@@ -177,8 +186,10 @@ func TestEveryPlanIsSafe(t *testing.T) {
 			if stays || len(to) != factor || len(to) < p.MinISR || countRacks(c, to) < min(countRacks(c, p.Replicas), factor) {
 				t.Fatalf("%+v moves to %v", p, to)
 			}
+			up := slices.DeleteFunc(slices.Clone(to), func(id int32) bool { return !c.Brokers[id-1].Up })
+			mayLackOne := len(up) >= p.MinISR && len(to) >= len(p.Replicas) // Else the controller would not end the move.
 			for _, id := range to {
-				if b := c.Brokers[id-1]; !b.Up || b.Cordoned {
+				if b := c.Brokers[id-1]; b.Cordoned || !b.Up && (!mayLackOne || !slices.Contains(p.Replicas, id)) {
 					t.Fatalf("%s moves to %+v", &p, b)
 				}
 			}

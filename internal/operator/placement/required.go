@@ -10,15 +10,17 @@ import (
 // changes nothing and returns the reason.
 func (d *draft) meetGoal(p *draftPartition) (refusal string) {
 	factor := cmp.Or(d.goal.Factors[p.Topic], len(p.Replicas))
-	if p.Moving || factor == len(p.Replicas) && len(Without(p.Replicas, d.goal.Leave...)) == factor {
+	if !p.Stuck && (p.Moving || factor == len(p.Replicas) && len(Without(p.Replicas, d.goal.Leave...)) == factor) {
 		return ""
 	}
-	refusal = d.chooseReplicas(p, factor)
-	if p.free = refusal == ""; !p.free {
+	if refusal = d.chooseReplicas(p, factor); refusal != "" {
 		d.assign(p, slices.Clone(p.Replicas))
 	}
+	p.free = refusal == "" && !slices.ContainsFunc(p.to, d.isDown)
 	return refusal
 }
+
+func (d *draft) isDown(id int32) bool { return !d.brokers[id].Up }
 
 func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 	switch {
@@ -28,17 +30,17 @@ func (d *draft) chooseReplicas(p *draftPartition, factor int) (refusal string) {
 		return fmt.Sprintf("%d replicas are fewer than its min.insync.replicas of %d; lower that setting first", factor, p.MinISR)
 	}
 	// A cordoned broker loses its replica too, because the controller refuses a move that names it.
-	d.assign(p, slices.DeleteFunc(Without(p.to, d.goal.Leave...), func(id int32) bool { return d.brokers[id].Cordoned }))
+	d.assign(p, slices.DeleteFunc(Without(p.to, d.goal.Leave...), func(id int32) bool { return d.brokers[id].Cordoned || p.Stuck && d.isDown(id) }))
 	for len(p.to) > factor {
 		d.assign(p, Without(p.to, d.leastNeeded(p)))
 	}
-	for _, id := range p.to {
-		if !d.brokers[id].Up {
-			return fmt.Sprintf("its replica on broker %d is down, so a move could not end; start that broker, or remove it too", id)
-		}
+	// The controller ends a move without a replica that stays, if the partition loses no copy and accepts writes.
+	down := slices.DeleteFunc(slices.Clone(p.to), func(id int32) bool { return !d.isDown(id) })
+	if len(down) > 0 && (factor < len(p.Replicas) || factor-len(down) < p.MinISR) {
+		return fmt.Sprintf("its replica on broker %d is down, so a move could not end; start that broker, or remove it too", down[0])
 	}
-	if len(d.targets) < factor {
-		return fmt.Sprintf("it needs %d brokers, and only %d are up, stay and are not cordoned", factor, len(d.targets))
+	if needed := factor - len(down); len(d.targets) < needed {
+		return fmt.Sprintf("it needs %d brokers, and only %d are up, stay and are not cordoned", needed, len(d.targets))
 	}
 	var full *draftBroker // A broker that would have been the best choice.
 	for len(p.to) < factor {

@@ -61,6 +61,9 @@ func inCluster(t *testing.T, nodes int, replicas []int32, test func(testCluster)
 	})
 }
 
+// wait lets time pass in the bubble.
+func (testCluster) wait(d time.Duration) { time.Sleep(d) }
+
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 func (c testCluster) try(ctx context.Context, dial dialFunc, line string) (string, error) {
