@@ -32,7 +32,8 @@ func New(cfg Config) (*Broker, error) {
 
 // Run runs the broker until ctx is done and then shuts it down cleanly. In that case it
 // returns nil, even if startup had not finished. If the broker stops for any other reason, Run
-// returns an error with a one-line message. Run must be called only once.
+// returns an error with a one-line message. If a disk hangs, Run can return while goroutines still wait for
+// that disk. They use the network no more. Run must be called only once.
 func (b *Broker) Run(ctx context.Context) error { return b.node.Run(ctx) }
 
 // Ready returns a channel that is closed when startup is complete and the broker serves clients.

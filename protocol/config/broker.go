@@ -164,7 +164,7 @@ func moldauOnlySettings() []*SettingDefinition {
 		},
 		{
 			Name: DirHangTimeout, Type: Long, Default: "30000", Class: Works, check: minValidator(0),
-			Doc: "How long one of several directories may give no answer before it goes offline; 0 waits without a limit.",
+			Doc: "How long a data directory may give no answer before it goes offline, or stops a node that has no other; 0 waits without a limit, and probes no disk.",
 		},
 		{
 			Name: DirReserveBytes, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),

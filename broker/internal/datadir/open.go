@@ -30,6 +30,7 @@ type Options struct {
 	KeepClusterID bool
 	Features      map[string]int16 // The feature levels of a new cluster that differ from the defaults.
 	Fatal         func(error)      // See logdir.Options.
+	MustStay      func() bool      // See logdir.Options.
 }
 
 // Dir is the data directories of a node. Path, Meta and Store are those of the directory of the metadata log,
@@ -50,7 +51,7 @@ type Dir struct {
 // New returns a Dir. It touches no file.
 func New(o Options) *Dir {
 	dirs := o.Settings.Log.Dirs
-	dirs.FS, dirs.Logger, dirs.Fatal = o.FS, o.Logger, o.Fatal
+	dirs.FS, dirs.Logger, dirs.Fatal, dirs.MustStay = o.FS, o.Logger, o.Fatal, o.MustStay
 	if !o.Settings.Roles.Broker {
 		dirs.Paths = []string{dirs.MetadataPath} // A controller has no replicas.
 	}

@@ -26,7 +26,8 @@ type Dir struct {
 	offline atomic.Pointer[OfflineError]
 	failed  chan struct{} // Closed when offline is set.
 	stalls  atomic.Int32  // Operations that their callers have given up, and that still run.
-	room    atomic.Int64  // Bytes that producers may write until the next measurement.
+	problem atomic.Pointer[error]
+	room    atomic.Int64 // Bytes that producers may write until the next measurement.
 
 	mu struct {
 		sync.Mutex

@@ -4,7 +4,7 @@
 // A directory that fails or hangs goes offline until the node restarts, and takes only its own replicas
 // along. guard.go notices that and frees all callers that wait for the disk, watch.go probes idle disks
 // and measures their space, and stall.go keeps a disk that is not given up yet from delaying the others.
-// A node with one directory has none of this but the measuring.
+// A node with one directory has only watch.go, so its calls cost nothing extra, and cannot be freed.
 //
 // Package policy makes the decisions, and package datadir checks, formats and opens the directories.
 // docs/internals/adr/0011-several-directories.md has the reasons. Begin with Set.
@@ -33,7 +33,7 @@ type Options struct {
 	// ReserveBytes is how much space producers must leave free on each disk; see policy.Space.
 	ReserveBytes int64
 	// HangTimeout is how long a disk may give no answer before it counts as failed. With 0, calls run on
-	// the caller's goroutine and wait without a limit.
+	// the caller's goroutine and wait without a limit, and no disk is probed.
 	HangTimeout time.Duration
 
 	FS     vfs.FS
@@ -41,6 +41,9 @@ type Options struct {
 	// Fatal is called if the node cannot go on: the directory of the metadata log has failed, or the last
 	// of log.dirs. It must not block. Default: nothing happens.
 	Fatal func(error)
+	// MustStay reports whether no other node could take over from this one. A node with one directory then
+	// waits for its disk, whatever the probes find. It must not block. Default: false.
+	MustStay func() bool
 }
 
 // Set is the directories of a node. Any goroutine may call its methods once the stores are open.
@@ -67,6 +70,9 @@ func New(o Options) *Set {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
+	}
+	if o.MustStay == nil {
+		o.MustStay = func() bool { return false }
 	}
 	s := &Set{opt: o, FS: o.FS, PreviousEpoch: -1}
 	s.failed.Store(new(make(chan struct{})))

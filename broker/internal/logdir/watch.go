@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -19,12 +22,20 @@ const probeName = ".moldau_probe"
 // probeTicks is the number of seconds between two probes. It adds to the time until a hang is noticed.
 const probeTicks = 2
 
+// slowProbe is how long a probe may take before the directory reports a problem. A busy disk syncs sooner.
+const slowProbe = 5 * time.Second
+
 // Watch probes each directory until ctx ends, so that an idle disk is found out before it must lead. It
-// returns at once on a node with one directory.
+// returns at once if Options.HangTimeout is 0.
 func (s *Set) Watch(ctx context.Context) {
-	if s.Metadata.detach {
-		s.Each(s.All, func(_ int, d *Dir) { d.watch(ctx) })
+	if s.opt.HangTimeout == 0 {
+		return
 	}
+	var watches sync.WaitGroup
+	for _, d := range s.All {
+		watches.Go(func() { d.watch(ctx) })
+	}
+	watches.Wait()
 }
 
 func (d *Dir) watch(ctx context.Context) {
@@ -34,18 +45,18 @@ func (d *Dir) watch(ctx context.Context) {
 	// Count ticks and not the clock. A process that was paused then does not blame its disks.
 	var probing chan error
 	var probed, stalled time.Duration // Since the last probe began, and since the directory has stalled.
-	for {
+	for stop := ctx.Done(); stop != nil || probing != nil; {
 		select {
-		case <-ctx.Done():
-			if probing != nil {
-				d.GiveUpAfterTimeout(func() { <-probing }) //nolint:errcheck // The node stops, and only waits for the probe to end.
-			}
-			return
+		case <-stop:
+			stop = nil // Wait for the probe, which must not write after the node has stopped.
+			continue
 		case <-d.failed:
 			return
 		case err := <-probing:
-			if probing = nil; err != nil && !isShortage(err) {
+			if probing = nil; err != nil && !isShortage(err) && d.mayGiveUp() {
 				d.Fail(err)
+			} else {
+				d.setProblem(err)
 			}
 			continue
 		case <-tick.C:
@@ -54,14 +65,44 @@ func (d *Dir) watch(ctx context.Context) {
 		if !d.IsStalled() {
 			stalled = 0
 		}
-		switch limit := d.set.opt.HangTimeout; {
-		case probing != nil && probed >= limit, stalled >= limit:
+		silent := stalled
+		if probing != nil {
+			silent = max(silent, probed)
+		}
+		switch {
+		case silent >= d.set.opt.HangTimeout && d.mayGiveUp():
 			d.Fail(d.hangError())
+		case probing != nil && probed >= slowProbe:
+			d.setProblem(ErrStalled)
 		case probing == nil && probed >= probeTicks*time.Second:
 			result := make(chan error, 1)
 			probing, probed = result, 0
 			go func() { result <- d.probe() }()
 		}
+	}
+}
+
+// mayGiveUp reports whether a failed probe takes the directory offline.
+func (d *Dir) mayGiveUp() bool { return len(d.set.All) > 1 || !d.set.opt.MustStay() }
+
+// Problem returns why the last probe has failed, or ErrStalled while one takes too long. It returns nil if the
+// disk writes and syncs. It does not ask the disk.
+func (d *Dir) Problem() error {
+	if err := d.problem.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// setProblem logs on another goroutine, because the node's log may be on the disk that hangs.
+func (d *Dir) setProblem(err error) {
+	was, log := d.Problem(), d.set.opt.Logger
+	d.problem.Store(&err)
+	switch {
+	case err != nil && was == nil:
+		go log.Warn("a test write to a log directory failed or takes long; check its disk", slog.String("dir", d.Path), slog.Any("err", err))
+	case err == nil && was != nil:
+		go log.Info("a log directory takes writes again", slog.String("dir", d.Path))
 	}
 }
 
@@ -92,7 +133,14 @@ func (d *Dir) probe() (err error) {
 	if _, err := f.WriteAt([]byte{'\n'}, 0); err != nil {
 		return err
 	}
-	return f.Sync()
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	// The byte has its block already, so it also fits on a full disk.
+	if total, usable, err := vfs.DiskUsage(d.set.FS, d.Path); err == nil && total > 0 && usable == 0 {
+		return syscall.ENOSPC
+	}
+	return nil
 }
 
 // isBadSector reports whether the error of a read is about that place only, because the disk still takes a write. The

@@ -86,7 +86,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 	n.set(admin.Starting, "the controller")
 	fetch, throttles := s.Replication.Fetcher, replica.NewThrottles(s.Replication.ThrottleWindow)
 	fetch.Peers, fetch.Logger, fetch.BrokerEpoch, fetch.Throttle = n.peers, n.Logger, b.epoch, throttles.Follower
-	fetch.Peers.Dial = dialWithReadBuffer(n.Dial, s.Replication.ReceiveBufferBytes)
+	fetch.Peers.Dial = dialUntil(n.disks.hung, dialWithReadBuffer(n.Dial, s.Replication.ReceiveBufferBytes))
 	fetch.Level = func() metadata.VersionLevel { return n.images.Newest().MetadataVersion() }
 	b.fetchers = replication.NewFetcherManager(fetch)
 	b.directories = replication.NewDirectorySender(

@@ -28,6 +28,7 @@ const shutdownGrace = time.Second
 
 // listeners makes the servers for a node's Kafka listeners.
 type listeners struct {
+	hung     context.Context // All servers close when it ends.
 	settings *settings.Settings
 	security *security.Manager
 	listen   func(network, address string) (net.Listener, error)
@@ -35,8 +36,8 @@ type listeners struct {
 	metrics  *server.Metrics // All servers share them.
 }
 
-func newListeners(s *settings.Settings, sec *security.Manager, listen func(network, address string) (net.Listener, error), log *slog.Logger, reg prometheus.Registerer) *listeners {
-	ls := &listeners{settings: s, security: sec, listen: listen, log: log, metrics: server.NewMetrics(reg)}
+func newListeners(hung context.Context, s *settings.Settings, sec *security.Manager, listen func(network, address string) (net.Listener, error), log *slog.Logger, reg prometheus.Registerer) *listeners {
+	ls := &listeners{hung: hung, settings: s, security: sec, listen: listen, log: log, metrics: server.NewMetrics(reg)}
 	if s.Admin.Address != "" {
 		ls.metrics.Requests = new(instrument.RequestMetrics)
 	}
@@ -91,7 +92,15 @@ func (ls *listeners) serverListener(l settings.Listener, controller bool) server
 func (ls *listeners) newClientServer(h server.Handler, buffers *protocol.BufferPool, limits server.ConnLimits, quotas *quota.Manager) (*server.Server, error) {
 	cfg := ls.serverConfig(h, buffers, limits, false)
 	cfg.Quotas, cfg.Limits.Produce, cfg.QueuedBytes = quotas, ls.settings.Network.MaxRequestBytes, ls.settings.Network.QueuedBytes
-	return server.New(cfg)
+	return ls.newServer(cfg)
+}
+
+func (ls *listeners) newServer(cfg server.Config) (*server.Server, error) {
+	srv, err := server.New(cfg)
+	if err == nil {
+		context.AfterFunc(ls.hung, func() { _ = srv.Shutdown(ls.hung) }) // The error only repeats the cause.
+	}
+	return srv, err
 }
 
 // serveControllers serves a handler on the controller listeners.
@@ -100,7 +109,7 @@ func (ls *listeners) serveControllers(h server.Handler, buffers *protocol.Buffer
 	if err != nil {
 		return nil, err
 	}
-	srv, err := server.New(ls.serverConfig(h, buffers, limits.ConnLimits, true))
+	srv, err := ls.newServer(ls.serverConfig(h, buffers, limits.ConnLimits, true))
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +165,7 @@ func (h controllerHandler) Serve(ctx context.Context, call *rpc.Request) (rpc.Re
 
 // dialWithReadBuffer returns a dial function that sets the size of the socket's receive buffer, unless
 // the size is 0.
-func dialWithReadBuffer(dial func(context.Context, string, string) (net.Conn, error), size int) func(context.Context, string, string) (net.Conn, error) {
+func dialWithReadBuffer(dial dialFunc, size int) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if socket, ok := conn.(interface{ SetReadBuffer(int) error }); ok && size > 0 {

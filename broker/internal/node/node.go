@@ -84,6 +84,7 @@ type Node struct {
 	peers     peer.Options // For all connections to other nodes.
 	prober    *control.Prober
 	dir       *datadir.Dir
+	disks     *diskGuard
 	remote    objectstore.Store // Nil without moldau.remote.url, and on a node that is only a controller.
 
 	quotas           *quota.Manager
@@ -106,7 +107,8 @@ type Node struct {
 // New returns a node that has opened no port and no file yet.
 func New(o Options) *Node {
 	n := &Node{Options: o, status: newStatus()}
-	o.Fatal = n.fail
+	n.disks = newDiskGuard(n)
+	o.Fatal, o.MustStay = n.disks.onFailure, n.disks.mustStay
 	n.dir = datadir.New(o.Options)
 	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: n.checkHealth}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
@@ -158,9 +160,9 @@ func (n *Node) setUpSecurity(context.Context) (err error) {
 		return err
 	}
 	n.peers = s.Network.Peers
-	n.peers.Dial, n.peers.Credentials, n.peers.Logger = n.Dial, n.security.PeerCredentials, n.Logger
+	n.peers.Dial, n.peers.Credentials, n.peers.Logger = dialUntil(n.disks.hung, n.Dial), n.security.PeerCredentials, n.Logger
 	n.prober = control.NewProber(s, n.peers)
-	n.listeners = newListeners(s, n.security, n.Listen, n.Logger, n.Metrics)
+	n.listeners = newListeners(n.disks.hung, s, n.security, n.Listen, n.Logger, n.Metrics)
 	n.clients = newClientListeners(n.listeners)
 	n.live = &settings.Live{Settings: s, Image: n.images.Newest, CheckListeners: n.clients.check}
 	return nil

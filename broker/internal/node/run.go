@@ -76,21 +76,22 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.Settings.WarnIfAloneByMistake(n.Logger)
 	n.set(admin.Starting, "the check of its settings")
-
-	var started []step
-	started, n.failure = n.startAndWait(ctx)
-	n.set(admin.PendingControlledShutdown, "stopping")
-	n.stopBegan = time.Now()
-	for _, s := range slices.Backward(started) {
-		if s.stop != nil {
-			s.stop()
+	return n.disks.runUnlessHung(func() error {
+		var started []step
+		started, n.failure = n.startAndWait(ctx)
+		n.set(admin.PendingControlledShutdown, "stopping")
+		n.stopBegan = time.Now()
+		for _, s := range slices.Backward(started) {
+			if s.stop != nil {
+				s.stop()
+			}
 		}
-	}
-	// Forgive a cancellation only now. The stops above must not take a start that was cut short for a whole one.
-	if cause := context.Cause(ctx); cause != nil && (errors.Is(n.failure, cause) || errors.Is(n.failure, ctx.Err())) {
-		return n.stopErr
-	}
-	return errors.Join(n.failure, n.stopErr)
+		// Forgive a cancellation only now. The stops above must not take a start that was cut short for a whole one.
+		if cause := context.Cause(ctx); cause != nil && (errors.Is(n.failure, cause) || errors.Is(n.failure, ctx.Err())) {
+			return n.stopErr
+		}
+		return errors.Join(n.failure, n.stopErr)
+	})
 }
 
 // startAndWait runs the starts, and blocks until the node must stop. It returns the steps that have started.
