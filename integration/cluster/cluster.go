@@ -129,7 +129,9 @@ func (c *Cluster) StartNode(t *testing.T, i int) {
 	_ = os.Remove(c.Files[i]) // The file does not exist before the first start.
 	n := c.Nodes[i]
 	roles, listeners := "broker", "PLAINTEXT://"+n.Address
-	if c.Controllers[i] != "" {
+	if n.Address == "" {
+		roles, listeners = "controller", "CONTROLLER://"+c.Controllers[i]
+	} else if c.Controllers[i] != "" {
 		roles, listeners = "broker,controller", listeners+",CONTROLLER://"+c.Controllers[i]
 	}
 	settings := []string{"--data-dir", n.DataDir, "--set", "process.roles=" + roles, "--set", "listeners=" + listeners}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -87,6 +89,30 @@ func (c *Cluster) CheckLiveness(t *testing.T, load *Workload, others ...*history
 		load.AwaitProgress()
 	}
 	c.AwaitFullISR(t)
+}
+
+// AwaitNoHangingTransaction waits until each transaction has ended that is open now, in any partition.
+func (c *Cluster) AwaitNoHangingTransaction(t *testing.T) {
+	t.Helper()
+	var topics []string
+	for _, p := range c.Partitions(t) {
+		topics = append(topics, p.Topic)
+	}
+	topics = slices.Compact(topics)
+	var ends kadm.ListedOffsets
+	Retry(t, "the high watermarks", func(ctx context.Context) (err error) {
+		ends, err = c.Admin.ListEndOffsets(ctx, topics...)
+		return errors.Join(err, ends.Error())
+	})
+	Retry(t, "the end of all transactions", func(ctx context.Context) error {
+		stable, err := c.Admin.ListCommittedOffsets(ctx, topics...)
+		ends.Each(func(end kadm.ListedOffset) {
+			if s, _ := stable.Lookup(end.Topic, end.Partition); s.Offset < end.Offset {
+				err = errors.Join(err, s.Err, fmt.Errorf("%s-%d is stable up to offset %d of %d", end.Topic, end.Partition, s.Offset, end.Offset))
+			}
+		})
+		return err
+	})
 }
 
 // readFromLeader reads a partition with read_committed from the leader that p names. It reads from the

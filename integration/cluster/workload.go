@@ -123,7 +123,7 @@ func (r *Workload) RunClientsDuring(faults func()) {
 	stopWriting()
 	writers.Wait()
 	final := r.newFinalReader(kgo.ReadCommitted())
-	final.readAll(final.isAllInputProcessed)
+	final.readAll(func() bool { return r.History.HasLoss() || final.isAllInputProcessed() })
 	stopProcessing()
 	processors.Wait()
 	final.readAll(func() bool { return true })

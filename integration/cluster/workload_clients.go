@@ -84,10 +84,14 @@ func (r *Workload) newRand(kind, n int) *rand.Rand {
 
 // ClientOptions returns the options that all clients of the run share, followed by more.
 func (r *Workload) ClientOptions(more ...kgo.Opt) []kgo.Opt {
+	reset := kgo.NoResetOffset() // See hasLostPosition.
+	if r.History.HasLoss() {
+		reset = kgo.NewOffset().AtEnd()
+	}
 	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(*r.seeds.Load()...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See hasLostPosition.
+		kgo.ConsumeResetOffset(reset),
 	}, r.common, more)
 }
 
@@ -162,14 +166,19 @@ func fetchesToHistory(fetches kgo.Fetches) []history.Record {
 // Such an error fails the test, except for OFFSET_OUT_OF_RANGE in a cluster. An isolated former
 // leader correctly returns that error, because it lacks the records of the new leader. The consumers
 // do not reset their offsets, because they would then process records twice although the broker is
-// correct.
-func (r *Workload) hasLostPosition(fetches kgo.Fetches) (lost bool) {
+// correct. After a power cut has destroyed records, these errors are right, and new consumers reset their offsets.
+func (r *Workload) hasLostPosition(cl *kgo.Client, fetches kgo.Fetches) (lost bool) {
+	if cl.OptValue(kgo.ConsumeResetOffset) != kgo.NoResetOffset() {
+		return false
+	}
 	fetches.EachError(func(topic string, p int32, err error) {
 		_, truncated := errors.AsType[*kgo.ErrDataLoss](err)
 		if !truncated && !errors.Is(err, kerr.OffsetOutOfRange) {
 			return
 		}
-		lost = true
+		if lost = true; r.History.HasLoss() {
+			return
+		}
 		r.t.Logf("a consumer of %s: %v", partitionOf(topic, p), err)
 		if truncated || len(r.addrs) == 1 {
 			r.t.Fail()
@@ -250,7 +259,7 @@ func (r *Workload) runConsumer(ctx context.Context, n int) {
 			fetches := cl.PollFetches(ctx)
 			op.Polls, op.End = fetchesToHistory(fetches), r.elapsed()
 			r.History.AddOperation(op)
-			if r.hasLostPosition(fetches) {
+			if r.hasLostPosition(cl, fetches) {
 				return
 			}
 		}
@@ -278,15 +287,15 @@ func (r *Workload) runProcessor(ctx context.Context, g processorGroup, n int) {
 	random := r.newRand(3, n)
 	var moved atomic.Bool
 	move := func(context.Context, *kgo.Client, map[string][]int32) { moved.Store(true) }
-	opts := r.ClientOptions(
+	opts := append([]kgo.Opt{
 		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(r.transactionTimeout()),
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
-		kgo.SessionTimeout(r.session), kgo.HeartbeatInterval(r.session/4),
+		kgo.SessionTimeout(r.session), kgo.HeartbeatInterval(r.session / 4),
 		kgo.OnPartitionsAssigned(move), kgo.OnPartitionsRevoked(move), kgo.OnPartitionsLost(move),
-	)
+	}, g.options...)
 	for ctx.Err() == nil {
-		session, err := kgo.NewGroupTransactSession(append(opts, g.options...)...)
+		session, err := kgo.NewGroupTransactSession(r.ClientOptions(opts...)...)
 		if err != nil { // The options are invalid, so a retry would fail too.
 			r.t.Error(err)
 			return
@@ -307,7 +316,7 @@ func (r *Workload) runProcessorSession(ctx context.Context, session *kgo.GroupTr
 ) {
 	for r.sleepBetweenOperations(ctx) && (r.steady || random.IntN(200) != 0) {
 		fetches := session.PollRecords(ctx, 1+random.IntN(r.maxPoll))
-		if r.hasLostPosition(fetches) {
+		if r.hasLostPosition(session.Client(), fetches) {
 			return
 		}
 		if fetches.NumRecords() == 0 {

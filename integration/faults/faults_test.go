@@ -1,6 +1,6 @@
 // Package faults tests a cluster under faults that it draws from a seed: kills, pauses, network partitions, full,
 // slow or failing disks and flipped bits. An operator replaces disks, moves replicas and adds nodes meanwhile. Package history
-// judges what the clients saw. Run it with "make check WHAT=faults", or with queue-faults or registry-faults.
+// judges what the clients saw. Run it with "make check WHAT=faults", or with power-faults, queue-faults or registry-faults.
 package faults
 
 import (
@@ -238,8 +238,8 @@ func nodeIDs(indexes []int) (ids []int32) {
 
 // awaitRecovery waits until all nodes serve, all replicas are in sync and all clients make progress.
 func (r *faultRun) awaitRecovery() {
-	for _, i := range r.Members() {
-		r.AwaitReady(r.t, i)
+	for _, id := range r.BrokerIDs() {
+		r.AwaitReady(r.t, int(id-1))
 	}
 	r.load.AwaitProgress()
 	r.AwaitFullISR(r.t)

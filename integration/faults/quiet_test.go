@@ -36,15 +36,7 @@ func (r *faultRun) recreateQuietTopic([]int) {
 	} else {
 		r.stopOrKill(i)
 	}
-	cluster.Retry(r.t, "the deletion of the topic", func(ctx context.Context) error {
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: old.TopicID}}
-		resp, err := req.RequestWith(ctx, r.Client.Broker(int(via)))
-		if err != nil {
-			return err
-		}
-		return errorUnless(resp.Topics[0].ErrorCode, kerr.UnknownTopicID)
-	})
+	r.deleteTopic(via, old.TopicID)
 	r.createQuietTopic(via, old.Replicas)
 	if paused {
 		r.resume(i)
@@ -57,6 +49,18 @@ func (r *faultRun) recreateQuietTopic([]int) {
 	if r.quietPartition().TopicID == old.TopicID {
 		r.t.Fatal("the topic still has its old id")
 	}
+}
+
+func (r *faultRun) deleteTopic(via int32, id [16]byte) {
+	cluster.Retry(r.t, "the deletion of the topic", func(ctx context.Context) error {
+		req := kmsg.NewPtrDeleteTopicsRequest()
+		req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}
+		resp, err := req.RequestWith(ctx, r.Client.Broker(int(via)))
+		if err != nil {
+			return err
+		}
+		return errorUnless(resp.Topics[0].ErrorCode, kerr.UnknownTopicID)
+	})
 }
 
 // createQuietTopic asks the broker via to create the topic, and begins a new history for it.

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -25,16 +26,21 @@ func (r *faultRun) rotAndScrub([]int) {
 		for n, id := range p.Replicas {
 			r.harmBatch(listStoredBatches(r.t, r.ReplicaDir(p, id))[places[n]])
 		}
-		req := kmsg.NewPtrDescribeLogDirsRequest() // That of moldau cluster scrub, with the login of the test's client.
-		req.UnknownTags.Set(0x4d53, fmt.Appendf(nil, `{"start":true,"topic":%q}`, p.Topic))
 		for _, id := range p.Replicas {
-			_, err := req.RequestWith(r.t.Context(), r.Client.Broker(int(id)))
-			r.must(err)
+			r.must(r.startScrub(r.t.Context(), id, p.Topic))
 		}
 		r.await("the repair of all replicas", func() bool { return r.countLogged("log repaired") >= before+len(p.Replicas) })
 		return
 	}
 	r.t.Fatal("no partition has enough batches")
+}
+
+// startScrub sends the request of moldau cluster scrub, with the login of the test's client.
+func (r *faultRun) startScrub(ctx context.Context, id int32, topic string) error {
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.UnknownTags.Set(0x4d53, fmt.Appendf(nil, `{"start":true,"topic":%q}`, topic))
+	_, err := req.RequestWith(ctx, r.Client.Broker(int(id)))
+	return err
 }
 
 // harmBatch flips a bit of a batch, or zeroes it.

@@ -19,13 +19,16 @@ func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 // it finds.
 func FindAnomalies(h *History) []Anomaly {
 	c := newAnomalyChecker(h)
-	c.checkOffsetValueConflicts()
 	c.checkOffsetGaps()
 	c.checkReadCommittedIsolation()
 	c.checkLostWrites()
+	c.checkDependencyCycles()
+	if len(h.Losses) > 0 { // Offsets were used twice, and groups have skipped or repeated records.
+		return c.found
+	}
+	c.checkOffsetValueConflicts()
 	c.checkPollOrder()
 	c.checkSendOrder()
-	c.checkDependencyCycles()
 	c.checkExactlyOnceProcessing()
 	c.checkWatermarks()
 	c.checkCommittedOffsets()
@@ -172,6 +175,7 @@ func (c *anomalyChecker) checkLostWrites() {
 			last[p] = max(last[p], r.Offset)
 		}
 	}
+	excused := collectExcuses(c.Losses)
 	for _, op := range c.ops {
 		there := 0
 		for _, r := range op.Sends {
@@ -187,13 +191,16 @@ func (c *anomalyChecker) checkLostWrites() {
 				}
 				how, r = "read", read // The sender may not know the offset.
 			}
+			if why := excused.of(r); why == destroyed || why == undecided && c.isInLog(r) {
+				continue
+			}
 			name := "unseen"
 			if r.Offset < last[r.Partition] {
 				name = "lost-write"
 			}
 			c.addAnomaly(name, "%s was %s at offset %d of %s, and is not there at the end", r.Value, how, r.Offset, r.Partition)
 		}
-		if op.Outcome == Unknown && there != 0 && there != len(op.Sends) {
+		if len(c.Losses) == 0 && op.Outcome == Unknown && there != 0 && there != len(op.Sends) {
 			c.addAnomaly("torn", "%d of the %d records are there of the transaction of %s", there, len(op.Sends), op.Sends[0].Value)
 		}
 	}

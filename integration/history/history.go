@@ -86,6 +86,8 @@ type History struct {
 	// Logs holds all records of each partition at the end of the test, read with read_uncommitted. A
 	// transaction marker appears as a record without a value.
 	Logs map[Partition][]Record
+	// Losses has an entry for each fault that has destroyed the last copy of a batch.
+	Losses []Loss
 
 	mu sync.Mutex
 }

@@ -10,15 +10,25 @@ type Promises struct {
 }
 
 // CollectPromises returns the promises that the histories hold now. Clients may still be running.
+// A loss in one history counts for all.
 func CollectPromises(histories ...*History) Promises {
 	p := Promises{acknowledged: map[Partition][]Record{}, aborted: map[string]bool{}}
+	var losses []Loss
+	for _, h := range histories {
+		h.mu.Lock()
+		losses = append(losses, h.Losses...)
+		h.mu.Unlock()
+	}
+	excused := collectExcuses(losses)
 	for _, h := range histories {
 		h.mu.Lock()
 		for _, op := range h.Ops {
 			for _, r := range op.Sends {
 				switch op.Outcome {
 				case Committed:
-					p.acknowledged[r.Partition] = append(p.acknowledged[r.Partition], r)
+					if excused.of(r) == notExcused {
+						p.acknowledged[r.Partition] = append(p.acknowledged[r.Partition], r)
+					}
 				case Aborted:
 					p.aborted[r.Value] = true
 				}

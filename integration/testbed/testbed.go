@@ -1,5 +1,5 @@
 // Package testbed gives each process of a test its own network address and its own disk, so that the
-// test can drop packets, and fill disks or slow them down.
+// test can drop packets, fill disks, slow them down, or cut their power.
 //
 // EnsureLinuxNamespaces restarts the test in new Linux namespaces. These namespaces have no route to
 // the outside, and they disappear when the test ends. Each VirtualHost is a network namespace, and
@@ -26,12 +26,24 @@ const insideVariable = "INSIDE_MOLDAU_TESTBED"
 // at once.
 func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 	t.Helper()
+	return ensureNamespaces(t, []string{"--user", "--map-root-user", "--kill-child"}, flags)
+}
+
+// EnsureRootNamespaces is EnsureLinuxNamespaces for a test that needs the real root, as LoopDisk does. If
+// the outer test is killed, the inner one gets SIGTERM, so that it can thaw its disks.
+func EnsureRootNamespaces(t *testing.T, flags ...string) bool {
+	t.Helper()
+	return ensureNamespaces(t, []string{"--kill-child=SIGTERM"}, flags)
+}
+
+func ensureNamespaces(t *testing.T, options, flags []string) bool {
+	t.Helper()
 	if os.Getenv(insideVariable) != "" {
 		setUpNetworkRouting(t)
 		return true
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", slices.Concat(
-		[]string{"--user", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"},
+		options, []string{"--net", "--mount", "--pid", "--fork", "--mount-proc"},
 		os.Args, flags, []string{"-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$", "-test.count=1"})...)
 	cmd.Env = append(cmd.Environ(), insideVariable+"=1", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr

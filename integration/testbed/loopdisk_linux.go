@@ -1,0 +1,112 @@
+package testbed
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// The ioctl that shuts a file system down, and its flag that writes neither data nor the journal. They are
+// the same for ext4 and XFS.
+const (
+	shutdownIoctl   = 0x8004587d
+	withoutLogFlush = 2
+)
+
+// LoopDisk is a real file system on a loop device, whose power a test can cut. It needs EnsureRootNamespaces.
+// Its image is in memory, so that other users of the machine's disk do not slow it down.
+type LoopDisk struct {
+	Dir string // The mount point.
+
+	image string
+}
+
+// SkipWithoutLoopDisks skips the test if the machine cannot make a LoopDisk with ext4.
+func SkipWithoutLoopDisks(t *testing.T) {
+	t.Helper()
+	if err := TryLoopDisk(t, "ext4"); err != nil {
+		t.Skipf("SKIP %s: it needs root, loop devices and mkfs.ext4: %v", t.Name(), err)
+	}
+}
+
+// TryLoopDisk returns an error if the machine cannot mount an image with the file system.
+func TryLoopDisk(t *testing.T, fileSystem string) error {
+	t.Helper()
+	const script = `PATH=$PATH:/usr/sbin:/sbin; mount -t tmpfs try "$1" && cd "$1" && truncate -s 512M image && mkfs."$2" -q image && mount -o loop image "$1"`
+	if out, err := exec.Command("unshare", "--mount", "sh", "-c", script, "sh", t.TempDir(), fileSystem).CombinedOutput(); err != nil {
+		return errors.Join(err, errors.New(string(out)))
+	}
+	return nil
+}
+
+// NewLoopDisk mounts an empty file system of 512 MiB, "ext4" or "xfs". It is unmounted when the test ends.
+func NewLoopDisk(t *testing.T, fileSystem string) LoopDisk {
+	t.Helper()
+	d := LoopDisk{image: filepath.Join(NewRAMDisk(t, 512<<20).Dir, "image"), Dir: t.TempDir()}
+	runCommand(t, "truncate", "-s", "512M", d.image)
+	runCommand(t, "mkfs."+fileSystem, "-q", d.image)
+	runCommand(t, "mount", "-o", "loop", d.image, d.Dir)
+	t.Cleanup(func() { runCommand(t, "umount", "--lazy", d.Dir) })
+	return d
+}
+
+// Sync writes everything to the disk, as the kernel does from time to time.
+func (d LoopDisk) Sync(t *testing.T) {
+	t.Helper()
+	runCommand(t, "sync", "--file-system", d.Dir)
+}
+
+// CutPower drops all that the kernel has not written to the disk. Every call to the disk fails until RestorePower.
+func (d LoopDisk) CutPower(t *testing.T) {
+	t.Helper()
+	dir, err := os.Open(d.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	err = os.WriteFile(d.canaryPath(), []byte("not synced"), 0o600)
+	if err := errors.Join(err, unix.IoctlSetPointerInt(int(dir.Fd()), shutdownIoctl, withoutLogFlush)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(d.canaryPath(), nil, 0o600); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("a write after the power cut returns %v", err)
+	}
+}
+
+// RestorePower mounts the disk again, which replays its journal. No process may use the disk. RestorePower reports
+// whether the bytes are gone that CutPower wrote last.
+func (d LoopDisk) RestorePower(t *testing.T) (droppedCanary bool) {
+	t.Helper()
+	runCommand(t, "umount", d.Dir)
+	runCommand(t, "mount", "-o", "loop", d.image, d.Dir)
+	text, _ := os.ReadFile(d.canaryPath())
+	_ = os.Remove(d.canaryPath()) // Usually it does not exist.
+	return string(text) != "not synced"
+}
+
+func (d LoopDisk) canaryPath() string { return filepath.Join(d.Dir, "canary") }
+
+// HangDuring lets every write to the disk wait while during runs. A frozen file system would outlive the
+// test, so HangDuring also thaws it if the test fails or is interrupted.
+func (d LoopDisk) HangDuring(t *testing.T, during func()) {
+	t.Helper()
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	defer close(signals)
+	defer signal.Stop(signals)
+	runCommand(t, "fsfreeze", "--freeze", d.Dir)
+	defer runCommand(t, "fsfreeze", "--unfreeze", d.Dir)
+	go func() {
+		if _, interrupted := <-signals; interrupted {
+			_ = exec.Command("fsfreeze", "--unfreeze", d.Dir).Run() // Nobody is left to tell.
+			os.Exit(1)
+		}
+	}()
+	during()
+}
