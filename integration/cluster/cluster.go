@@ -141,7 +141,10 @@ func (c *Cluster) StartNode(t *testing.T, i int) {
 	if file, ok := c.Configs[i]; ok {
 		settings = []string{"--config", file}
 	}
-	n.StartProcess(t, slices.Concat([]string{"serve", "--port-file", c.Files[i]}, settings, n.Args))
+	if n.Address != "" {
+		settings = append([]string{"--port-file", c.Files[i]}, settings...)
+	}
+	n.StartProcess(t, slices.Concat([]string{"serve"}, settings, n.Args))
 }
 
 // AwaitReady waits until a node serves clients.
