@@ -65,13 +65,17 @@ func (s *Store) RecordStart(start Start) {
 	s.logger.Warn("start not recorded, the next start cannot tell this directory from an older copy", slog.String("path", path), slog.Any("err", err))
 }
 
+// HasKeptAllWrites reports whether the directory has all that the last process wrote: that process has stopped cleanly,
+// or the machine has not restarted since.
+func (s *Store) HasKeptAllWrites() bool { return s.clean || s.sameBoot }
+
 // ExpectedLogEnds returns the offset that each log must reach according to the checkpoints. A log that
 // is missing or shorter has lost records by something other than a crash. Call it before Load.
 func (s *Store) ExpectedLogEnds() map[PartitionDir]int64 {
 	ends := make(map[PartitionDir]int64, len(s.points))
 	for key, p := range s.points {
 		end := p.flushed
-		if s.clean || s.sameBoot { // A power cut may lose records below the high watermark.
+		if s.HasKeptAllWrites() { // A power cut may lose records below the high watermark.
 			end = max(end, p.hw)
 		}
 		ends[PartitionDir{key.topic, key.partition}] = end

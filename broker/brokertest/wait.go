@@ -101,6 +101,7 @@ func (c *Cluster) Controller() int {
 //   - Every live node lists exactly the live nodes as brokers.
 //   - All live nodes agree on the partition leaders.
 //   - If a partition has a leader, its ISR consists of its replicas on live nodes.
+//   - A partition whose replicas are all live has a leader, unless it needs an unclean election.
 //
 // Settle fails the test if the cluster is not stable within the timeout (two minutes by default), for
 // example because two live nodes cannot reach each other.

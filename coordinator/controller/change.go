@@ -24,6 +24,9 @@ const (
 type partitionChange struct {
 	p     *Partition
 	topic [16]byte
+	s     *Shard // For the reports of logs. See recovery.go.
+	// isActive reports whether a broker is unfenced and does not stop, after this change.
+	isActive func(broker int32) bool
 	// canHostLeader reports whether a broker can lead the partition: it is active and its
 	// directory is online.
 	canHostLeader func(broker int32) bool
@@ -41,23 +44,24 @@ type partitionChange struct {
 	recovering bool
 	unclean    int32 // A broker that may have lost unflushed records; -1 if none.
 	dirs       map[int32][16]byte
+	wanted     int32 // The leader that an operator has chosen in an unclean election; -1 if none.
 }
 
 // newPartitionChange returns a partitionChange that is initialized with the partition's current state.
 func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitionChange {
 	c := &partitionChange{
-		p: p, topic: t.ID, defaultDir: s.defaultLogDir, level: s.level, elr: s.isELREnabled(), minISR: minISR,
+		p: p, topic: t.ID, s: s, wanted: metadata.NoLeader, defaultDir: s.defaultLogDir, level: s.level, elr: s.isELREnabled(), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
 	}
-	c.canHostLeader = s.newLeaderCandidateFilter(p, s.isBrokerActive)
+	c.setActiveBrokers(s.isBrokerActive)
 	return c
 }
 
-// newLeaderCandidateFilter returns a function that reports whether a broker can lead the partition:
-// active(broker) must be true, and the replica's log directory must be online.
-func (s *Shard) newLeaderCandidateFilter(p *Partition, active func(int32) bool) func(int32) bool {
-	return func(broker int32) bool { return active(broker) && s.isReplicaDirOnline(p, broker) }
+// setActiveBrokers sets isActive, and canHostLeader to match it.
+func (c *partitionChange) setActiveBrokers(isActive func(int32) bool) {
+	c.isActive = isActive
+	c.canHostLeader = func(broker int32) bool { return isActive(broker) && c.s.isReplicaDirOnline(c.p, broker) }
 }
 
 // toRecord returns the change as a record, or nil if nothing changes.
@@ -145,6 +149,7 @@ func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 		// After an unclean election, only the new leader is in sync. The other replicas must first
 		// truncate their logs to match it.
 		r.ISR = []int32{leader}
+		c.adoptReportedDir(leader)
 		if !c.p.Recovering {
 			r.LeaderRecoveryState = metadata.Recovering
 		}
@@ -163,24 +168,29 @@ func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	if i := slices.IndexFunc(c.replicas, c.isCleanLeaderCandidate); i >= 0 {
 		return c.replicas[i], false
 	}
-	// No replica is known to be complete. The last leader is the best guess, but it may have lost
-	// unflushed records, so the election is unclean (Kafka's PartitionChangeBuilder.canElectLastKnownLeader).
-	if c.elr && len(c.eligible) == 0 && len(c.isr) == 0 && len(c.p.LastKnownELR) == 1 && c.canHostLeader(c.p.LastKnownELR[0]) {
-		return c.p.LastKnownELR[0], true
+	// No replica that can lead is known to be complete, so each of the following elections is unclean.
+	broker = c.wanted
+	switch {
+	case broker != metadata.NoLeader:
+	case c.comparesLogs():
+		broker = c.chooseByLogs()
+	// The last leader is the best guess (Kafka's PartitionChangeBuilder.canElectLastKnownLeader).
+	case c.elr && len(c.eligible) == 0 && len(c.isr) == 0 && len(c.p.LastKnownELR) == 1 && c.canHostLeader(c.p.LastKnownELR[0]):
+		broker = c.p.LastKnownELR[0]
 	}
-	if c.election == electUnclean {
-		if i := slices.IndexFunc(c.replicas, c.canHostLeader); i >= 0 {
-			return c.replicas[i], true
-		}
+	if broker == metadata.NoLeader && c.election == electUnclean {
+		broker = c.chooseUncleanly()
 	}
-	return metadata.NoLeader, false
+	return broker, broker != metadata.NoLeader
 }
 
 // isCleanLeaderCandidate reports whether the replica on the given broker can become leader without data loss. The
 // replica must be in the ISR, or be an eligible leader replica (ELR) while the ISR is empty.
 func (c *partitionChange) isCleanLeaderCandidate(broker int32) bool {
 	has := slices.Contains(c.isr, broker) || len(c.isr) == 0 && slices.Contains(c.eligible, broker)
-	return has && c.canHostLeader(broker)
+	// Without ELR, the last member stays in the ISR after a crash. The recovery state tells of the crash.
+	hasCrashed := !c.elr && isLeaderless(c.p) && c.recovering
+	return has && c.canHostLeader(broker) && (!hasCrashed || !c.comparesLogs())
 }
 
 // writeISRToRecord writes changes to the ISR and to the eligible leader replicas.

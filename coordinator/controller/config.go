@@ -69,6 +69,9 @@ type Config struct {
 	// partitions whose topic allows them. Default 5m; a negative value turns this off. Kafka's
 	// unclean.leader.election.interval.ms.
 	UncleanInterval time.Duration
+	// RecoveryWait is how long a partition without a leader waits for the replicas that are away, although a replica
+	// that has restarted says that it has lost nothing. Default 10s. In all other cases it waits without a limit.
+	RecoveryWait time.Duration
 	// KRaftVersion returns the finalized level of kraft.version. The Raft quorum stores this level in
 	// control records, not in metadata records. Default: always 1.
 	KRaftVersion func() int16
@@ -97,6 +100,7 @@ func (c Config) withDefaults() Config {
 	c.ShortSessionTimeout = cmp.Or(c.ShortSessionTimeout, c.SessionTimeout)
 	c.BalanceInterval = cmp.Or(c.BalanceInterval, 5*time.Minute)
 	c.UncleanInterval = cmp.Or(c.UncleanInterval, 5*time.Minute)
+	c.RecoveryWait = cmp.Or(c.RecoveryWait, 10*time.Second)
 	if c.KRaftVersion == nil {
 		c.KRaftVersion = func() int16 { return 1 }
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -139,10 +140,14 @@ func hasDuplicates(ids []int32) bool {
 }
 
 // assignReplicasToDirs handles AssignReplicasToDirs, with which a broker reports where its replicas
-// are, or that they are lost (KIP-858).
-func (s *Shard) assignReplicasToDirs(_ *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
+// are, or that they are lost (KIP-858). The request also carries the reports of logs.
+func (s *Shard) assignReplicasToDirs(st *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
+	if reports, ok := logreport.Reports.Get(&req.UnknownTags); ok && refusal == nil {
+		s.storeLogReports(st, b, reports)
+		return nil, resp
+	}
 	if refusal == nil && !s.level.SupportsReplicaLogDirs() {
 		refusal = newAPIError(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
 	}
@@ -162,7 +167,8 @@ func (s *Shard) assignReplicasToDirs(_ *handlerContext, req *kmsg.AssignReplicas
 				op.Partition = rp.Partition
 				r, k := metadata.Record(nil), kerr.OperationNotAttempted
 				if len(recs) < maxRecords {
-					r, k = s.assignReplicaToDir(b, dir.ID, rt.TopicID, rp.Partition)
+					stepsAside, _ := logreport.StepsAside.Get(&rp.UnknownTags)
+					r, k = s.assignReplicaToDir(b, dir.ID, rt.TopicID, rp.Partition, stepsAside)
 				}
 				if k != nil {
 					op.ErrorCode = k.Code
@@ -179,7 +185,7 @@ func (s *Shard) assignReplicasToDirs(_ *handlerContext, req *kmsg.AssignReplicas
 	return recs, resp
 }
 
-func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int32) (metadata.Record, *kerr.Error) {
+func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int32, stepsAside bool) (metadata.Record, *kerr.Error) {
 	t, ok := s.topicByID(topic)
 	if !ok {
 		return nil, kerr.UnknownTopicID
@@ -195,8 +201,11 @@ func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int
 	c.dirs = map[int32][16]byte{b.ID: dir}
 	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
-		c.isr, c.unclean = sliceDifference(p.ISR, []int32{b.ID}), b.ID
-		c.canHostLeader = s.newLeaderCandidateFilter(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
+		c.isr = sliceDifference(p.ISR, []int32{b.ID})
+		if !stepsAside { // Otherwise it still has the newest committed records, so it may be an eligible leader replica.
+			c.unclean = b.ID
+		}
+		c.setActiveBrokers(func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
 		if s.isUncleanElectionAllowed(t) {
 			c.election = electUnclean
 		}

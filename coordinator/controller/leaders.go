@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -63,9 +64,12 @@ func (s *Shard) updateLeadersAndISRs(u brokerStateChange, pick func(*Partition) 
 				}
 			}
 			c := s.newPartitionChange(t, p, minISR)
-			c.canHostLeader = s.newLeaderCandidateFilter(p, active)
+			c.setActiveBrokers(active)
 			c.election, c.unclean = how, u.unclean
 			c.isr = sliceDifference(p.ISR, gone)
+			if !c.elr && u.unclean >= 0 && len(c.isr) == 0 && c.comparesLogs() {
+				c.recovering = true // See isCleanLeaderCandidate.
+			}
 			if r := c.toRecord(); r != nil {
 				if len(recs) == maxPartitionChanges {
 					return recs, false
@@ -125,16 +129,19 @@ func (s *Shard) unfenceBroker(st *handlerContext, b *Broker) []metadata.Record {
 	return append([]metadata.Record{unfenced}, recs...)
 }
 
-// electionTimerKey is the key of the timer that resumes leader elections that did not fit into one
-// batch.
+// electionTimerKey is the key of the timer that calls electMissingLeaders.
 type electionTimerKey struct{}
 
-// electMissingLeaders elects leaders for partitions that still have none. It is needed when
-// unfencing a broker causes more leader changes than fit into one record batch.
+// electMissingLeaders elects leaders for partitions that still have none. It is needed after reports of
+// logs, and when unfencing a broker causes more leader changes than fit into one record batch.
 func (s *Shard) electMissingLeaders(st *handlerContext) []metadata.Record {
+	next := s.reviewRecoveries(st)
 	recs, done := s.updateLeadersAndISRs(emptyBrokerStateChange(), isLeaderless)
 	if !done {
-		st.setTimer(electionTimerKey{}, st.Now)
+		next = st.Now
+	}
+	if !next.IsZero() {
+		st.setTimer(electionTimerKey{}, next)
 	}
 	return recs
 }
@@ -157,7 +164,7 @@ func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
 // records do not all fit into one batch.
 func (s *Shard) removeRestartedBrokerFromISRs(id int32, clean bool) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
-	if s.isELREnabled() && !clean {
+	if !clean {
 		// The broker may have lost unflushed records, so it must not be an eligible leader replica (KIP-966).
 		u.unclean = id
 		return s.updateLeadersAndISRs(u, brokerInISROrELRFilter(id))
@@ -224,12 +231,16 @@ func (s *Shard) handleElectLeaders(_ *handlerContext, req *kmsg.ElectLeadersRequ
 			topics = append(topics, rt)
 		}
 	}
+	wanted, hasWish := logreport.Leader.Get(&req.UnknownTags)
+	if !hasWish {
+		wanted = metadata.NoLeader
+	}
 	var recs []metadata.Record
 	for _, t := range topics {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, id := range t.Partitions {
-			r, refusal := s.electPartitionLeader(t.Topic, id, req.ElectionType)
+			r, refusal := s.electPartitionLeader(t.Topic, id, req.ElectionType, wanted)
 			if req.Topics == nil && refusal != nil && refusal.Kerr == kerr.ElectionNotNeeded {
 				continue
 			}
@@ -252,7 +263,8 @@ func (s *Shard) handleElectLeaders(_ *handlerContext, req *kmsg.ElectLeadersRequ
 	return recs, resp
 }
 
-func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (metadata.Record, *APIError) {
+// electPartitionLeader runs one election of ElectLeaders. wanted is the leader for an unclean election, or -1 for the best one.
+func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8, wanted int32) (metadata.Record, *APIError) {
 	if kind != preferredElection && kind != uncleanElection {
 		return nil, newAPIError(kerr.InvalidRequest, "Unknown election type %d", kind)
 	}
@@ -270,8 +282,13 @@ func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (
 	c := s.newPartitionChange(t, p, s.minISR(t))
 	c.election = electPreferred
 	if kind == uncleanElection {
-		c.election = electUnclean
-		s.acceptLossOfAllReplicas(c)
+		c = s.newUncleanElection(t, p)
+	}
+	if kind == uncleanElection && wanted != metadata.NoLeader {
+		if state, _ := c.replicaLog(wanted); !slices.Contains(p.Replicas, wanted) || state != logreport.Reported && !c.canHostLeader(wanted) {
+			return nil, newAPIError(kerr.EligibleLeadersNotAvailable, "Broker %d has no replica of %s-%d that can lead.", wanted, topic, partition)
+		}
+		c.wanted = wanted
 	}
 	if r := c.toRecord(); r != nil {
 		return r, nil
@@ -282,11 +299,22 @@ func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (
 	return nil, newAPIError(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
 }
 
-// acceptLossOfAllReplicas lets an operator's unclean election choose a replica that has lost its
-// directory, if every registered replica has. Without this, the partition could never get a leader again.
+// newUncleanElection returns the change for an operator's unclean election.
+func (s *Shard) newUncleanElection(t *Topic, p *Partition) *partitionChange {
+	c := s.newPartitionChange(t, p, s.minISR(t))
+	c.election = electUnclean
+	if leader, _ := c.chooseLeader(); leader == metadata.NoLeader {
+		s.acceptLossOfAllReplicas(c)
+	}
+	return c
+}
+
+// acceptLossOfAllReplicas lets an operator's unclean election choose a replica that has lost its directory
+// and reports no log, if every registered replica has. Without this, the partition could never get a leader again.
 func (s *Shard) acceptLossOfAllReplicas(c *partitionChange) {
 	p := c.p
-	if slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.isReplicaDirOnline(p, id) }) {
+	_, count := c.reportedLogs()
+	if count[logreport.Silent] == 0 && len(p.Replicas) > 1 || slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.isReplicaDirOnline(p, id) }) {
 		return
 	}
 	if i := slices.IndexFunc(p.Replicas, s.isBrokerActive); i >= 0 {

@@ -258,7 +258,7 @@ func (w *propertyTester) checkDelta(old, im *Image) {
 	for t := range im.Topics() {
 		if was, ok := old.TopicByID(t.ID); !ok {
 			created = append(created, t.Name)
-		} else if !cmp.Equal(was.Partitions, t.Partitions) {
+		} else if !cmp.Equal(was.Partitions, t.Partitions, cmp.AllowUnexported(Partition{}, departure{})) {
 			changed = append(changed, t.Name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -119,6 +120,9 @@ func (c *partitionChange) mayEndWithoutStayingReplica(isr []int32) bool {
 // reassignments in progress.
 func (s *Shard) listReassignments(_ *handlerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+	if q, ok := logreport.AskOffline.Get(&req.UnknownTags); ok {
+		logreport.Offline.Put(&resp.UnknownTags, s.describeOffline(q))
+	}
 	list := func(t *Topic, wanted func(*Partition) bool) {
 		ot := kmsg.NewListPartitionReassignmentsResponseTopic()
 		ot.Topic = t.Name

@@ -238,6 +238,7 @@ func (mr *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChan
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
+	mr.noteDepartures(p, next)
 	mr.setPartition(t, next)
 	mr.changes.markTopicChanged(r.TopicID)
 	return nil
@@ -308,6 +309,7 @@ func (mr *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) erro
 			n := *p
 			n.ELR, n.LastKnownELR = nil, nil
 			n.PartitionEpoch++
+			mr.noteDepartures(p, &n)
 			t = mr.mutableTopic(t)
 			t.Partitions[i] = &n
 			mr.changes.markTopicChanged(t.ID)

@@ -8,10 +8,13 @@ import (
 )
 
 func (mr *metadataReplayer) setBroker(b *Broker) {
+	if before, ok := mr.brokers.Get(b.ID); ok {
+		if b.lastActive, b.previousEpoch = before.lastActive, before.previousEpoch; b.Epoch != before.Epoch {
+			b.previousEpoch = before.Epoch
+		}
+	}
 	if !b.Fenced || b.ShuttingDown {
 		b.lastActive = Registration{b.Epoch, b.Incarnation}
-	} else if before, ok := mr.brokers.Get(b.ID); ok {
-		b.lastActive = before.lastActive
 	}
 	mr.brokers.Set(b.ID, b)
 	mr.changes.markBrokerChanged(b.ID)

@@ -26,8 +26,9 @@ type Shard struct {
 	cfg           Config
 	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
-	tokenIDs      map[[sha256.Size]byte]string  // See tokenIDsByHMAC.
-	committed     int64                         // The offset after the last committed record.
+	recoveries    map[partitionKey]*recovery
+	tokenIDs      map[[sha256.Size]byte]string // See tokenIDsByHMAC.
+	committed     int64                        // The offset after the last committed record.
 
 	waiting   []uncommittedMetadataImage // Uncommitted images, by offset.
 	imageEnd  int64                      // The log end offset when the newest image was created.
@@ -55,6 +56,7 @@ func New(cfg Config) *Shard {
 		cfg:              cfg,
 		sessions:         map[int32]*brokerSession{},
 		registrations:    map[int32]pendingRegistration{},
+		recoveries:       map[partitionKey]*recovery{},
 		published:        -1,
 	}
 }

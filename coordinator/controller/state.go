@@ -35,6 +35,8 @@ type Partition struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	Recovering     bool // An unclean election chose the leader, which has not recovered yet.
+
+	departures []departure // Of the replicas that are neither in sync nor eligible, as far as they are known.
 }
 
 // Endpoint is the address of one listener of a node.
@@ -63,6 +65,8 @@ type Broker struct {
 	registered int64
 	// lastActive is the broker's newest registration that was unfenced, which may be this one.
 	lastActive Registration
+	// previousEpoch is the epoch of the registration before this one; 0 if that is unknown.
+	previousEpoch int64
 }
 
 // Registration identifies one registration of a broker.

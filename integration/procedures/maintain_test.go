@@ -168,8 +168,8 @@ func playReplaceDisks(p *player) {
 	p.CheckReplicas(p.t)
 }
 
-// playUncleanElection kills two of three brokers, and then the third, which loses its disk. The first two
-// keep their page cache, so they have the acknowledged records.
+// playUncleanElection kills two of three brokers, and then the third, which stays away until the operator has decided. It
+// returns without its disk. The first two keep their page cache, so they have the acknowledged records.
 func playUncleanElection(p *player) {
 	controller, broker := p.controllerFile(p.pageFile()), p.brokerFile()
 	p.configure(controller, controller, controller, broker, broker, broker)
@@ -189,12 +189,14 @@ func playUncleanElection(p *player) {
 		p.awaitPartitions("the last leader", func(p cluster.PartitionState) bool { return slices.Equal(p.ISR, []int32{4}) })
 		p.Nodes[3].Kill(p.t)
 		p.must(os.RemoveAll(p.Nodes[3].DataDir))
-		for i := 5; i >= 3; i-- {
+		for i := 5; i >= 4; i-- {
 			p.StartNode(p.t, i)
 			p.AwaitReady(p.t, i)
 		}
 		p.awaitPartitions("offline partitions", func(p cluster.PartitionState) bool { return p.Leader < 0 })
-		p.wantOutput(p.runStep("unclean"), "Successfully completed")
+		p.wantOutput(p.runStep("recover"), "(?s)what only broker 4 has.*have a leader now")
+		p.StartNode(p.t, 3)
+		p.AwaitReady(p.t, 3)
 	})
 }
 

@@ -49,7 +49,7 @@ var plays = map[string]struct {
 	"cluster.md: A quorum that can change": {quick, playDynamicQuorum},
 	"cluster.md: Watch it":                 {quick, playWatchIt},
 
-	"cluster.md: the replica was the last leader, and no other one is eligible": {quick, playUncleanElection},
+	"cluster.md: A partition without a leader": {quick, playUncleanElection},
 
 	"cluster.md: restart all nodes":                     {quick, playRestartAll},
 	"cluster.md: balance the leaders":                   {quick, playBalanceLeaders},

@@ -3,14 +3,17 @@
 package scrubstate
 
 import (
-	"encoding/json"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
-// tag is far above the tags that Kafka uses.
-const tag = 0x4d53
+const (
+	requestField tagged.Field[Request] = 0x4d53
+	statusField  tagged.Field[Status]  = 0x4d53
+)
 
 // Request asks for the Status of each directory.
 type Request struct {
@@ -57,30 +60,17 @@ type Damage struct {
 }
 
 // Ask adds r to a request of version 2 or later.
-func Ask(req *kmsg.DescribeLogDirsRequest, r Request) { put(&req.UnknownTags, r) }
+func Ask(req *kmsg.DescribeLogDirsRequest, r Request) { requestField.Put(&req.UnknownTags, r) }
 
 // Asked returns what Ask has added.
-func Asked(req *kmsg.DescribeLogDirsRequest) (Request, bool) { return get[Request](&req.UnknownTags) }
+func Asked(req *kmsg.DescribeLogDirsRequest) (Request, bool) {
+	return requestField.Get(&req.UnknownTags)
+}
 
 // Put adds a status to a directory of a response.
-func Put(dir *kmsg.DescribeLogDirsResponseDir, s Status) { put(&dir.UnknownTags, s) }
+func Put(dir *kmsg.DescribeLogDirsResponseDir, s Status) { statusField.Put(&dir.UnknownTags, s) }
 
 // Get returns the status of a directory. ok is false if the broker has sent none, as Apache Kafka does.
 func Get(dir *kmsg.DescribeLogDirsResponseDir) (s Status, ok bool) {
-	return get[Status](&dir.UnknownTags)
-}
-
-func put(tags *kmsg.Tags, v any) {
-	if text, err := json.Marshal(v); err == nil {
-		tags.Set(tag, text)
-	}
-}
-
-func get[T any](tags *kmsg.Tags) (v T, ok bool) {
-	tags.Each(func(t uint32, text []byte) {
-		if t == tag {
-			ok = json.Unmarshal(text, &v) == nil
-		}
-	})
-	return v, ok
+	return statusField.Get(&dir.UnknownTags)
 }

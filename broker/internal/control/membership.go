@@ -85,6 +85,7 @@ func brokerRegistrationRequest(s *settings.Settings, dir *datadir.Dir, listeners
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)
 	}
+	req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureLogReports, MaxSupportedVersion: 1})
 	if s.Membership.HeartbeatInterval <= controller.ShortHeartbeatInterval {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: controller.FeatureShortSession, MaxSupportedVersion: 1})
 	}

@@ -26,6 +26,10 @@ func handleControllerMessage(p *Plane, peers peer.Options, message any) {
 			reason = "its process has ended"
 		}
 		p.log.Warn("a broker was fenced", slog.Int("broker", int(m.ID)), slog.String("reason", reason), slog.Int64("silent_ms", m.Silence.Milliseconds()))
+	case controller.RecoveryWaits:
+		p.log.Error("partitions have no leader, because a replica that is away may have records that the others lack; start all their replicas. "+
+			"To see what an election without that replica would lose, run: moldau cluster recover",
+			slog.Int("count", len(m.Partitions)), slog.Any("partitions", m.Partitions[:min(len(m.Partitions), 20)]))
 	default:
 		panic(fmt.Sprintf("BUG: the controller has sent a %T", m))
 	}

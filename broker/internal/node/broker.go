@@ -38,6 +38,7 @@ type brokerRole struct {
 	fetchers     *replication.FetcherManager
 	proposals    *replication.ISRChangeSender
 	directories  *replication.DirectorySender
+	logReports   *replication.LogReporter
 	repairs      *peer.Brokers
 	coordinators *shards.Coordinators
 	member       *control.Membership
@@ -99,6 +100,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 			}
 			return resp.(*kmsg.AlterPartitionResponse), nil
 		})
+	b.logReports = replication.NewLogReporter(s.NodeID, b.epoch, send)
 	b.repairs = b.newBrokers()
 	b.tiering = b.newTieredStorage()
 	b.replicas = replica.New(replica.Options{
@@ -108,6 +110,7 @@ func (b *brokerRole) createReplicas(context.Context) error {
 		Fetch:           b.fetchers.OnPartitionChanged,
 		Propose:         func(p *replica.Partition, change state.ISRProposal) { b.proposals.Propose(p, change) },
 		AssignDirectory: b.directories.Notify,
+		ReportLogs:      b.logReports.Notify,
 		CheckSchemaID:   n.registry.checker(),
 		SchemasTopic:    s.Values(config.RegistryTopic),
 		Leadership:      func(l replica.LeadershipChange) { b.coordinators.OnLeadershipChange(l) },
@@ -219,6 +222,7 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	n.loops.Go(b.applyImagesLoop)
 	n.loops.Go(b.proposals.Run)
 	n.loops.Go(b.directories.Run)
+	n.loops.Go(func(ctx context.Context) { b.logReports.Run(ctx, b.replicas.LogReports) })
 	if !n.Settings.IsSingleNode() || len(n.dir.Set.All) > 1 {
 		// The controller must know which replicas have lost records before it unfences this broker, or
 		// it could elect them. A single node records its start only to compare its directories later.

@@ -40,6 +40,9 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	}
 	m.apply.offset, m.start.replicas = im.Offset, nil
 	a.logLostRecords()
+	if a.hasNewReports && m.opt.ReportLogs != nil {
+		m.opt.ReportLogs()
+	}
 	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
 }
@@ -58,6 +61,8 @@ type metadataImageApplier struct {
 	unflushed []*Partition
 	errs      []error
 	losses    lossReport
+	// hasNewReports is true if a partition has lost its leader.
+	hasNewReports bool
 	// unseen is true while the applier removes topics whose deletion this broker did not see: the
 	// topics are simply missing from the metadata. Their log directories are not deleted, but renamed
 	// with the suffix "-stray".
@@ -240,6 +245,7 @@ func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	}
 	maps.DeleteFunc(next.broken, func(_ int32, off *OfflineError) bool { return off.id != id })
 	a.m.setTopicReplicas(topic, next)
+	a.m.leaderless.forgetTopic(topic)
 	a.deleteLogs(gone)
 }
 
@@ -268,6 +274,7 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 		} else if offline := next.broken[want.ID]; offline != nil {
 			a.handleUnopenedReplica(want, offline)
 		}
+		a.noteLeader(t, want)
 	}
 }
 
@@ -326,6 +333,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	p.stepStateMachine(a.now, a.m.apply.brokers)
 	found := a.found(logstore.PartitionDir{Topic: t.Name, Partition: n})
+	p.keptAtStart = log.Store().HasKeptAllWrites()
 	if found.lost {
 		p.MarkRecordsLost(a.now)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/logreport"
 )
 
 // This file places replicas in log directories, and keeps the metadata true about that (KIP-858).
@@ -149,6 +150,7 @@ type assignment struct {
 	dir, topicID [16]byte
 	topic        string
 	number       int32
+	stepsAside   bool // The directory is lost, but the replica has its newest records.
 }
 
 // assignments lists the replicas whose directory in the metadata is wrong. Unless all is true, it skips those on
@@ -160,12 +162,12 @@ func (m *Manager) assignments(all bool) (list []assignment) {
 				continue
 			}
 			if id, send := p.directoryToAssign(); send {
-				list = append(list, assignment{id, p.id, p.topic, p.number})
+				list = append(list, assignment{id, p.id, p.topic, p.number, id == controller.LostDirID() && !p.LacksRecords()})
 			}
 		}
 		for _, off := range h.(*topicReplicas).broken {
 			if off.candidate.Load() {
-				list = append(list, assignment{controller.LostDirID(), off.id, off.Topic, off.Partition})
+				list = append(list, assignment{controller.LostDirID(), off.id, off.Topic, off.Partition, false})
 			}
 		}
 		return true
@@ -199,6 +201,9 @@ func (m *Manager) DirectoryAssignments(brokerEpoch int64) *kmsg.AssignReplicasTo
 		}
 		t := &dir.Topics[len(dir.Topics)-1]
 		t.Partitions = append(t.Partitions, kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: r.number})
+		if r.stepsAside {
+			logreport.StepsAside.Put(&t.Partitions[len(t.Partitions)-1].UnknownTags, true)
+		}
 	}
 	return req
 }

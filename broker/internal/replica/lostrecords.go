@@ -53,7 +53,7 @@ func (m *Manager) wouldForgetLoss() bool {
 // lossReport lists the partitions that one metadata image makes worth a line in the broker's log.
 type lossReport struct {
 	gone    []string // The only replica has lost records.
-	offline []string // No replica can be elected without an operator.
+	offline []string // The partition has no leader.
 }
 
 // noteLostRecords adds p to the report if the operator must know that it has lost records.
@@ -75,8 +75,8 @@ func (a *metadataImageApplier) logLostRecords() {
 			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]))
 	}
 	if names := a.losses.offline; len(names) > 0 {
-		a.m.logger.Error("partitions have no leader, and this broker does not lead them because it has lost their records; start their other replicas. "+
-			"If they stay offline, run: moldau tool kafka-leader-election --bootstrap-server HOST:PORT --election-type unclean --all-topic-partitions",
+		a.m.logger.Warn("partitions have no leader, and this broker has lost their records; start their other replicas. "+
+			"If they stay offline, run: moldau cluster recover",
 			slog.Int("count", len(names)), slog.Any("partitions", names[:min(len(names), listed)]))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/logreport"
 	"github.com/moldau-broker/moldau/protocol/schema/schemaid"
 )
 
@@ -41,6 +42,8 @@ type Options struct {
 	// AssignDirectory is an optional callback. It is called when Manager.DirectoryAssignments may have a
 	// request to send. It runs under a partition's lock and must not block.
 	AssignDirectory func()
+	// ReportLogs is an optional callback. It is called when Manager.LogReports has something new, and must not block.
+	ReportLogs func()
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
@@ -109,8 +112,9 @@ type Manager struct {
 	// history holds the traffic samples that TrafficHistory returns. Only Manager.Run changes it.
 	history atomic.Pointer[[]TrafficSample]
 
-	start startState
-	moves mover
+	start      startState
+	moves      mover
+	leaderless leaderlessReplicas
 
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
 		offset  int64 // Offset of the last applied image; -1 before the first.
@@ -152,6 +156,7 @@ func New(o Options) *Manager {
 	o = o.withDefaults()
 	m := &Manager{opt: o, dirs: o.Dirs, logger: o.Logger}
 	m.apply.offset, m.apply.flushedTopics = -1, map[string]struct{}{}
+	m.leaderless.byName = map[logstore.PartitionDir]logreport.Report{}
 	m.apply.flushes = map[*logdir.Dir]chan struct{}{}
 	m.opt.caretakers = map[*logdir.Dir]*caretaker{}
 	for _, d := range o.Dirs.Dirs {

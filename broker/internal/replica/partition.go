@@ -28,10 +28,11 @@ type Partition struct {
 	logger *slog.Logger
 	opt    *Options // The Manager's options.
 
-	dir        atomic.Pointer[logdir.Dir]
-	trustedDir [16]byte    // See foundReplica.trusted; zero if there is none.
-	internal   bool        // See isInternalTopic.
-	full       atomic.Bool // The replication state knows that the disk is full.
+	dir         atomic.Pointer[logdir.Dir]
+	trustedDir  [16]byte    // See foundReplica.trusted; zero if there is none.
+	keptAtStart bool        // See logreport.Report.Kept.
+	internal    bool        // See isInternalTopic.
+	full        atomic.Bool // The replication state knows that the disk is full.
 
 	view     atomic.Pointer[state.LeaderAndISR]
 	config   atomic.Pointer[TopicConfig]

@@ -49,10 +49,10 @@ type diskCluster struct {
 	log  *logText
 }
 
-func runOnDisks(t *testing.T, nodes int, test func(diskCluster)) {
+func runOnDisks(t *testing.T, nodes int, test func(diskCluster), opts ...brokertest.Option) {
 	t.Helper()
 	root, log := t.TempDir(), new(logText)
-	runOnCluster(t, nodes, func(c cluster) { test(diskCluster{c, root, log}) }, brokertest.Dir(root), log.option())
+	runOnCluster(t, nodes, func(c cluster) { test(diskCluster{c, root, log}) }, append(opts, brokertest.Dir(root), log.option())...)
 }
 
 func (c diskCluster) dir(node int) string { return filepath.Join(c.root, "node-"+strconv.Itoa(node)) }
@@ -142,15 +142,17 @@ func TestLastLeaderWithLostRecordsDoesNotLead(t *testing.T) {
 				c.Stop(1) // It is the last member of the ISR.
 				lose(c, older)
 				c.Restart(2, 3)
-				for range 2 { // The second start finds nothing wrong on the disk.
-					c.Restart(1)
+				c.Restart(1)
+				wait(time.Minute)
+				if !strings.Contains(name, "copy") { // Only the operator knows whether a vanished log can come back.
+					c.wantLeader(-1)
+					c.Restart(1) // The second start finds nothing wrong on the disk.
 					wait(time.Minute)
 					c.wantLeader(-1)
+					c.wantLogged("moldau cluster recover")
+					c.must(c.electLeader(unclean))
 				}
-				c.wantLogged("--election-type unclean")
-				c.reassign(1, 3, 2) // The order of the replicas decides the election.
-				c.must(c.electLeader(unclean))
-				c.wantLeader(3)
+				c.wantLeader(2)
 				c.wantEveryReplicaLeads("a", "b")
 			})
 		})

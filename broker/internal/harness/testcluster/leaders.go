@@ -122,8 +122,26 @@ func (c *Cluster) WaitUntilStable(ctx context.Context, timeout time.Duration) er
 	if len(c.nodes) == 1 && len(c.availableNodeIDs()) == 1 {
 		return nil
 	}
-	return retryUntilSuccess(ctx, timeout, c.checkLeadersAndISRsStable)
+	var since time.Time
+	return retryUntilSuccess(ctx, timeout, func(ctx context.Context) error {
+		err := c.checkLeadersAndISRsStable(ctx)
+		if !errors.Is(err, errNoLeaderYet) {
+			return err
+		}
+		if since.IsZero() {
+			since = time.Now()
+		}
+		if time.Since(since) > electionTime {
+			return nil // The partition waits for an operator.
+		}
+		return err
+	})
 }
+
+// electionTime is more than the controller needs to compare the logs of replicas that run.
+const electionTime = 5 * time.Second
+
+var errNoLeaderYet = errors.New("a partition has no leader although all its replicas run")
 
 // checkLeadersAndISRsStable checks the metadata of each node that can reach a majority of the
 // cluster. It returns an error if these nodes disagree about a partition leader, or if one of them
@@ -139,6 +157,7 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 		return errors.New("no node reaches a majority of the nodes: call Restart or Heal first")
 	}
 	var previous map[string]int32
+	var offline error
 	for _, id := range alive {
 		resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, int(id), kmsg.NewPtrMetadataRequest())
 		if err != nil {
@@ -152,8 +171,15 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 			return fmt.Errorf("nodes %d and %d name different leaders", alive[0], id)
 		}
 		previous = leaders
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if p.Leader < 0 && !slices.ContainsFunc(p.Replicas, func(id int32) bool { return !slices.Contains(alive, id) }) {
+					offline = errNoLeaderYet
+				}
+			}
+		}
 	}
-	return nil
+	return offline
 }
 
 // leadersIfClusterStable returns the leader of each partition. It returns an error if the broker

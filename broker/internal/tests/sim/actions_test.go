@@ -43,6 +43,11 @@ var actions = map[coveragePoint]func(action){
 	"rot":            action.rot,
 	"scrub":          func(a action) { a.scrub(a.Part) },
 
+	// The following actions are in loss_test.go.
+	"black out":        action.blackOut,
+	"rot at power cut": action.rotAtPowerCut,
+	"unclean election": action.electImpatiently,
+
 	// The following actions are in voters_test.go.
 	"raise kraft.version": func(a action) { a.w.changeVoters(nil) },
 	"add voters":          action.addVoters,
@@ -103,13 +108,8 @@ func (a action) kill() {
 func (a action) cutPower() { a.cutPowerIn(pick(a.dice, vfs.CrashModes()...)) }
 
 func (a action) cutPowerIn(mode vfs.CrashMode) {
-	// If several replicas lose records at once, the run often ends early with allowedLoss. To make
-	// that rarer, sync the logs in half of the cases in which the ISR is too small.
-	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
-		a.syncLogs()
-	}
 	// The process keeps the old file system. Set the new one first, because the operator may replace it at the kill.
-	a.disk, a.hadPowerCut = a.disk.SimulateCrash(a.dice, mode), true
+	a.disk = a.disk.SimulateCrash(a.dice, mode)
 	a.powerless, a.diesAtStart = true, a.dice.IntN(4) == 0
 	a.kill()
 	a.boots++

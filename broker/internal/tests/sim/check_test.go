@@ -25,16 +25,12 @@ type commitHistory struct {
 	parts     [partCount]committedLog
 	sequences map[sequenceKey]int32 // The next sequence of each producer.
 
-	images   *controller.ImageBuilder
-	assigned [partCount]*controller.Partition // The last committed state; nil before the topic exists.
-	topicIDs [partCount][16]byte              // Zero while the topic is deleted.
-	image    *controller.Image                // The last committed metadata.
-	// forced is true for a partition for which the operator has asked for an unclean election.
-	forced [partCount]bool
-	// claimant is the leader if it was elected by claiming its directory again, or 0. durable has, by node, the end of
-	// the committed records that it has ever had on its disk. No power cut excuses a claimant that lacks those.
-	claimant   [partCount]int32
-	durable    [partCount][nodeCount]int64
+	images    *controller.ImageBuilder
+	assigned  [partCount]*controller.Partition // The last committed state; nil before the topic exists.
+	topicIDs  [partCount][16]byte              // Zero while the topic is deleted.
+	image     *controller.Image                // The last committed metadata.
+	elections [partCount]uncleanElections
+
 	controller int32           // The leader of the quorum that was elected last.
 	leaders    map[int32]int32 // The leaders of the quorum, by epoch.
 
@@ -53,6 +49,7 @@ type sequenceKey struct {
 type committedLog struct {
 	batches map[int64]batch.Batch // By base offset.
 	end     int64
+	losses  []loss
 }
 
 // verifyCursor remembers up to which offset a node's log has been verified against the committed batches.
@@ -176,7 +173,6 @@ func (w *simulation) onMetadataCommitted(b batch.Batch) {
 		}
 		if t.ID != h.topicIDs[k] {
 			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{}, nil
-			h.claimant[k], h.durable[k] = 0, [nodeCount]int64{}
 		}
 		now := t.Partitions[0]
 		if now == was {
@@ -206,8 +202,8 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 			failInvariant("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
 		}
 	}
-	if now.Leader != was.Leader && now.Leader >= 0 {
-		w.history.claimant[k] = 0
+	if !now.Recovering {
+		w.history.elections[k].excused = nil
 	}
 	switch {
 	case now.Leader == was.Leader || now.Leader < 0:
@@ -217,18 +213,9 @@ func (w *simulation) checkPartitionChange(k partitionIndex, was, now *controller
 		w.countCoverage(leaderFromISR)
 	case slices.Contains(was.ELR, now.Leader):
 		w.countCoverage(leaderFromELR)
-	case slices.Contains(was.LastKnownELR, now.Leader) && w.hasDirectory(was, now.Leader):
-		w.countCoverage(lastLeaderElected)
-	// A replica that had only stepped aside claims its directory again, and the same record elects it.
-	case slices.Contains(was.LastKnownELR, now.Leader) && !w.history.forced[k] && w.hasDirectory(now, now.Leader):
-		w.history.claimant[k] = now.Leader
-	case now.Recovering && w.history.forced[k]:
-		w.countCoverage(operatorElected)
-		if !w.hasDirectory(was, now.Leader) && slices.ContainsFunc(was.Replicas, func(id int32) bool { return w.hasDirectory(was, id) }) {
-			failInvariant("complete leaders", "node %d leads %s without its records, although another replica has kept them", now.Leader, parts[k])
-		}
-	case now.Recovering:
-		failInvariant("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
+	case was.Leader >= 0 && !now.Recovering && slices.Contains(now.ISR, now.Leader): // It has joined the ISR, and so ended a reassignment.
+	default:
+		w.onUncleanElection(k, was, now)
 	}
 }
 
@@ -245,12 +232,6 @@ func (w *simulation) checkISRProposal(k partitionIndex, change state.ISRProposal
 		}
 	}
 }
-
-// allowedLoss is the panic value that ends a run early without a failure, because Kafka's design
-// allows the data loss. If all replicas that could lead have crashed, the controller elects the last
-// known leader (KIP-966). After a power cut, that replica may lack committed records. So may the replica
-// that the operator elects if the last known leader has lost its disk.
-var allowedLoss = &violation{}
 
 func (w *simulation) checkReplica(p *process, k partitionIndex) {
 	if p == nil || p.replicas == nil {
@@ -269,22 +250,27 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		failInvariant("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
 	}
 	p.skipFlippedBatch(k, log)
-	if !l.verifyAndExtend(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
+	if r := p.replica(k); a.Recovering && r != nil && r.LeaderAndISR().Role == state.Leader && r.LeaderAndISR().LeaderEpoch == a.LeaderEpoch {
+		l.reviveLostBatches(log)
+		if log.HighWatermark().Offset > 0 && !l.verifyAndExtend(c, log, l.end, nil) { // Its high watermark may be from before a loss.
+			w.onLeaderLacks(p, k, log)
+		}
+	}
+	if !l.verifyAndExtend(c, log, min(log.HighWatermark().Offset, l.validEnd(log)), func(b batch.Batch) { w.onBatchCommitted(k, b) }) {
 		failInvariant("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
 	}
-	durable := &w.history.durable[k][p.id-1]
-	*durable = max(*durable, min(c.end, log.FlushedOffset()))
 	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.verifyAndExtend(c, log, l.end, nil) {
 		return
 	}
 	if r := p.replica(k); r != nil && r.LacksRecords() && !p.confirmed && a.Leader != p.id {
 		return // It stays fenced until it has reported the loss, so it cannot be elected.
 	}
-	if w.history.claimant[k] == p.id && log.EndPosition().Offset < *durable {
-		failInvariant("complete leaders", "node %d has claimed its directory for %s, but has lost the synced records below offset %d", p.id, parts[k], *durable)
+	if r := p.replica(k); r != nil && r.LacksRecords() && !w.hasDirectory(a, p.id) && a.Leader != p.id {
+		return // It had stepped aside before it lost them. It cannot lead until it claims its directory.
 	}
-	if a.Recovering && (p.hadPowerCut || w.history.forced[k]) {
-		panic(allowedLoss)
+	if a.Recovering {
+		w.onLeaderLacks(p, k, log)
+		return
 	}
 	failInvariant("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
 }
@@ -298,10 +284,10 @@ func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 		return
 	}
 	key := sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}
-	if want := w.history.sequences[key]; b.BaseSequence() != want {
+	if want := w.history.sequences[key]; b.BaseSequence() != want && want != anySequence {
 		failInvariant("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
 	}
-	w.history.sequences[key] += b.RecordCount()
+	w.history.sequences[key] = b.BaseSequence() + b.RecordCount()
 }
 
 // checkAcknowledged checks that a batch is committed at the offset base. It is called when the leader
@@ -327,7 +313,7 @@ func (w *simulation) runUntilHealthy() {
 		if w.now() > limit {
 			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
 		}
-		w.electWhereLastLeaderIsLost()
+		w.electWhereLogsHaveVanished()
 		w.replaceLostVoters()
 		w.raiseLowThrottle()
 	}

@@ -136,6 +136,10 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 	}
 	p.after(behind, func() {
 		p.runBlocking(func() { err = r.WaitUntilCommitted(p.ctx, a) }, func() {
+			if k := partitionIndexOf(r); err == nil && p.w.history.parts[k].isBeforeLoss(epoch) {
+				reply(retry) // The batch may be among the lost ones.
+				return
+			}
 			if err == nil {
 				p.w.checkAcknowledged(partitionIndexOf(r), a.Base, b, epoch)
 			}
@@ -156,7 +160,7 @@ type appendedBatch struct {
 func (p *process) checkLateWaits() {
 	p.appended = slices.DeleteFunc(p.appended, func(a appendedBatch) bool {
 		k := partitionIndexOf(a.replica)
-		if a.replica.TopicID() != p.w.history.topicIDs[k] || a.replica.LeaderAndISR().Leader != p.id || a.replica.HighWatermark() <= a.result.Last {
+		if a.replica.TopicID() != p.w.history.topicIDs[k] || a.replica.LeaderAndISR().Leader != p.id || a.replica.HighWatermark() <= a.result.Last || p.livesInThePast(k) {
 			return false
 		}
 		ended, cancel := context.WithCancel(p.ctx)
@@ -187,21 +191,28 @@ type idempotentProducer struct {
 	part     partitionIndex
 	id       int64
 	sequence int32
+	epoch    int16
+	losses   int // Of the partition, when the epoch began.
 }
 
 func (c *idempotentProducer) send(done func()) {
-	b := newBatch(batch.HeaderFields{ProducerID: c.id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
+	b := newBatch(batch.HeaderFields{ProducerID: c.id, ProducerEpoch: c.epoch, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
 	c.sequence += b.RecordCount()
 	c.w.sendToLeader(c.part, func(at *process, reply func(requestOutcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o requestOutcome) {
-			if o == outOfOrder {
+			if o == outOfOrder && c.losses == len(c.w.history.parts[c.part].losses) {
 				// A former leader may return this error, because it lacks the newest batches. If the
 				// current leader returns it, the producer retries forever, and the run fails.
 				o = retry
 			}
 			reply(o)
 		})
-	}, func(requestOutcome) { done() })
+	}, func(o requestOutcome) {
+		if o == outOfOrder { // After a loss, a client begins a new epoch (KIP-360).
+			c.epoch, c.sequence, c.losses = c.epoch+1, 0, len(c.w.history.parts[c.part].losses)
+		}
+		done()
+	})
 }
 
 // produceWithAcksOne sends a batch with acks=1 and does not retry. Such batches make the logs of replicas
@@ -232,7 +243,12 @@ func (c *consumer) poll() {
 	if node == 0 {
 		node = c.w.findLeader(c.part)
 	}
+	losses := len(c.w.history.parts[c.part].losses)
 	callNode(c.w.clients, node, requestTraffic, func(at *process, reply func(*readResult)) {
+		if at.livesInThePast(c.part) {
+			reply(nil)
+			return
+		}
 		if r := at.replica(c.part); r != nil {
 			if id, ok := r.PreferredReadReplica(req.Offset, func(id int32) bool { return id == rack }); ok {
 				reply(&readResult{preferred: id})
@@ -242,7 +258,7 @@ func (c *consumer) poll() {
 		at.serveFetch(c.part, req, reply)
 	}, func(res *readResult) {
 		pause := c.w.randomDuration(time.Second)
-		if res != nil {
+		if res != nil && losses == len(c.w.history.parts[c.part].losses) {
 			c.processFetchResult(res)
 		}
 		switch {
@@ -293,7 +309,7 @@ func (c *offsetCommitter) commit(done func()) {
 			Topic: parts[0], Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &label}},
 		}}}
 		submitToShard(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
-			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 || c.w.history.parts[offsetsPart].isBeforeLoss(epoch) {
 				reply(retry)
 				return
 			}
@@ -327,7 +343,7 @@ func (w *simulation) expectOffset(id string, want int64, epoch int32, done func(
 				reply(retry)
 				return
 			}
-			if got := resp.Topics[0].Partitions[0].Offset; got != want {
+			if got := resp.Topics[0].Partitions[0].Offset; got != want && !w.history.parts[offsetsPart].isBeforeLoss(epoch) {
 				failInvariant("group offsets", "group %s has offset %d at node %d, want %d", id, got, at.id, want)
 			}
 			reply(success)

@@ -26,6 +26,7 @@ type flippedBatch struct {
 	topicID  [16]byte
 	from, to int64
 	inOffset bool
+	isLost   bool // The history has lost the batches since.
 }
 
 // flipBit flips a bit of a committed batch while the node is down. Other replicas may be damaged at the same
@@ -47,7 +48,7 @@ func (a action) flipBit() {
 			return
 		}
 		b := pick(a.dice, batches...)
-		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false}
+		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false, false}
 		if !slices.Equal(b, w.history.parts[k].batches[hit.from]) || w.isDamagedAnywhere(k, hit) {
 			return
 		}

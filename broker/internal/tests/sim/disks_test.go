@@ -127,7 +127,7 @@ const reportTime = 4 * time.Second
 // mendDiskLater restarts the node after a while, with its second disk or with a new one.
 func (a action) mendDiskLater() {
 	w, n := a.w, a.node
-	n.second.broken, n.hadPowerCut = true, true // The disk loses what is not synced.
+	n.second.broken = true
 	w.load.busy++
 	w.schedule(nil, reportTime+millis(a.ForMs), func() {
 		w.load.busy--

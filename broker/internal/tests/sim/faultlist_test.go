@@ -83,7 +83,20 @@ var faults = []injectedBug{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
 	}},
 	{"an unclean stop counts as clean", []sourceEdit{
-		{controllerDir + "leaders.go", "s.isELREnabled() && !clean", "!FAULT && CODE"},
+		{controllerDir + "leaders.go", "if !clean {", "if !FAULT && !clean {"},
+	}},
+	{"a damaged replica counts as one that has lost its end, and may not be elected", []sourceEdit{
+		{controllerDir + "isr.go", "if !stepsAside {", "if FAULT || !stepsAside {"},
+		{controllerDir + "logorder.go", "logs = slices.Clone(logs)", "CODE; if rest := slices.DeleteFunc(slices.Clone(logs), func(l reportedLog) bool { return l.Damaged }); FAULT && len(rest) > 0 { logs = rest }"},
+	}},
+	{"the last leader leads again without a look at the logs", []sourceEdit{
+		{controllerDir + "recovery.go", "if len(c.replicas) == 1 {", "if FAULT || len(c.replicas) == 1 {"},
+	}},
+	{"a recovery does not wait for a replica that is away", []sourceEdit{
+		{controllerDir + "recovery.go", "!slices.ContainsFunc(logs, c.hasKeptAllRecords)", "!FAULT && CODE"},
+	}},
+	{"an unclean election takes the first replica that runs", []sourceEdit{
+		{controllerDir + "recovery.go", "case count[logreport.Silent] > 0,", "case FAULT, count[logreport.Silent] > 0,"},
 	}},
 	{"a reassignment completes before the new replicas are in sync", []sourceEdit{
 		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
@@ -154,7 +167,7 @@ var faults = []injectedBug{
 		{controllerDir + "change.go", "len(c.isr) >= c.minISR", "!FAULT && CODE"},
 	}},
 	{"the controller elects a replica that is out of sync", []sourceEdit{
-		{controllerDir + "change.go", "if c.election == electUnclean {", "if FAULT || c.election == electUnclean {"},
+		{controllerDir + "change.go", "&& c.election == electUnclean {", "&& (FAULT || c.election == electUnclean) {"},
 	}},
 	{"a produce is acknowledged after its leader lost and regained the partition", []sourceEdit{
 		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},

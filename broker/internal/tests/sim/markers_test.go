@@ -16,7 +16,7 @@ import (
 // deliverTxnMessage handles an outgoing message of the transaction coordinator: a request to write markers, or
 // a request for a block of producer IDs.
 func (p *process) deliverTxnMessage(epoch int32, m shardMessage) {
-	if end := p.w.history.parts[txnPart].end; m.end > end {
+	if end := p.w.history.parts[txnPart].end; m.end > end && !p.w.history.parts[txnPart].isBeforeLoss(epoch) {
 		failInvariant("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
 	}
 	switch body := m.body.(type) {

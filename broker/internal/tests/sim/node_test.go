@@ -112,7 +112,6 @@ type node struct {
 	syncedMetadata int64
 	metadataEpoch  int32 // The last epoch of the metadata log.
 	lostMetadata   int64 // How much metadata the node had synced when it lost its disk.
-	hadPowerCut    bool
 	flipped        [partCount]flippedBatch
 }
 
@@ -148,13 +147,14 @@ type process struct {
 	unapplied     []*controller.Image  // Images that the replicas have not seen yet.
 	noImagesUntil time.Duration        // The next image has all changes up to this time.
 
-	replicas  *replica.Manager // Nil until the logs are loaded.
-	fetching  [partCount]*state.FetchRequest
-	repairing [partCount]bool
-	parked    []*waitingFetch
-	confirmed bool // The broker has asked to be unfenced.
-	appended  []appendedBatch
-	assigning bool // The broker is sending AssignReplicasToDirs requests.
+	replicas    *replica.Manager // Nil until the logs are loaded.
+	fetching    [partCount]*state.FetchRequest
+	repairing   [partCount]bool
+	parked      []*waitingFetch
+	confirmed   bool // The broker has asked to be unfenced.
+	appended    []appendedBatch
+	reportAlarm *event // The next report of logs.
+	assigning   bool   // The broker is sending AssignReplicasToDirs requests.
 
 	throttleAlarms [partCount]*event // The next fetches of slowed followers.
 
@@ -204,6 +204,7 @@ func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
 	req.IncarnationID = p.dirs.MarkIncarnation(req.IncarnationID)
 	features := maps.Clone(controller.SupportedFeatures())
+	features[controller.FeatureLogReports] = controller.FeatureLevelRange{Max: 1}
 	if !p.w.isLikeKafka(p.node) {
 		features[controller.FeatureShortSession] = controller.FeatureLevelRange{Max: 1}
 	}
@@ -263,6 +264,7 @@ func (p *process) loadReplicas() {
 			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.proposeISR(r, change) })
 		},
 		AssignDirectory: func() { p.postToEventLoop(int(partCount), p.assignDirectories) },
+		ReportLogs:      func() { p.postToEventLoop(int(partCount), p.reportLogs) },
 		Leadership:      p.onLeadershipChange,
 		Throttles:       replica.NewThrottles(time.Second),
 		Tiering:         p.newTiering(),

@@ -72,7 +72,7 @@ func (a action) replaceDisk() {
 func (w *simulation) giveNewDisk(n *node) {
 	w.tracef("node %d gets a new disk", n.id)
 	n.disks++
-	n.backup, n.hadPowerCut = nil, false
+	n.backup = nil
 	n.restore(backup{disk: vfs.NewMemFS(), election: kraft.NoElection})
 	n.election.CatchingUp = w.isController(n.id)
 }
@@ -203,18 +203,22 @@ func (w *simulation) hasDirectory(p *controller.Partition, id int32) bool {
 	return ok && i >= 0 && (slices.Contains(b.Dirs, p.Directories[i]) || controller.IsUnassignedDirID(p.Directories[i]))
 }
 
-// electWhereLastLeaderIsLost runs an unclean election in the one case in which docs/guide/cluster.md asks for
-// it: all replicas run, none is eligible, and the last leader has lost records.
-func (w *simulation) electWhereLastLeaderIsLost() {
+// electWhereLogsHaveVanished runs an unclean election in the one case in which docs/guide/cluster.md asks for it although
+// all replicas run: as many of them as min.insync.replicas says have come back without a log.
+func (w *simulation) electWhereLogsHaveVanished() {
 	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.second.broken || n.running == nil }) {
 		return // The records may come back.
 	}
 	for k, at := range w.history.assigned {
-		if at == nil || at.Leader >= 0 || len(at.ELR) > 0 || len(at.LastKnownELR) == 0 || w.hasDirectory(at, at.LastKnownELR[0]) ||
-			slices.ContainsFunc(at.Replicas, func(id int32) bool { b, ok := w.history.image.Broker(id); return !ok || !b.IsActive() }) {
+		if at == nil || at.Leader >= 0 || slices.ContainsFunc(at.Replicas, func(id int32) bool { b, ok := w.history.image.Broker(id); return !ok || !b.IsActive() }) {
 			continue
 		}
-		w.history.forced[k] = true
-		w.tellController(&kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: parts[k], Partitions: []int32{0}}}})
+		vanished := slices.DeleteFunc(slices.Clone(at.Replicas), func(id int32) bool {
+			r := w.nodes[id-1].running.replica(partitionIndex(k))
+			return r == nil || !r.LacksRecords() || r.LogEndOffset() > r.LocalStartOffset()
+		})
+		if len(vanished) >= minISR {
+			w.askForUncleanElection(partitionIndex(k))
+		}
 	}
 }

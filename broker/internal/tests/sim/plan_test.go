@@ -91,7 +91,7 @@ func randomPlan(seed uint64) faultPlan {
 // runResult is the outcome of one run of the simulation.
 type runResult struct {
 	failure     *violation
-	lostRecords bool // The run ended early with allowedLoss.
+	lostRecords bool // The run ended early with lossBesideStore.
 	digest      uint64
 	counts      map[coveragePoint]int
 }
@@ -111,7 +111,7 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 		}
 		defer func() {
 			r := recover()
-			res = runResult{lostRecords: r == allowedLoss, digest: w.digest.Sum64(), counts: w.counts}
+			res = runResult{lostRecords: r == lossBesideStore, digest: w.digest.Sum64(), counts: w.counts}
 			if r != nil && !res.lostRecords {
 				res.failure = asViolation(r)
 			}

@@ -19,7 +19,11 @@ import (
 // rot harms committed batches in running replicas of a partition, other ones in each, and scrubs them.
 func (a action) rot() {
 	replicas := a.w.history.assigned[a.Part].Replicas
-	for _, id := range pick(a.dice, []int32{a.id}, replicas) {
+	a.rotReplicas(pick(a.dice, []int32{a.id}, replicas))
+}
+
+func (a action) rotReplicas(ids []int32) {
+	for _, id := range ids {
 		if p := a.w.nodes[id-1].running; p.replica(a.Part) != nil && !p.hasOfflineDisk() && len(p.replicas.Moves()) == 0 {
 			action{a.operation, p, a.dice}.rotReplica()
 		}
@@ -208,5 +212,5 @@ func (w *simulation) endRunIfNoCopyIsLeft(damaged *process, k partitionIndex) {
 			return
 		}
 	}
-	panic(allowedLoss)
+	panic(lossBesideStore)
 }

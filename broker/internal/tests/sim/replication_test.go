@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/logreport"
 )
 
 // This file is a simplified replacement for package replication and for the Fetch handler. Each
@@ -231,6 +232,19 @@ func (p *process) assignDirectories() {
 			p.assignDirectories()
 		})
 	})
+}
+
+// reportLogs does what a replication.LogReporter does.
+func (p *process) reportLogs() {
+	reports, isNeeded := p.replicas.LogReports()
+	if !isNeeded {
+		return
+	}
+	p.w.tracef("node %d reports %+v", p.id, reports)
+	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: p.id, BrokerEpoch: p.life.BrokerEpoch()}
+	logreport.Reports.Put(&req.UnknownTags, reports)
+	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(kmsg.Response) {})
+	p.setAlarm(&p.reportAlarm, time.Now().Add(heartbeatInterval), p.reportLogs)
 }
 
 func parseAlterPartitionResponse(resp kmsg.Response) state.AlterPartitionResponseReceived {

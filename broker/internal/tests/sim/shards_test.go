@@ -33,7 +33,7 @@ func (p *process) startCoordinators() {
 			NodeID: p.id, ClusterID: clusterID, MinInsyncReplicas: minISR,
 			Schema:         controller.KafkaConfigSchema{Static: map[string]string{"moldau.remote.url": storeURL}},
 			SessionTimeout: kafkaSessionTimeout, ShortSessionTimeout: sessionTimeout, EarlyFencing: true,
-			BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
+			BalanceInterval: 7 * time.Second, RecoveryWait: time.Second, KRaftVersion: func() int16 { return p.quorum.state.Voters().KRaftVersion },
 			Predecessor: func() controller.Predecessor { return controller.Predecessor(p.quorum.state.LastLeader()) },
 		}, p.quorum.leads.seed)
 	})

@@ -62,7 +62,7 @@ var (
 	fencedEarly          = newCoveragePoint("a broker is fenced before its session ends")
 	fencedByMistake      = newCoveragePoint("false evidence fences a broker")
 	quickFailover        = newCoveragePoint("a failover is held to one second")
-	operatorElected      = newCoveragePoint("the operator replaces a last leader that has lost records")
+	operatorElected      = newCoveragePoint("the operator runs an unclean election")
 )
 
 func (w *simulation) countCoverage(s coveragePoint) { w.counts[s]++ }

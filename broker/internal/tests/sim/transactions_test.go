@@ -25,7 +25,10 @@ type transaction struct {
 	epoch      int16
 
 	commitSent, committed bool
-	seen                  int // How many of its batches read_committed consumers have received.
+	seen                  int   // How many of its batches read_committed consumers have received.
+	wroteAt               int64 // When its first batch was acknowledged, in milliseconds; 0 before.
+	// isExposed is true if committed records were lost before the transaction had ended. Parts of it may then be missing.
+	isExposed bool
 }
 
 func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.number) }
@@ -65,6 +68,9 @@ func (c *txnProducer) writePartitions(t *transaction, k partitionIndex, done fun
 			at.produce(r, b, guard, reply)
 		})
 	}, func(o requestOutcome) {
+		if o == success && k == 0 {
+			t.wroteAt = time.Now().UnixMilli()
+		}
 		switch {
 		case o != success:
 			c.w.countCoverage(producerFenced)
@@ -184,8 +190,10 @@ func (w *simulation) checkConsumedTxnBatch(b batch.Batch) {
 // starts requests that check the groups' offsets, so the simulation must keep running afterwards.
 func (w *simulation) checkTransactions() {
 	offsets := map[string]int64{}
-	for _, name := range slices.Sorted(maps.Keys(w.load.transactions)) {
-		switch t := w.load.transactions[name]; {
+	for _, t := range slices.SortedFunc(maps.Values(w.load.transactions), func(a, b *transaction) int { return int(a.number - b.number) }) {
+		switch {
+		case t.isExposed:
+			delete(offsets, t.id) // Its offset may or may not count.
 		case t.seen == dataParts:
 			offsets[t.id] = max(offsets[t.id], t.number)
 		case t.seen > 0 || t.committed:
@@ -194,6 +202,6 @@ func (w *simulation) checkTransactions() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(offsets)) {
 		w.load.busy++
-		w.expectOffset(id, offsets[id], 0, func() { w.load.busy-- })
+		w.expectOffset(id, offsets[id], w.history.assigned[offsetsPart].LeaderEpoch, func() { w.load.busy-- })
 	}
 }

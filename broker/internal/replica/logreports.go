@@ -1,0 +1,86 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/logreport"
+)
+
+// This file describes the logs of partitions without a leader, so that the controller can elect the best one.
+
+// leaderlessReplicas lists this broker's replicas of the partitions that have other replicas and no leader.
+type leaderlessReplicas struct {
+	sync.Mutex
+
+	// byName has reports that name only the partition and its leader epoch.
+	byName map[logstore.PartitionDir]logreport.Report
+}
+
+// noteLeader keeps Manager.leaderless up to date. Call it after the replica has adopted the metadata of p.
+func (a *metadataImageApplier) noteLeader(t *controller.Topic, p *controller.Partition) {
+	l, key := &a.m.leaderless, logstore.PartitionDir{Topic: t.Name, Partition: p.ID}
+	l.Lock()
+	defer l.Unlock()
+	if p.Leader >= 0 || len(p.Replicas) == 1 || !slices.Contains(p.Replicas, a.m.opt.NodeID) {
+		delete(l.byName, key)
+		return
+	}
+	if was, ok := l.byName[key]; !ok || was.TopicID != t.ID || was.LeaderEpoch != p.LeaderEpoch {
+		l.byName[key], a.hasNewReports = logreport.Report{TopicID: t.ID, Partition: p.ID, LeaderEpoch: p.LeaderEpoch}, true
+	}
+}
+
+// forgetTopic is for a deleted topic.
+func (l *leaderlessReplicas) forgetTopic(topic string) {
+	l.Lock()
+	defer l.Unlock()
+	maps.DeleteFunc(l.byName, func(key logstore.PartitionDir, _ logreport.Report) bool { return key.Topic == topic })
+}
+
+// LogReports describes this broker's logs of the partitions that have no leader. The caller repeats them to the
+// controller while isNeeded is true.
+func (m *Manager) LogReports() (reports []logreport.Report, isNeeded bool) {
+	m.leaderless.Lock()
+	all := maps.Clone(m.leaderless.byName)
+	m.leaderless.Unlock()
+	for key, r := range all {
+		p, err := m.Partition(key.Topic, key.Partition)
+		if r.Unreadable = err != nil || p.Err() != nil; r.Unreadable || p.describeLog(&r) {
+			reports = append(reports, r)
+		}
+	}
+	slices.SortFunc(reports, func(a, b logreport.Report) int {
+		return cmp.Or(bytes.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Partition, b.Partition))
+	})
+	return reports, len(all) > 0
+}
+
+// describeLog completes r. It returns false if the replica is no longer the one that r names, or if its disk does not answer.
+func (p *Partition) describeLog(r *logreport.Report) bool {
+	if !p.lockOwnerOrGiveUp() {
+		return false
+	}
+	defer p.owner.Unlock()
+	if p.owner.closed || p.id != r.TopicID || p.view.Load().LeaderEpoch != r.LeaderEpoch {
+		return false
+	}
+	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
+	r.Log = logreport.Log{End: p.LogEndOffset(), Damaged: p.owner.state.Damaged(), Lacking: p.owner.state.LacksRecords()}
+	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
+	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
+		epoch := p.log.EpochForOffset(end - 1)
+		if epoch < 0 {
+			break
+		}
+		_, start := p.log.EndOffsetForEpoch(epoch - 1)
+		end = max(min(start, end-1), 0)
+		r.Epochs = append(r.Epochs, logreport.Epoch{Epoch: epoch, Start: end})
+	}
+	return true
+}

@@ -1,0 +1,58 @@
+package replication
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/logreport"
+)
+
+// reportsPerRequest keeps a request below 2 MiB.
+const reportsPerRequest = 2000
+
+// LogReporter tells the controller about this broker's logs of partitions that have no leader. It is safe for concurrent use.
+type LogReporter struct {
+	node        int32
+	brokerEpoch func() int64
+	ask         func(context.Context, kmsg.Request) (kmsg.Response, error)
+	news        chan struct{}
+}
+
+// NewLogReporter returns the LogReporter of a broker. ask sends a request to the active controller.
+func NewLogReporter(node int32, brokerEpoch func() int64, ask func(context.Context, kmsg.Request) (kmsg.Response, error)) *LogReporter {
+	return &LogReporter{node: node, brokerEpoch: brokerEpoch, ask: ask, news: make(chan struct{}, 1)}
+}
+
+// Notify says that there is something new to report. It does not block.
+func (r *LogReporter) Notify() {
+	select {
+	case r.news <- struct{}{}:
+	default:
+	}
+}
+
+// Run sends the reports of next until ctx ends. It repeats them while they are needed, because the controller keeps them
+// only in memory.
+func (r *LogReporter) Run(ctx context.Context, next func() (reports []logreport.Report, isNeeded bool)) {
+	var again <-chan time.Time
+	for {
+		select {
+		case <-r.news:
+		case <-again:
+		case <-ctx.Done():
+			return
+		}
+		reports, isNeeded := next()
+		for some := range slices.Chunk(reports, reportsPerRequest) {
+			req := &kmsg.AssignReplicasToDirsRequest{BrokerID: r.node, BrokerEpoch: r.brokerEpoch()}
+			logreport.Reports.Put(&req.UnknownTags, some)
+			_, _ = r.ask(ctx, req) // The next round repeats it in any case. Apache Kafka ignores the reports.
+		}
+		if again = nil; isNeeded {
+			again = time.After(max(500*time.Millisecond, time.Duration(len(reports))*100*time.Microsecond))
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package sim
+
+import (
+	"bytes"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file has the rule for losses: a committed batch may be lost only if no disk holds it whole, or if the operator has
+// asked for an unclean election and only a replica that is away holds it. The history then forgets the batch, and the
+// run goes on.
+
+var (
+	recordsLost      = newCoveragePoint("committed records are lost that no disk has")
+	lossAccepted     = newCoveragePoint("the operator accepts a loss")
+	otherLogElected  = newCoveragePoint("a recovery elects another replica than the last leader")
+	electedWithoutIt = newCoveragePoint("a recovery does not wait for a replica that is away")
+)
+
+// loss is the end of a partition's history that a new leader has lacked.
+type loss struct {
+	from       int64
+	firstEpoch int32 // Of the batch at from. With the offset, it identifies that batch.
+	epoch      int32 // In which the new leader has taken over.
+}
+
+// uncleanElections is what the rule needs to know about the elections of one partition.
+type uncleanElections struct {
+	asked int // The operator's requests that a controller has got and not answered.
+	// excused lists the replicas that were away at the operator's elections since the partition has last recovered.
+	excused []int32
+}
+
+// onUncleanElection is called when the metadata has a leader that is not known to be complete.
+func (w *simulation) onUncleanElection(k partitionIndex, was, now *controller.Partition) {
+	e := &w.history.elections[k]
+	away := slices.DeleteFunc(slices.Clone(was.Replicas), func(id int32) bool {
+		b, ok := w.history.image.Broker(id)
+		return ok && b.IsActive() && !w.nodes[id-1].second.broken
+	})
+	switch {
+	case !now.Recovering:
+		failInvariant("complete leaders", "node %d leads %s although it is not known to be complete, and the metadata does not say so", now.Leader, parts[k])
+	case e.asked > 0:
+		w.countCoverage(operatorElected)
+		e.excused = append(e.excused, away...)
+	case len(away) > 0:
+		w.countCoverage(electedWithoutIt)
+	case slices.Contains(was.LastKnownELR, now.Leader):
+		w.countCoverage(lastLeaderElected)
+	default:
+		w.countCoverage(otherLogElected)
+	}
+}
+
+// askForUncleanElection is the operator's request.
+func (w *simulation) askForUncleanElection(k partitionIndex) {
+	req := &kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: parts[k], Partitions: []int32{0}}}}
+	callNode(w.clients, w.history.controller, requestTraffic, func(at *process, _ func(any)) {
+		if at.quorum.leads == nil {
+			return
+		}
+		e := &w.history.elections[k]
+		e.asked++
+		submitToShard(at, at.shards.controller, controller.ClientRequest{Body: req}, func(resp kmsg.Response) {
+			if resp != nil { // Otherwise the next controller may still commit the election.
+				e.asked--
+			}
+		})
+	}, func(any) {})
+}
+
+// onLeaderLacks is called if a replica that may lead after an unclean election lacks committed records.
+func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.Log) {
+	r, l, c := p.replica(k), &w.history.parts[k], &p.checked[k]
+	if r == nil || r.LeaderAndISR().Role != state.Leader {
+		return // No follower cuts anything off yet, and a crash may still lead to another election.
+	}
+	l.verifyAndExtend(c, log, min(log.EndPosition().Offset, l.end), nil)
+	from, oldest, point := c.end, time.Now().UnixMilli(), recordsLost
+	for offset := from; offset < l.end; offset = l.batches[offset].NextOffset() {
+		oldest = min(oldest, l.batches[offset].MaxTimestamp())
+	}
+	for _, id := range w.history.assigned[k].Replicas {
+		switch b := w.nodes[id-1].firstStoredBatch(k, l, from, l.end); {
+		case b == nil:
+		case slices.Contains(w.history.elections[k].excused, id):
+			point = lossAccepted
+		default:
+			failInvariant("no needless loss", "node %d leads %s without the committed offset %d, which the disk of node %d has", p.id, parts[k], b.BaseOffset(), id)
+		}
+	}
+	w.tracef("%s loses the offsets from %d to %d", parts[k], from, l.end)
+	w.countCoverage(point)
+	if !goesOnAfterLoss || w.cuts != nil || isTiered(w.seed) {
+		panic(lossBesideStore)
+	}
+	l.losses = append(l.losses, loss{from, l.batches[from].LeaderEpoch(), r.LeaderAndISR().LeaderEpoch})
+	w.forgetCommits(k, from, oldest)
+}
+
+// goesOnAfterLoss is false while transactions can hang after a loss.
+const goesOnAfterLoss = false
+
+// lossBesideStore is the panic value that ends a run with tiered storage or a backup after an allowed loss. The checks of
+// the store cannot forget commits.
+var lossBesideStore = &violation{}
+
+// firstStoredBatch returns the first committed batch in the offsets [from, to) that the node's files have whole, or nil.
+func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int64) batch.Batch {
+	var stored []byte
+	for _, dir := range []string{firstDir, secondDir} {
+		dir = path.Join(dir, parts[k]+"-0")
+		files, _ := n.disk.ReadDir(dir) // The node may have no such log.
+		for _, f := range files {
+			if strings.HasSuffix(f.Name(), ".log") {
+				content, err := vfs.ReadFile(n.disk, path.Join(dir, f.Name()))
+				must(err)
+				stored = append(stored, content...)
+			}
+		}
+	}
+	for offset := from; offset < min(to, l.end); offset = l.batches[offset].NextOffset() {
+		if bytes.Contains(stored, l.batches[offset]) {
+			return l.batches[offset]
+		}
+	}
+	return nil
+}
+
+// forgetCommits cuts the history of a partition. oldest is the earliest timestamp of the lost batches.
+func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
+	h, l := &w.history, &w.history.parts[k]
+	maps.DeleteFunc(l.batches, func(offset int64, _ batch.Batch) bool { return offset >= from })
+	l.end = from
+	for _, n := range w.nodes {
+		if p := n.running; p != nil {
+			p.checked[k].end = min(p.checked[k].end, from)
+		}
+		if f := &n.flipped[k]; f.to > from {
+			f.isLost = true
+		}
+	}
+	// A leader accepts any sequence from a producer that it does not know.
+	for key := range h.sequences {
+		if key.part == k {
+			h.sequences[key] = anySequence
+		}
+	}
+	for offset := int64(0); offset < from && k < dataParts; offset = l.batches[offset].NextOffset() {
+		if b := l.batches[offset]; b.ProducerID() >= 0 && !b.IsControl() {
+			h.sequences[sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}] = b.BaseSequence() + b.RecordCount()
+		}
+	}
+	for _, c := range w.load.consumers {
+		if c.part == k {
+			c.position = min(c.position, from) // As a consumer does that detects a truncation (KIP-320).
+		}
+	}
+	if k != sparePart {
+		w.exposeTransactions(oldest)
+	}
+}
+
+// anySequence is a value of commitHistory.sequences.
+const anySequence = -1
+
+// exposeTransactions marks the transactions that had not ended at a time, given in milliseconds. A transaction has
+// certainly ended when a later one of its producer has written.
+func (w *simulation) exposeTransactions(since int64) {
+	ended := map[string]int64{}
+	for _, t := range w.load.transactions {
+		if t.wroteAt > 0 && t.wroteAt < since {
+			ended[t.id] = max(ended[t.id], t.number)
+		}
+	}
+	for _, t := range w.load.transactions {
+		t.isExposed = t.isExposed || t.number >= ended[t.id]
+	}
+}
+
+// validEnd returns the offset from which on a log has batches that the history has lost, or else the end of the log.
+func (l *committedLog) validEnd(log *logstore.Log) int64 {
+	end := log.EndPosition().Offset
+	for _, lost := range l.losses {
+		if lost.from < end && log.EpochForOffset(lost.from) == lost.firstEpoch {
+			end = lost.from
+		}
+	}
+	return end
+}
+
+// reviveLostBatches is for a leader that a later unclean election has found with batches that an earlier one has lost.
+func (l *committedLog) reviveLostBatches(log *logstore.Log) {
+	for i, lost := range l.losses {
+		if lost.from < log.EndPosition().Offset && log.EpochForOffset(lost.from) == lost.firstEpoch {
+			l.losses[i].firstEpoch = batch.NoLeaderEpoch
+		}
+	}
+}
+
+// isBeforeLoss reports whether a loss has happened after a leader epoch.
+func (l *committedLog) isBeforeLoss(epoch int32) bool {
+	return len(l.losses) > 0 && epoch < l.losses[len(l.losses)-1].epoch
+}
+
+// livesInThePast reports whether the replica of a process has not heard of a loss yet. Its answers are then not checked.
+func (p *process) livesInThePast(k partitionIndex) bool {
+	l := &p.w.history.parts[k]
+	if len(l.losses) == 0 {
+		return false
+	}
+	r := p.replica(k)
+	log, ok := p.log(k)
+	return r == nil || !ok || l.isBeforeLoss(r.LeaderAndISR().LeaderEpoch) || l.validEnd(log) < log.EndPosition().Offset
+}
+
+// blackOut takes the replicas of a partition away within a moment. Some lose their power, and the others stop or are killed.
+func (a action) blackOut() {
+	w, spread := a.w, pick(a.dice, 1, 500, 3000)
+	for _, id := range w.history.assigned[a.Part].Replicas {
+		w.schedule(nil, millis(a.dice.IntN(spread)), func() {
+			if b := (action{a.operation, w.nodes[id-1].running, a.dice}); b.process != nil {
+				b.ForMs = spread + a.dice.IntN(a.ForMs+1)
+				pick(a.dice, b.cutPower, b.cutPower, b.cutPower, b.stop, b.kill)()
+			}
+		})
+	}
+}
+
+// rotAtPowerCut cuts the power of a leader. Before it is fenced, its followers find damage.
+func (a action) rotAtPowerCut() {
+	at := a.w.history.assigned[a.Part]
+	if at.Leader < 0 || a.w.nodes[at.Leader-1].running == nil {
+		return
+	}
+	a.process, a.ForMs = a.w.nodes[at.Leader-1].running, a.ForMs+int(sessionTimeout.Milliseconds())
+	a.cutPower()
+	a.rotReplicas(at.Replicas)
+}
+
+// electImpatiently is an operator who does not wait for the replicas that are away.
+func (a action) electImpatiently() {
+	w := a.w
+	a.blackOut()
+	for at := time.Second; at < millis(a.ForMs)+sessionTimeout; at += time.Second {
+		w.clients.after(at, func() {
+			if w.history.assigned[a.Part].Leader < 0 {
+				w.askForUncleanElection(a.Part)
+			}
+		})
+	}
+}

@@ -1,0 +1,319 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/logreport"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// recoveryCluster has three brokers that report their logs, and the partition t-0 on all of them, led by broker 1.
+type recoveryCluster struct {
+	*cluster
+
+	runs   byte
+	silent []int32 // These brokers are Apache Kafka's.
+}
+
+func newRecoveryCluster(t *testing.T, level metadata.VersionLevel, minISR string, silent ...int32) *recoveryCluster {
+	c := &recoveryCluster{silent: silent, cluster: newCluster(t, 0, func(cfg *Config) {
+		cfg.Bootstrap, cfg.SessionTimeout, cfg.BalanceInterval = BootstrapRecords(level), 1000*time.Hour, -1
+	})}
+	c.restart(1, 2, 3)
+	topic := newAssignedTopic("t", map[int32][]int32{0: {1, 2, 3}}, 0)
+	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: minInsyncReplicas, Value: &minISR}}
+	c.createTopics(topic)
+	return c
+}
+
+// restart registers brokers as after a crash, and unfences them.
+func (c *recoveryCluster) restart(ids ...int32) {
+	for _, id := range ids {
+		c.stop(id)
+		c.runs++
+		req := registrationRequest(id, c.runs)
+		if !slices.Contains(c.silent, id) {
+			req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: FeatureLogReports, MaxSupportedVersion: 1})
+		}
+		c.epochs[id] = mustSend[*kmsg.BrokerRegistrationResponse](c.cluster, req).BrokerEpoch
+		if c.heartbeat(id).IsFenced {
+			c.t.Fatalf("broker %d has not returned", id)
+		}
+	}
+}
+
+func (c *recoveryCluster) stop(ids ...int32) {
+	for _, id := range ids {
+		c.stopBroker(id)
+	}
+}
+
+// logOf takes the end of a log, and then pairs of a leader epoch and its first offset, the newest first.
+func logOf(end int64, epochs ...int64) logreport.Log {
+	l := logreport.Log{End: end}
+	for pair := range slices.Chunk(epochs, 2) {
+		l.Epochs = append(l.Epochs, logreport.Epoch{Epoch: int32(pair[0]), Start: pair[1]})
+	}
+	return l
+}
+
+func (c *recoveryCluster) report(id int32, log logreport.Log, adjust ...func(*logreport.Report)) {
+	topic, _ := c.image().Topic("t")
+	r := logreport.Report{Log: log, TopicID: topic.ID, LeaderEpoch: topic.Partitions[0].LeaderEpoch, Dir: [16]byte{0xd1, byte(id)}}
+	for _, f := range adjust {
+		f(&r)
+	}
+	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: id, BrokerEpoch: c.epochs[id]}
+	logreport.Reports.Put(&req.UnknownTags, []logreport.Report{r})
+	mustSend[*kmsg.AssignReplicasToDirsResponse](c.cluster, req)
+	c.AdvanceClock(time.Millisecond)
+}
+
+func kept(r *logreport.Report)    { r.Kept = true }
+func lacking(r *logreport.Report) { r.Lacking = true }
+
+func (c *recoveryCluster) electUncleanly(wanted ...int32) int16 {
+	req := &kmsg.ElectLeadersRequest{Version: 2, ElectionType: uncleanElection, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
+	for _, id := range wanted {
+		logreport.Leader.Put(&req.UnknownTags, id)
+	}
+	return mustSend[*kmsg.ElectLeadersResponse](c.cluster, req).Topics[0].Partitions[0].ErrorCode
+}
+
+func (c *recoveryCluster) expectLeader(want int32, when string) {
+	c.t.Helper()
+	if p := c.partition("t", 0); p.Leader != want || want >= 0 && !c.image().IsReplicaDirOnline(p, want) {
+		c.t.Fatalf("%s, the leader must be %d: %+v", when, want, p)
+	}
+}
+
+func TestRecoveryWaitsForAllAndElectsTheLongestLog(t *testing.T) {
+	for name, level := range map[string]metadata.VersionLevel{"with ELR": metadata.Level42IV1, "without ELR": metadata.Level37IV2} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, level, "2")
+			c.stop(1, 2, 3)
+			c.restart(2, 3)
+			c.report(2, logOf(1, 0, 0))
+			c.report(3, logOf(1, 0, 0))
+			c.AdvanceClock(24 * time.Hour)
+			c.expectLeader(-1, "while broker 1 is away")
+			c.restart(1)
+			c.expectLeader(-1, "before its report")
+			c.report(1, logOf(301, 0, 0))
+			c.expectLeader(1, "after its report")
+			if c.AdvanceClock(time.Minute); !c.partition("t", 0).Recovering || len(c.shard().recoveries) > 0 {
+				t.Errorf("%+v, and the controller keeps %v", c.partition("t", 0), c.shard().recoveries)
+			}
+		})
+	}
+}
+
+func TestRecoveryIgnoresOutdatedReports(t *testing.T) {
+	for name, outdate := range map[string]func(*recoveryCluster){
+		"the broker has restarted":   func(c *recoveryCluster) { c.report(1, logOf(9, 0, 0)); c.restart(1) },
+		"the controller has changed": func(c *recoveryCluster) { c.report(1, logOf(9, 0, 0)); c.Failover() },
+		"the leader epoch is older":  func(c *recoveryCluster) { c.report(1, logOf(9, 0, 0), func(r *logreport.Report) { r.LeaderEpoch-- }) },
+		"the log is not open":        func(c *recoveryCluster) { c.report(1, logOf(0), func(r *logreport.Report) { r.Unreadable = true }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+			c.stop(1, 2, 3)
+			c.restart(1, 2, 3)
+			outdate(c)
+			c.report(2, logOf(5, 0, 0))
+			c.report(3, logOf(4, 0, 0))
+			c.expectLeader(-1, "without a valid report of broker 1")
+			c.report(1, logOf(3, 0, 0))
+			c.expectLeader(2, "with it")
+		})
+	}
+}
+
+func TestRecoveryWithoutAReplicaThatIsAway(t *testing.T) {
+	for name, tc := range map[string]struct {
+		restarts []int32
+		adjust   []func(*logreport.Report)
+		want     int32
+	}{
+		"only the processes have ended":                    {[]int32{2, 3}, []func(*logreport.Report){kept}, 3},
+		"the machines have restarted":                      {[]int32{2, 3}, nil, -1},
+		"an earlier start may have followed a power cut":   {[]int32{2, 3, 2, 3}, []func(*logreport.Report){kept}, -1},
+		"the logs are shorter than their checkpoints tell": {[]int32{2, 3}, []func(*logreport.Report){kept, lacking}, -1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+			c.stop(1, 2, 3)
+			c.restart(tc.restarts...)
+			c.report(2, logOf(5, 0, 0), tc.adjust...)
+			c.report(3, logOf(6, 0, 0), tc.adjust...)
+			c.AdvanceClock(9 * time.Second)
+			c.expectLeader(-1, "after 9 s")
+			c.AdvanceClock(time.Second)
+			c.expectLeader(tc.want, "after 10 s")
+		})
+	}
+}
+
+func TestRecoveryDoesNotTrustAReplicaThatHadFallenBehind(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(1, 2, 3)
+	c.restart(2, 3)
+	c.stop(2, 3)
+	c.restart(1)
+	c.report(1, logOf(5, 0, 0), kept)
+	c.AdvanceClock(time.Hour)
+	c.expectLeader(-1, "with only the replica that left first")
+}
+
+// Broker 2 has led epoch 1 and kept a record that nobody else got. Later, brokers 1 and 3 have committed another record
+// of epoch 0 at that offset.
+func TestRecoveryPrefersTheLogThatWasInSyncToAHigherEpoch(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.reassign("t", 0, []int32{2, 1, 3})
+	mustSend[*kmsg.ElectLeadersResponse](c.cluster, &kmsg.ElectLeadersRequest{Version: 2})
+	c.expectLeader(2, "after the preferred election")
+	c.stop(2, 3, 1)
+	c.restart(1, 2, 3)
+	c.report(1, logOf(2, 0, 0))
+	c.report(2, logOf(20, 1, 10, 0, 0))
+	c.report(3, logOf(11, 0, 0))
+	c.expectLeader(3, "after all reports")
+}
+
+func TestRecoveryWithVanishedLogs(t *testing.T) {
+	for name, tc := range map[string]struct {
+		minISR   string
+		vanished []int32 // The last leader is broker 3.
+		want     int32
+	}{
+		"another disk has had each record":     {"2", []int32{3}, 1},
+		"two disks are gone":                   {"2", []int32{2, 3}, -1},
+		"the last leader could commit alone":   {"1", []int32{3}, -1},
+		"the last leader has kept its own log": {"1", []int32{2}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, tc.minISR)
+			c.stop(1, 2, 3)
+			c.restart(1, 2, 3)
+			for id := int32(1); id <= 3; id++ {
+				if slices.Contains(tc.vanished, id) {
+					c.assignDirectory(id, LostDirID())
+					c.report(id, logOf(0), lacking)
+				} else {
+					c.report(id, logOf(int64(10-id), 0, 0))
+				}
+			}
+			c.expectLeader(tc.want, "after all reports")
+			c.electUncleanly()
+			c.expectLeader(1, "after an unclean election")
+		})
+	}
+}
+
+func TestRecoveryElectsAReplicaThatHasReportedALoss(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	c.stop(1, 2, 3)
+	c.restart(1, 2, 3)
+	c.assignDirectory(2, LostDirID())
+	c.report(1, logOf(4, 0, 0))
+	c.report(2, logOf(9, 0, 0), lacking)
+	c.report(3, logOf(4, 0, 0))
+	c.expectLeader(2, "after all reports")
+}
+
+func TestDamagedReplicaStaysEligible(t *testing.T) {
+	c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+	topic, _ := c.image().Topic("t")
+	for _, id := range []int32{2, 3} {
+		var p kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition
+		logreport.StepsAside.Put(&p.UnknownTags, true)
+		mustSend[*kmsg.AssignReplicasToDirsResponse](c.cluster, &kmsg.AssignReplicasToDirsRequest{
+			BrokerID: id, BrokerEpoch: c.epochs[id], Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+				ID: LostDirID(), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: topic.ID, Partitions: append([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}, p)}},
+			}},
+		})
+	}
+	c.stop(1)
+	c.assignDirectory(2, [16]byte{0xd1, 2})
+	c.expectLeader(-1, "after the claim of the replica that left while records could still be committed")
+	c.assignDirectory(3, [16]byte{0xd1, 3})
+	if c.expectLeader(3, "after the claim of the other"); c.partition("t", 0).Recovering {
+		t.Error("the election counts as unclean")
+	}
+}
+
+func TestRecoveryBesideApacheKafka(t *testing.T) {
+	for name, tc := range map[string]struct{ silent, want int32 }{"it has led last": {3, 3}, "it has followed": {2, 1}} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2", tc.silent)
+			c.stop(1, 2, 3)
+			c.restart(1, 2, 3)
+			c.report(1, logOf(9, 0, 0))
+			c.report(5-tc.silent, logOf(4, 0, 0))
+			c.expectLeader(tc.want, "after the reports")
+		})
+	}
+}
+
+func TestUncleanElectionAndItsPreview(t *testing.T) {
+	offline := func(t *testing.T) *recoveryCluster {
+		t.Helper()
+		c := newRecoveryCluster(t, metadata.Level42IV1, "1")
+		c.stop(1, 2, 3)
+		c.restart(1, 2)
+		c.report(1, logOf(4, 0, 0))
+		if code := c.electUncleanly(); code != kerr.EligibleLeadersNotAvailable.Code {
+			t.Fatalf("before the report of broker 2, the election has the code %d", code)
+		}
+		c.report(2, logOf(9, 1, 6, 0, 0))
+		return c
+	}
+	c := offline(t)
+	req := &kmsg.ListPartitionReassignmentsRequest{}
+	logreport.AskOffline.Put(&req.UnknownTags, logreport.Question{})
+	got, _ := logreport.Offline.Get(&mustSend[*kmsg.ListPartitionReassignmentsResponse](c.cluster, req).UnknownTags)
+	if diff := cmp.Diff([]logreport.OfflinePartition{{Topic: "t", Choice: 2, Replicas: []logreport.Replica{
+		{Broker: 1, State: logreport.Reported, Log: new(logOf(4, 0, 0)), Cuts: []logreport.Cut{{Broker: 2, From: 4, To: 9}}},
+		{Broker: 2, State: logreport.Reported, Log: new(logOf(9, 1, 6, 0, 0))},
+		{Broker: 3, State: logreport.Away, Eligible: true},
+	}}}, got); diff != "" {
+		t.Error(diff)
+	}
+	c.electUncleanly()
+	c.expectLeader(2, "after an unclean election")
+
+	c = offline(t)
+	c.electUncleanly(3)
+	c.expectLeader(-1, "after the choice of a broker that is away")
+	c.electUncleanly(1)
+	c.expectLeader(1, "after the operator's choice")
+
+	c = offline(t)
+	c.alterConfigs(KindTopic, "t", configEdit{key: uncleanLeaderElection, value: "true"})
+	c.AdvanceClock(time.Minute)
+	c.expectLeader(2, "with unclean.leader.election.enable")
+}
+
+func TestCommonEnd(t *testing.T) {
+	for name, tc := range map[string]struct {
+		a, b logreport.Log
+		want int64
+	}{
+		"one is empty":                       {logOf(0), logOf(5, 0, 0), 0},
+		"one is the beginning of the other":  {logOf(5, 0, 0), logOf(9, 2, 5, 0, 0), 5},
+		"one has gone on in the older epoch": {logOf(6, 0, 0), logOf(9, 2, 5, 0, 0), 5},
+		"they have taken turns":              {logOf(9, 3, 7, 1, 4, 0, 0), logOf(9, 4, 8, 2, 3, 0, 0), 3},
+		"one has deleted what the other has": {logOf(5, 0, 0), logOf(90, 4, 70), 5},
+		"they differ from the first record":  {logOf(5, 1, 0), logOf(5, 2, 0), 0},
+	} {
+		if ab, ba := commonEnd(&tc.a, &tc.b), commonEnd(&tc.b, &tc.a); ab != tc.want || ba != tc.want {
+			t.Errorf("%s: %d and %d, want %d", name, ab, ba, tc.want)
+		}
+	}
+}
