@@ -125,12 +125,12 @@ func (s *Store) writeRecoveryPointsLocked() error {
 }
 
 // rewriteCheckpointsIfAheadOfLog makes sure that the checkpoint files are not ahead of the log. If the
-// stored recovery point or log start offset may be higher than the log's current value, or the stored high
+// stored recovery point, log start offset or compacted offset may be higher than the log's current value, or the stored high
 // watermark higher than its end, it rewrites that file immediately.
 func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	if !s.pointsFile.starts.mayExceed(key, l.StartOffset()) && !s.highWatermarks.mayExceed(key, l.EndPosition().Offset) &&
-		!s.pointsFile.recovery.mayExceed(key, l.recoveryPoint()) {
+		!s.pointsFile.recovery.mayExceed(key, l.recoveryPoint()) && !s.cleaned.mayExceed(key, l.cleaned.Load()) {
 		return nil // Do not take the lock, which maintenance holds during its syncs.
 	}
 	s.pointsFile.Lock()
@@ -145,6 +145,11 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 			return err
 		}
 	}
+	if s.cleaned.most[key] > l.cleaned.Load() {
+		if err := s.writeCleanerCheckpointLocked(); err != nil {
+			return err
+		}
+	}
 	if s.pointsFile.recovery.most[key] > l.recoveryPoint() {
 		return s.writeRecoveryPointsLocked()
 	}
@@ -155,11 +160,15 @@ func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 // a start after a crash would think that the empty log l has lost records. l may be in another store.
 func (s *Store) ForgetEarlierLog(l *Log) error { return s.rewriteCheckpointsIfAheadOfLog(l) }
 
-// writeCleanerCheckpoint writes the log cleaner's checkpoint. An offset that is too high is safe in this
-// file: it only makes compaction skip some records.
+// writeCleanerCheckpoint writes the log cleaner's checkpoint. With an offset that is too high, compaction
+// would remove tombstones below it, and leave their values.
 func (s *Store) writeCleanerCheckpoint() error {
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
+	return s.writeCleanerCheckpointLocked()
+}
+
+func (s *Store) writeCleanerCheckpointLocked() error {
 	return s.cleaned.write(s, func(l *Log) (int64, bool) { return l.cleaned.Load(), l.everCompacted.Load() },
 		func(p checkpointOffsets) int64 { return p.cleaned })
 }

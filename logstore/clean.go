@@ -30,7 +30,7 @@ const cleanBufferBytes = 1 << 20
 
 // planCompaction returns the plan for a round of compaction. It also returns a description of each
 // segment except the active one.
-func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compact.SegmentInfo, error) {
+func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (compact.Plan, []compact.SegmentInfo, error) {
 	rules := l.config.Load().compactionRules()
 	if rules.MaxLag > 0 { // Segment.FirstBatchTimestamp requires the writer lock.
 		l.writer.Lock()
@@ -59,7 +59,7 @@ func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compa
 		}
 		list[i] = c
 	}
-	p := compact.NewPlan(list, rules, now, l.cleaned.Load(), st.start, st.end.Offset, st.stable.Offset)
+	p := compact.NewPlan(list, rules, now, l.cleaned.Load(), st.start, st.end.Offset, min(st.stable.Offset, hold.End))
 	return p, list, nil
 }
 
@@ -71,6 +71,7 @@ type compactionRound struct {
 	now  time.Time
 	st   *logState // Log state at the start of the round. Only a truncation changes its closed segments.
 	cfg  *Config
+	hold compact.Hold
 	opt  CleanerConfig
 	pace *byteRateLimiter
 }
@@ -96,20 +97,11 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	for below < len(list) && list[below].Base < keys.NextOffsetToScan() {
 		below++
 	}
-	// Write the recovery point to disk before compacting, because compaction can leave an offset gap
-	// between segments. If the gap were above the stored recovery point and compaction were later
-	// turned off, crash recovery would mistake the gap for lost records (see checkOffsetGapAfterSegment).
-	if err := c.log.Store().writeOffsetCheckpoints(); err != nil {
+	if err := c.log.allowGaps(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	// Gaps below the recovery point look like lost files, unless the cleaner's checkpoint names the log.
-	if !c.log.everCompacted.Swap(true) {
-		if err := c.log.Store().writeCleanerCheckpoint(); err != nil {
-			c.log.everCompacted.Store(false)
-			return compact.Stats{}, 0, err
-		}
-	}
 	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
+	filter.KeepDeletionsLonger(c.hold.Deletions)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
 		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].BaseOffset()); err != nil {
@@ -120,13 +112,30 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	return filter.Stats(), keys.NextOffsetToScan(), nil
 }
 
+// allowGaps stores what keeps the next start from taking gaps between the synced segments for lost records.
+func (l *Log) allowGaps() error {
+	// If a gap were above the stored recovery point and compaction were later turned off, crash
+	// recovery would mistake the gap for lost records (see checkOffsetGapAfterSegment).
+	if err := l.Store().writeOffsetCheckpoints(); err != nil {
+		return err
+	}
+	// Gaps below the recovery point look like lost files, unless the cleaner's checkpoint names the log.
+	if !l.everCompacted.Swap(true) {
+		if err := l.Store().writeCleanerCheckpoint(); err != nil {
+			l.everCompacted.Store(false)
+			return err
+		}
+	}
+	return nil
+}
+
 // errIfStopped returns errCleaningStopped if the compaction round must end early.
 func (c *compactionRound) errIfStopped() error {
 	l := c.log
 	if c.ctx.Err() != nil || l.closed.Load() || l.Err() != nil || l.state.Load().cuts != c.st.cuts || !l.config.Load().Compact {
 		return errCleaningStopped
 	}
-	if l.moving.Load() || l.Store() != c.home { // After a move, the log belongs to another cleaner.
+	if l.IsOvertaken() || l.moving.Load() || l.Store() != c.home { // After a move, the log belongs to another cleaner.
 		return errCleaningStopped
 	}
 	return nil
@@ -193,7 +202,7 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 			err = errors.Join(err, w.deleteFiles())
 		}
 	}()
-	changed := len(sources) > 1
+	changed, removed := len(sources) > 1, f.RemovedDeletionsEnd()
 	filled := sources[0].BaseOffset() // Base offset of the last non-empty source segment.
 	for i, seg := range sources {
 		upTo := end
@@ -226,6 +235,11 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 	}
 	if err := w.finish(filled); err != nil {
 		return err
+	}
+	if d := &c.log.deletions; f.RemovedDeletionsEnd() > removed {
+		d.removedBelow.Store(max(d.removedBelow.Load(), f.RemovedDeletionsEnd()))
+		d.removals.Add(1)
+		defer d.removals.Add(1)
 	}
 	return c.log.replaceWithCompactedSegments(c, sources, w.made, end)
 }

@@ -444,7 +444,7 @@ func TestCompactionStops(t *testing.T) {
 					}
 				}
 			})
-			p, list, err := l.planCompaction(t0, st)
+			p, list, err := l.planCompaction(t0, st, l.cleanerHold(t0))
 			if err != nil {
 				t.Fatal(err)
 			}

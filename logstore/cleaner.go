@@ -114,11 +114,11 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
-		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || l.moving.Load() || except[l] {
+		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || l.moving.Load() || l.IsOvertaken() || except[l] {
 			continue
 		}
-		st := l.state.Load()
-		p, list, err := l.planCompaction(now, st)
+		st, hold := l.state.Load(), l.cleanerHold(now)
+		p, list, err := l.planCompaction(now, st, hold)
 		if err != nil {
 			except[l] = true
 			if !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st { // Ignore a file that retention has just removed.
@@ -130,7 +130,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		if !p.ShouldRun(logConfig.compactionRules()) || best != nil && p.DirtyRatio() <= bestRound.plan.DirtyRatio() {
 			continue
 		}
-		c := compactionRound{home: s, ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
+		c := compactionRound{home: s, ctx: ctx, log: l, now: now, st: st, cfg: logConfig, hold: hold, opt: cfg, pace: pace}
 		best, bestRound = l, &plannedCompaction{c, p, list}
 	}
 	s.metrics.setCleanerGauges(s, ratio, damaged)

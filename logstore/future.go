@@ -50,7 +50,9 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	if err := l.load(s.now(), false, checkpointOffsets{start: f.points.start}, nil); err != nil {
 		return err
 	}
-	_, missing := s.fs.Stat(l.filePath(tieredName))
+	_, missing := s.fs.Stat(l.filePath(overtakenName))
+	l.deletions.overtaken.Store(missing == nil)
+	_, missing = s.fs.Stat(l.filePath(tieredName))
 	if err := l.loadTiered(missing == nil); err != nil {
 		return err
 	}

@@ -260,12 +260,12 @@ func (l *Log) SkipDamage(from, to int64) error {
 			if h.Skipped || max(h.From, from) >= min(h.To, to) {
 				continue
 			}
-			if h == l.writer.noRoom {
+			if l.writer.noRoom != nil && h == *l.writer.noRoom {
 				return ErrNoRoomForMarkers
 			}
 			markers, err := l.markersToRewrite(st, i, h)
 			if errors.Is(err, ErrNoRoomForMarkers) {
-				l.writer.noRoom = h
+				l.writer.noRoom = &h
 				l.logger.LogAttrs(context.Background(), slog.LevelError,
 					"readers stop at damaged records, because aborted transactions could pass for committed behind them; restore the segment from a backup, "+
 						"or save the earlier records and delete them up to to_offset with: moldau tool kafka-delete-records", holeAttrs(seg, h)...)

@@ -63,12 +63,16 @@ func (l *Log) BeginPatch() (*Patch, error) {
 		return nil, err
 	}
 	st := l.state.Load()
-	if active := st.activeSegment(); active.NeedsRewrite() || len(l.holesOf([]*segment.Segment{active}, st.start)) > 0 || l.MayBeCompacted() && l.Damage() != nil && !l.writer.patched {
+	active := st.activeSegment()
+	faulty := active.NeedsRewrite() || len(l.holesOf([]*segment.Segment{active}, st.start)) > 0
+	// The repair of a compacted log compares all later records, so these must be in sealed segments.
+	compares := l.MayBeCompacted() && l.Damage() != nil
+	if faulty || compares && !l.writer.patched || l.IsOvertaken() && !compares {
 		if err := l.sealActiveSegmentLocked(); err != nil {
 			return nil, l.wrapIOError("roll", err)
 		}
 	}
-	l.writer.patched = true // A repair that fails again and again must not leave a segment each time.
+	l.writer.patched = l.Damage() != nil // A repair that fails again and again must not leave a segment each time.
 	return &Patch{log: l, st: l.state.Load(), dir: l.Dir()}, nil
 }
 

@@ -168,7 +168,9 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
 	_, compacted := s.cleaned.most[key]
+	_, overtaken := files[overtakenName]
 	l.everCompacted.Store(compacted)
+	l.deletions.overtaken.Store(overtaken)
 	l.initEmpty(s.now())
 	switch {
 	case same:

@@ -13,6 +13,8 @@ type RecordFilter struct {
 	keys      *OffsetMap
 	nowMs     int64
 	retainMs  int64 // Kafka's delete.retention.ms.
+	expiredMs int64 // Deletions whose delete horizon is at or before this time are removed.
+	removed   int64 // See RemovedDeletionsEnd.
 	producers map[int64]producer.SnapshotEntry
 	hw        int64 // High watermark.
 	txns      TxnTracker
@@ -39,7 +41,7 @@ type CompactedBatch struct {
 // the batch that ends at the high watermark, even if that batch becomes empty.
 func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.SnapshotEntry, highWatermark int64) *RecordFilter {
 	f := &RecordFilter{
-		keys: keys, nowMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
+		keys: keys, nowMs: now.UnixMilli(), expiredMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
 		producers: make(map[int64]producer.SnapshotEntry, len(producers)),
 	}
 	for _, e := range producers {
@@ -51,6 +53,22 @@ func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Durati
 // AddAbortedTxns registers the aborted transactions whose abort markers are in the batches that
 // compaction reads next.
 func (f *RecordFilter) AddAbortedTxns(list []producer.AbortedTxn) { f.txns.AddAbortedTxns(list) }
+
+// KeepDeletionsLonger keeps tombstones and markers for d beyond their delete horizon.
+func (f *RecordFilter) KeepDeletionsLonger(d time.Duration) { f.expiredMs = f.nowMs - d.Milliseconds() }
+
+// RemovedDeletionsEnd returns the offset after the last batch from which the filter has removed an expired
+// tombstone or marker, or 0.
+func (f *RecordFilter) RemovedDeletionsEnd() int64 { return f.removed }
+
+// expireDeletions reports whether the tombstones or the marker of b are removed now.
+func (f *RecordFilter) expireDeletions(b batch.Batch) bool {
+	expired := b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expiredMs
+	if expired {
+		f.removed = b.NextOffset()
+	}
+	return expired
+}
 
 // Stats returns the statistics so far.
 func (f *RecordFilter) Stats() Stats { return f.stats }
@@ -77,7 +95,7 @@ func (f *RecordFilter) filterBatch(b batch.Batch) (CompactedBatch, error) {
 		if needless, entry, err = f.txns.TrackControlBatch(b); err != nil {
 			return CompactedBatch{}, err
 		}
-		discard = needless && b.HasDeleteHorizon() && b.BaseTimestamp() <= f.nowMs
+		discard = needless && f.expireDeletions(b)
 	} else {
 		discard = f.txns.TrackDataBatch(b)
 	}
@@ -161,7 +179,7 @@ func (f *RecordFilter) shouldKeepRecord(b batch.Batch, s *batch.RecordScanner) b
 	case s.Offset() < f.keys.latestOffsetOfKey(f.keys.lastReadKeyHash()):
 		return false
 	}
-	return s.HasValue() || !b.HasDeleteHorizon() || f.nowMs < b.BaseTimestamp()
+	return s.HasValue() || !f.expireDeletions(b)
 }
 
 // headerFieldsForEmptyBatch returns the header fields of b that are preserved when compaction removes all its

@@ -27,6 +27,14 @@ type Settings struct {
 	MaxLag time.Duration
 }
 
+// Hold says what the other replicas of a log need of its cleaner.
+type Hold struct {
+	// End is an offset that a round must not pass.
+	End int64
+	// Deletions is how much longer than delete.retention.ms tombstones and markers stay.
+	Deletions time.Duration
+}
+
 // Plan describes a possible compaction round of one log.
 type Plan struct {
 	// From is the first offset that is not compacted yet. The compaction round ends at or

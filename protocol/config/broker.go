@@ -124,6 +124,7 @@ const (
 	DirHangTimeout      = "moldau.log.dir.hang.timeout.ms"
 	DirReserveBytes     = "moldau.log.dir.reserve.bytes"
 	ScrubInterval       = "moldau.scrub.interval.ms"
+	CompactionHold      = "moldau.compaction.hold.ms"
 	ScrubRate           = "moldau.scrub.bytes.per.second"
 )
 
@@ -169,6 +170,10 @@ func moldauOnlySettings() []*SettingDefinition {
 		{
 			Name: DirReserveBytes, Type: Long, Default: "-1", Class: Works, check: minValidator(-1),
 			Doc: "The free space of each data directory that producers cannot use. -1 means 5 % of its volume, at most 256 MiB; 0 means none.",
+		},
+		{
+			Name: CompactionHold, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),
+			Doc: "How much longer than delete.retention.ms tombstones and transaction markers stay while a replica of their partition is out of sync.",
 		},
 		{
 			Name: ScrubInterval, Type: Long, Default: "604800000", Class: Works, check: minValidator(0),

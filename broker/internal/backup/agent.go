@@ -230,12 +230,17 @@ func newNote(p *replica.Partition, epoch int32) *catalog.Note {
 	n.Start = log.StartOffset()
 	n.LogStart = min(n.LogStart, n.Start)
 	n.Tiered = log.Config().Tiered || n.LogStart < n.Start
-	if count, below, ok := log.Cleaning(); ok {
-		n.Compaction = &catalog.Compaction{
-			Cleaning: catalog.Cleaning{Count: count, Below: below}, SizeBytes: log.Size(), DeleteRetention: log.Config().DeleteRetention,
-		}
+	if c, ok := cleaningOf(p); ok {
+		n.Compaction = &catalog.Compaction{Cleaning: c, SizeBytes: log.Size()}
 	}
 	return n
+}
+
+// cleaningOf returns false if the replica is not compacted, and never was.
+func cleaningOf(p *replica.Partition) (c catalog.Cleaning, ok bool) {
+	c.Count, c.Below, ok = p.Log().Cleaning()
+	c.Removals, c.RemovedBelow = p.Log().RemovedDeletions()
+	return c, ok
 }
 
 func (a *Agent) hold(ctx context.Context) error {

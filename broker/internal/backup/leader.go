@@ -132,7 +132,7 @@ func (l *Leader) upload(ctx context.Context, jobs map[int32][]catalog.Job, stamp
 	for _, node := range nodes {
 		r, answered := replies[node]
 		for _, result := range r.Results {
-			l.term.Apply(time.Now(), result)
+			l.term.Apply(result)
 		}
 		if !answered || r.Trouble != "" || len(r.Results) == 0 {
 			l.term.GiveUp(node, cmp.Or(r.Trouble, trouble, fmt.Sprintf("broker %d uploads nothing", node)))
@@ -167,7 +167,7 @@ func (l *Leader) load(ctx context.Context) error {
 	if err := checkGeneration(listing, generation); err != nil {
 		return err
 	}
-	t := &term{Catalog: catalog.New(nil, time.Time{}), head: catalog.Name{Stamp: catalog.Stamp{Generation: generation}}}
+	t := &term{Catalog: catalog.New(nil), head: catalog.Name{Stamp: catalog.Stamp{Generation: generation}}}
 	if newest, ok := listing.Newest(func(n catalog.Name) bool { return n.Generation == generation }); ok {
 		t.head = newest
 	}
@@ -186,7 +186,7 @@ func (l *Leader) load(ctx context.Context) error {
 			if whole, ok := listing.Newest(func(n catalog.Name) bool { return n.Whole && n.Generation == generation && n.Ms <= name.Ms }); ok {
 				since = time.UnixMilli(min(whole.Ms, cut.Time.UnixMilli()))
 			}
-			if t.Catalog = catalog.New(cut, since); since.After(l.whole) {
+			if t.Catalog = catalog.New(cut); since.After(l.whole) {
 				l.whole = since
 			}
 			break

@@ -37,7 +37,7 @@ func (s *sweeper) wait() { s.done.Wait() }
 func (l *Leader) keepUp(ctx context.Context, until time.Time) {
 	t := l.term
 	// The packs get the stamp of the last cut. That cut stays until a newer one names them, and a sweep keeps them as long.
-	if jobs := t.Upkeep(time.Now(), l.cfg.Limits); len(jobs) > 0 {
+	if jobs := t.Upkeep(l.cfg.Limits); len(jobs) > 0 {
 		l.upload(ctx, jobs, t.head.Stamp, time.Until(until))
 	}
 	if found := l.sweeper.found.Load(); found != nil && !l.useInventory(ctx, found) {

@@ -13,6 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
+// keepDeletionsFor is how long a round may take before it goes on with an unfinished job.
+const keepDeletionsFor = 5 * time.Minute
+
 // packer reads the batches of jobs into packs, and uploads each pack as soon as it is full.
 type packer struct {
 	cfg   *Config
@@ -74,12 +77,15 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 		}
 		open = catalog.Extent{Base: open.End, End: open.End}
 	}
+	// A copy that takes several jobs would have to begin again whenever a tombstone expires.
+	kept := replica.KeepDeletionsUntil(p.until.Add(keepDeletionsFor + 2*p.cfg.Interval))
 	ok, err := replica.ForEachCommittedBatch(job.LeaderEpoch, job.From, job.To, func(b batch.Batch) bool {
 		if b.NextOffset() > job.To {
 			r.Failure, stopped = fmt.Sprintf("its high watermark %d is inside a batch", job.To), true
 			return false
 		}
 		p.add(b)
+		r.HasGaps = r.HasGaps || b.BaseOffset() > open.End || b.RecordCount() <= b.LastOffsetDelta()
 		if open.End, open.Size = b.NextOffset(), open.Size+int64(len(b)); int64(len(p.data)) >= p.cfg.Limits.PackBytes {
 			closeExtent()
 			p.closePack()
@@ -88,7 +94,8 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 		return !stopped
 	})
 	if err == nil && !stopped {
-		open.End = job.To // Compaction may have removed the last batches.
+		r.HasGaps, open.End = r.HasGaps || open.End < job.To, job.To // Compaction may have removed the last batches.
+		replica.KeepDeletionsUntil(kept)
 	}
 	closeExtent()
 	if err != nil {
@@ -97,7 +104,7 @@ func (p *packer) run(job catalog.Job) catalog.Result {
 	if !ok {
 		r.Extents = nil
 	}
-	r.Cleaning.Count, r.Cleaning.Below, _ = replica.Log().Cleaning() // Last, so that it covers all that was read.
+	r.Cleaning, _ = cleaningOf(replica) // Last, so that it covers all that was read.
 	return r
 }
 

@@ -160,6 +160,8 @@ type ReplicationTimeouts struct {
 	LagTime time.Duration
 	// Backoff is Kafka's replica.fetch.backoff.ms; 0 means 1 s.
 	Backoff time.Duration
+	// CompactionHold is moldau.compaction.hold.ms: how much longer tombstones and markers stay while a replica is out of sync.
+	CompactionHold time.Duration
 }
 
 func (t ReplicationTimeouts) withDefaults() ReplicationTimeouts {

@@ -80,7 +80,10 @@ func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsets
 
 // appendAsFollowerLocked appends the leader's records to the follower's log.
 func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush bool) {
-	err := p.log.AppendAsFollower(now, records)
+	err := p.noteCompactedRecordsLocked(now, records)
+	if err == nil {
+		err = p.log.AppendAsFollower(now, records)
+	}
 	end := p.LogEndOffset()
 	if err == nil {
 		return p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end}).Flush

@@ -62,8 +62,9 @@ type Options struct {
 	AskReplica AskReplica
 
 	caretakers map[*logdir.Dir]*caretaker // Not changed after New.
-	background *sync.WaitGroup            // Tracks the partitions' background goroutines.
-	traffic    *TrafficCounters           // The counters of the whole broker.
+	comparer   *comparer
+	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
+	traffic    *TrafficCounters // The counters of the whole broker.
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -95,7 +96,7 @@ func (o Options) withDefaults() Options {
 		o.Throttles = NewThrottles(0)
 	}
 	o.Timing = o.Timing.withDefaults()
-	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
+	o.background, o.traffic, o.comparer = &sync.WaitGroup{}, new(TrafficCounters), newComparer()
 	return o
 }
 

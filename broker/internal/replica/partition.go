@@ -50,8 +50,10 @@ type Partition struct {
 	offlineReplicas []int32
 
 	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
-	repairing    atomic.Bool // A caretaker is in Repair, and owns repairFailed.
+	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed time.Time   // When an attempt last ended with an error.
+
+	keepDeletionsMs atomic.Int64 // See KeepDeletionsUntil.
 
 	traffic             *TrafficCounters // Shared by the replicas of the topic.
 	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
@@ -97,10 +99,11 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.started.Store(log.TieredStartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
 		Start: log.TieredStartOffset(), End: log.EndPosition().Offset,
-		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset,
+		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset, Overtaken: log.IsOvertaken(),
 	})
 	p.owner.marks = p.watchedOffsets()
 	p.view.Store(unassigned)
+	log.SetCleanerHold(p.cleanerHold)
 	return p
 }
 
@@ -231,6 +234,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	}
 	if _, send := p.directoryToAssignLocked(); send && p.opt.AssignDirectory != nil {
 		p.opt.AssignDirectory()
+	}
+	if p.owner.state.IsOvertaken() {
+		p.opt.comparer.requestLocked(p)
 	}
 	p.notifyWatchersLocked(what)
 	// Last, so that a client that fetches at once after its answer finds the partition marked in its fetch session.

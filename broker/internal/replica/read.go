@@ -69,7 +69,7 @@ type ReadResult struct {
 // Read returns records for a consumer or a follower. It waits neither for new records nor for the bucket.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, *FollowerBehindError, *logstore.DamagedError, logdir.ErrStalled,
+// *StaleBrokerEpochError, *FollowerBehindError, ErrOvertaken, *logstore.DamagedError, logdir.ErrStalled,
 // *MovedToBucketError, *remote.UnavailableError, and *OffsetError if the offset is below the log start or above the log end.
 //
 // A consumer's offset between the high watermark and the log end is valid, and returns no records.
@@ -126,6 +126,9 @@ func (p *Partition) readWithoutRetry(now time.Time, q ReadRequest) (ReadResult, 
 			r.Diverging = d
 			return r, nil
 		}
+	}
+	if err := p.checkNotOvertaken(); err != nil {
+		return ReadResult{}, err
 	}
 	upTo := [...]logstore.LogPosition{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
 	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)

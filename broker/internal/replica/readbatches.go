@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -41,7 +42,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []Batch
 	if err := p.checkReadable(-1, false); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
-	if err := p.checkNoDamage(); err != nil {
+	if err := cmp.Or(p.checkNoDamage(), p.checkNotOvertaken()); err != nil {
 		return logstore.BatchSpan{}, nil, err
 	}
 	upTo := p.readableEndPosition(q.Isolation)

@@ -92,6 +92,9 @@ func (p *Partition) readForRepair(q ReadRequest) (ReadResult, error) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	r := ReadResult{HighWatermark: p.HighWatermark(), Stable: p.LastStableOffset(), LogStart: p.LogStartOffset(), End: p.LogEndOffset()}
+	if p.log.IsOvertaken() {
+		r.HighWatermark = repair.NotSettled
+	}
 	if q.LastFetchedEpoch >= 0 {
 		var ok bool
 		if r.Diverging, ok = state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart); !ok {

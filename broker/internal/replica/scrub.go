@@ -285,14 +285,7 @@ func (c *caretaker) scrubSegment(ctx context.Context, p *Partition, offset int64
 }
 
 func (c *caretaker) pause(ctx context.Context, pacer *repair.Pacer, bytes int, bytesPerSecond int64) error {
-	if d := pacer.Pause(time.Now(), bytes, bytesPerSecond); d > 0 {
-		wait := time.NewTimer(d)
-		defer wait.Stop()
-		select {
-		case <-ctx.Done():
-		case <-wait.C:
-		}
-	}
+	sleep(ctx, pacer.Pause(time.Now(), bytes, bytesPerSecond))
 	return ctx.Err()
 }
 

@@ -136,8 +136,13 @@ func (l *coordinatorLog) OnCommit(f func()) {
 const damageRetry = time.Second
 
 // Replay implements coordinator.Log. At a hole it waits until the hole is skipped, or until the coordinator
-// resigns because another replica leads.
+// resigns because another replica leads. It also waits for the comparison of an overtaken log.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
+	for l.p.log.IsOvertaken() {
+		if sleep(ctx, damageRetry); ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
 	next, end := l.p.LogStartOffset(), l.p.LogEndOffset()
 	for {
 		var err error

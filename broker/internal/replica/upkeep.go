@@ -23,6 +23,9 @@ func (m *Manager) Run(ctx context.Context) {
 	for _, d := range m.dirs.All[1:] {
 		others.Go(func() { m.keepUp(ctx, d) })
 	}
+	if m.opt.AskReplica != nil {
+		others.Go(func() { m.opt.comparer.run(ctx) })
+	}
 	m.keepUp(ctx, m.dirs.Metadata)
 	others.Wait()
 }

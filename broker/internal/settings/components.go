@@ -135,7 +135,9 @@ func (s parser) parseComponents() {
 	}
 	backoff := v.NonZeroDuration("replica.fetch.backoff.ms")
 	s.Replication = Replication{
-		Timing: replica.ReplicationTimeouts{LagTime: v.DurationFromMillis("replica.lag.time.max.ms"), Backoff: backoff},
+		Timing: replica.ReplicationTimeouts{
+			LagTime: v.DurationFromMillis("replica.lag.time.max.ms"), Backoff: backoff, CompactionHold: v.DurationFromMillis(config.CompactionHold),
+		},
 		Fetcher: replication.FetcherOptions{
 			NodeID: s.NodeID, Backoff: backoff,
 			MaxWait:           v.NonZeroDuration("replica.fetch.wait.max.ms"),

@@ -32,7 +32,9 @@ const (
 	textChecksum = "the checksum is wrong"
 	textDiffers  = "the records differ from those of the other replicas"
 	textLacks    = "the records are missing, but other replicas have them"
-	textLacksKey = "the newest value of a key is missing, or its deletion is missing on the other replicas"
+	textLacksKey = "the newest value of a key is missing, but most replicas have it"
+	textKeepsKey = "a deleted key or an aborted record is still there, but most replicas have removed it"
+	textSplitKey = "half of the replicas have a record: either they keep a deleted key or an aborted record, or the others have lost it"
 )
 
 // version is what one replica has at an offset. The batch is nil if it has none that begins there.
@@ -173,7 +175,7 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 			}
 		}
 		if len(lack) > 0 && !r.mayVanish {
-			c.lacking[r.key] = Finding{Brokers: lack, From: offset, To: offset + 1, Text: textLacksKey}
+			c.lacking[r.key] = blameMinority(versions, lack, offset)
 			if b.IsTransactional() {
 				c.undecided[b.ProducerID()] = append(c.undecided[b.ProducerID()], keyAt{r.key, offset})
 			}
@@ -182,6 +184,27 @@ func (c *comparison) compareRecords(versions []version, without []int32) {
 	if b.IsControl() {
 		c.endTransaction(b.ProducerID(), isCommit)
 	}
+}
+
+// blameMinority returns the finding for a record that the brokers in lack do not have, in case nothing explains that.
+func blameMinority(versions []version, lack []int32, offset int64) Finding {
+	f := Finding{From: offset, To: offset + 1}
+	var have []int32
+	for _, v := range versions {
+		if !slices.Contains(lack, v.broker) {
+			have = append(have, v.broker)
+		}
+	}
+	switch {
+	case len(lack) < len(have):
+		f.Brokers, f.Text = lack, textLacksKey
+	case len(lack) > len(have):
+		f.Brokers, f.Text = have, textKeepsKey
+	default:
+		f.Brokers, f.Text = slices.Concat(have, lack), textSplitKey
+	}
+	slices.Sort(f.Brokers)
+	return f
 }
 
 func (c *comparison) readRecords(versions []version) map[int64][]record {
@@ -233,8 +256,11 @@ func (c *comparison) endTransaction(producer int64, committed bool) {
 
 // finish returns the findings. Lacking records from the offset end on do not count, because their successors were not read.
 func (c *comparison) finish(end int64) []Finding {
+	// Compaction removes the records of a transaction only after its end. If no replica has shown that end, those with
+	// the records have missed it, unless a replica could not be read.
+	unread := slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Unchecked })
 	for producer := range c.undecided {
-		c.endTransaction(producer, false)
+		c.endTransaction(producer, !unread)
 	}
 	byOffset := func(a, b Finding) int { return cmp.Compare(a.From, b.From) }
 	for _, f := range slices.SortedFunc(maps.Values(c.lacking), byOffset) {

@@ -52,7 +52,10 @@ func TestComparison(t *testing.T) {
 		"an aborted one is":        {true, [3]string{"txn:a=1,abort", ",abort", ","}, ""},
 		"a committed one is lost":  {true, [3]string{"txn:a=1,commit", ",commit", "txn:a=1,commit"}, "[2] 0-1 " + textLacksKey},
 		"the newest value is lost": {true, [3]string{"a=1,a=2,b=1", "a=1,,b=1", ",a=2,b=1"}, "[2] 1-2 " + textLacksKey},
-		"a deleted key lives on":   {true, [3]string{"a=1,,b=1", ",,b=1", ",,b=1"}, "[2 3] 0-1 " + textLacksKey},
+		"a deleted key lives on":   {true, [3]string{"a=1,,b=1", ",,b=1", ",,b=1"}, "[1] 0-1 " + textKeepsKey},
+		"an aborted one lives on":  {true, [3]string{",,txn:b=1,commit", "txn:a=1,,txn:b=1,commit", ",,txn:b=1,commit"}, "[2] 0-1 " + textKeepsKey},
+		"a marker was missed":      {true, [3]string{",,b=1", ",,b=1", "txn:a=1,,b=1"}, "[3] 0-1 " + textKeepsKey},
+		"one against one":          {true, [3]string{"a=1", "", "!a=1"}, "[3] 0-1 " + textChecksum + "[1 2] 0-1 " + textSplitKey},
 		"a compacted value":        {true, [3]string{"a=1", "a=1", "a=2"}, "[3] 0-1 " + textDiffers},
 	} {
 		c := newComparison(tc.compacted)

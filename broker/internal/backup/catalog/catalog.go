@@ -47,8 +47,7 @@ func (n *Note) epochAt(offset int64) int32 {
 // Compaction describes a compacted log.
 type Compaction struct {
 	Cleaning
-	SizeBytes       int64
-	DeleteRetention time.Duration // Kafka's delete.retention.ms.
+	SizeBytes int64
 }
 
 // Cleaning tells what the cleaner may have done to a replica.
@@ -57,6 +56,8 @@ type Cleaning struct {
 	Count int64
 	// Below is an offset that the cleaner has not passed.
 	Below int64
+	// Removals is like Count, but changes only when tombstones or markers expire. Those were below RemovedBelow.
+	Removals, RemovedBelow int64
 }
 
 func (c Cleaning) isAsAt(earlier Cleaning) bool { return c.Count >= 0 && c.Count == earlier.Count }
@@ -85,6 +86,7 @@ type Result struct {
 	Job      Job
 	Extents  []Extent
 	Cleaning Cleaning // After the last read.
+	HasGaps  bool     // Some of the offsets have no record.
 	Failure  string   // Why the log could not be read further.
 }
 
@@ -113,19 +115,17 @@ type track struct {
 type chain struct {
 	extents    []Extent // Cuts share the array, so never change an element, and clip before an append.
 	unfinished bool
-	// since is when the chain last reached the high watermark, or when it was begun if it is unfinished.
-	since time.Time
-	// leaderEpoch and cleaning describe the replica at the last read.
+	// leaderEpoch and cleaning describe the replica when the chain was begun, or last reached its high watermark.
 	leaderEpoch int32
 	cleaning    Cleaning
 }
 
-// New returns a catalog that continues a cut, which may be nil. All its finished partitions were complete at lastWhole.
-func New(from *Cut, lastWhole time.Time) *Catalog {
+// New returns a catalog that continues a cut, which may be nil.
+func New(from *Cut) *Catalog {
 	c := &Catalog{tracks: map[ID]*track{}}
 	if from != nil {
 		for id, p := range from.Partitions {
-			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, since: lastWhole, leaderEpoch: -1}}
+			c.tracks[id] = &track{Partition: p, main: chain{extents: p.Extents, unfinished: p.Unfinished, leaderEpoch: -1}}
 		}
 	}
 	return c
@@ -153,12 +153,12 @@ func (c *Catalog) Observe(noted time.Time, expected []Expected, notes map[ID]*No
 		t := cmp.Or(old[e.ID], &track{Partition: Partition{LeaderEpoch: -1}})
 		c.tracks[e.ID], t.at, t.note = t, e, nil
 		if n := notes[e.ID]; n != nil && n.LeaderEpoch == e.LeaderEpoch {
-			t.observe(noted, n)
+			t.observe(n)
 		}
 	}
 }
 
-func (t *track) observe(noted time.Time, n *Note) {
+func (t *track) observe(n *Note) {
 	t.note, t.LeaderEpoch, t.HighWatermark = n, n.LeaderEpoch, n.End
 	// After an unclean election or a power cut, the log may have other records at offsets that the backup has.
 	extents := t.main.extents
@@ -173,7 +173,7 @@ func (t *track) observe(noted time.Time, n *Note) {
 		t.rebase, t.mergeFrom = nil, 0
 	}
 	if endOf(extents, -1) <= n.Start || diverged && n.Compaction != nil {
-		t.begin(noted, n)
+		t.begin(n)
 	} else {
 		// A new leader may have an older start. The backup does not fetch again what it has dropped.
 		t.Start = max(t.Start, n.Start)
@@ -182,27 +182,32 @@ func (t *track) observe(noted time.Time, n *Note) {
 	if t.LogStart = n.LogStart; !n.Tiered {
 		t.LogStart = t.Start
 	}
-	t.noteProgress(noted)
+	t.noteProgress()
 }
 
 // begin drops the copy, so that the next job reads the log from its start.
-func (t *track) begin(now time.Time, n *Note) {
-	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newChain(now, n), nil
+func (t *track) begin(n *Note) {
+	t.Start, t.LogStart, t.main, t.rebase = n.Start, n.LogStart, newChain(n), nil
 }
 
-func newChain(now time.Time, n *Note) chain {
-	c := chain{unfinished: true, since: now, leaderEpoch: n.LeaderEpoch}
-	if n.Compaction != nil {
+func newChain(n *Note) chain {
+	c := chain{unfinished: true}
+	c.noteReplica(n)
+	return c
+}
+
+func (c *chain) noteReplica(n *Note) {
+	if c.leaderEpoch = n.LeaderEpoch; n.Compaction != nil {
 		c.cleaning = n.Compaction.Cleaning
 	}
-	return c
 }
 
 func (t *track) end() int64 { return endOf(t.main.extents, t.Start) }
 
-func (t *track) noteProgress(noted time.Time) {
+func (t *track) noteProgress() {
 	if t.end() == t.HighWatermark {
-		t.main.since, t.main.unfinished = noted, false
+		t.main.unfinished = false
+		t.main.noteReplica(t.note)
 	}
 }
 
@@ -244,7 +249,7 @@ func (c *Catalog) GiveUp(node int32, why string) {
 }
 
 // Apply takes the result of a job.
-func (c *Catalog) Apply(now time.Time, r Result) {
+func (c *Catalog) Apply(r Result) {
 	t := c.tracks[r.Job.ID]
 	if t == nil || t.note == nil {
 		return
@@ -256,22 +261,22 @@ func (c *Catalog) Apply(now time.Time, r Result) {
 	case Merge:
 		t.applyMerge(r)
 	case Rebase:
-		t.applyRebase(now, r)
+		t.applyRebase(r)
 	case Append:
-		if why := t.applyAppend(now, c.noted, r); why != "" {
+		if why := t.applyAppend(r); why != "" {
 			c.trouble = cmp.Or(c.trouble, fmt.Sprintf("%s-%d: %s", t.at.Topic, t.at.ID.Index, why))
 		}
 	}
 }
 
-func (t *track) applyAppend(now, noted time.Time, r Result) (trouble string) {
+func (t *track) applyAppend(r Result) (trouble string) {
 	n := t.note
-	if !t.main.extend(now, n, r) {
-		t.begin(now, n)
+	if !t.main.extend(n, r) {
+		t.begin(n)
 		t.note = nil
 		return "compaction has passed the backup, so the log is copied again"
 	}
-	t.noteProgress(noted)
+	t.noteProgress()
 	if r.Failure != "" {
 		t.note = nil
 		return r.Failure
@@ -285,21 +290,18 @@ func (t *track) applyAppend(now, noted time.Time, r Result) (trouble string) {
 
 // extend appends the extents of a result. It refuses them if the cleaner may have removed a tombstone or a
 // transaction's marker there: the chain would then keep the deleted key, or the aborted records, for good.
-func (c *chain) extend(now time.Time, n *Note, r Result) bool {
+// No clock tells that, because delete.retention.ms may have changed, and a replica may copy a tombstone that has expired.
+func (c *chain) extend(n *Note, r Result) bool {
 	if len(r.Extents) == 0 {
 		return true
 	}
-	if n.Compaction != nil {
-		sameReplica := c.leaderEpoch == n.LeaderEpoch
-		untouched := r.Job.From >= r.Cleaning.Below || sameReplica && r.Cleaning.isAsAt(c.cleaning)
-		// This is Kafka's promise to any consumer. It does not hold from one replica to another for old records,
-		// because each cleans by itself. The half allows for clocks, and for the time that a cleaning takes.
-		inTime := now.Sub(c.since) < n.Compaction.DeleteRetention/2 && (sameReplica || !c.unfinished)
-		if !untouched && !inTime {
+	if n.Compaction != nil && r.HasGaps {
+		noneRemoved := r.Cleaning.Removals >= 0 && r.Cleaning.Removals == c.cleaning.Removals
+		if c.leaderEpoch != n.LeaderEpoch || !noneRemoved && r.Cleaning.RemovedBelow > r.Job.From {
 			return false
 		}
 	}
-	c.extents, c.leaderEpoch, c.cleaning = slices.Concat(c.extents, r.Extents), n.LeaderEpoch, r.Cleaning
+	c.extents = slices.Concat(c.extents, r.Extents)
 	return true
 }
 

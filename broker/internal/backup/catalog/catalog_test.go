@@ -61,7 +61,7 @@ func round(c *Catalog, at time.Time, n Note, after Cleaning) (Job, *Cut) {
 	c.Observe(at, []Expected{{ID: partition, Topic: "t", Leader: 1, LeaderEpoch: n.LeaderEpoch}}, map[ID]*Note{partition: &n}, "")
 	var job Job
 	for _, job = range c.Jobs()[1] {
-		c.Apply(at, Result{Job: job, Extents: []Extent{{Base: job.From, End: job.To, Pack: "p", Size: 100}}, Cleaning: after})
+		c.Apply(Result{Job: job, Extents: []Extent{{Base: job.From, End: job.To, Pack: "p", Size: 100}}, Cleaning: after, HasGaps: after.Below > job.From})
 	}
 	return job, c.Cut()
 }
@@ -77,7 +77,7 @@ func TestWhereAnUploadGoesOn(t *testing.T) {
 		"a new leader has fewer records":  {Note{LeaderEpoch: 1, End: 15, Epochs: []EpochStart{{0, 0}, {1, 15}}}, 10},
 		"retention has passed the backup": {Note{Start: 25, LogStart: 25, End: 30, Epochs: []EpochStart{{0, 25}}}, 25},
 	} {
-		c := New(nil, time.Time{})
+		c := New(nil)
 		for _, end := range []int64{10, 20} {
 			round(c, noon, Note{End: end, Epochs: []EpochStart{{0, 0}}}, Cleaning{})
 		}
@@ -89,20 +89,22 @@ func TestWhereAnUploadGoesOn(t *testing.T) {
 
 func TestCompactionDuringTheBackup(t *testing.T) {
 	for name, tc := range map[string]struct {
-		later time.Duration
+		epoch int32
 		after Cleaning // The first round has ended at 10, and the second ends at 20.
 		whole bool
 		end   int64
 	}{
-		"the cleaner has not reached the new records": {time.Hour, Cleaning{1, 10}, true, 20},
-		"the cleaner has not run":                     {time.Hour, Cleaning{0, 30}, true, 20},
-		"tombstones are too young to be gone":         {time.Second, Cleaning{1, 20}, true, 20},
-		"a tombstone may be gone":                     {time.Hour, Cleaning{1, 11}, false, 0},
-		"a newer record may have replaced one":        {time.Second, Cleaning{1, 21}, false, 20},
+		"the cleaner has not reached the new records": {1, Cleaning{1, 10, 2, 10}, true, 20},
+		"the cleaner has removed only values":         {0, Cleaning{1, 20, 0, 0}, true, 20},
+		"only older tombstones are gone":              {0, Cleaning{1, 20, 2, 10}, true, 20},
+		"a tombstone may be gone":                     {0, Cleaning{1, 20, 2, 11}, false, 0},
+		"a tombstone is being removed":                {0, Cleaning{1, 20, -1, 11}, false, 0},
+		"another leader may have removed one earlier": {1, Cleaning{0, 20, 0, 0}, false, 0},
+		"a newer record may have replaced one":        {0, Cleaning{1, 21, 0, 0}, false, 20},
 	} {
-		c, compaction := New(nil, time.Time{}), &Compaction{DeleteRetention: time.Minute}
-		round(c, noon, Note{End: 10, Compaction: compaction}, Cleaning{})
-		_, cut := round(c, noon.Add(tc.later), Note{End: 20, Compaction: compaction}, tc.after)
+		c := New(nil)
+		round(c, noon, Note{End: 10, Compaction: &Compaction{}}, Cleaning{})
+		_, cut := round(c, noon, Note{LeaderEpoch: tc.epoch, End: 20, Compaction: &Compaction{}}, tc.after)
 		if (cut.Trouble == "") != tc.whole || cut.Partitions[partition].End() != tc.end {
 			t.Errorf("%s: the cut is %+v", name, cut)
 		}
@@ -111,12 +113,12 @@ func TestCompactionDuringTheBackup(t *testing.T) {
 
 func TestMergeKeepsWhatTheDiskHasLost(t *testing.T) {
 	for size, want := range map[int64]int{3200: 1, 3100: 32} {
-		c := New(nil, time.Time{})
+		c := New(nil)
 		for end := range int64(32) {
 			round(c, noon, Note{End: end + 1}, Cleaning{})
 		}
-		c.Apply(noon, Result{Job: c.Upkeep(noon, DefaultLimits)[1][0], Extents: []Extent{{End: 32, Pack: "merged", Size: size}}})
-		if got := len(c.Cut().Partitions[partition].Extents); got != want || len(c.Upkeep(noon, DefaultLimits)) > 0 {
+		c.Apply(Result{Job: c.Upkeep(DefaultLimits)[1][0], Extents: []Extent{{End: 32, Pack: "merged", Size: size}}})
+		if got := len(c.Cut().Partitions[partition].Extents); got != want || len(c.Upkeep(DefaultLimits)) > 0 {
 			t.Errorf("a merge to %d bytes leaves %d extents, or is due again", size, got)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 )
 
 // Limits are the sizes that upkeep works with.
@@ -21,7 +20,7 @@ var DefaultLimits = Limits{PackBytes: 16 << 20, SmallExtents: 32}
 
 // Upkeep returns the jobs that make the backup smaller, by node. They may run after the round's cut. Their results
 // belong to the next cut, whose offsets are noted after the cleanings that these jobs may see.
-func (c *Catalog) Upkeep(now time.Time, l Limits) map[int32][]Job {
+func (c *Catalog) Upkeep(l Limits) map[int32][]Job {
 	jobs := map[int32][]Job{}
 	for _, t := range c.noting() {
 		if t.end() != t.HighWatermark {
@@ -31,7 +30,7 @@ func (c *Catalog) Upkeep(now time.Time, l Limits) map[int32][]Job {
 			t.rebase = nil
 		}
 		if t.rebase == nil && t.needsRebase(l) {
-			t.rebase = new(newChain(now, t.note))
+			t.rebase = new(newChain(t.note))
 		}
 		if t.rebase != nil {
 			jobs[t.at.Leader] = append(jobs[t.at.Leader], t.job(Rebase, endOf(t.rebase.extents, t.Start)))
@@ -54,14 +53,14 @@ func (t *track) needsRebase(l Limits) bool {
 	return SizeOf(t.main.extents) > 2*size+l.PackBytes/1024 || int64(len(t.main.extents)) > 4*int64(l.SmallExtents)+64*size/l.PackBytes
 }
 
-func (t *track) applyRebase(now time.Time, r Result) {
-	if t.rebase == nil || r.Failure != "" || !t.rebase.extend(now, t.note, r) {
+func (t *track) applyRebase(r Result) {
+	if t.rebase == nil || r.Failure != "" || !t.rebase.extend(t.note, r) {
 		t.rebase = nil
 		return
 	}
 	if endOf(t.rebase.extents, t.Start) == t.end() {
 		t.rebase.extents = slices.DeleteFunc(t.rebase.extents, func(e Extent) bool { return e.End <= t.Start })
-		t.rebase.since, t.rebase.unfinished = t.main.since, false
+		t.rebase.unfinished = false
 		t.main, t.rebase = *t.rebase, nil
 	}
 }

@@ -99,7 +99,7 @@ func (r testReplica) harm(h Range) {
 
 // answer serves a request as a broker does.
 func (r testReplica) answer(q Request) Answer {
-	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndPosition().Offset {
+	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndPosition().Offset || q.Offset < r.StartOffset() {
 		return Answer{Status: Differs}
 	}
 	span, err := r.ReadChecked(q.Offset, 300, r.EndPosition(), true)

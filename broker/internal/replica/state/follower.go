@@ -24,6 +24,7 @@ type followerFetchState struct {
 	cutEnd   int64
 	cutEpoch int32
 	// compare lets a damaged follower fetch until the leader confirms its log. It appends nothing.
+	// It lets an overtaken follower fetch once, to learn where it must truncate.
 	compare bool
 }
 
@@ -86,6 +87,9 @@ func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, boo
 	if s.role != Follower || s.fetch.status != fetching || s.damaged && !s.fetch.compare || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
 		return FetchRequest{}, false
 	}
+	if s.waitsForComparison() {
+		return FetchRequest{}, false
+	}
 	return FetchRequest{
 		Leader:        s.known.Leader,
 		CurrentEpoch:  s.known.LeaderEpoch,
@@ -113,6 +117,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		ask.Offset != ev.Request.Offset || ask.LastEpoch != ev.Request.LastEpoch {
 		return eff
 	}
+	s.fetch.compare = s.fetch.compare && s.damaged
 	switch ev.Failure {
 	case OK:
 	case OutOfRange:

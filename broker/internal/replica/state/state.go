@@ -36,6 +36,7 @@ type InitialLogOffsets struct {
 	Start, End    int64
 	Flushed       int64
 	HighWatermark int64
+	Overtaken     bool // See overtaken.go.
 }
 
 // Role is this broker's role for the partition.
@@ -82,6 +83,8 @@ type ReplicaStateMachine struct {
 
 	fetch followerFetchState // Used by a follower.
 	loss  lossState
+
+	overtaken overtakenState
 	// damaged is true if the log has a hole that is not skipped.
 	damaged bool
 	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole.
@@ -95,12 +98,16 @@ type ReplicaStateMachine struct {
 // New returns the initial replication state of a replica. node is this broker's id. The last two
 // arguments give the leader epochs and the offsets of the replica's log.
 func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets) *ReplicaStateMachine {
-	return &ReplicaStateMachine{
+	s := &ReplicaStateMachine{
 		node: node, cfg: cfg, epochs: epochs,
 		known: PartitionMetadataReceived{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1},
 		start: log.Start, end: log.End, flushed: log.Flushed, hw: log.HighWatermark,
 		epochStart: -1,
 	}
+	if log.Overtaken {
+		s.overtaken = overtakenState{is: true, end: log.End}
+	}
+	return s
 }
 
 // Step applies one event to the replication state and returns the actions that the caller must
@@ -142,6 +149,10 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 		return newEmptyEffects()
 	case RepairAttempted:
 		return s.onRepairAttempted(now, ev)
+	case Overtaken:
+		return s.onOvertaken(ev)
+	case LogCompared:
+		return s.onLogCompared(now, ev)
 	case RecordsLost:
 		s.loss = lacking
 		return newEmptyEffects()

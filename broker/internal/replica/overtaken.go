@@ -1,0 +1,275 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/logstore/producer"
+)
+
+// This file does what state/overtaken.go decides.
+
+// ErrOvertaken means that a replica serves no records, because it may have deleted keys or aborted records. It maps to
+// OFFSET_NOT_AVAILABLE.
+var ErrOvertaken = errors.New("the replica has missed records that compaction has removed, and is comparing its log with another replica")
+
+// checkNotOvertaken returns ErrOvertaken or nil.
+func (p *Partition) checkNotOvertaken() error {
+	if p.log.IsOvertaken() {
+		return ErrOvertaken
+	}
+	return nil
+}
+
+// noteCompactedRecordsLocked must succeed before a follower appends fetched records.
+func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) error {
+	end := repair.CompactedEnd(records, p.LogEndOffset())
+	if end == 0 || p.LogEndOffset() == p.log.StartOffset() {
+		return nil
+	}
+	// A topic may have been compacted only while this replica was away. Its old values then do no harm, but a lost marker does.
+	if !p.log.MayBeCompacted() && !slices.ContainsFunc(p.log.ProducerStates(), func(e producer.SnapshotEntry) bool { return e.TxnFirst >= 0 }) {
+		return nil
+	}
+	if !p.log.IsOvertaken() {
+		p.logger.LogAttrs(context.Background(), slog.LevelInfo, "compaction has overtaken a replica; it compares its log with the leader's before it joins the ISR",
+			p.logAttrs(slog.Int64("log_end", p.LogEndOffset()))...)
+	}
+	if err := p.log.SetOvertaken(true); err != nil {
+		return err
+	}
+	p.stepStateMachineLocked(now, state.Overtaken{End: end})
+	return nil
+}
+
+// NeedsComparison reports whether Compare has work to do now.
+func (p *Partition) NeedsComparison() bool {
+	if !p.log.IsOvertaken() {
+		return false
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	_, due := p.nextComparisonLocked()
+	return due
+}
+
+func (p *Partition) nextComparisonLocked() (repair.Comparison, bool) {
+	c, due := p.owner.state.NextComparison()
+	return c, due && !p.owner.closed && p.Err() == nil
+}
+
+// Compare makes one pass over an overtaken log, and reports whether that has brought the replica further. It holds no
+// lock while it waits for ask. It must not run concurrently with itself or with Repair. Manager.Run calls it while
+// NeedsComparison is true.
+func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool, err error) {
+	c, patch, epoch, err := p.beginComparison()
+	if patch == nil {
+		return false, err
+	}
+	defer patch.Close()
+	c.Log, c.Replace, c.Ask = p.log, patch.Replace, func(r repair.Request) repair.Answer { return ask(ctx, p, r) }
+	from, to := patch.Range()
+	c.Range = repair.Range{From: from, To: min(to, c.Range.To)}
+	result, err := repair.Compare(c)
+	complete := result.Outcome == repair.Changed || result.Outcome == repair.Same
+	if err == nil && complete && ctx.Err() == nil {
+		err = patch.Prepare()
+	}
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	if p.owner.closed || ctx.Err() != nil || p.view.Load().LeaderEpoch != epoch {
+		return false, nil
+	}
+	if err == nil && complete {
+		_, err = patch.Install()
+	}
+	now := time.Now()
+	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
+	switch {
+	case errors.Is(err, logstore.ErrPatchOutdated), isErrorOfType[*logstore.DamagedError](err), isErrorOfType[*OffsetError](err):
+		return false, nil // The next pass knows more.
+	case err != nil:
+		return false, p.handleLogErrorLocked(err)
+	}
+	if p.stepStateMachineLocked(now, state.LogCompared{Compared: result, LeaderEpoch: epoch}); p.owner.state.IsOvertaken() {
+		return complete || result.Outcome == repair.Behind, nil
+	}
+	if complete {
+		p.logger.LogAttrs(ctx, slog.LevelInfo, "log compared", p.logAttrs(slog.Int("with_broker", int(result.Source)), slog.Int64("to_offset", c.Range.To))...)
+	} else {
+		p.logger.LogAttrs(ctx, slog.LevelError, "a leader may serve deleted keys and aborted records: compaction had overtaken it, and no other replica "+
+			"could serve a comparison; when the others are back, run: moldau cluster verify", p.logAttrs()...)
+	}
+	if err := p.log.SetOvertaken(false); err != nil {
+		p.Dir().Fail(err) // The replica may join the ISR now, but its log would refuse all reads.
+		return false, err
+	}
+	return true, nil
+}
+
+// beginComparison returns no patch if no pass is due.
+func (p *Partition) beginComparison() (c repair.Comparison, patch *logstore.Patch, leaderEpoch int32, err error) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	c, due := p.nextComparisonLocked()
+	if !due {
+		return c, nil, 0, nil
+	}
+	if patch, err = p.log.BeginPatch(); err != nil {
+		return c, nil, 0, p.handleLogErrorLocked(err)
+	}
+	return c, patch, p.view.Load().LeaderEpoch, nil
+}
+
+// KeepDeletionsUntil makes the cleaner keep tombstones and markers as for an absent replica, and returns the previous
+// time. The backup calls it while it catches up.
+func (p *Partition) KeepDeletionsUntil(t time.Time) (previous time.Time) {
+	return time.UnixMilli(p.keepDeletionsMs.Swap(t.UnixMilli()))
+}
+
+// cleanerHold tells the cleaner what others still need.
+func (p *Partition) cleanerHold(now time.Time) (h compact.Hold) {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	keep := false
+	if keep, h.End = p.owner.state.CleanerHold(now); keep || now.UnixMilli() < p.keepDeletionsMs.Load() {
+		h.Deletions = p.opt.Timing.CompactionHold
+	}
+	return h
+}
+
+// parallelComparisons is how many throttled passes run at a time, and how many others. Each holds some megabytes.
+const parallelComparisons = 4
+
+// comparer runs the comparisons of a broker. They do not wait for the next upkeep, because the ISR waits for them.
+type comparer struct {
+	wake chan struct{}
+	mu   struct {
+		sync.Mutex
+
+		due map[*Partition]bool // False while a goroutine works on the replica.
+	}
+}
+
+func newComparer() *comparer {
+	c := &comparer{wake: make(chan struct{}, 1)}
+	c.mu.due = map[*Partition]bool{}
+	return c
+}
+
+// requestLocked makes run look at a replica, if it needs that. The caller holds p.owner.
+func (c *comparer) requestLocked(p *Partition) {
+	if _, due := p.nextComparisonLocked(); !due {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.mu.due[p]; !known {
+		c.mu.due[p] = true
+		select {
+		case c.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (c *comparer) run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := map[bool]chan struct{}{false: make(chan struct{}, parallelComparisons), true: make(chan struct{}, parallelComparisons)}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.wake:
+		}
+		c.mu.Lock()
+		for p, waits := range c.mu.due {
+			if c.mu.due[p] = false; waits {
+				running.Go(func() {
+					for ctx.Err() == nil && !c.release(p) {
+						sleep(ctx, p.compareInSlot(ctx, slots[p.isFollowerThrottled()]))
+					}
+				})
+			}
+		}
+		c.mu.Unlock()
+	}
+}
+
+// release forgets a replica and returns true, unless a pass is due.
+func (c *comparer) release(p *Partition) bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	_, due := p.nextComparisonLocked()
+	if !due {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.mu.due, p)
+	}
+	return !due
+}
+
+// compareInSlot makes a pass, and returns the pause before the next one.
+func (p *Partition) compareInSlot(ctx context.Context, slots chan struct{}) time.Duration {
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
+		return 0
+	}
+	if p.repairing.Swap(true) {
+		return p.opt.Timing.Backoff
+	}
+	defer p.repairing.Store(false)
+	switch progress, err := p.Compare(ctx, askWithinThrottle); {
+	case err != nil:
+		p.logger.LogAttrs(ctx, slog.LevelWarn, "comparison of a log failed, it is tried again; the replica stays out of the ISR", p.logAttrs(slog.Any("err", err))...)
+		return retryFailedRepair
+	case progress:
+		return 0
+	}
+	return p.opt.Timing.Backoff
+}
+
+func (p *Partition) isFollowerThrottled() bool {
+	p.owner.Lock()
+	defer p.owner.Unlock()
+	return p.owner.followerThrottled && p.owner.state.Role() == state.Follower
+}
+
+// askWithinThrottle is Options.AskReplica at the rate of a move.
+func askWithinThrottle(ctx context.Context, p *Partition, r repair.Request) repair.Answer {
+	limiter := p.opt.Throttles.Follower
+	for p.isFollowerThrottled() && ctx.Err() == nil {
+		bytes, wait := limiter.Allowance(time.Now())
+		if bytes > 0 {
+			a := p.opt.AskReplica(ctx, p, r)
+			limiter.Charge(time.Now(), len(a.Records))
+			return a
+		}
+		sleep(ctx, wait)
+	}
+	return p.opt.AskReplica(ctx, p, r)
+}
+
+// sleep returns after d, or when ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	if d <= 0 {
+		return
+	}
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+	case <-t.C:
+	}
+}

@@ -1,0 +1,248 @@
+package repair
+
+import (
+	"errors"
+	"maps"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// A replica that copies a compacted log from behind may miss deletions: tombstones and markers that the leader has
+// removed. Compare mends that. docs/internals/adr/0021-overtaken-replicas.md has the argument.
+
+// NotSettled is the high watermark with which an overtaken replica answers a Request. Nobody compares with it.
+const NotSettled = -1
+
+// CompactedEnd returns the offset after the last of some fetched batches from which, or before which, records are
+// missing. It returns 0 if there is none. from is the offset of the fetch.
+func CompactedEnd(records []byte, from int64) (end int64) {
+	for len(records) > 0 {
+		b, rest, err := batch.ParseStoredHeader(records)
+		if err != nil {
+			break
+		}
+		if b.BaseOffset() > from || !isWhole(b) {
+			end = b.NextOffset()
+		}
+		records, from = rest, b.NextOffset()
+	}
+	return end
+}
+
+// Comparison describes one pass over an overtaken log.
+type Comparison struct {
+	Log Log
+	// Range is the part of the log to compare. It has no holes, and ends with a batch.
+	Range Range
+	End   int64 // The log end offset.
+	// Sources are the replicas to choose from: the leader, or all others if this replica leads.
+	Sources []int32
+	Leads   bool
+	// CatchUp says that a follower must first copy what the leader has committed, if it lacks any of that.
+	CatchUp bool
+	// Ask and Replace are as in Job.
+	Ask     func(Request) Answer
+	Replace func(from, to int64, b batch.Batch) error
+}
+
+// Outcome says how a pass has ended.
+type Outcome int8
+
+const (
+	// NoSource means that no replica has served the whole range. The caller discards what Replace has got.
+	NoSource Outcome = iota
+	// Diverged means that the follower must truncate its log first.
+	Diverged
+	// Behind means that the follower must copy the log up to Compared.HighWatermark first.
+	Behind
+	// Changed means that the log has got or lost a deletion, or has got a value. The source may have been compacted
+	// during the pass, so only another pass can show that the records fit together.
+	Changed
+	// Same means that the log has lost at most values.
+	Same
+)
+
+// Compared is the result of a pass.
+type Compared struct {
+	Outcome       Outcome
+	Source        int32
+	HighWatermark int64 // Of the source.
+}
+
+var errNoSource = errors.New("the other replica does not serve these offsets of our log")
+
+// Compare removes the records that another replica has removed, and takes the deletions that the log lacks.
+func Compare(c Comparison) (Compared, error) {
+	p := &pass{Comparison: c, epoch: -1, result: Compared{HighWatermark: NotSettled}}
+	probe := c.Range.To
+	if !c.Leads { // With this epoch, the leader answers only while its log continues ours.
+		probe, p.epoch = c.End, c.Log.EpochForOffset(c.End-1)
+	}
+	for _, id := range c.Sources {
+		a := c.Ask(Request{id, probe, p.epoch})
+		if a.Status == Differs && c.Leads { // Its log may be shorter.
+			a = c.Ask(Request{id, c.Range.From, p.epoch})
+		}
+		switch {
+		case a.Status == Differs && !c.Leads:
+			return Compared{Outcome: Diverged}, nil
+		case a.Status == Served && a.HighWatermark > p.result.HighWatermark:
+			p.result.Source, p.result.HighWatermark = id, a.HighWatermark
+		}
+	}
+	switch hw := p.result.HighWatermark; {
+	case hw == NotSettled, c.Leads && hw <= c.Range.From:
+		return Compared{}, nil
+	case c.Leads: // What a follower has not committed may have diverged.
+		p.Range.To = min(c.Range.To, hw)
+	case c.CatchUp && hw > c.End:
+		p.result.Outcome = Behind
+		return p.result, nil
+	}
+	p.result.Outcome, p.next = Same, c.Range.From
+	err := p.run()
+	if errors.Is(err, errNoSource) {
+		return Compared{}, nil
+	}
+	return p.result, err
+}
+
+// pass is the state of Compare.
+type pass struct {
+	Comparison
+
+	epoch  int32 // Of the requests.
+	result Compared
+	theirs []batch.Batch // Fetched, and not compared yet.
+	next   int64         // The offset of the next request.
+}
+
+func (p *pass) run() error {
+	if p.Range.From >= p.Range.To {
+		return nil
+	}
+	for own, err := range p.Log.Batches(p.Range.From, p.Range.To) {
+		if err != nil {
+			return err
+		}
+		theirs, err := p.advanceTo(own.BaseOffset())
+		switch {
+		case err != nil:
+		case theirs == nil, theirs.BaseOffset() >= own.NextOffset():
+			err = p.adopt(own, nil)
+		case isSameBatch(own, theirs) && own.LeaderEpoch() == theirs.LeaderEpoch():
+			p.theirs, err = p.theirs[1:], p.adopt(own, theirs)
+		default:
+			err = errNoSource
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err := p.advanceTo(p.Range.To)
+	return err
+}
+
+// advanceTo deals with the batches of the source that end at or before an offset, and returns the next one. It returns
+// nil at the end of the range.
+func (p *pass) advanceTo(offset int64) (batch.Batch, error) {
+	for {
+		for len(p.theirs) == 0 {
+			if p.next >= p.Range.To {
+				return nil, nil
+			}
+			if err := p.fetch(); err != nil {
+				return nil, err
+			}
+		}
+		b := p.theirs[0]
+		if b.NextOffset() > offset {
+			return b, nil
+		}
+		if p.theirs = p.theirs[1:]; b.BaseOffset() >= p.Range.From {
+			if err := p.adopt(nil, b); err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+// fetch moves p.next on, and fills p.theirs with the batches before it.
+func (p *pass) fetch() error {
+	a := p.Ask(Request{p.result.Source, p.next, p.epoch})
+	if a.Status == Differs {
+		return p.skipToStart()
+	}
+	if p.theirs, _ = checkedBatches(a.Records, p.next); a.Status != Served || a.HighWatermark == NotSettled || len(p.theirs) == 0 {
+		return errNoSource
+	}
+	p.next = p.theirs[len(p.theirs)-1].NextOffset()
+	return nil
+}
+
+// skipToStart searches for the log start offset of the source, which retention has moved past p.next. No answer names
+// it, and an ordinary fetch would bring a follower into the ISR.
+func (p *pass) skipToStart() error {
+	below, at, found := p.next, p.End+1, false
+	if p.Leads {
+		at = p.result.HighWatermark + 1
+	}
+	for below+1 < at {
+		middle := below + (at-below)/2
+		switch p.Ask(Request{p.result.Source, middle, p.epoch}).Status {
+		case Silent:
+			return errNoSource
+		case Differs:
+			below = middle
+		case Served, Damaged:
+			at, found = middle, true
+		}
+	}
+	if !found {
+		return errNoSource
+	}
+	p.next = at
+	return nil
+}
+
+// adopt puts the source's version of a batch in place of ours, unless ours only lacks values. One of them may be nil.
+func (p *pass) adopt(own, theirs batch.Batch) error {
+	if isWhole(own) && isWhole(theirs) {
+		return nil
+	}
+	ours, err := recordsOf(own)
+	others, failed := recordsOf(theirs)
+	if err := errors.Join(err, failed); err != nil {
+		return err
+	}
+	maps.DeleteFunc(ours, func(offset int64, _ bool) bool {
+		_, common := others[offset]
+		delete(others, offset)
+		return common
+	})
+	if len(ours) == 0 && theirs != nil && !hasDeletion(others) {
+		return nil
+	}
+	if len(others) > 0 || hasDeletion(ours) {
+		p.result.Outcome = Changed
+	}
+	if theirs == nil {
+		return p.Replace(own.BaseOffset(), own.NextOffset(), nil)
+	}
+	return p.Replace(theirs.BaseOffset(), theirs.NextOffset(), theirs)
+}
+
+// recordsOf returns, by offset, whether each record of b is a value.
+func recordsOf(b batch.Batch) (map[int64]bool, error) {
+	records := map[int64]bool{}
+	return records, forEachRecord(b, func(offset int64, isValue bool) { records[offset] = isValue })
+}
+
+func hasDeletion(records map[int64]bool) bool {
+	for _, isValue := range records {
+		if !isValue {
+			return true
+		}
+	}
+	return false
+}

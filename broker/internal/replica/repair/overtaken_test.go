@@ -1,0 +1,151 @@
+package repair
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// compact commits what the replica has, and runs its cleaner.
+func (r testReplica) compact() {
+	r.SetHighWatermark(math.MaxInt64)
+	r.Store().CompactNow(r.t.Context(), logstore.CleanerConfig{MapBytes: 1 << 16})
+}
+
+// copyFrom fetches once, as a follower does, and reports whether there were records.
+func (r testReplica) copyFrom(leader testReplica) bool {
+	end := r.EndPosition().Offset
+	records := leader.answer(Request{Offset: end, Epoch: -1}).Records
+	if CompactedEnd(records, end) > 0 && end > r.StartOffset() {
+		must(r.t, r.SetOvertaken(true))
+	}
+	must(r.t, r.AppendAsFollower(time.Now(), records))
+	return len(records) > 0
+}
+
+// compareWith makes one pass as a follower. It calls meanwhile before each request.
+func (r testReplica) compareWith(leader testReplica, meanwhile func()) Outcome {
+	p, err := r.BeginPatch()
+	must(r.t, err)
+	defer p.Close()
+	c := Comparison{Log: r, End: r.EndPosition().Offset, Sources: []int32{1}, Replace: p.Replace, Ask: func(q Request) Answer {
+		meanwhile()
+		return leader.answer(q)
+	}}
+	c.Range.From, c.Range.To = p.Range()
+	result, err := Compare(c)
+	must(r.t, errors.Join(err, p.Prepare()))
+	_, err = p.Install()
+	must(r.t, err)
+	return result.Outcome
+}
+
+// TestComparisonRevivesNothing lets a slow follower copy from two leaders in turn, which are compacted at other times,
+// also while it compares.
+func TestComparisonRevivesNothing(t *testing.T) {
+	wrongBefore := 0
+	for seed := range uint64(120) {
+		synctest.Test(t, func(t *testing.T) {
+			random, all := rand.New(rand.NewPCG(seed, 1)), newReplicas(t, 3, true)
+			follower, leaders := all[2], all[:2]
+			write := func(inTxn, commit bool, records ...string) {
+				for i, r := range leaders {
+					if r.add(1, inTxn, records...); inTxn {
+						r.add(1, false, "filler="+strings.Repeat("x", 200))
+						r.endTxn(1, commit)
+					}
+					if r.SetHighWatermark(math.MaxInt64); random.IntN([]int{2, 12}[i]) == 0 {
+						r.compact()
+					}
+				}
+				time.Sleep(20 * time.Second)
+			}
+			for step := range 60 {
+				var records []string
+				for range 1 + random.IntN(3) {
+					records = append(records, fmt.Sprint(random.IntN(25), []string{"", fmt.Sprint("=", step)}[random.IntN(2)]))
+				}
+				if write(random.IntN(4) == 0, random.IntN(2) == 0, records...); random.IntN(8) == 0 {
+					follower.copyFrom(leaders[random.IntN(2)])
+					follower.compact()
+				}
+			}
+			leader := leaders[random.IntN(2)]
+			for follower.copyFrom(leader) {
+			}
+			follower.SetHighWatermark(math.MaxInt64)
+			want := leader.table()
+			if !maps.Equal(follower.table(), want) {
+				wrongBefore++
+			}
+			rounds := 6
+			meanwhile := func() {
+				if rounds > 0 && random.IntN(4) == 0 {
+					rounds--
+					write(false, false, "filler="+strings.Repeat("x", 500))
+					time.Sleep(time.Minute)
+					leader.compact()
+				}
+			}
+			for passes, same := 0, false; follower.IsOvertaken() && (passes < 2 || !same); passes++ {
+				if same = follower.compareWith(leader, meanwhile) == Same; passes > 10 {
+					t.Fatalf("seed %d: the comparison does not end", seed)
+				}
+			}
+			got := follower.table()
+			delete(got, "filler")
+			if delete(want, "filler"); !maps.Equal(got, want) || follower.LastStablePosition() != follower.HighWatermark() {
+				t.Fatalf("seed %d: the follower has\n%v up to %d, want\n%v", seed, got, follower.LastStablePosition().Offset, want)
+			}
+		})
+	}
+	if wrongBefore < 30 {
+		t.Errorf("only %d followers were wrong before their comparison", wrongBefore)
+	}
+}
+
+func TestComparisonBehindRetention(t *testing.T) {
+	all := newReplicas(t, 2, true)
+	for i := range 30 {
+		for _, r := range all {
+			r.add(1, false, fmt.Sprint(i, "=v"))
+			r.SetHighWatermark(math.MaxInt64)
+		}
+	}
+	must(t, errors.Join(all[0].AdvanceStartOffset(17), all[1].SetOvertaken(true)))
+	if got := all[1].compareWith(all[0], func() {}); got != Same || len(all[1].table()) != 13 {
+		t.Errorf("the outcome is %d, and the follower has %v", got, all[1].table())
+	}
+}
+
+// TestRepairedValueMeetsItsTombstoneAgain fills a hole with a value that the cleaner had removed there.
+func TestRepairedValueMeetsItsTombstoneAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newReplicas(t, 2, true)
+		own, filler := all[0], "filler="+strings.Repeat("x", 500)
+		for _, r := range all {
+			r.add(1, false, "deleted=value", "stays=1")
+			r.add(1, false, "deleted")
+			r.add(1, false, filler)
+			r.SetHighWatermark(math.MaxInt64)
+		}
+		own.compact()
+		own.harm(Range{0, 1})
+		if own.repairFrom(all[1]).Filled == 0 {
+			t.Fatal("nothing was repaired")
+		}
+		time.Sleep(time.Hour)
+		own.add(1, false, filler)
+		if own.compact(); own.table()["deleted"] != "" {
+			t.Error("the deleted key is back")
+		}
+	})
+}
