@@ -21,6 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/restore"
 	"github.com/moldau-broker/moldau/logstore/objectstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 )
 
 func inBubble(t *testing.T, test func(*testing.T, *objectstore.Mem)) {
@@ -176,6 +177,10 @@ func TestRestoreAtATimeAndTheOldCluster(t *testing.T) {
 		waitForCut()
 		expectText(t, old.backupState().Trouble, "restored elsewhere")
 		expectText(t, old.log, "restored elsewhere")
+		report, err := nodestate.NewRequest(nodestate.Request{}).RequestWith(t.Context(), old.kafka.Broker(1))
+		if must(t, err); len(nodestate.Get(report)[1]) != 1 || nodestate.Get(report)[1][0].Kind != nodestate.Fenced {
+			t.Errorf("the old cluster reports %v", nodestate.Get(report))
+		}
 		c.start().expect("t", "0:a=1 1:b=2 2:c=3")
 	})
 }

@@ -247,7 +247,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	case f.configFile != "":
 		cfg.Settings, err = environment.ReadPropertiesFile(f.configFile)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
-		cfg.Settings = environment.MultiNodeDefaults()
+		cfg.Settings = environment.MultiNodeDefaults(len(config.SplitList(cmp.Or(set["controller.quorum.voters"], set["controller.quorum.bootstrap.servers"]))))
 	default:
 		cfg.Settings = environment.SingleNodeDefaults()
 	}

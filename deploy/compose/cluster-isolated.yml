@@ -6,6 +6,7 @@ x-all: &all
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@controller-1:9093,2@controller-2:9093,3@controller-3:9093
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_LOG_DIRS: /tmp/kraft-combined-logs
+  KAFKA_MIN_INSYNC_REPLICAS: 2
 
 x-controller-settings: &controller-settings
   <<: *all

@@ -16,6 +16,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready."
           description: The node's /readyz gives the reason.
+      - alert: MoldauNodeCannotWork
+        expr: moldau_node_troubles{kind="disk"} > 0 or moldau_node_troubles{kind="fetch"} > 0 or moldau_node_troubles{kind="metadata"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} answers, but cannot do its work. The reason is: {{ $labels.kind }}."
+          description: Stop no other node. moldau cluster status says what to do.
+      - alert: MoldauUploadsFenced
+        expr: moldau_node_troubles{kind="fenced"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} may no longer write to its bucket."
+          description: A restored cluster may use the same bucket. moldau cluster status says what to do.
       - alert: MoldauNoActiveController
         expr: sum by (job) (moldau_controller_active) == 0
         for: 1m

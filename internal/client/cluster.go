@@ -27,7 +27,7 @@ type Client struct {
 	Raw *kgo.Client
 	// Timeout limits each request that SendRequest sends.
 	Timeout time.Duration
-	// QuorumTimeout is how long Health waits for the active controller. 0 means 5 seconds.
+	// QuorumTimeout is how long Health waits for the active controller, and for a broker. 0 means 5 seconds.
 	QuorumTimeout time.Duration
 
 	preferred atomic.Pointer[int32] // See PreferConnectedBroker.

@@ -4,19 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"net"
 	"slices"
-	"strconv"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/moldau-broker/moldau/protocol/scrubstate"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 )
 
 // Health is the state of a cluster's nodes and partitions.
@@ -36,16 +31,20 @@ type Health struct {
 	Nodes       []NodeStatus         `json:"nodes"`    // Sorted by node id.
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
 	Moves       []MoveProgress       `json:"moves"`    // Empty if the user may not describe the cluster.
-	// Risks says why a cluster without problems only looks well: it would not survive the loss of a node.
-	Risks []string `json:"risks"`
-	// DiskProblems names the directories that are offline or full, and Damage the records that are damaged or lost.
-	// ProbeDisks sets them, if the user may describe the cluster.
-	DiskProblems []string `json:"disk_problems,omitempty"`
-	Damage       []string `json:"damage,omitempty"`
+	// Findings says what is wrong, the worst first.
+	Findings []Finding `json:"findings"`
 	// Backup is nil if the cluster has no backup, or the user may not describe the cluster.
 	Backup *BackupStatus `json:"backup,omitempty"`
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
+
+	internal []internalTopic // Sorted by name.
+}
+
+// internalTopic is a topic that has the state of coordinators, or of the schema registry.
+type internalTopic struct {
+	name     string
+	replicas int // Of the partition with the fewest.
 }
 
 // NodeStatus is the status of one broker or controller in the health report. A broker that is down is
@@ -57,7 +56,12 @@ type NodeStatus struct {
 	Broker   string `json:"broker"` // "up", "down", "no answer" or empty.
 	Leads    int    `json:"leads"`
 	Replicas int    `json:"replicas"`
-	Quorum   string `json:"quorum"` // "leader", "voter", "silent voter", "lost disk", "observer" or empty.
+	Quorum   string `json:"quorum"` // "leader", "voter", "silent voter", "lagging voter", "lost disk", "observer" or empty.
+	// Behind is true if the quorum's leader has not seen this node at the end of the metadata log for some seconds.
+	Behind bool `json:"behind"`
+	// Reports is true if the node has told its Troubles.
+	Reports  bool                `json:"reports"`
+	Troubles []nodestate.Trouble `json:"troubles,omitempty"`
 }
 
 // UnhealthyPartition is a partition that is offline, under-replicated, or has an offline replica.
@@ -77,36 +81,43 @@ type UnhealthyPartition struct {
 // defaults, voters fetch twice a second and replace a failed leader in about four seconds.
 const quorumSilence = 5 * time.Second
 
-// Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata
-// quorum has no leader.
-func (cl *Client) Health(ctx context.Context) (*Health, error) {
-	h, err := cl.readHealth(ctx)
-	if err != nil || !h.NoQuorum {
-		return h, err
-	}
-	// Perhaps only the broker that has answered is cut off from the controller.
-	searching, cancel := context.WithTimeout(ctx, 3*time.Second) // Enough for sendPastSilence to ask another broker.
-	defer cancel()
-	if !cl.PreferConnectedBroker(searching) {
-		return h, nil
-	}
-	return cl.readHealth(ctx)
-}
+// healthPatience is how long each step of Health waits.
+func (cl *Client) healthPatience() time.Duration { return cmp.Or(cl.QuorumTimeout, quorumSilence) }
 
-func (cl *Client) readHealth(ctx context.Context) (*Health, error) {
-	m, err := sendToAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
+// Health returns the status of the cluster's nodes and partitions, with the findings about them. It succeeds even if
+// the metadata quorum has no leader.
+func (cl *Client) Health(ctx context.Context) (*Health, error) {
+	m, err := cl.ReadMetadata(ctx, AnyBroker, nil)
 	if err != nil {
 		return nil, err
 	}
+	answers := cl.askBrokersAboutThemselves(ctx, m.Brokers) // First, because a missing controller may use up ctx.
+	h := cl.readHealth(ctx, m)
+	if h.NoQuorum { // Perhaps only the broker that has answered is cut off from the controller.
+		searching, cancel := context.WithTimeout(ctx, 3*time.Second) // Enough for sendPastSilence to ask another broker.
+		defer cancel()
+		if cl.PreferConnectedBroker(searching) {
+			if m, err = cl.ReadMetadata(ctx, AnyBroker, nil); err != nil {
+				return nil, err
+			}
+			h = cl.readHealth(ctx, m)
+		}
+	}
+	cl.addReports(ctx, h, answers)
+	h.judge(answers.dirs)
+	return h, nil
+}
+
+func (cl *Client) readHealth(ctx context.Context, m *kmsg.MetadataResponse) *Health {
 	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
-	h.Moves, h.Risks = []MoveProgress{}, []string{}
+	h.Moves, h.Findings = []MoveProgress{}, []Finding{}
 	nodes := nodeStatusByID{}
 	for _, b := range m.Brokers {
 		n := nodes.getOrCreate(b.NodeID)
-		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), stringOrEmpty(b.Rack)
+		n.Broker, n.Address, n.Rack = "up", addressOf(b), stringOrEmpty(b.Rack)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(cl.QuorumTimeout, quorumSilence))
+	ctx, cancel := context.WithTimeout(ctx, cl.healthPatience())
 	defer cancel()
 	h.Backup = cl.backupStatus(ctx)
 	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
@@ -126,11 +137,7 @@ func (cl *Client) readHealth(ctx context.Context) (*Health, error) {
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		h.Nodes = append(h.Nodes, *nodes[id])
 	}
-	h.addRisks(m.Topics)
-	if b := h.Backup; b != nil && b.Late {
-		h.Risks = append(h.Risks, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"))
-	}
-	return h, nil
+	return h
 }
 
 // addPartitions counts the replicas of the nodes, and lists the partitions with problems.
@@ -140,6 +147,10 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 		adding[m.TopicPartition()] = m.Adding
 	}
 	for _, t := range topics {
+		if name := stringOrEmpty(t.Topic); len(t.Partitions) > 0 && (t.IsInternal || name == "_schemas") {
+			fewest := slices.MinFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return len(a.Replicas) - len(b.Replicas) })
+			h.internal = append(h.internal, internalTopic{name, len(fewest.Replicas)})
+		}
 		for _, p := range t.Partitions {
 			nodes.incrementReplicaCounts(p)
 			// A replica that a move still fills is not missing.
@@ -149,113 +160,28 @@ func (h *Health) addPartitions(topics []kmsg.MetadataResponseTopic, nodes nodeSt
 			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p, nodes)
 		}
 	}
+	slices.SortFunc(h.internal, func(a, b internalTopic) int { return cmp.Compare(a.name, b.name) })
 	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
 		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
 		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 }
 
-// addRisks looks for what a cluster keeps from its time as a single node. A cluster with fewer than three
-// nodes cannot survive every loss anyway, so it has no risks.
-func (h *Health) addRisks(topics []kmsg.MetadataResponseTopic) {
-	const mend = "; `moldau cluster grow` changes that"
-	if len(h.Nodes) < 3 {
-		return
+// Node returns the status of a node. That of an unknown node is empty.
+func (h *Health) Node(id int32) NodeStatus {
+	if i := slices.IndexFunc(h.Nodes, func(n NodeStatus) bool { return n.ID == id }); i >= 0 {
+		return h.Nodes[i]
 	}
-	if h.Quorum != nil && len(h.Quorum.CurrentVoters) < 3 {
-		h.Risks = append(h.Risks, fmt.Sprintf("only %d of %d nodes vote, so the loss of one voter stops all elections%s", len(h.Quorum.CurrentVoters), len(h.Nodes), mend))
-	}
-	for _, t := range topics {
-		isSingle := func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 1 }
-		if t.IsInternal && h.Brokers > 1 && slices.ContainsFunc(t.Partitions, isSingle) {
-			h.Risks = append(h.Risks, stringOrEmpty(t.Topic)+" has one replica, so the loss of one broker stops the clients that need it"+mend)
-		}
-	}
-	slices.Sort(h.Risks)
+	return NodeStatus{ID: id}
 }
 
-// ProbeBrokers marks the brokers that the metadata lists as up, but that do not answer. The metadata lists
-// a failed broker until its session ends, and for ever if there is no quorum.
-func (cl *Client) ProbeBrokers(ctx context.Context, h *Health) {
-	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
-	defer cancel()
-	var probes sync.WaitGroup
-	for i := range h.Nodes {
-		if n := &h.Nodes[i]; n.Broker == "up" {
-			probes.Go(func() {
-				if cl.ping(ctx, n.Address) != nil {
-					n.Broker = "no answer"
-				}
-			})
-		}
-	}
-	probes.Wait()
+func (h *Health) anyAnsweringBroker() (id int32, ok bool) {
 	for _, n := range h.Nodes {
-		if n.Broker == "no answer" {
-			h.Brokers--
+		if n.Broker == "up" && !n.Behind {
+			return n.ID, true
 		}
 	}
-}
-
-// ProbeDisks asks the brokers that are up for the state of their directories.
-func (cl *Client) ProbeDisks(ctx context.Context, h *Health) {
-	ctx, cancel := context.WithTimeout(ctx, brokerPatience)
-	defer cancel()
-	var up []int32
-	for _, n := range h.Nodes {
-		if n.Broker == "up" {
-			up = append(up, n.ID)
-		}
-	}
-	// Without topics, the response does not list each replica.
-	for _, d := range cl.describeDirs(ctx, up, scrubstate.Request{}, []kmsg.DescribeLogDirsRequestTopic{}) {
-		if problem := d.DescribeProblem(); problem != "" {
-			h.DiskProblems = append(h.DiskProblems, problem)
-		}
-		h.Damage = append(h.Damage, d.DescribeDamage("")...)
-	}
-}
-
-// ping uses a new connection, because an old one may still wait for an answer of the controller.
-func (cl *Client) ping(ctx context.Context, address string) error {
-	fresh, err := kgo.NewClient(append(slices.Clone(cl.Raw.Opts()), kgo.SeedBrokers(address))...)
-	if err != nil {
-		return err
-	}
-	defer fresh.Close()
-	_, err = fresh.SeedBrokers()[0].Request(ctx, kmsg.NewPtrApiVersionsRequest())
-	return err
-}
-
-// WorstProblem describes the most serious problem of the cluster. It returns "" if all is well.
-func (h *Health) WorstProblem() string {
-	switch {
-	case h.NoQuorum:
-		return "no active controller answers"
-	case h.Offline > 0:
-		return fmt.Sprintf("%d partitions have no leader", h.Offline)
-	}
-	for _, n := range h.Nodes {
-		switch {
-		case n.Broker == "down":
-			return fmt.Sprintf("broker %d is down", n.ID)
-		case n.Broker == "no answer":
-			return fmt.Sprintf("broker %d does not answer at %s", n.ID, n.Address)
-		case n.Quorum == "lost disk":
-			return fmt.Sprintf("controller %d has a new disk and does not vote; its log says what to do", n.ID)
-		case n.Quorum == "silent voter":
-			return fmt.Sprintf("controller %d does not follow the metadata log", n.ID)
-		}
-	}
-	switch {
-	case len(h.DiskProblems) > 0:
-		return h.DiskProblems[0]
-	case h.UnderReplicated > 0:
-		return fmt.Sprintf("%d partitions are under-replicated", h.UnderReplicated)
-	case h.OfflineReplicas > 0:
-		return fmt.Sprintf("%d replicas cannot lead", h.OfflineReplicas)
-	}
-	return ""
+	return 0, false
 }
 
 func (h *Health) addPartitionIfUnhealthy(topic string, p kmsg.MetadataResponseTopicPartition, nodes nodeStatusByID) {
@@ -299,25 +225,35 @@ func (s nodeStatusByID) incrementReplicaCounts(p kmsg.MetadataResponseTopicParti
 }
 
 func (s nodeStatusByID) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPartition) {
-	for _, o := range q.Observers {
-		s.getOrCreate(o.ReplicaID).Quorum = "observer"
-	}
 	var now int64 // The leader's current time, which it reports as its own last fetch time.
 	for _, v := range q.CurrentVoters {
 		now = max(now, v.LastFetchTimestamp)
+	}
+	isOld := func(timestamp int64) bool { return now-timestamp > quorumSilence.Milliseconds() }
+	// A voter that waits for its disk goes on fetching (see kraft.keepAlive), but from the same offset.
+	isBehind := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+		return isOld(r.LastFetchTimestamp) || r.LogEndOffset < q.HighWatermark && isOld(r.LastCaughtUpTimestamp)
+	}
+	for _, o := range q.Observers {
+		n := s.getOrCreate(o.ReplicaID)
+		n.Quorum, n.Behind = "observer", isBehind(o) && (n.Quorum == "" || n.Behind) // Its earlier disks may be listed, too.
 	}
 	for _, v := range q.CurrentVoters {
 		// With a new disk, a node fetches as an observer. Its old disk can also be listed as one, for a while.
 		isNewDisk := func(o kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 			return o.ReplicaID == v.ReplicaID && o.LastFetchTimestamp > v.LastFetchTimestamp
 		}
-		switch n := s.getOrCreate(v.ReplicaID); {
+		n := s.getOrCreate(v.ReplicaID)
+		n.Behind = v.ReplicaID != q.LeaderID && isBehind(v)
+		switch {
 		case v.ReplicaID == q.LeaderID:
 			n.Quorum = "leader"
 		case slices.ContainsFunc(q.Observers, isNewDisk):
-			n.Quorum = "lost disk"
-		case now-v.LastFetchTimestamp > quorumSilence.Milliseconds():
+			n.Quorum, n.Behind = "lost disk", false // Its new disk follows the log.
+		case isOld(v.LastFetchTimestamp):
 			n.Quorum = "silent voter"
+		case n.Behind:
+			n.Quorum = "lagging voter"
 		default:
 			n.Quorum = "voter"
 		}

@@ -12,7 +12,8 @@ func TestReplicaInSyncThatCannotLeadIsAProblem(t *testing.T) {
 	h.addPartitionIfUnhealthy("orders", kmsg.MetadataResponseTopicPartition{
 		Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, OfflineReplicas: []int32{2},
 	}, nodes)
-	if got := h.WorstProblem(); got != "1 replicas cannot lead" || len(h.Problems) != 1 {
+	h.judge(nil)
+	if got := h.First(Problem); got != "1 replica of running brokers cannot lead" || len(h.Problems) != 1 {
 		t.Errorf("%q, %+v", got, h.Problems)
 	}
 }
@@ -34,8 +35,39 @@ func TestVoterWithLostDisk(t *testing.T) {
 			Observers:     replicas{{ReplicaID: 2, LastFetchTimestamp: tc.observerFetched}},
 		})
 		h := Health{Nodes: []NodeStatus{*nodes[2]}}
-		if nodes[2].Quorum != tc.want || (h.WorstProblem() == "") != (tc.want == "voter") {
-			t.Errorf("%s: %q with the problem %q, want %q", name, nodes[2].Quorum, h.WorstProblem(), tc.want)
+		h.judge(nil)
+		if nodes[2].Quorum != tc.want || (h.First(Problem) == "") != (tc.want == "voter") {
+			t.Errorf("%s: %q with the problem %q, want %q", name, nodes[2].Quorum, h.First(Problem), tc.want)
+		}
+	}
+}
+
+// TestNodesOfApacheKafka has nodes without reports, so that only the quorum's leader tells what they have done.
+func TestNodesOfApacheKafka(t *testing.T) {
+	type replica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+	const now = 100_000
+	for name, tc := range map[string]struct {
+		voter, observer replica
+		problem         string
+	}{
+		"both are at the end":        {replica{LogEndOffset: 9, LastFetchTimestamp: now}, replica{LogEndOffset: 9, LastFetchTimestamp: now}, ""},
+		"a voter lags for five secs": {replica{LastFetchTimestamp: now, LastCaughtUpTimestamp: now - 5000}, replica{LogEndOffset: 9, LastFetchTimestamp: now}, ""},
+		"a voter fetches in vain": {
+			replica{LastFetchTimestamp: now, LastCaughtUpTimestamp: now - 5001}, replica{LogEndOffset: 9, LastFetchTimestamp: now},
+			"controller 2 fetches the metadata log, but does not store its newest records",
+		},
+		"a broker does not fetch": {replica{LogEndOffset: 9, LastFetchTimestamp: now}, replica{LogEndOffset: 9}, "the metadata of broker 3 stands still"},
+	} {
+		tc.voter.ReplicaID, tc.observer.ReplicaID = 2, 3
+		nodes := nodeStatusByID{3: {ID: 3, Broker: "up"}}
+		nodes.addQuorumMembers(&kmsg.DescribeQuorumResponseTopicPartition{
+			LeaderID: 1, HighWatermark: 9, CurrentVoters: []replica{{ReplicaID: 1, LastFetchTimestamp: now}, tc.voter}, Observers: []replica{tc.observer},
+		})
+		h := Health{Nodes: []NodeStatus{*nodes[1], *nodes[2], *nodes[3]}}
+		h.judge(nil)
+		unfit := nodes[2].WhyNoVote() + nodes[3].WhyNoReplica()
+		if h.First(Problem) != tc.problem || h.First(Note) == "" || (unfit == "") != (tc.problem == "") {
+			t.Errorf("%s: %+v, unfit: %q", name, h.Findings, unfit)
 		}
 	}
 }

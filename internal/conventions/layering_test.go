@@ -43,6 +43,8 @@ var allowedImports = map[string][]string{
 
 	// The brokers of tests have the schema registry, as those of the command have.
 	"broker/internal/harness/testcluster": {"broker", "coordinator", "internal/service/registry", "logstore", "protocol"},
+	// This folder has only tests. They harm disks in memory, and check what `moldau cluster` makes of that.
+	"broker/internal/tests/nodetest": {"broker", "coordinator", "internal/client", "internal/operator", "logstore", "protocol"},
 }
 
 // forbiddenImports forbids some imports that the table allowedImports would allow. Test files are

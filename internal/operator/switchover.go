@@ -59,7 +59,7 @@ func observeSwitchover(ctx context.Context, cl *client.Client, toMoldau bool) (*
 	if err != nil {
 		return nil, err
 	}
-	problem := h.WorstProblem()
+	problem := h.First(client.Problem)
 	var s *State
 	if problem == "" {
 		if s, err = Observe(ctx, cl); err != nil {
@@ -80,7 +80,7 @@ func observeSwitchover(ctx context.Context, cl *client.Client, toMoldau bool) (*
 		case problem != "":
 			node.Switch = "no: " + problem
 		default:
-			if reasons, err := s.whyNotStop([]int32{n.ID}, false); err != nil || len(reasons) > 0 {
+			if reasons, err := s.whyNotStop(h, []int32{n.ID}, false); err != nil || len(reasons) > 0 {
 				node.Switch = "no: " + append(reasons, fmt.Sprint(err))[0]
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 	"github.com/moldau-broker/moldau/protocol/traffic"
 )
 
@@ -39,7 +40,7 @@ func (t endpointType) String() string {
 // serveDescribeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
 // advertised addresses for the client's listener. From version 1 on, the request asks for either
 // brokers or controllers; the choice must match the type of the listener. Version 2 can include
-// fenced brokers. Packages traffic and backupstate describe fields that only Moldau has.
+// fenced brokers. Packages traffic, backupstate and nodestate describe fields that only Moldau has.
 func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
@@ -70,6 +71,11 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *rpc.Reques
 		resp.ClusterAuthorizedOperations = 0
 		if env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
+		}
+	}
+	if r, ok := nodestate.Asked(req); ok && env.Report != nil && (call.Conn.Controller || env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe)) {
+		if nodestate.Put(resp, env.Report(ctx, r.Voters)); call.Conn.Controller {
+			return resp, nil // The list of controllers would wait for the quorum, which may wait for its disk.
 		}
 	}
 	if own == endpointControllers {

@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/backupstate"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 	"github.com/moldau-broker/moldau/protocol/scrubstate"
 )
 
@@ -79,6 +80,8 @@ type HandlerEnv struct {
 
 	// ScrubMetadata starts the scrub of this node's metadata log. It may be nil.
 	ScrubMetadata func()
+	// Report returns the troubles of this node, and of those of the given voters that answer. It may be nil.
+	Report func(ctx context.Context, voters []int32) nodestate.Reports
 }
 
 // Metadata is what this node knows about the cluster.

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/backup/catalog"
@@ -36,7 +37,9 @@ type Leader struct {
 	trouble string    // Of the last round.
 	lack    string    // See moment.
 	warned  time.Time // When a trouble was last logged; zero if all is well.
-	sweeper sweeper
+
+	replaced atomic.Pointer[ReplacedError]
+	sweeper  sweeper
 }
 
 // term is what a leader knows as long as no other broker writes cuts.
@@ -74,12 +77,16 @@ func (l *Leader) Run(ctx context.Context) {
 func (l *Leader) Round(ctx context.Context) (stored bool) {
 	if leaderOf(l.cfg.Cluster.Image()) != l.cfg.NodeID {
 		l.term = nil
+		l.replaced.Store(nil)
 		return false
 	}
 	l.began = time.Now()
 	trouble, err := l.cut(ctx)
 	if err != nil {
 		trouble = err.Error()
+	}
+	if replaced, ok := errors.AsType[*ReplacedError](err); ok || err == nil {
+		l.replaced.Store(replaced)
 	}
 	if ctx.Err() == nil {
 		l.announce(ctx, trouble)
@@ -227,6 +234,9 @@ func (e *ReplacedError) Error() string {
 	return fmt.Sprintf("this cluster has been restored elsewhere, as generation %d, so generation %d no longer writes to the store; "+
 		"stop this cluster, or see \"The old cluster is still alive\" in docs/guide/backup.md", e.Newest, e.Ours)
 }
+
+// Replaced returns why this broker, as the leader of the backup, writes nothing any more, or nil. Any goroutine may call it.
+func (l *Leader) Replaced() *ReplacedError { return l.replaced.Load() }
 
 func checkGeneration(l catalog.Listing, ours int32) error {
 	if newest := l.Generation(); newest > ours {

@@ -30,6 +30,7 @@ type Images struct {
 		// unchanged parts, so they need little memory.
 		queue   []*controller.Image
 		applied int64         // Offset of the newest applied image.
+		owed    time.Time     // Since when an image waits without any being applied; zero if none waits.
 		serves  bool          // Set once images are also applied to partitions.
 		moved   chan struct{} // Closed and replaced when applied changes.
 	}
@@ -64,6 +65,8 @@ func (i *Images) publish(im *controller.Image) {
 		// outdated roles and delete the logs of newer topics.
 		i.mu.queue = nil
 		i.setAppliedLocked(im.Offset)
+	} else if i.mu.owed.IsZero() {
+		i.mu.owed = time.Now()
 	}
 	i.mu.queue = append(i.mu.queue, im)
 	i.mu.Unlock()
@@ -98,6 +101,19 @@ func (i *Images) SetApplied(offset int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.setAppliedLocked(offset)
+	if i.mu.owed = time.Now(); offset >= i.Newest().Offset {
+		i.mu.owed = time.Time{}
+	}
+}
+
+// StalledFor returns for how long an image has been waiting while none was applied.
+func (i *Images) StalledFor() time.Duration {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.mu.owed.IsZero() {
+		return 0
+	}
+	return time.Since(i.mu.owed)
 }
 
 func (i *Images) setAppliedLocked(offset int64) {

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/settings"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 )
 
 // adminServer is the HTTP listener for health checks, metrics and services. Without an address in the
@@ -110,8 +111,9 @@ func (n *Node) createMetrics(context.Context) error {
 	}
 	a.exporter = &metrics.Exporter{
 		ID: n.Settings.NodeID, Image: n.images.Newest, Registry: n.Gatherer,
-		IsReady: func() bool { return n.checkHealth().NotReadyReason == "" },
-		Server:  n.listeners.metrics, Quorum: n.control.Quorum, Metadata: &n.control.Stats, Quotas: n.quotas,
+		IsReady:  func() bool { return checkHealth(n).NotReadyReason == "" },
+		Troubles: func() []nodestate.Trouble { return checkSelf(n).troubles },
+		Server:   n.listeners.metrics, Quorum: n.control.Quorum, Metadata: &n.control.Stats, Quotas: n.quotas,
 	}
 	if !n.Settings.Roles.Broker {
 		return nil
@@ -119,7 +121,7 @@ func (n *Node) createMetrics(context.Context) error {
 	a.telemetry, a.lagPeers = b.telemetry, b.newBrokers()
 	c := b.coordinators
 	a.exporter.Broker = &metrics.BrokerComponents{
-		State:    func() int { return int(n.checkHealth().State) },
+		State:    func() int { return int(checkHealth(n).State) },
 		Replicas: b.replicas, Fetchers: b.fetchers, FetchSessions: b.env.Fetches.Stats,
 		Groups: c.Groups.Runtime, Transactions: c.Transactions.Runtime, TransactionLoadTime: &c.Transactions.LoadTime,
 		ShareState: c.Shares.State, ShareCoordinator: c.Shares.Runtime,

@@ -110,7 +110,7 @@ func New(o Options) *Node {
 	n.disks = newDiskGuard(n)
 	o.Fatal, o.MustStay = n.disks.onFailure, n.disks.mustStay
 	n.dir = datadir.New(o.Options)
-	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: n.checkHealth}
+	n.admin = &adminServer{settings: o.Settings.Admin, listen: o.Listen, mount: o.Harness.MountAdmin, log: o.Logger, health: func() admin.Health { return checkHealth(n) }}
 	n.quotas = quota.NewManager(o.Settings.Security.ClientQuotas, o.Settings.Security.ControllerQuotas)
 	n.images = control.NewImages(n.quotas)
 	n.broker, n.registry = &brokerRole{node: n}, &registryHost{node: n}
@@ -319,7 +319,7 @@ func (n *Node) newHandlerEnv() *api.HandlerEnv {
 
 		Metadata: n.control, Quorum: n.control, Controller: n.control.Controller, Topics: n.control.Controller,
 		Settings: n.live, Advertiser: &advertiser{log: n.Logger, listeners: n.clients.list},
-		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub,
+		Quotas: n.quotas, Requests: n.listeners.metrics.Requests, ScrubMetadata: n.control.StartScrub, Report: n.report,
 	}
 	if n.security.Authorizer != nil { // A nil pointer in the interface would not count as nil.
 		env.Authorizer = n.security.Authorizer

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -85,7 +86,7 @@ func (s *status) preferFatal(err error) error {
 }
 
 // checkHealth reports whether the node is ready. Any goroutine may call it at any time.
-func (n *Node) checkHealth() admin.Health {
+func checkHealth(n *Node) admin.Health {
 	state, waiting := n.get()
 	health := admin.Health{State: state}
 	switch state {
@@ -99,22 +100,21 @@ func (n *Node) checkHealth() admin.Health {
 	case admin.Running:
 		if n.Settings.Roles.Broker {
 			health.NotReadyReason = n.broker.notReadyReason()
-		} else if !n.control.Quorum.HasLiveLeader() {
-			health.NotReadyReason = "no leader of the metadata quorum answers" + needsMajority
 		}
+		health.NotReadyReason = cmp.Or(health.NotReadyReason, checkSelf(n).notReady)
 	case admin.PendingControlledShutdown:
 		health.NotReadyReason = "the node is stopping"
 	}
 	return health
 }
 
-const needsMajority = "; a majority of the controllers must run and be reachable"
+const needsMajority = "a majority of the controllers must run and be reachable"
 
 // notReadyReason returns why a started broker is not ready, or "".
 func (b *brokerRole) notReadyReason() string {
 	s := b.node.Settings
 	if silence, tooLong := b.member.Silence(); tooLong && !s.IsSingleNode() {
-		return fmt.Sprintf("no controller has accepted a heartbeat for %v%s", silence.Round(time.Second), needsMajority)
+		return fmt.Sprintf("no controller has accepted a heartbeat for %v; %s", silence.Round(time.Second), needsMajority)
 	}
 	im := b.node.images.Newest()
 	if self, ok := im.Broker(s.NodeID); !ok || self.Fenced {

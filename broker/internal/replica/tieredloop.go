@@ -127,11 +127,27 @@ type stallReport struct {
 	logged bool
 }
 
+// LastingStall describes the partitions that have not advanced in the bucket for one reason, long enough to be logged.
+type LastingStall struct {
+	Reason     StallReason
+	Partitions int
+	Example    error
+}
+
+// LastingStalls returns the stalls as of the last second.
+func (t *Tiering) LastingStalls() []LastingStall {
+	if stalls := t.lasting.Load(); stalls != nil {
+		return *stalls
+	}
+	return nil
+}
+
 // A stall is logged when it has lasted longer than an election, or than a transaction may last by default.
 const stallPatience, transactionPatience = 10 * time.Second, 15 * time.Minute
 
 // report writes one line when partitions begin to stall for a reason, and one when the last of them advances again.
 func (l *tieringLoop) report(now time.Time, stalled map[StallReason][]error) {
+	var lasting []LastingStall
 	for _, reason := range StallReasons {
 		r, errs, patience := l.stalls[reason], stalled[reason], stallPatience
 		if reason == StallTransaction {
@@ -150,7 +166,11 @@ func (l *tieringLoop) report(now time.Time, stalled map[StallReason][]error) {
 			l.opt.Logger.Error("uploads or deletions in the bucket are stalled; segments stay on disk until they are uploaded",
 				slog.String("reason", string(reason)), slog.Int("partitions", len(errs)), slog.Any("err", errs[0]))
 		}
+		if len(errs) > 0 && r != nil && r.logged {
+			lasting = append(lasting, LastingStall{reason, len(errs), errs[0]})
+		}
 	}
+	l.lasting.Store(&lasting)
 	if err := l.readFailure.Swap(nil); err != nil && now.Sub(l.readWarned) >= time.Minute {
 		l.readWarned = now
 		l.opt.Logger.Warn("a read from the bucket has failed, it is tried again while somebody wants the records", slog.Any("err", *err))

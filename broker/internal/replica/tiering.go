@@ -60,6 +60,7 @@ type Tiering struct {
 	uploads, chores limitedSlots
 	skipUploaded    atomic.Bool
 	news            chan struct{} // Wakes RunTiering before its next second.
+	lasting         atomic.Pointer[[]LastingStall]
 	readFailure     atomic.Pointer[error]
 	writers         atomic.Uint64 // Counts the writers, to give each its own random numbers.
 

@@ -22,21 +22,6 @@ func (v *userRequest) loadDisks() (dirs []client.LogDir) {
 	return dirs
 }
 
-func renderDiskNotices(dirs []client.LogDir) (notices g.Group) {
-	for _, d := range dirs {
-		for _, text := range d.DescribeDamage("") {
-			notices = append(notices, ui.NoticeBox(ui.Bad, text))
-		}
-		switch d.State {
-		case "offline":
-			notices = append(notices, ui.NoticeBox(ui.Bad, fmt.Sprintf("The directory %s of node %d is offline: %s", d.Path, d.Broker, d.Problem)))
-		case "full":
-			notices = append(notices, ui.NoticeBox(ui.Bad, fmt.Sprintf("The directory %s of node %d is full and refuses producers.", d.Path, d.Broker)))
-		}
-	}
-	return notices
-}
-
 func renderDisksSection(dirs []client.LogDir) g.Node {
 	if len(dirs) == 0 {
 		return nil

@@ -58,7 +58,7 @@ func TestPagesDuringAnOutage(t *testing.T) {
 					b.get("groups/details?id=none").expect(http.StatusNotFound)
 					return
 				}
-				b.get("").expectText("no active controller answers", "Broker 2 does not answer", "Only 1 of 3 brokers")
+				b.get("").expectText("No active controller answers", "Broker 2 does not answer", "Only 1 of 3 brokers")
 				timed(func() response { return b.get("groups?search=none") }).expectText("No groups found in the part")
 				timed(func() response { return b.get("transactions") }).expectText("!No transactional ids found.")
 				for _, action := range []string{"create-topic", "delete-topic", "add-partitions", "set-config", "set-user", "delete-user"} {

@@ -21,17 +21,11 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 	loading.Go(func() { disks = v.loadDisks() }) // Beside the next call, so that a frozen broker costs one timeout.
 	throughput := v.loadThroughput()             // Before Health, which may leave a connection waiting for the controller.
 	loading.Wait()
-	health, err := v.kafka.Health(v.ctx)
+	health, err := v.kafka.Examine(v.ctx)
 	if err != nil {
 		return ui.Page{}, err
 	}
 	mayDescribeCluster := len(throughput) > 0 || health.Quorum != nil
-	for i, n := range health.Nodes {
-		if n.Broker == "up" && v.brokers.isSilent(n.ID) {
-			health.Nodes[i].Broker = "no answer"
-			health.Brokers--
-		}
-	}
 	partitions := health.Offline
 	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas", "In", "Out")
 	for _, n := range health.Nodes {
@@ -53,7 +47,6 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 			renderStateBadge(p.Problem), v.renderReplicaBadges(p.Replicas, p.ISR))
 	}
 	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
-		renderDiskNotices(disks),
 		renderHealthNotices(health, mayDescribeCluster),
 		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
 			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
@@ -70,26 +63,28 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 // first.
 func renderHealthNotices(health *client.Health, mayDescribeCluster bool) g.Node {
 	var notices g.Group
-	addIf := func(condition bool, tone ui.StatusColor, text string) {
-		if condition {
-			notices = append(notices, ui.NoticeBox(tone, text))
+	if health.QuorumError != "" && !health.NoQuorum && mayDescribeCluster {
+		notices = append(notices, ui.NoticeBox(ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError))
+	}
+	var notes g.Group
+	for _, f := range health.Findings {
+		text := strings.ReplaceAll(f.String(), "`", "") + "."
+		sentence := strings.ToUpper(text[:1]) + text[1:]
+		switch f.Level {
+		case client.Problem:
+			notices = append(notices, ui.NoticeBox(ui.Bad, sentence))
+		case client.Risk:
+			notices = append(notices, ui.NoticeBox(ui.Warning, "The cluster only looks well: "+text))
+		case client.Warning:
+			notices = append(notices, ui.NoticeBox(ui.Warning, sentence))
+		case client.Note:
+			notes = append(notes, ui.MutedText(sentence+" "))
 		}
 	}
-	addIf(health.NoQuorum || health.QuorumError != "" && mayDescribeCluster, ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError)
-	addIf(health.Offline > 0, ui.Bad, "Clients cannot use "+ui.FormatCountWithNoun(health.Offline, "partition")+" without a leader. Start the brokers that have the replicas.")
-	for _, n := range health.Nodes {
-		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.FormatCountWithNoun(n.Replicas, "replica")))
-		addIf(n.Broker == "no answer", ui.Bad, fmt.Sprintf("The metadata still lists broker %d as up, and as the leader of %s. The counts below do not show its failure yet.",
-			n.ID, ui.FormatCountWithNoun(n.Leads, "partition")))
-		addIf(n.Quorum == "silent voter", ui.Warning, fmt.Sprintf("Controller %d does not follow the metadata log.", n.ID))
-		addIf(n.Quorum == "lost disk", ui.Warning, fmt.Sprintf("Controller %d has a new disk and does not vote. Its log says what to do.", n.ID))
+	if len(notices) == 0 {
+		notices = append(notices, ui.NoticeBox(ui.Good, "Every partition has a leader, and all replicas are in sync."))
 	}
-	addIf(health.OfflineReplicas > 0, ui.Warning, ui.FormatCountWithNoun(health.OfflineReplicas, "replica")+" of running brokers cannot lead.")
-	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.FormatCountWithNoun(health.UnderReplicated, "partition")+".")
-	for _, risk := range health.Risks {
-		addIf(true, ui.Warning, "The cluster only looks well: "+strings.ReplaceAll(risk, "`", "")+".")
-	}
-	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
+	notices = append(notices, notes...)
 	if b := health.Backup; b != nil {
 		notices = append(notices, ui.MutedText("Backup: "+b.Summary+"."))
 	}

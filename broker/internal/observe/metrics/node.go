@@ -34,6 +34,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share/stateclient"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 )
 
 // Exporter exports the metrics of a running node. Its exported fields are the components from which
@@ -42,6 +43,7 @@ type Exporter struct {
 	ID       int32
 	Image    func() *controller.Image
 	IsReady  func() bool
+	Troubles func() []nodestate.Trouble
 	Registry prometheus.Gatherer // Has the metrics that other packages register.
 	Server   *server.Metrics     // Its field Requests must be set.
 	Quorum   *quorum.Node

@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
 )
 
 // labelValues holds the label values of a series. It is an array, so that passing it allocates nothing.
@@ -236,3 +237,13 @@ func perQuotaEntityMetric(quotaName string, value func(quota.Usage) float64) met
 
 func quotaUsageRate(u quota.Usage) float64      { return u.Rate }
 func meanThrottleSeconds(u quota.Usage) float64 { return u.MeanThrottleSeconds }
+
+func emitTroubles(s *scrapeState, emit emitFunc) {
+	counts := map[nodestate.Kind]float64{}
+	for _, t := range s.Troubles() {
+		counts[t.Kind]++
+	}
+	for _, kind := range nodestate.Kinds {
+		emit(counts[kind], labelValues{string(kind)})
+	}
+}

@@ -551,6 +551,10 @@ func processMetrics() []*metricDefinition {
 			from: unlabeledNodeMetric(func(s *scrapeState) int { return boolToInt(s.IsReady()) }),
 		},
 		{
+			own: "moldau_node_troubles", help: "Work of this node that fails: disk, full, fetch, metadata, fenced or uploads. `moldau cluster` has the details.",
+			from: labeledNodeMetric(emitTroubles, "kind"),
+		},
+		{
 			jmx: prefix + "brokerstate", help: "3 while the broker runs, 6 while it stops.",
 			from: unlabeledBrokerMetric(func(s *scrapeState) int { return s.Broker.State() }),
 		},

@@ -39,6 +39,7 @@ type fetcher struct {
 	opt      *FetcherOptions
 	stop     context.CancelFunc
 	answered instrument.RateMeter // Fetches that got a response.
+	progress progress
 	wake     chan struct{}
 
 	mu struct {
@@ -120,6 +121,11 @@ func (f *fetcher) run(ctx context.Context) {
 	}()
 	for ctx.Err() == nil {
 		f.resume = f.updateFetchSession(time.Now())
+		if f.session.Len() == 0 {
+			f.progress.settle()
+		} else {
+			f.progress.begin(time.Now())
+		}
 		if f.session.Len() == 0 || !f.connect() {
 			f.backoff.Reset() // An outage that is over must not delay the next failover to this leader.
 			f.waitForWork(ctx, f.resume)
@@ -267,6 +273,7 @@ func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 		}
 		f.session.OnFetchSucceeded(resp.(*kmsg.FetchResponse).SessionID)
 		f.deliverResponseToPartitions(ctx, resp.(*kmsg.FetchResponse))
+		f.progress.settle()
 		return
 	case errors.Is(err, errNews), errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
 		f.session.OnFetchFailed() // The next request begins a new session.
@@ -281,6 +288,7 @@ func (f *fetcher) fetch(ctx context.Context, maxBytes int32) {
 
 // warnOnce logs err, unless a failure was logged since the last successful fetch.
 func (f *fetcher) warnOnce(err error) {
+	f.progress.failure.Store(&err)
 	if !f.failing {
 		f.failing = true
 		f.opt.Logger.Warn("records cannot be fetched from the leader, this is tried until it works or another broker leads",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,6 +26,9 @@ type stallLog struct {
 	logger *slog.Logger
 	leader int32
 	stalls map[fetchsession.PartitionKey]stall
+	logged int // The stalls that are logged.
+	// lasting is the error of a logged stall; nil if there is none. Any goroutine may read it.
+	lasting atomic.Pointer[error]
 
 	// These fields describe the current response.
 	began, ended int
@@ -57,11 +61,20 @@ func (l *stallLog) observe(now time.Time, key fetchsession.PartitionKey, topic s
 		l.stalls[key] = stall{s.since, true}
 		l.began++
 		l.example = fmt.Errorf("%s-%d: %w", topic, key.Partition, err)
+		l.logged++
+		l.lasting.Store(new(l.example))
 	}
 }
 
 // forget is for a partition that is no longer fetched from this leader.
-func (l *stallLog) forget(key fetchsession.PartitionKey) { delete(l.stalls, key) }
+func (l *stallLog) forget(key fetchsession.PartitionKey) {
+	if l.stalls[key].logged {
+		if l.logged--; l.logged == 0 {
+			l.lasting.Store(nil)
+		}
+	}
+	delete(l.stalls, key)
+}
 
 // flush logs what the calls of observe have found.
 func (l *stallLog) flush() {

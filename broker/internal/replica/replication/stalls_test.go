@@ -15,7 +15,7 @@ import (
 
 func TestStallIsLoggedOnce(t *testing.T) {
 	var text strings.Builder
-	l := newFetcher(&FetcherOptions{Logger: slog.New(slog.NewTextHandler(&text, nil))}, source{leader: 1}, peer.Endpoint{}, nil).stalls
+	l := &newFetcher(&FetcherOptions{Logger: slog.New(slog.NewTextHandler(&text, nil))}, source{leader: 1}, peer.Endpoint{}, nil).stalls
 	now := time.Unix(5000, 0)
 	answer := func(code int16, period time.Duration, want ...string) {
 		t.Helper()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,7 +40,8 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 		Use: "status", Short: "Show the nodes, the quorum, moves and partitions with problems", Args: requireArgs(),
 		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, the moves in progress,\n" +
 			"and the partitions that are offline (no leader), under-replicated (a replica is not in sync) or\n" +
-			"have an offline replica (it cannot lead). It warns of offline and full disks, and of damaged records.\n" +
+			"have an offline replica (it cannot lead). It also asks each node whether it can write, sync and\n" +
+			"fetch. Each finding says what to do.\n" +
 			"The exit code is 1 if the cluster has a problem. It is 4 if the cluster only looks well, because it\n" +
 			"would not survive the loss of a node.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -55,10 +55,10 @@ func newStatusCommand(a *app, failOnRisks bool) *cobra.Command {
 				switch h, err := a.printClusterHealth(ctx, cmd.OutOrStdout(), cl, false); {
 				case err != nil:
 					return err
-				case h.WorstProblem() != "":
-					return errors.New("the cluster is not healthy: " + h.WorstProblem())
-				case failOnRisks && len(h.Risks) > 0:
-					return fmt.Errorf("%w: %s", errOnlyLooksWell, h.Risks[0])
+				case h.First(client.Problem) != "":
+					return errors.New("the cluster is not healthy: " + h.First(client.Problem))
+				case failOnRisks && h.First(client.Risk) != "":
+					return fmt.Errorf("%w: %s", errOnlyLooksWell, h.First(client.Risk))
 				}
 				return nil
 			})
@@ -99,12 +99,10 @@ func (a *app) watchClusterHealth(cmd *cobra.Command, cl *client.Client, interval
 }
 
 func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Client, watching bool) (*client.Health, error) {
-	h, err := cl.Health(ctx)
+	h, err := cl.Examine(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cl.ProbeBrokers(ctx, h)
-	cl.ProbeDisks(ctx, h)
 	if watching {
 		h.Backup = nil // Its age changes all the time. A late backup is among the risks.
 	}
@@ -117,17 +115,20 @@ func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *client.Cl
 func printHealthTables(w io.Writer, h *client.Health) error {
 	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d offline\n",
 		h.ID, h.Brokers, h.Topics, h.UnderReplicated, h.Offline)
-	if h.OfflineReplicas > 0 {
-		fmt.Fprintf(w, "%d replicas cannot lead although their broker is up\n", h.OfflineReplicas)
-	}
-	if h.QuorumError != "" {
+	if h.QuorumError != "" && !h.NoQuorum {
 		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
 	}
 	if h.Backup != nil {
 		fmt.Fprintln(w, "backup:", h.Backup.Summary)
 	}
-	for _, text := range slices.Concat(h.DiskProblems, h.Damage[:min(len(h.Damage), shownRows)], h.Risks) {
-		fmt.Fprintln(w, "warning:", text)
+	shown := map[client.Level]int{}
+	for _, f := range h.Findings {
+		switch shown[f.Level]++; {
+		case shown[f.Level] <= shownRows:
+			fmt.Fprintf(w, "%s: %s.\n", f.Level, f)
+		case shown[f.Level] == shownRows+1:
+			fmt.Fprintf(w, "%s: there are more; --format json lists all.\n", f.Level)
+		}
 	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {

@@ -293,7 +293,7 @@ func TestGrowRaisesReplicasAndMinISR(t *testing.T) {
 	inCluster(t, 3, []int32{1}, func(c testCluster) {
 		c.cl.FindTxnCoordinators(c.t.Context(), "writer")
 		c.WaitForTopic("__transaction_state")
-		c.run("", 0, "warning: __transaction_state has one replica")
+		c.run("", 0, "risk: __transaction_state has one replica")
 		c.run("status", ExitAtRisk, "only looks well")
 		c.run("may-stop 1", 1, "orders-0 would have no leader")
 		c.run("grow --replicas 4", 1, "4 replicas need 4 brokers")

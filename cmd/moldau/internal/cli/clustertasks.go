@@ -147,7 +147,8 @@ func mayStopCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "may-stop NODE...", Short: "Tell whether nodes can go down now",
 		Long: "The exit code is 0 if a majority of the voters would be left, and if every partition would keep a\n" +
-			"leader and min.insync.replicas. Otherwise it is 1. Without NODE, the node is $KAFKA_NODE_ID.\n" +
+			"leader and min.insync.replicas. Otherwise it is 1. A node that cannot write, sync or fetch does not\n" +
+			"count. Without NODE, the node is $KAFKA_NODE_ID.\n" +
 			"The answer reserves nothing, so stop one node after the other.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

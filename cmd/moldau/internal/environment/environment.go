@@ -121,9 +121,14 @@ func SingleNodeDefaults() map[string]string {
 
 // MultiNodeDefaults returns the default settings for a node whose configuration lists the
 // cluster's controllers. Unlike with SingleNodeDefaults, internal topics keep three replicas, so that
-// groups and transactions survive the loss of a node.
-func MultiNodeDefaults() map[string]string {
-	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
+// groups and transactions survive the loss of a node. With three controllers or more, a write also needs two
+// replicas if its partition has them.
+func MultiNodeDefaults(controllers int) map[string]string {
+	settings := map[string]string{"group.initial.rebalance.delay.ms": "0"}
+	if controllers >= 3 {
+		settings[config.MinInsyncReplicas] = "2"
+	}
+	return settings
 }
 
 // containerImageDefaults returns the settings for a container that was given no settings.

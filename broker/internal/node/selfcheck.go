@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/observe/admin"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
+)
+
+// selfCheck finds the work that fails on a running node, for readiness, metrics and `moldau cluster`. It reads only
+// what the components have published, because their locks may be held by a call that hangs.
+type selfCheck struct {
+	node     *Node
+	troubles []nodestate.Trouble
+	// notReady is the first trouble that makes the whole node useless. One of several disks or leaders does not.
+	notReady string
+}
+
+// checkSelf finds nothing unless the node runs. Any goroutine may call it.
+func checkSelf(n *Node) *selfCheck {
+	c := &selfCheck{node: n}
+	if state, _ := n.get(); state != admin.Running {
+		return c
+	}
+	c.checkDisks()
+	c.checkMetadata()
+	if n.Settings.Roles.Broker {
+		c.checkFetchers()
+		c.checkUploads()
+	}
+	return c
+}
+
+// report implements api.HandlerEnv.Report.
+func (n *Node) report(ctx context.Context, voters []int32) nodestate.Reports {
+	reports := n.prober.AskVoters(ctx, n.control.Quorum.Status().Voters, voters)
+	reports[n.Settings.NodeID] = checkSelf(n).troubles
+	return reports
+}
+
+func (c *selfCheck) add(kind nodestate.Kind, notReady bool, what, advice string) {
+	c.troubles = append(c.troubles, nodestate.Trouble{Kind: kind, What: what, Advice: advice})
+	if notReady && c.notReady == "" {
+		c.notReady = "this node " + what + "; " + advice
+	}
+}
+
+// checkDisks leaves out offline directories. DescribeLogDirs names them, and their replicas have left the ISR.
+func (c *selfCheck) checkDisks() {
+	set := c.node.dir.Set
+	isFull := func(d *logdir.Dir) bool { return c.node.Settings.Roles.Broker && d.Usage().Full }
+	noneWorks := true
+	for _, d := range set.Online() {
+		noneWorks = noneWorks && (d.Problem() != nil || isFull(d))
+	}
+	const makeRoom = "shorten the retention of topics, delete or move some, or enlarge the disk"
+	for _, d := range set.All {
+		switch err, essential := d.Problem(), noneWorks || d == set.Metadata; {
+		case d.Err() != nil:
+		case logdir.IsNoSpace(err):
+			c.add(nodestate.Full, essential, fmt.Sprintf("has no byte free in %s, which is full", d.Path), "free some space there, or enlarge the disk")
+		case err != nil:
+			c.add(nodestate.Disk, essential, fmt.Sprintf("cannot write and sync in %s (%v)", d.Path, err), "check that disk and its mount")
+		case isFull(d) && set.IndexOf(d.ID) >= 0:
+			c.add(nodestate.Full, noneWorks, fmt.Sprintf("refuses producers, because %s is full", d.Path), makeRoom)
+		}
+	}
+}
+
+// applyPatience is how long one image of the metadata may take. One that deletes many replicas takes seconds.
+const applyPatience = 10 * time.Second
+
+func (c *selfCheck) checkMetadata() {
+	switch n := c.node; {
+	case !n.control.Quorum.HasLiveLeader():
+		c.add(nodestate.Metadata, true, "gets no metadata, because no leader of the metadata quorum answers it", needsMajority)
+	case n.images.StalledFor() > applyPatience:
+		c.add(nodestate.Metadata, true, "does not apply new metadata", "check its disks and its log, and restart it if they are well")
+	}
+}
+
+func (c *selfCheck) checkFetchers() {
+	stuck, all := c.node.broker.fetchers.StuckSources(time.Now())
+	for _, s := range stuck {
+		c.add(nodestate.Fetch, all, fmt.Sprintf("cannot copy records from broker %d (%v)", s.Leader, s.Err),
+			"check the disks and the logs of both, and the network and the logins between them")
+	}
+}
+
+func (c *selfCheck) checkUploads() {
+	b := c.node.broker
+	if t := b.replicas.Tiering(); t != nil {
+		for _, s := range t.LastingStalls() {
+			kind, advice := nodestate.Uploads, fmt.Sprintf("see the reason %q in docs/guide/tiered-storage.md", s.Reason)
+			if s.Reason == replica.StallFenced {
+				kind, advice = nodestate.Fenced, "if a restored cluster uses the same bucket, stop one of the two; "+advice
+			}
+			c.add(kind, false, fmt.Sprintf("uploads nothing of %d tiered partitions (%v)", s.Partitions, s.Example), advice)
+		}
+	}
+	if c.node.Settings.Remote.Backup {
+		if replaced := b.backup.leader.Replaced(); replaced != nil {
+			c.add(nodestate.Fenced, false, fmt.Sprintf("writes no backup, because this cluster has been restored elsewhere, as generation %d", replaced.Newest),
+				`stop this cluster, or see "The old cluster is still alive" in docs/guide/backup.md`)
+		}
+	}
+}

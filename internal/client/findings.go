@@ -1,0 +1,193 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/nodestate"
+)
+
+// This file judges a cluster. `moldau cluster`, may-stop, `moldau migrate status` and the console all show its findings.
+
+// Level says how bad a finding is.
+type Level string
+
+// The levels, from the worst.
+const (
+	Problem Level = "problem" // The cluster is not healthy.
+	Risk    Level = "risk"    // It only looks well, because it would not survive the loss of a node.
+	Warning Level = "warning" // Somebody should look, but the cluster works and is safe.
+	Note    Level = "note"    // A limit of this cluster, or of what is known about it.
+)
+
+var levels = []Level{Problem, Risk, Warning, Note}
+
+// Finding is something that is wrong. What and Advice are clauses for a person.
+type Finding struct {
+	Level  Level  `json:"level"`
+	What   string `json:"what"`
+	Advice string `json:"advice"`
+}
+
+func (f Finding) String() string { return f.What + "; " + f.Advice }
+
+// add keeps the findings sorted by level, and within a level in the order of the calls.
+func (h *Health) add(level Level, what, advice string) {
+	h.Findings = append(h.Findings, Finding{level, what, advice})
+	slices.SortStableFunc(h.Findings, func(a, b Finding) int { return slices.Index(levels, a.Level) - slices.Index(levels, b.Level) })
+}
+
+// First describes the most serious finding of a level. It returns "" if there is none.
+func (h *Health) First(level Level) string {
+	if i := slices.IndexFunc(h.Findings, func(f Finding) bool { return f.Level == level }); i >= 0 {
+		return h.Findings[i].What
+	}
+	return ""
+}
+
+// Examine is Health, and also looks for what does not depend on one node. It leaves out what the user may not describe.
+func (cl *Client) Examine(ctx context.Context) (*Health, error) {
+	h, err := cl.Health(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.healthPatience())
+	defer cancel()
+	var internal []Resource
+	for _, t := range h.internal {
+		internal = append(internal, TopicResource(t.name))
+	}
+	var settings map[Resource]map[string]Setting
+	if via, ok := h.anyAnsweringBroker(); ok {
+		settings, _ = cl.ReadSettings(ctx, via, internal, config.MinInsyncReplicas)
+	}
+	h.judgeRisks(settings)
+	return h, nil
+}
+
+// judge adds the findings about the quorum, the nodes and the partitions.
+func (h *Health) judge(dirs []LogDir) {
+	if h.NoQuorum {
+		h.add(Problem, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
+	}
+	if h.Offline > 0 {
+		h.add(Problem, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas")
+	}
+	var unknown []string
+	for _, n := range h.Nodes {
+		h.judgeNode(n)
+		if !n.Reports && (n.Broker == "up" || n.Broker == "" && (n.Quorum == "leader" || n.Quorum == "voter")) {
+			unknown = append(unknown, strconv.Itoa(int(n.ID)))
+		}
+	}
+	for _, d := range dirs {
+		if d.State == "offline" {
+			h.add(Problem, d.DescribeProblem(), "mend, mount or replace its disk, and restart the node")
+		}
+		for _, text := range d.DescribeDamage("") {
+			h.add(Warning, strings.TrimSuffix(text, "."), `see "Scrub and repair" in docs/guide/disks.md`)
+		}
+	}
+	if h.UnderReplicated > 0 {
+		h.add(Problem, "replicas are out of sync in "+countOf(h.UnderReplicated, "partition"), "if they do not catch up, read the logs of their brokers")
+	}
+	if h.OfflineReplicas > 0 {
+		h.add(Problem, countOf(h.OfflineReplicas, "replica")+" of running brokers cannot lead", "read the logs of these brokers")
+	}
+	if len(unknown) > 0 {
+		h.add(Note, "it is not known whether node "+strings.Join(unknown, ", ")+" can write, sync and fetch",
+			"Apache Kafka and release 0.1.0 do not report that, and other nodes need the right to describe the cluster")
+	}
+}
+
+func (h *Health) judgeNode(n NodeStatus) {
+	switch n.Broker {
+	case "down":
+		h.add(Problem, fmt.Sprintf("broker %d is down, and holds %s", n.ID, countOf(n.Replicas, "replica")), "start it, or read in its log why it is fenced")
+	case "no answer":
+		h.add(Problem, fmt.Sprintf("broker %d does not answer at %s, but still counts as the leader of %s", n.ID, n.Address, countOf(n.Leads, "partition")),
+			"check its process and the network")
+	}
+	for _, t := range n.Troubles {
+		switch what := fmt.Sprintf("node %d %s", n.ID, t.What); {
+		case t.Kind == nodestate.Metadata && h.NoQuorum: // Every node would say so.
+		case t.Kind == nodestate.Uploads:
+			h.add(Warning, what, t.Advice)
+		default:
+			h.add(Problem, what, t.Advice)
+		}
+	}
+	const reachable = "check that it runs, its disk, and its connection to the active controller"
+	switch {
+	case n.Quorum == "lost disk":
+		h.add(Problem, fmt.Sprintf("controller %d has a new disk and does not vote", n.ID), "its log says what to do")
+	case n.Quorum == "silent voter":
+		h.add(Problem, fmt.Sprintf("controller %d does not follow the metadata log", n.ID), reachable)
+	case n.Quorum == "lagging voter":
+		h.add(Problem, fmt.Sprintf("controller %d fetches the metadata log, but does not store its newest records", n.ID), "check its disk")
+	case n.Behind && n.Broker == "up":
+		h.add(Problem, fmt.Sprintf("the metadata of broker %d stands still", n.ID), reachable)
+	}
+}
+
+// WhyNoVote returns why nobody should count on the vote of this node, or "".
+func (n NodeStatus) WhyNoVote() string {
+	return n.whyUnfit(nodestate.Fetch, nodestate.Fenced, nodestate.Uploads)
+}
+
+// WhyNoReplica returns why nobody should count on the replicas of this node, even if they are in the ISR, or "".
+func (n NodeStatus) WhyNoReplica() string { return n.whyUnfit(nodestate.Fenced, nodestate.Uploads) }
+
+// whyUnfit takes a kind of trouble that only a newer node knows as harmful.
+func (n NodeStatus) whyUnfit(harmless ...nodestate.Kind) string {
+	for _, t := range n.Troubles {
+		if !slices.Contains(harmless, t.Kind) {
+			return fmt.Sprintf("node %d %s", n.ID, t.What)
+		}
+	}
+	if n.Behind {
+		return fmt.Sprintf("node %d does not keep up with the metadata log", n.ID)
+	}
+	return ""
+}
+
+// judgeRisks looks for what a cluster keeps from its time as a single node, or from Kafka's defaults. settings has
+// those of the internal topics.
+func (h *Health) judgeRisks(settings map[Resource]map[string]Setting) {
+	const grow = "`moldau cluster grow` changes that"
+	if q := h.Quorum; q != nil && len(h.Nodes) >= 3 && len(q.CurrentVoters) < 3 {
+		h.add(Risk, fmt.Sprintf("only %d of %d nodes vote, so the loss of one voter stops all elections", len(q.CurrentVoters), len(h.Nodes)), grow)
+	}
+	for _, t := range h.internal {
+		alone := settings[TopicResource(t.name)][config.MinInsyncReplicas].Value == "1"
+		what := t.name + " has min.insync.replicas=1, so one broker alone may acknowledge its records, and lose them"
+		switch {
+		case h.Brokers < 2:
+		case t.replicas == 1 && h.Brokers == 2:
+			h.add(Risk, t.name+" has one replica, so the loss of one broker stops the clients that need it", "`moldau cluster grow --replicas 2` changes that")
+		case t.replicas == 1:
+			h.add(Risk, t.name+" has one replica, so the loss of one broker stops the clients that need it", grow)
+		case alone && t.replicas > 2:
+			h.add(Risk, what, "run `moldau configs alter --topic "+t.name+" --set min.insync.replicas=2`")
+		case alone && h.Brokers > 2:
+			h.add(Risk, what, grow)
+		case alone: // With 2, the restart of either broker would stop the topic. Neither choice is wrong.
+			h.add(Note, what, "only a third broker makes it both safe and available")
+		}
+	}
+	if b := h.Backup; b != nil && b.Late {
+		h.add(Risk, "the backup is late: "+cmp.Or(b.Trouble, "its uploads are slow"), "see docs/guide/backup.md")
+	}
+}
+
+func countOf(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return strconv.Itoa(n) + " " + noun
+}
