@@ -76,7 +76,7 @@ var actions = map[coveragePoint]func(action){
 func (w *simulation) runOperation(op operation) {
 	dice, at := rand.New(rand.NewPCG(op.Dice, 2)), w.history.assigned[op.Part]
 	id := pick(dice, at.Replicas...)
-	if op.Target == "controller" {
+	if op.Target == "controller" && (diskActions[op.Action] == nil || !w.hasSeparateControllers()) {
 		id = w.history.controller
 	} else if op.Target == "leader" && at.Leader > 0 {
 		id = at.Leader
@@ -219,7 +219,7 @@ func (a action) isolate() {
 // addRandomLinkFault applies f to the links between the target node and either one other node or all nodes. It
 // chooses at random whether f affects incoming messages, outgoing messages or both.
 func (a action) addRandomLinkFault(f linkFault) {
-	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(nodeCount)), pick(a.dice, "in", "out", "both")
+	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(int32(len(a.w.nodes)))), pick(a.dice, "in", "out", "both")
 	if directions != "in" {
 		a.addLinkFault(f, a.id, other)
 	}

@@ -322,7 +322,7 @@ func (w *simulation) runUntilHealthy() {
 // unhealthyReason returns the reason why the cluster is not yet healthy and idle, or "" if it is both.
 func (w *simulation) unhealthyReason() string {
 	for _, n := range w.nodes {
-		if p := n.running; p == nil || p.life.State() != lifecycle.Running || p.image.Offset != w.history.metadata.end {
+		if p := n.running; p == nil || p.isBroker() && p.life.State() != lifecycle.Running || p.image == nil || p.image.Offset != w.history.metadata.end {
 			return fmt.Sprintf("node %d does not serve the newest metadata", n.id)
 		}
 	}

@@ -245,8 +245,8 @@ func (w *simulation) checkLifecycleResponse(p *process, resp kmsg.Response) {
 func (w *simulation) expectQuickFailover(p *process) {
 	h := &w.history
 	whole := !slices.ContainsFunc(h.assigned[:], func(a *controller.Partition) bool { return len(a.ISR) < len(a.Replicas) }) &&
-		!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.running == nil || !n.running.confirmed })
-	if !whole || w.now()-h.electedAt < time.Second || w.now()-h.diedAt < 4*time.Second || w.hasWrongAddress(p.node) {
+		!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.running == nil || n.isBroker() && !n.running.confirmed })
+	if !whole || !p.isBroker() || w.now()-h.electedAt < time.Second || w.now()-h.diedAt < 4*time.Second || w.hasWrongAddress(p.node) {
 		return
 	}
 	epoch := p.life.BrokerEpoch()

@@ -25,7 +25,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// All nodes are brokers, and nodes 1 to 3 are the first voters. See also isController.
+// Nodes 1 to nodeCount are brokers. The first voters are nodes 1 to 3, or three further nodes that are only controllers. See
+// also isController.
 const (
 	voterCount = 3
 	nodeCount  = 4
@@ -128,7 +129,7 @@ type process struct {
 	downtime    time.Duration // From the end of this process to the start of the next.
 
 	// resets has, by sender, a function that fails the last request of the quorum to this process.
-	resets     [nodeCount]func()
+	resets     [nodeCount + voterCount]func()
 	dirs       *logdir.Set
 	faults     *vfs.FaultFS // Nil with one disk.
 	diskFailed time.Time    // When the process noticed that; zero before.
@@ -194,6 +195,8 @@ func (w *simulation) startProcess(n *node) {
 	}
 }
 
+func (n *node) isBroker() bool { return n.id <= nodeCount }
+
 func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id), n.disks} }
 
 func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
@@ -217,6 +220,12 @@ func (p *process) registrationRequest() *kmsg.BrokerRegistrationRequest {
 }
 
 func (p *process) stepLifecycle(ev lifecycle.Event) {
+	if !p.isBroker() {
+		if _, stops := ev.(lifecycle.StopRequested); stops {
+			p.stopQuorumAndEnd()
+		}
+		return
+	}
 	before := p.life.State()
 	eff := p.life.Step(time.Now(), ev)
 	must(eff.Failure)
@@ -235,9 +244,13 @@ func (p *process) stepLifecycle(ev lifecycle.Event) {
 	case now == lifecycle.Recovery:
 		p.loadReplicas()
 	case now == lifecycle.Left:
-		p.stepQuorum(kraft.StopRequested{}, nil)
-		p.after(20*time.Millisecond, func() { p.stopAndScheduleRestart(true) })
+		p.stopQuorumAndEnd()
 	}
+}
+
+func (p *process) stopQuorumAndEnd() {
+	p.stepQuorum(kraft.StopRequested{}, nil)
+	p.after(20*time.Millisecond, func() { p.stopAndScheduleRestart(true) })
 }
 
 // publishImage makes im the current metadata image of the process. The replica manager receives the image

@@ -83,7 +83,7 @@ func (n *node) restore(b backup) {
 }
 
 func (w *simulation) allOtherVoters(but *node, holds func(*node) bool) bool {
-	return !slices.ContainsFunc(w.nodes[:voterCount], func(n *node) bool { return n != but && !holds(n) })
+	return !slices.ContainsFunc(w.firstVoters(), func(n *node) bool { return n != but && !holds(n) })
 }
 
 // rollBackDisk restarts the node, lets it work for a while, and then restores the disk as it was before
@@ -100,7 +100,7 @@ func (a action) rollBackDisk() {
 		}
 		a.changeWhileDown(func(bool) {
 			// A voter cannot know that it has forgotten its votes and records, so the others must not need them.
-			safe := n.id > voterCount || n.election.LeaderID > 0 && w.allOtherVoters(n, func(other *node) bool {
+			safe := !slices.Contains(w.firstVoters(), n) || n.election.LeaderID > 0 && w.allOtherVoters(n, func(other *node) bool {
 				// A log that ends in another epoch may have other records at those offsets.
 				return other.syncedMetadata >= max(n.syncedMetadata, w.history.metadata.end) && other.metadataEpoch == n.metadataEpoch &&
 					other.election.Epoch == n.election.Epoch && !other.election.CatchingUp

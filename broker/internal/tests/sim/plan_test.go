@@ -128,7 +128,12 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 
 func (w *simulation) runOperations(operations []operation) {
 	w.clients = &process{node: &node{}, w: w}
-	for id := int32(1); id <= nodeCount; id++ {
+	count := int32(nodeCount)
+	if w.hasSeparateControllers() {
+		w.countCoverage(separateControllers)
+		count += voterCount
+	}
+	for id := int32(1); id <= count; id++ {
 		w.nodes = append(w.nodes, &node{id: id, disk: vfs.NewMemFS(), election: kraft.NoElection})
 	}
 	for _, n := range w.nodes {

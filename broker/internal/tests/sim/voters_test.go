@@ -32,8 +32,26 @@ type voterHistory struct {
 	removed   [][16]byte       // The directories that the operator has removed. They need not join again.
 }
 
-// isController reports whether a node has the role controller. The last node has it in half of the runs.
-func (w *simulation) isController(id int32) bool { return id <= voterCount || w.seed%2 == 0 }
+var separateControllers = newCoveragePoint("a run has controllers that are no brokers")
+
+// hasSeparateControllers is true in one run of five. A restore is simulated only for combined nodes.
+func (w *simulation) hasSeparateControllers() bool { return w.seed%5 == 3 && w.cuts == nil }
+
+// firstVoters returns the nodes of controller.quorum.voters.
+func (w *simulation) firstVoters() []*node {
+	if w.hasSeparateControllers() {
+		return w.nodes[nodeCount:]
+	}
+	return w.nodes[:voterCount]
+}
+
+// isController reports whether a node has the role controller. Among combined nodes, the last one has it in half of the runs.
+func (w *simulation) isController(id int32) bool {
+	if w.hasSeparateControllers() {
+		return id > nodeCount
+	}
+	return id <= voterCount || w.seed%2 == 0
+}
 
 // joinsByItself is controller.quorum.auto.join.enable of all controllers.
 func (w *simulation) joinsByItself() bool { return w.seed%4 < 2 }
@@ -44,9 +62,9 @@ func controllerEndpoints(id int32) []metadata.VoterEndpoint {
 	return []metadata.VoterEndpoint{{Name: "CONTROLLER", Host: "node", Port: uint16(id)}}
 }
 
-func staticVoters() (voters []metadata.VoterNode) {
-	for id := int32(1); id <= voterCount; id++ {
-		voters = append(voters, metadata.VoterNode{ID: id, Endpoints: controllerEndpoints(id)})
+func (w *simulation) staticVoters() (voters []metadata.VoterNode) {
+	for _, n := range w.firstVoters() {
+		voters = append(voters, metadata.VoterNode{ID: n.id, Endpoints: controllerEndpoints(n.id)})
 	}
 	return voters
 }
@@ -70,7 +88,7 @@ func (p *process) configureVoters(cfg *kraft.Config, stored *kraft.LogSummary, b
 	}
 	cfg.Controller, cfg.AutoJoin, cfg.Endpoints = p.w.isController(p.id), p.w.joinsByItself(), controllerEndpoints(p.id)
 	if !p.w.hasDynamicVoters() || stored.End > 0 && len(stored.VoterSets) == 0 {
-		cfg.StaticVoters = staticVoters()
+		cfg.StaticVoters = p.w.staticVoters()
 		return
 	}
 	for _, n := range p.w.nodes {
@@ -275,7 +293,7 @@ func (w *simulation) mayLoseDisk(n *node) bool {
 	}
 	sets := []kraft.VoterSet{w.voters.committed}
 	if !w.hasDynamicVoters() {
-		sets[0].Voters = staticVoters()
+		sets[0].Voters = w.staticVoters()
 	}
 	for _, set := range w.voters.appended {
 		if set.Offset >= w.history.metadata.end {
