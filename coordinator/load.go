@@ -81,7 +81,11 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 // actions that the state machine requests, such as writing records.
 func (a *shardActor) notifyShardLoaded() error {
 	a.notifyCommitAndSendReplies()
-	return a.callShardAndApplyEffects(0, nil, a.shard.OnLoaded)
+	return a.callShardAndApplyEffects(0, nil, func(call CallContext) Effects {
+		l, ok := a.log.(LossReporter)
+		call.AfterLoss = ok && l.MayLackCommits()
+		return a.shard.OnLoaded(call)
+	})
 }
 
 // LogReplayer applies the records of a coordinator's log to in-memory state. Every Shard is a

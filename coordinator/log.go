@@ -40,3 +40,9 @@ type Log interface {
 	// must not keep a batch after it returns.
 	Replay(ctx context.Context, f func(batch.Batch) error) error
 }
+
+// LossReporter is an optional interface of a Log that can lose committed records.
+type LossReporter interface {
+	// MayLackCommits reports whether committed records may have been lost since the last append.
+	MayLackCommits() bool
+}

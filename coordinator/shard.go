@@ -19,6 +19,8 @@ type CallContext struct {
 	Rand *rand.Rand
 	// NextOffset is the log end offset. The next record that the coordinator writes gets this offset.
 	NextOffset int64
+	// AfterLoss is true in the call of OnLoaded if the log may lack records that were committed.
+	AfterLoss bool
 }
 
 // Effects lists the actions that a coordinator state machine (Shard) asks the runtime to perform:

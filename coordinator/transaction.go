@@ -28,6 +28,9 @@ type TxnMarker struct {
 	// protocol version.
 	CoordinatorEpoch int32
 	Version          int16
+	// EndsTxnAt is nil unless the marker is for a hanging transaction. The log then rejects the marker unless the
+	// producer's open transaction begins at this offset.
+	EndsTxnAt *int64
 }
 
 // TxnLog is a Log that supports transactions. A coordinator needs it to write transactional records

@@ -302,6 +302,9 @@ func (s *Store) isSameBoot() bool {
 	return err == nil && string(was) == id
 }
 
+// MayHaveLostWrites reports whether the last run may have ended in a power cut.
+func (s *Store) MayHaveLostWrites() bool { return !s.clean && !s.sameBoot }
+
 // saveBootID stores the boot id in the lock file. It must wait until all logs are recovered. Otherwise a
 // kill during the start would make the next start take the traces of a power cut for damage.
 func (s *Store) saveBootID() {

@@ -30,6 +30,9 @@ func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 	if e == nil || !e.isPreparingCommitOrAbort() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
 		return
 	}
+	if in.Outdated {
+		s.distrusted[e.id] = struct{}{}
+	}
 	e.written = true
 	s.completeTxn(e)
 }
@@ -39,6 +42,9 @@ func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 func (s *Shard) completeTxn(e *transactionalIDState) *transactionalIDState {
 	done := e.stateAfterCompletion(s.nowMs())
 	s.appendStateRecord(done)
+	if _, ok := s.distrusted[e.id]; ok {
+		s.retire(done)
+	}
 	s.cfg.Logger.Debug("transaction was completed", slog.String("transactional_id", e.id),
 		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.isCommittingOrCommitted()))
 	return done

@@ -24,6 +24,8 @@ type Config struct {
 	// selects the record format, and the protocol version for aborts that the coordinator starts
 	// itself. The shard calls Version whenever it writes records. Default: always 2.
 	Version func() int16
+	// LeaderEpoch returns the leader epoch of a partition in the newest metadata, or -1. Default: always -1.
+	LeaderEpoch func(topic string, partition int32) int32
 	// Logger logs what happens to transactions. Default: nothing is logged.
 	Logger *slog.Logger
 }

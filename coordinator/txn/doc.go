@@ -19,6 +19,9 @@
 // The shard requests producer ids from the broker in small blocks (ids.go). list.go handles
 // DescribeTransactions and ListTransactions.
 //
+// After a loss of records, the shard retires the producer ids that it cannot trust (retire.go). It also tells the
+// leaders of partitions how their hanging transactions must end (inquiry.go, history.go).
+//
 // KIP-890 added a second version of the transaction protocol. In the first version, the producer adds
 // its partitions itself and keeps its epoch. In the second version, the partition leaders add the
 // partitions, and the epoch increases at the end of each transaction. Delayed requests of one

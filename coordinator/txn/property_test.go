@@ -123,7 +123,7 @@ func (w *simulation) checkRecord(r coordinator.Record) {
 		switch {
 		case is.isPreparingCommitOrAbort(), is.isCommittingOrCommitted() != was.isCommittingOrCommitted():
 			w.recordProblem("%s became %v after %v", id, is.status, was.status)
-		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{id, was.producerID, was.epoch}]:
+		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{TransactionalID: id, ProducerID: was.producerID, Epoch: was.epoch}]:
 			w.recordProblem("%s is complete before its markers are written", id)
 		}
 	}
@@ -244,7 +244,7 @@ func (w *simulation) confirmMarkers(t *rapid.T) {
 	in := MarkersWrittenEvent{TransactionalID: "a", ProducerID: 1000, Epoch: 0}
 	if n := len(w.owed); n > 0 && rapid.IntRange(0, 9).Draw(t, "owed") > 0 {
 		m := w.owed[rapid.IntRange(max(0, n-3), n-1).Draw(t, "which")]
-		in = MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
+		in = MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch}
 	}
 	w.acked[in] = true
 	w.Submit(in)
@@ -340,7 +340,7 @@ func (w *simulation) finishPendingWork(t *rapid.T) {
 		w.nextID += 100
 		w.Submit(ProducerIDBlock{First: w.nextID - 100, Count: 100})
 		for _, m := range w.owed {
-			in := MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
+			in := MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch}
 			w.acked[in] = true
 			w.Submit(in)
 		}

@@ -127,11 +127,19 @@ func (s *Shard) logSkippedRecord(at coordinator.RecordMetadata, what string, num
 // setOrDeleteTxnState sets the state of a transactional id, or deletes the id if t is nil.
 func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 	delete(s.ongoing, id)
+	if t == nil || t.isRetired() {
+		delete(s.distrusted, id)
+	}
 	if t == nil {
 		delete(s.ids, id)
 		return
 	}
-	e := &transactionalIDState{transaction: *t, last: noEpoch}
+	e, from := &transactionalIDState{transaction: *t, last: noEpoch, sawInit: t.status == empty}, s.ids[id]
+	if from != nil {
+		e.history = from.history
+		e.sawInit = e.sawInit || from.sawInit && from.producerID == t.producerID && from.epoch == t.epoch
+	}
+	e.history = e.history.after(from, t)
 	if staged := s.staged[id]; staged != nil { // This shard has just written the record.
 		e.last = staged.last
 	}

@@ -99,7 +99,7 @@ func TestSweeps(t *testing.T) {
 		t.Errorf("%d transactions of %d were aborted in %d steps", len(owed), ids, steps)
 	}
 	for _, o := range owed {
-		m.SubmitInput(MarkersWrittenEvent{o.TransactionalID, o.ProducerID, o.Epoch})
+		m.SubmitInput(MarkersWrittenEvent{TransactionalID: o.TransactionalID, ProducerID: o.ProducerID, Epoch: o.Epoch})
 	}
 	m.AdvanceClock(170 * time.Hour)
 	if gone != ids {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -41,6 +42,8 @@ type MarkersWrittenEvent struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
+	// Outdated is true if a partition has refused its marker because it knows a later epoch.
+	Outdated bool
 }
 
 // ProducerIDBlock gives the transaction coordinator the producer ids that it requested: First to
@@ -84,6 +87,8 @@ type Shard struct {
 	cfg     Config
 	ids     map[string]*transactionalIDState
 	ongoing map[string]struct{}
+	// distrusted has the transactional ids whose producer ids must still be retired (retire.go).
+	distrusted map[string]struct{}
 
 	// The range [nextID, endID) holds the unused producer ids. The field "waiting" holds the requests
 	// that wait for a producer id.
@@ -122,22 +127,29 @@ func New(cfg Config) *Shard {
 	if cfg.Version == nil {
 		cfg.Version = DefaultConfig().Version
 	}
+	if cfg.LeaderEpoch == nil {
+		cfg.LeaderEpoch = func(string, int32) int32 { return -1 }
+	}
 	return &Shard{
 		cfg:     cfg,
 		ids:     make(map[string]*transactionalIDState),
 		ongoing: make(map[string]struct{}),
 		staged:  make(map[string]*transactionalIDState),
+
+		distrusted: make(map[string]struct{}),
 	}
 }
 
 // Step implements coordinator.Shard. It handles one input: a ClientRequest, AddPartitionsRequest,
-// ListTransactionsRequest, ShardStatsRequest, MarkersWrittenEvent or ProducerIDBlock.
+// ListTransactionsRequest, ShardStatsRequest, Inquiry, MarkersWrittenEvent or ProducerIDBlock.
 func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in any) coordinator.Effects {
 	s.resetStepState(call)
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.onMarkersWritten(in)
 		s.reply(id, nil)
+	case Inquiry:
+		s.answerInquiry(id, in)
 	case ShardStatsRequest:
 		s.reply(id, s.computeStats())
 	case ProducerIDBlock:
@@ -153,6 +165,10 @@ func (s *Shard) Step(call coordinator.CallContext, id coordinator.RequestID, in 
 // type.
 func (s *Shard) handleRequest(q pendingRequest) {
 	s.asked = append(s.asked, q)
+	if s.waitsForRetirement(q.in) {
+		s.replyWithError(q, kerr.CoordinatorLoadInProgress.Code)
+		return
+	}
 	switch in := q.in.(type) {
 	case AddPartitionsRequest:
 		s.addPartitions(q.ticket, in)
@@ -188,7 +204,14 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 	for i := range s.eff.Replies { // One append may hold the records of several requests.
 		s.eff.Replies[i].Immediate = true
 	}
+	if len(s.distrusted) > 0 {
+		s.setTimer(timerKey{kind: retireTimer}, retireRetry)
+	}
 	switch in := in.(type) {
+	case nil:
+		s.resume()
+	case Inquiry:
+		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: id, Err: err})
 	case MarkersWrittenEvent:
 		s.scheduleCompletionRetry(in.TransactionalID)
 		s.reply(id, nil)
@@ -207,6 +230,7 @@ func (s *Shard) OnAppendRejected(call coordinator.CallContext, id coordinator.Re
 			s.scheduleTimeoutScan()
 		case expireTimer:
 			s.setTimer(timerKey{kind: expireTimer}, s.cfg.IDExpirationInterval)
+		case retireTimer:
 		}
 	}
 	s.cfg.Logger.Warn("log refused a record of a transaction", slog.Any("err", err))
@@ -220,6 +244,7 @@ const (
 	scanTimer     timerKind = iota // Abort transactions that timed out.
 	expireTimer                    // Delete transactional ids that are not used any more.
 	completeTimer                  // Retry writing a transaction's completion record.
+	retireTimer                    // Retire the distrusted producer ids.
 )
 
 // timerKey identifies a timer of the transaction coordinator. The field id is a transactional id.
@@ -236,6 +261,8 @@ func (k timerKey) String() string {
 		return "scan"
 	case expireTimer:
 		return "expire"
+	case retireTimer:
+		return "retire"
 	}
 	return "complete/" + k.id
 }
@@ -249,6 +276,8 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 		s.abortTimedOutTxns()
 	case expireTimer:
 		s.deleteExpiredTxnIDs()
+	case retireTimer:
+		s.retireDistrusted()
 	case completeTimer:
 		if e := s.ids[k.id]; e != nil && e.isPreparingCommitOrAbort() && e.written {
 			s.completeTxn(e)
@@ -257,10 +286,19 @@ func (s *Shard) OnTimer(call coordinator.CallContext, key any) coordinator.Effec
 	return s.eff
 }
 
-// OnLoaded implements coordinator.Shard. It resends all outstanding markers, because it does not
-// know which of them the previous coordinator delivered.
+// OnLoaded implements coordinator.Shard.
 func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 	s.resetStepState(call)
+	s.resume()
+	if call.AfterLoss {
+		s.distrustAll()
+	}
+	return s.eff
+}
+
+// resume sets the timers of a loaded shard. It resends all outstanding markers, because it does not
+// know which of them the previous coordinator delivered.
+func (s *Shard) resume() {
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		// The outcome is decided, but the log does not say which markers are written. Send them all again.
 		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
@@ -271,7 +309,6 @@ func (s *Shard) OnLoaded(call coordinator.CallContext) coordinator.Effects {
 		s.scheduleTimeoutScan()
 	}
 	s.setTimer(timerKey{kind: expireTimer}, s.cfg.IDExpirationInterval)
-	return s.eff
 }
 
 func (s *Shard) resetStepState(call coordinator.CallContext) {

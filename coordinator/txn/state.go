@@ -70,6 +70,9 @@ type transactionalIDState struct {
 	// written is true if all transaction markers are written, but appending the CompleteCommit or
 	// CompleteAbort record failed and must be retried.
 	written bool
+	// history has the outcomes of earlier transactions. sawInit is true if it has all of the current epoch.
+	history history
+	sawInit bool
 }
 
 // TopicPartitions holds some partitions of a topic, sorted.
@@ -99,11 +102,15 @@ func (t *transaction) nextEpoch() int16 { return min(t.epoch, lastEpoch) + 1 }
 
 // containsPartition reports whether a partition is in the transaction.
 func (t *transaction) containsPartition(topic string, partition int32) bool {
-	i, ok := findTopic(t.topics, topic)
+	return containsPartition(t.topics, topic, partition)
+}
+
+func containsPartition(topics []TopicPartitions, topic string, partition int32) bool {
+	i, ok := findTopic(topics, topic)
 	if !ok {
 		return false
 	}
-	_, ok = slices.BinarySearch(t.topics[i].Partitions, partition)
+	_, ok = slices.BinarySearch(topics[i].Partitions, partition)
 	return ok
 }
 

@@ -331,6 +331,14 @@ func (s *StateManager) ListProducers() []SnapshotEntry {
 	return list
 }
 
+// ListOpenTxns returns the producers with an open transaction, oldest first.
+func (s *StateManager) ListOpenTxns() (list []SnapshotEntry) {
+	for _, t := range s.ongoing {
+		list = append(list, s.producers[t.producerID].toSnapshotEntry(t.producerID))
+	}
+	return list
+}
+
 func (e *producerEntry) toSnapshotEntry(producerID int64) SnapshotEntry {
 	d := SnapshotEntry{
 		ProducerID:       producerID,

@@ -154,6 +154,8 @@ type TxnRouter interface {
 	// AddPartitions adds partitions to a transaction, or verifies that they are part of it. It returns
 	// the same errors as TxnCoordinator.CallShard.
 	AddPartitions(context.Context, txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
+	// AnswerInquiry passes the question of another broker to shards of this broker.
+	AnswerInquiry(context.Context, txn.BrokerInquiry) []txn.ShardAnswer
 }
 
 // ProducerIDs hands out producer ids that the cluster has never used.

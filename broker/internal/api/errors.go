@@ -84,7 +84,7 @@ func replicaErrorCode(err error) (int16, bool) {
 		return kerr.OffsetMovedToTieredStorage.Code, true
 	case isErrorOfType[*logstore.OffsetOutOfRangeError](err), isErrorOfType[*replica.AppendConditionError](err):
 		return kerr.OffsetOutOfRange.Code, true
-	case isErrorOfType[*replica.SchemasUnavailableError](err): // Every producer retries after this code.
+	case isErrorOfType[*replica.SchemasUnavailableError](err), errors.Is(err, replica.ErrEarlierTxnOpen): // Every producer retries after this code.
 		return kerr.NotEnoughReplicas.Code, true
 	case isErrorOfType[*replica.OffsetNotAvailableError](err), isErrorOfType[*replica.FollowerBehindError](err), errors.Is(err, replica.ErrLoading),
 		errors.Is(err, replica.ErrOvertaken):

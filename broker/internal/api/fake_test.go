@@ -101,6 +101,10 @@ func (f *Fake) AutoCreate(ctx context.Context, topic string, send ControllerSend
 	return f.OnAutoCreate(ctx, topic, send)
 }
 
+func (*Fake) AnswerInquiry(_ context.Context, in txn.BrokerInquiry) []txn.ShardAnswer {
+	return make([]txn.ShardAnswer, len(in.Shards))
+}
+
 func (f *Fake) AddPartitions(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	return f.env.addTxnPartitionsLocally(ctx, in)
 }

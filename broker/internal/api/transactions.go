@@ -311,9 +311,15 @@ func (e *HandlerEnv) describeTransaction(ctx context.Context, call *rpc.Request,
 
 // serveListTransactions serves ListTransactions (66), versions 0 to 2. It lists the transactional ids
 // that this broker coordinates. Version 1 adds a filter by duration. Version 2 adds a filter by id
-// pattern.
+// pattern. Brokers of Moldau also send a txn.BrokerInquiry with this request.
 func serveListTransactions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+	if req.UnknownTags.Len() > 0 && env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+		if in, ok := txn.GetTagged[txn.BrokerInquiry](&req.UnknownTags); ok {
+			txn.PutTagged(&resp.UnknownTags, env.TxnRouter.AnswerInquiry(ctx, in))
+			return resp, ctx.Err()
+		}
+	}
 	filter, unknown, errorCode := txn.NewListFilter(req)
 	if resp.ErrorCode = errorCode; errorCode != 0 {
 		return resp, nil

@@ -266,7 +266,11 @@ func (b *brokerRole) joinCluster(ctx context.Context) error {
 	if err := b.replicas.WaitForBackgroundFlushes(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
 	}
-	return b.coordinators.WaitUntilLoaded(ctx)
+	if err := b.coordinators.WaitUntilLoaded(ctx); err != nil {
+		return err
+	}
+	n.loops.Go(b.coordinators.Transactions.EndHangingTxns)
+	return nil
 }
 
 // openToClients creates the configured topics and users, and then opens the client listeners.

@@ -50,6 +50,7 @@ type AppendOptions struct {
 	// If conditional is set, the append fails with *AppendConditionError unless the log ends at onlyAt.
 	conditional bool
 	onlyAt      int64
+	endsTxnAt   *int64 // See coordinator.TxnMarker.
 }
 
 // AppendConditionError means that a batch has named another offset than the end of the log
@@ -180,6 +181,11 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	}
 	if o.Origin == producer.Client {
 		if err := p.admitLocked(now, len(b)); err != nil {
+			return logstore.AppendResult{}, err
+		}
+	}
+	if b.IsTransactional() {
+		if err := p.admitTxnBatchLocked(b, o); err != nil {
 			return logstore.AppendResult{}, err
 		}
 	}

@@ -285,6 +285,7 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	if p.assigned == want && p.directory == dir && slices.Equal(p.offlineReplicas, offline) {
 		return // This partition is unchanged.
 	}
+	p.noteRole(a.m.opt.NodeID, p.assigned, want)
 	p.assigned, p.directory, p.offlineReplicas = want, dir, offline
 	if set := a.m.dirs; len(set.Dirs) > 1 {
 		var named *logdir.Dir
@@ -343,6 +344,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if found.moveTo != nil {
 		a.m.moves.request(p, found.moveTo, &found.earlier)
 	}
+	p.mayBeShort = a.m.apply.offset < 0 && mayHaveLostAtStart(p, found)
 	p.reportDamageOfStart(a.now)
 	into.partitions[n] = p
 }

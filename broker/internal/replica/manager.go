@@ -65,6 +65,7 @@ type Options struct {
 	comparer   *comparer
 	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
 	traffic    *TrafficCounters // The counters of the whole broker.
+	txnLeaders *txnLeaders
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -97,6 +98,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.Timing = o.Timing.withDefaults()
 	o.background, o.traffic, o.comparer = &sync.WaitGroup{}, new(TrafficCounters), newComparer()
+	o.txnLeaders = new(txnLeaders)
 	return o
 }
 

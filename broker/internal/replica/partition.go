@@ -49,6 +49,12 @@ type Partition struct {
 	// offlineReplicas goes with assigned, too. See state.PartitionMetadataReceived.Offline.
 	offlineReplicas []int32
 
+	// mayBeShort is true from a start that may have lost records until the replica leads or is in sync. Only
+	// Manager.ApplyMetadataImage uses it. leadsAfterLoss passes the news to the next leader epoch.
+	mayBeShort     bool
+	leadsAfterLoss atomic.Bool
+	loss           atomic.Pointer[Loss]
+
 	unreadable   atomic.Bool // A read has failed as if files were cut or deleted.
 	repairing    atomic.Bool // A goroutine is in Repair or Compare, and owns repairFailed.
 	repairFailed time.Time   // When an attempt last ended with an error.
@@ -79,6 +85,9 @@ type Partition struct {
 		named, announced *logdir.Dir
 
 		bucketStart *bucketStart // Set during the truncation state.ToBucket.
+
+		txns         state.TxnWatch
+		inTxnLeaders bool
 
 		followerThrottled bool // TopicConfig.ThrottledFollowers has this partition.
 	}
@@ -225,6 +234,9 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 		}
 	}
 	eff.Flush = p.applyDamageEffectsLocked(now, &eff) || eff.Flush
+	if eff.AssignEpoch >= 0 {
+		p.beginLeaderEpochLocked()
+	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
 		p.opt.Propose(p, *eff.Propose)

@@ -49,7 +49,7 @@ func (l *coordinatorLog) AppendTransactional(now time.Time, w coordinator.TxnIde
 func (l *coordinatorLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
 	meta := batch.DefaultHeaderFields(0, l.epoch)
 	meta.ProducerID, meta.ProducerEpoch = m.ProducerID, m.Epoch
-	_, err := l.append(now, batch.NewEndTxnMarker(meta, m.Commit, m.CoordinatorEpoch, now.UnixMilli()), AppendOptions{TxnVersion: m.Version})
+	_, err := l.append(now, batch.NewEndTxnMarker(meta, m.Commit, m.CoordinatorEpoch, now.UnixMilli()), AppendOptions{TxnVersion: m.Version, endsTxnAt: m.EndsTxnAt})
 	return err
 }
 
@@ -70,6 +70,10 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 // are in sync.
 func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
+	if l.MayLackCommits() {
+		// Only this leader knows of the loss. The first record after it must be in the log before another replica can lead.
+		o.Acks = AcksLeader
+	}
 	a, err := l.p.append(now, b, o, l.epoch)
 	if err != nil {
 		return 0, toCoordinatorError(err)
@@ -80,6 +84,12 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 		l.p.flushInBackground()
 	}
 	return a.Base, nil
+}
+
+// MayLackCommits implements coordinator.LossReporter.
+func (l *coordinatorLog) MayLackCommits() bool {
+	loss := l.p.LastLoss()
+	return loss != nil && loss.End == l.p.LogEndOffset()
 }
 
 // toCoordinatorError converts a replica's error for package coordinator. The result wraps

@@ -47,6 +47,7 @@ func newTransactions(o Options, groups *Groups) *Transactions {
 	cfg := o.Settings.Transactions.Shard
 	cfg.Logger = o.Logger
 	cfg.Version = func() int16 { return o.Images.Newest().FeatureLevel(metadata.FeatureTransaction) }
+	cfg.LeaderEpoch = func(topic string, n int32) int32 { return LeaderEpoch(o.Images.Newest(), topic, n) }
 	metrics := coordinator.NewMetrics(o.Metrics, "transaction")
 	metrics.LoadTime = &t.LoadTime
 	t.host = newHost(o, o.Settings.Transactions.Topic, coordinator.Options{

@@ -14,11 +14,11 @@ type errorCodeAction int8
 const (
 	markerDone     errorCodeAction = iota // The marker is written or not needed.
 	markerRetry                           // Retry: it may succeed later, or on another broker.
-	markerRejected                        // Give up: fenced by a newer coordinator or producer.
+	markerRejected                        // The partition knows a newer coordinator or producer epoch.
 )
 
-// classifyErrorCode returns the action for an error code in a WriteTxnMarkers response. The actions
-// match Kafka's. An unknown code causes a retry, because a marker must never be lost.
+// classifyErrorCode returns the action for an error code in a WriteTxnMarkers response. An
+// unknown code causes a retry, because a marker must never be lost.
 func classifyErrorCode(code int16) errorCodeAction {
 	switch code {
 	case 0,
@@ -67,14 +67,14 @@ func (s *Sender) handleErrorCodes(now time.Time, broker int32, it queuedMarkers,
 		case classifyErrorCode(code) == markerDone:
 			delete(it.job.left, p)
 		default:
-			// The error is not retriable, so give up. The next coordinator of this transaction will send the
-			// markers again.
-			s.cfg.Logger.Warn("transaction marker was rejected; the transaction stays open until its coordinator moves",
+			// The partition is past this transaction. If the coordinator was replaced, it cannot commit the completion.
+			// Otherwise its log has lost records, and giving up, as Kafka does, would block the transactional id.
+			s.cfg.Logger.Warn("a transaction marker was rejected as outdated, so its producer is fenced",
 				slog.String("topic", p.topic), slog.Int("partition", int(p.n)), slog.Int("broker", int(broker)),
 				slog.String("transactional_id", m.TransactionalID), slog.Int64("producer_id", m.ProducerID),
 				slog.Int("epoch", int(m.Epoch)), slog.String("err", kerr.TypedErrorForCode(code).Message))
-			delete(s.jobs, pendingTxnKey{it.job.Partition, m.TransactionalID})
-			return
+			delete(it.job.left, p)
+			it.job.outdated = true
 		}
 	}
 	if len(retry) > 0 {

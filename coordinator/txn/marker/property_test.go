@@ -108,7 +108,7 @@ func (w *simulation) answerRandomRequest(t *rapid.T) {
 			for _, n := range topic.Partitions {
 				k := markerKeyOf(m.ProducerID, topic.Topic, n)
 				codes[k] = rapid.SampledFrom([]int16{0, 0, 0, 0, kerr.NotLeaderForPartition.Code, kerr.UnknownTopicOrPartition.Code, kerr.InvalidProducerEpoch.Code}).Draw(t, "code")
-				if codes[k] == 0 {
+				if codes[k] == 0 || codes[k] == kerr.InvalidProducerEpoch.Code { // The partition has a later marker.
 					w.written[k] = true
 				}
 			}
@@ -178,7 +178,7 @@ func TestWorld(t *testing.T) {
 			w.leaders[p] = max(leader, 0)
 		}
 		w.stepAndCheck(LeadersChangedEvent{})
-		w.reelectCoordinator(t) // The new coordinator sends the fenced markers again.
+		w.reelectCoordinator(t)
 		for range 1000 {
 			if len(w.requests) == 0 && w.wake.IsZero() {
 				break

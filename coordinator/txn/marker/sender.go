@@ -119,6 +119,8 @@ type pendingTxn struct {
 	SendMarkersEvent
 	left  map[topicPartition]struct{} // Partitions whose marker is not confirmed.
 	since time.Time
+
+	outdated bool // A partition has rejected its marker.
 }
 
 type topicPartition struct {
@@ -277,7 +279,7 @@ func (s *Sender) completeTxnIfMarkersWritten(j *pendingTxn) {
 	delete(s.jobs, pendingTxnKey{j.Partition, m.TransactionalID})
 	s.eff.Done = append(s.eff.Done, CompletedTxn{
 		Partition: j.Partition,
-		Written:   txn.MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch},
+		Written:   txn.MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch, Outdated: j.outdated},
 	})
 }
 

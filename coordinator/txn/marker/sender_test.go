@@ -68,6 +68,9 @@ func showActions(eff SenderActions) (lines []string) {
 	}
 	for _, d := range eff.Done {
 		lines = append(lines, fmt.Sprintf("done %d: %s %d/%d", d.Partition, d.Written.TransactionalID, d.Written.ProducerID, d.Written.Epoch))
+		if d.Written.Outdated {
+			lines[len(lines)-1] += " outdated"
+		}
 	}
 	return lines
 }
@@ -176,7 +179,7 @@ func TestDeletedTopic(t *testing.T) {
 	r.expectActions(LeadersChangedEvent{}, "done 3: b 101/1")
 }
 
-// TestFenced checks that the Sender drops a transaction if a broker rejects one of its markers
+// TestFenced checks that the Sender reports a transaction as outdated if a broker rejects one of its markers
 // because of an old producer or coordinator epoch. Other transactions must continue.
 func TestFenced(t *testing.T) {
 	for _, code := range []int16{kerr.InvalidProducerEpoch.Code, kerr.TransactionCoordinatorFenced.Code} {
@@ -189,7 +192,7 @@ func TestFenced(t *testing.T) {
 		r.expectActions(ResponseEvent{1, nil}, "request 2 to 1: 100/1 commit=true by 7 v2 t[0 1] 101/1 commit=true by 7 v2 t[0 1]")
 		r.now = r.wake
 		r.expectActions(newResponse(2, map[markerKey]int16{markerKeyOf(100, "t", 0): 0, markerKeyOf(100, "t", 1): code, markerKeyOf(101, "t", 0): 0, markerKeyOf(101, "t", 1): 0}),
-			"request 3 to 1: 99/1 commit=true by 7 v2 t[0 1]", "done 3: b 101/1")
+			"request 3 to 1: 99/1 commit=true by 7 v2 t[0 1]", "done 3: a 100/1 outdated", "done 3: b 101/1")
 		if r.s.PendingTxnCount() != 1 {
 			t.Errorf("%d transactions wait, want z alone", r.s.PendingTxnCount())
 		}

@@ -64,7 +64,15 @@ func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {
 	return vfs.WriteSecretFile(s.fs, filepath.Join(s.dir, security.AuthorityFile), authority)
 }
 
-func newMemoryStorage(m *vfs.MemFS) nodeStorage { return nodeStorage{fs: m, dir: "/data", mem: m} }
+func newMemoryStorage(m *vfs.MemFS) nodeStorage {
+	return nodeStorage{fs: bootedFS{m}, dir: "/data", mem: m}
+}
+
+// bootedFS has a boot id, so that a node can tell a kill from a power cut.
+type bootedFS struct{ *vfs.MemFS }
+
+// BootID is for vfs.BootID.
+func (bootedFS) BootID() string { return "boot" }
 
 func newDiskStorage(dir string) nodeStorage {
 	f := vfs.NewFaultFS(vfs.OS)
@@ -75,7 +83,11 @@ func newDiskStorage(dir string) nodeStorage {
 // broker do not affect the result. On a real disk all data survives, regardless of mode.
 func (s nodeStorage) simulateCrash(mode vfs.CrashMode) nodeStorage {
 	if s.mem != nil {
-		return newMemoryStorage(s.mem.SimulateCrash(nil, mode)) // Losing or keeping everything needs no randomness.
+		after := s.mem.SimulateCrash(nil, mode) // Losing or keeping everything needs no randomness.
+		if mode != vfs.CrashKeepAll {
+			_ = after.Remove(filepath.Join(s.dir, ".lock")) // It has the id of the last boot, if it has survived.
+		}
+		return newMemoryStorage(after)
 	}
 	killed := errors.New("killed by the test")
 	for _, op := range []vfs.Op{

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // TestGoldenDirectories starts nodes on the data directories that each release has written, and checks that
@@ -45,8 +48,12 @@ func TestGoldenDirectories(t *testing.T) {
 					if len(dirs) == 1 {
 						n.extra["controller.quorum.voters"] = "1@node-1:9093"
 					}
+					n.faults = map[int]vfs.FS{}
 					for i, dir := range dirs {
 						n.disks[i+1] = copyToMemory(t, archive, dir)
+						boot, err := fs.ReadFile(archive, dir+"/.lock") // The nodes were killed, and had no power cut.
+						mustSucceed(t, err)
+						n.faults[i+1] = onBoot{n.disks[i+1], string(boot)}
 						n.extra["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093,USERS://node-%[1]d:9094", i+1)
 						n.launch(i+1, "broker,controller")
 					}

@@ -101,6 +101,15 @@ func TestTransactionTimesOut(t *testing.T) {
 	})
 }
 
+// onBoot gives a file system a boot id, by which a node tells a kill from a power cut.
+type onBoot struct {
+	*vfs.MemFS
+
+	id string
+}
+
+func (b onBoot) BootID() string { return b.id }
+
 // TestTransactionsSurvive checks that committed, aborted and open transactions keep their state after
 // a clean stop, a kill and a power failure.
 func TestTransactionsSurvive(t *testing.T) {
@@ -108,9 +117,10 @@ func TestTransactionsSurvive(t *testing.T) {
 		flush string
 		crash vfs.CrashMode
 		clean bool
+		boot  string
 	}{
 		"clean stop": {clean: true},
-		"kill -9":    {crash: vfs.CrashKeepAll},
+		"kill -9":    {crash: vfs.CrashKeepAll, boot: "first"},
 		"power cut":  {crash: vfs.CrashLoseAll, flush: "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -120,7 +130,7 @@ func TestTransactionsSurvive(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				disk := vfs.NewMemFS()
-				w := startBroker(t, disk, settings)
+				w := startBroker(t, onBoot{disk, "first"}, settings)
 				var network atomic.Pointer[memnet.Network] // The network of the broker that currently runs.
 				network.Store(w.net)
 				p := w.client(kgo.TransactionalID("t"), kgo.Dialer(func(ctx context.Context, proto, host string) (net.Conn, error) {
@@ -134,7 +144,7 @@ func TestTransactionsSurvive(t *testing.T) {
 					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
 				w.shutdown()
-				w = startBroker(t, disk, settings)
+				w = startBroker(t, onBoot{disk, tc.boot}, settings)
 				defer w.shutdown()
 				network.Store(w.net)
 				if got := listTransactions(t, w); got["t"] != "Ongoing" {

@@ -300,6 +300,7 @@ func (p *process) applyImage() {
 		p.confirmed = true
 		p.stepLifecycle(lifecycle.LogsLoaded{})
 		p.runMaintenance()
+		p.endHangingTxns()
 		if p.w.cuts != nil {
 			p.startBackup()
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/shards"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
@@ -41,6 +42,7 @@ func (p *process) startCoordinators() {
 	s.txns = p.newRuntime(func() coordinator.Shard {
 		cfg := txn.DefaultConfig()
 		cfg.AbortInterval = time.Second
+		cfg.LeaderEpoch = func(topic string, n int32) int32 { return shards.LeaderEpoch(p.shownImage.Load(), topic, n) }
 		return txn.New(cfg)
 	})
 	s.markers = marker.New(marker.Config{Retry: 2 * retryPause, Leader: func(topic string, _ int32) (int32, bool) {
@@ -146,6 +148,11 @@ func (l *deterministicLog) Replay(ctx context.Context, visit func(batch.Batch) e
 		}
 	}
 	return l.Log.Replay(ctx, visit)
+}
+
+func (l *deterministicLog) MayLackCommits() bool {
+	reporter, ok := l.Log.(coordinator.LossReporter)
+	return ok && reporter.MayLackCommits()
 }
 
 func (l *deterministicLog) OnCommit(f func()) {

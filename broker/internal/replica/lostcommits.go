@@ -1,0 +1,51 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// This file finds out whether a new leader may lack records that were committed. The state that other logs have about
+// the partition may then be wrong, and so may the state that a coordinator loads from it.
+
+// Loss says where a leader may lack committed records.
+type Loss struct {
+	End   int64 // The end of the log. Other records may have had the offsets from here on.
+	Epoch int32 // The first leader epoch after the loss.
+}
+
+// LastLoss returns the last loss that this replica has noticed as the leader since the broker started, or nil.
+func (p *Partition) LastLoss() *Loss { return p.loss.Load() }
+
+// mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
+func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
+	return found.lost || p.log.LostEnd() || p.log.Store().MayHaveLostWrites() && !p.config.Load().commitRequiresFlush()
+}
+
+// noteRole must be called before the replica gets its next role. was is nil for the first.
+func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
+	switch {
+	case next.Leader == node && (was == nil || was.Leader != node):
+		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node)
+		if p.mayBeShort || next.Recovering && !wasComplete {
+			p.leadsAfterLoss.Store(true)
+		}
+		p.mayBeShort = false
+	case next.Leader >= 0 && slices.Contains(next.ISR, node):
+		p.mayBeShort = false // It has copied what it had lost.
+	}
+}
+
+// beginLeaderEpochLocked runs before the first append of a leader epoch.
+func (p *Partition) beginLeaderEpochLocked() {
+	afterLoss := p.leadsAfterLoss.Swap(false)
+	if afterLoss {
+		p.noteLossLocked()
+	}
+	p.inheritTxnsLocked(afterLoss)
+}
+
+func (p *Partition) noteLossLocked() {
+	p.loss.Store(&Loss{End: p.LogEndOffset(), Epoch: p.view.Load().LeaderEpoch})
+}

@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file finds the transactions that may hang, and does what state/opentxns.go decides. Package shards asks the
+// coordinators about them.
+
+// ErrEarlierTxnOpen means that an open transaction of the producer may have lost its marker, and must be settled first.
+// It maps to NOT_ENOUGH_REPLICAS, after which producers and coordinators try again.
+var ErrEarlierTxnOpen = errors.New("an earlier transaction of the producer is still open, and its coordinator is being asked how it has ended")
+
+var errTxnHasEnded = errors.New("the transaction is not open any more")
+
+// txnLeaders has the leaders that have open transactions, or had some at the last check.
+type txnLeaders struct {
+	set    sync.Map    // The keys are *Partition.
+	urgent atomic.Bool // A transaction holds something back.
+}
+
+// OpenTxn is a transaction that may hang in a partition that this broker leads.
+type OpenTxn struct {
+	state.WatchedTxn
+
+	Partition   *Partition
+	LeaderEpoch int32
+}
+
+// TxnsToCheck returns the open transactions to ask about, in a fixed order; see state.TxnWatch.Due. Only one
+// goroutine may call it.
+func (m *Manager) TxnsToCheck(periodic bool) (due []OpenTxn) {
+	leaders := m.opt.txnLeaders
+	if !leaders.urgent.Swap(false) && !periodic {
+		return nil
+	}
+	leaders.set.Range(func(p, _ any) bool {
+		due = p.(*Partition).appendDueTxns(due, periodic)
+		return true
+	})
+	if slices.ContainsFunc(due, func(t OpenTxn) bool { return t.Doubted || t.Superseded }) {
+		leaders.urgent.Store(true)
+	}
+	slices.SortFunc(due, func(a, b OpenTxn) int {
+		return cmp.Or(cmp.Compare(a.Partition.topic, b.Partition.topic), cmp.Compare(a.Partition.number, b.Partition.number), cmp.Compare(a.First, b.First))
+	})
+	return due
+}
+
+func (p *Partition) appendDueTxns(due []OpenTxn, periodic bool) []OpenTxn {
+	if !p.lockOwnerOrGiveUp() {
+		return due
+	}
+	defer p.owner.Unlock()
+	v, open := p.view.Load(), p.openTxns()
+	if v.Role != state.Leader || p.Err() != nil || len(open) == 0 {
+		p.opt.txnLeaders.set.Delete(p)
+		p.owner.inTxnLeaders = false
+		if len(open) == 0 {
+			p.owner.txns = state.TxnWatch{}
+		}
+		return due
+	}
+	for _, t := range p.owner.txns.Due(open, periodic) {
+		due = append(due, OpenTxn{t, p, v.LeaderEpoch})
+	}
+	return due
+}
+
+func (p *Partition) openTxns() (open []state.OpenTxn) {
+	for _, e := range p.log.OpenTransactions() {
+		open = append(open, openTxnOf(e))
+	}
+	return open
+}
+
+func openTxnOf(e producer.SnapshotEntry) state.OpenTxn {
+	return state.OpenTxn{ProducerID: e.ProducerID, Epoch: e.Epoch, First: e.TxnFirst}
+}
+
+func (p *Partition) joinTxnLeadersLocked() {
+	if !p.owner.inTxnLeaders {
+		p.owner.inTxnLeaders = true
+		p.opt.txnLeaders.set.Store(p, nil)
+	}
+}
+
+// inheritTxnsLocked watches the transactions that are open when a leader epoch begins.
+func (p *Partition) inheritTxnsLocked(afterLoss bool) {
+	for _, t := range p.openTxns() {
+		p.joinTxnLeadersLocked()
+		if afterLoss {
+			p.owner.txns.Doubt(t)
+		}
+		p.opt.txnLeaders.urgent.Store(true) // There may also be doubts from an earlier epoch.
+	}
+}
+
+// admitTxnBatchLocked returns an error if a batch or a marker of a transaction must not be appended.
+func (p *Partition) admitTxnBatchLocked(b batch.Batch, o AppendOptions) error {
+	p.joinTxnLeadersLocked()
+	e, open := p.log.OpenTransaction(b.ProducerID())
+	switch {
+	case o.endsTxnAt != nil && (!open || e.TxnFirst != *o.endsTxnAt):
+		return errTxnHasEnded
+	case o.endsTxnAt != nil, !open:
+		return nil
+	}
+	m, err := logstore.ParseTxnMarker(b)
+	if err == nil && !p.owner.txns.Admit(openTxnOf(e), state.TxnAppend{Epoch: b.ProducerEpoch(), Marker: m != nil, Commit: m != nil && !m.Abort}) {
+		p.opt.txnLeaders.urgent.Store(true)
+		return ErrEarlierTxnOpen
+	}
+	return err
+}
+
+// Trust says that the coordinator will end the transaction.
+func (t OpenTxn) Trust() {
+	p := t.Partition
+	if !p.lockOwnerOrGiveUp() {
+		return
+	}
+	defer p.owner.Unlock()
+	if p.view.Load().LeaderEpoch == t.LeaderEpoch {
+		p.owner.txns.Trust(t.OpenTxn)
+	}
+}
+
+// Marker returns a marker that ends this transaction and no other. ok is false if the transaction has ended.
+func (t OpenTxn) Marker(commit bool) (m coordinator.TxnMarker, ok bool) {
+	e, open := t.Partition.log.OpenTransaction(t.ProducerID)
+	return coordinator.TxnMarker{
+		ProducerID: t.ProducerID, Epoch: t.Epoch, Commit: commit, CoordinatorEpoch: max(e.CoordinatorEpoch, 0), EndsTxnAt: &t.First,
+	}, open && openTxnOf(e) == t.OpenTxn
+}
+
+// End appends a marker from Marker. It must not be used for the log of a coordinator.
+func (t OpenTxn) End(now time.Time, m coordinator.TxnMarker) error {
+	if !t.Partition.lockOwnerOrGiveUp() {
+		return logdir.ErrStalled
+	}
+	t.Partition.owner.Unlock()
+	return t.Partition.AsCoordinatorLog(t.LeaderEpoch).(coordinator.TxnLog).AppendTxnMarker(now, m)
+}
+
+// BeginsEpoch reports whether the transaction has the first batch of its producer's epoch in this partition.
+func (t OpenTxn) BeginsEpoch() bool {
+	if t.Partition.internal {
+		return false // The batches of coordinators have no sequences.
+	}
+	for b, err := range t.Partition.log.Batches(t.First, t.First+1) {
+		return err == nil && b.BaseOffset() == t.First && b.BaseSequence() == 0
+	}
+	return false
+}

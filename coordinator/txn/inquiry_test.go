@@ -1,0 +1,204 @@
+package txn
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/coordinator"
+)
+
+// lossyShard is a shard with a log in memory. It takes the commands of parseCommand, and these:
+//
+//	loss       loads the log into a new shard, which is told that records may be lost
+//	compacted  loads only the last record into a new shard
+type lossyShard struct {
+	*Shard
+
+	t   *testing.T
+	log []coordinator.Record
+}
+
+var testCall = coordinator.CallContext{Now: time.Unix(1e9, 0)}
+
+func newLossyShard(t *testing.T, commands string) *lossyShard {
+	s := &lossyShard{t: t}
+	s.load(false)
+	s.run("ids 100 10; init a; " + commands)
+	return s
+}
+
+func (s *lossyShard) load(afterLoss bool) coordinator.Effects {
+	cfg := DefaultConfig()
+	cfg.LeaderEpoch = func(string, int32) int32 { return 3 }
+	s.Shard = New(cfg)
+	log, call := s.log, testCall
+	s.log, call.AfterLoss = nil, afterLoss
+	s.apply(coordinator.Effects{Records: log})
+	return s.OnLoaded(call)
+}
+
+func (s *lossyShard) apply(eff coordinator.Effects) (reply any) {
+	s.t.Helper()
+	for _, r := range eff.Records {
+		if err := s.Replay(coordinator.RecordMetadata{}, r); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.log = append(s.log, eff.Records...)
+	if len(eff.Replies) > 0 {
+		return eff.Replies[0].Body
+	}
+	return nil
+}
+
+// run runs commands, and returns the last reply.
+func (s *lossyShard) run(commands string) (reply string) {
+	s.t.Helper()
+	for command := range strings.SplitSeq(strings.TrimSuffix(commands, "; "), "; ") {
+		switch command {
+		case "loss":
+			s.apply(s.load(true))
+		case "compacted":
+			s.log = s.log[len(s.log)-1:]
+			s.apply(s.load(false))
+		default:
+			in, err := parseCommand(command)
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			reply = showReply(coordinator.Reply{Body: s.apply(s.Step(testCall, 1, in))})
+		}
+	}
+	return reply
+}
+
+// ownEpoch and sharedEpoch return the commands of a whole transaction in the new and in the old protocol.
+func ownEpoch(epoch int, how string) string {
+	return fmt.Sprintf("add a 100/%d t/0; end a 100/%[1]d %s; written a 100/%d; ", epoch, how, epoch+1)
+}
+
+func sharedEpoch(how string) string {
+	return "add a 100/0 t/0 tv=0; end a 100/0 " + how + " v=3; written a 100/0; "
+}
+
+func TestVerdicts(t *testing.T) {
+	manyCommits, manyRuns := "", ""
+	for i := range 2 * maxOutcomes {
+		manyCommits += ownEpoch(i, "commit")
+		manyRuns += ownEpoch(2*i, "commit") + ownEpoch(2*i+1, "abort")
+	}
+	const open = "add a 100/0 t/0 tv=0; "
+	for name, tc := range map[string]struct {
+		commands string
+		txn      OpenTxn
+		want     Verdict
+		retires  bool
+	}{
+		"another producer":                    {"", OpenTxn{ProducerID: 7}, NotMine, false},
+		"a replaced leader asks":              {"", OpenTxn{LeaderEpoch: -1}, AskAgain, false},
+		"it is open":                          {open, OpenTxn{}, Leave, false},
+		"it is open, but may lack records":    {open, OpenTxn{Doubted: true}, Abort, true},
+		"it is open without the partition":    {open, OpenTxn{Partition: 1}, Abort, true},
+		"its beginning is lost":               {"", OpenTxn{}, Abort, true},
+		"its epoch is lost":                   {"", OpenTxn{Epoch: 4}, Abort, true},
+		"it is being committed":               {open + "end a 100/0 commit", OpenTxn{Doubted: true}, Leave, false},
+		"it is being aborted":                 {open + "end a 100/0 abort", OpenTxn{Doubted: true}, Leave, false},
+		"it was committed":                    {ownEpoch(0, "commit"), OpenTxn{}, Commit, false},
+		"it was committed before compaction":  {ownEpoch(0, "commit") + "compacted", OpenTxn{}, Commit, false},
+		"it was committed before a loss":      {ownEpoch(0, "commit") + "loss; ids 200 10; init a", OpenTxn{}, Commit, false},
+		"it was committed long ago":           {manyCommits, OpenTxn{}, Commit, false},
+		"its outcome is forgotten":            {manyRuns, OpenTxn{}, Abort, false},
+		"it was aborted between commits":      {ownEpoch(0, "commit") + ownEpoch(1, "abort") + ownEpoch(2, "commit"), OpenTxn{Epoch: 1}, Abort, false},
+		"the next one is being committed":     {ownEpoch(0, "abort") + "add a 100/1 t/0; end a 100/1 commit", OpenTxn{}, Abort, false},
+		"the next one is being aborted":       {ownEpoch(0, "commit") + "add a 100/1 t/0; end a 100/1 abort", OpenTxn{}, Commit, false},
+		"one epoch has only commits":          {sharedEpoch("commit") + sharedEpoch("commit"), OpenTxn{}, Commit, false},
+		"one epoch has an abort":              {sharedEpoch("abort") + sharedEpoch("commit"), OpenTxn{}, Abort, true},
+		"one epoch may have had an abort":     {sharedEpoch("abort") + "compacted; " + sharedEpoch("commit"), OpenTxn{}, Abort, true},
+		"one epoch has other partitions":      {sharedEpoch("commit"), OpenTxn{Partition: 1}, Abort, true},
+		"one epoch may have lost a later one": {sharedEpoch("commit") + "loss", OpenTxn{}, Abort, false},
+		"it is the first one of its epoch":    {sharedEpoch("commit") + "loss", OpenTxn{BeginsEpoch: true}, Commit, false},
+		"a commit would include an abort":     {sharedEpoch("abort") + open + "end a 100/0 commit v=3", OpenTxn{Doubted: true}, Abort, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLossyShard(t, tc.commands)
+			tc.txn.Topic, tc.txn.LeaderEpoch, tc.txn.ProducerID = "t", tc.txn.LeaderEpoch+3, tc.txn.ProducerID+100
+			wasRetired := s.ids["a"].isRetired()
+			for _, binding := range []bool{false, true} {
+				eff := s.Step(testCall, 1, Inquiry{Txns: []OpenTxn{tc.txn}, Binding: binding})
+				if got := s.apply(eff).([]Verdict)[0]; got != tc.want || binding != (len(eff.Records) > 0) {
+					t.Errorf("binding %v: verdict %d with %d records, want %d", binding, got, len(eff.Records), tc.want)
+				}
+			}
+			if got := s.ids["a"].isRetired() && !wasRetired; got != tc.retires {
+				t.Errorf("retired: %v", got)
+			}
+		})
+	}
+}
+
+func TestConclude(t *testing.T) {
+	says := func(v Verdict) ShardAnswer { return ShardAnswer{Verdicts: []Verdict{v, v}} }
+	in := Inquiry{Txns: []OpenTxn{{}, {Superseded: true}}}
+	for name, tc := range map[string]struct {
+		answers []ShardAnswer
+		want    []Verdict
+	}{
+		"no shard knows them":                 {[]ShardAnswer{says(NotMine), says(NotMine)}, []Verdict{Abort, Abort}},
+		"a silent shard may know them":        {[]ShardAnswer{says(NotMine), {}}, []Verdict{AskAgain, AskAgain}},
+		"their own shard is enough":           {[]ShardAnswer{says(Commit), {}}, []Verdict{Commit, Commit}},
+		"Apache Kafka may be the coordinator": {[]ShardAnswer{says(NotMine), {Foreign: true}}, []Verdict{Leave, Abort}},
+	} {
+		if diff := cmp.Diff(tc.want, in.Conclude(tc.answers)); diff != "" {
+			t.Errorf("%s:\n%s", name, diff)
+		}
+	}
+}
+
+// After a loss, the old producer can do nothing, and the next one gets a producer id that no partition knows.
+func TestProducerIDsAreRetired(t *testing.T) {
+	for name, commands := range map[string]string{
+		"at rest":          "loss",
+		"open":             "add a 100/0 t/0; loss; written a 100/32767",
+		"being committed":  "add a 100/0 t/0; end a 100/0 commit; loss; written a 100/1",
+		"after a failover": "loss; compacted",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLossyShard(t, commands)
+			for _, step := range [][2]string{
+				{"add a 100/0 t/0", "t/0:PRODUCER_FENCED"}, {"init a 100/0", "PRODUCER_FENCED -1/-1"}, {"ids 200 10; init a", "ok 200/0"},
+			} {
+				if got := s.run(step[0]); got != step[1] {
+					t.Errorf("%s: %s, want %s", step[0], got, step[1])
+				}
+			}
+		})
+	}
+}
+
+func TestOutdatedMarkerRetiresItsProducerID(t *testing.T) {
+	s := newLossyShard(t, "add a 100/0 t/0; end a 100/0 abort")
+	s.apply(s.Step(testCall, 1, MarkersWrittenEvent{TransactionalID: "a", ProducerID: 100, Epoch: 1, Outdated: true}))
+	if got := s.run("init a"); got != "ok 101/0" {
+		t.Error(got)
+	}
+}
+
+func TestRefusedRetirementIsRepeated(t *testing.T) {
+	s := newLossyShard(t, "")
+	s.load(true)
+	eff := s.OnAppendRejected(testCall, 0, nil, errors.New("the disk is full"))
+	if got := s.run("add a 100/0 t/0"); got != "t/0:COORDINATOR_LOAD_IN_PROGRESS" {
+		t.Error(got)
+	}
+	for _, timer := range eff.Timers {
+		s.apply(s.OnTimer(testCall, timer.Key))
+	}
+	if got := s.run("add a 100/0 t/0"); got != "t/0:PRODUCER_FENCED" {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,95 @@
+package txn
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A log that has lost its end gives the shard old epochs, and transactions that lack partitions. If the shard went on,
+// it could hand out an epoch twice, and the second producer would commit the records of the first. Or it could stay
+// below the epoch that the partitions know, which blocks the transactional id.
+//
+// So the shard retires a producer id that it cannot trust: it writes the highest epoch for it. That fences the producer,
+// and the next InitProducerId gets a new producer id, also from Apache Kafka.
+
+// retireRetry is the delay after the log has refused a record while producer ids wait for their retirement.
+const retireRetry = time.Second
+
+// isRetired reports whether no client can use the producer id any more.
+func (t *transaction) isRetired() bool { return t.epoch == maxEpoch && t.nextProducerID == noID }
+
+// distrustAll retires all producer ids, because the log may have lost records.
+func (s *Shard) distrustAll() {
+	for id, e := range s.ids {
+		if !e.isRetired() {
+			s.distrusted[id] = struct{}{}
+		}
+	}
+	if len(s.distrusted) == 0 {
+		return
+	}
+	s.cfg.Logger.Warn("the log of transactions may have lost records, so its open transactions are aborted and its producers must start again",
+		slog.Int("transactional_ids", len(s.distrusted)))
+	s.retireDistrusted()
+}
+
+// retireDistrusted retires the distrusted producer ids. One whose markers are being written follows in completeTxn.
+func (s *Shard) retireDistrusted() {
+	size := 0
+	for _, id := range slices.Sorted(maps.Keys(s.distrusted)) {
+		if size >= maxStepBytes {
+			s.setTimer(timerKey{kind: retireTimer}, 0)
+			return
+		}
+		written := len(s.eff.Records)
+		s.retire(s.lookupTxnState(id))
+		size += estimateRecordsSize(s.eff.Records[written:])
+	}
+}
+
+// retire retires a producer id, and aborts its open transaction.
+func (s *Shard) retire(e *transactionalIDState) {
+	if e.isRetired() {
+		return
+	}
+	s.distrusted[e.id] = struct{}{} // Until the record is in the log.
+	next := *e
+	next.epoch, next.last, next.prevProducerID = maxEpoch, noEpoch, noID
+	switch {
+	case e.isPreparingCommitOrAbort():
+	case e.status == ongoing:
+		s.prepareCommitOrAbort(&next, false, 0) // Version 0 needs no new producer id, so it cannot fail.
+	default:
+		next.status, next.startMs = empty, -1
+		s.appendStateRecord(&next)
+	}
+}
+
+// waitsForRetirement reports whether a request would use a distrusted producer id.
+func (s *Shard) waitsForRetirement(in any) bool {
+	if len(s.distrusted) == 0 {
+		return false
+	}
+	_, ok := s.distrusted[transactionalIDOf(in)]
+	return ok
+}
+
+// transactionalIDOf returns the transactional id that a request may change, or "".
+func transactionalIDOf(in any) string {
+	switch in := in.(type) {
+	case AddPartitionsRequest:
+		return in.TransactionalID
+	case ClientRequest:
+		switch req := in.Body.(type) {
+		case *kmsg.InitProducerIDRequest:
+			return *req.TransactionalID
+		case *kmsg.EndTxnRequest:
+			return req.TransactionalID
+		}
+	}
+	return ""
+}
