@@ -126,7 +126,7 @@ func SingleNodeDefaults() map[string]string {
 func MultiNodeDefaults(controllers int) map[string]string {
 	settings := map[string]string{"group.initial.rebalance.delay.ms": "0"}
 	if controllers >= 3 {
-		settings[config.MinInsyncReplicas] = "2"
+		settings["min.insync.replicas"] = "2"
 	}
 	return settings
 }
