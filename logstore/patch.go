@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -99,6 +100,22 @@ func (p *Patch) Range() (from, to int64) { return p.st.start, p.st.activeSegment
 // Holes returns those of Log.Holes that the patch can fill.
 func (p *Patch) Holes() []Hole {
 	return p.log.holesOf(p.st.segments[:len(p.st.segments)-1], p.st.start)
+}
+
+// maxDamagedBytes bounds the memory of DamagedBytes.
+const maxDamagedBytes = 16 << 20
+
+// DamagedBytes returns the bytes of the hole that begins at an offset, and whether they end their file. It returns none
+// if they are too many or cannot be read.
+func (p *Patch) DamagedBytes(from int64) (data []byte, atEnd bool) {
+	seg := p.st.segments[p.st.segmentIndexOf(from)]
+	for _, h := range seg.Holes() {
+		var buf bytes.Buffer
+		if h.From == from && h.From < h.To && h.SizeBytes <= maxDamagedBytes && seg.CopyHole(&buf, h) == nil {
+			return buf.Bytes(), h.Position+h.SizeBytes >= seg.Size()
+		}
+	}
+	return nil, false
 }
 
 // Replace puts a batch, or nothing if b is nil, in place of the batches and holes at the offsets [from, to). The range

@@ -33,6 +33,10 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 		Others: slices.DeleteFunc(slices.Clone(view.Replicas), func(id int32) bool { return id == p.opt.NodeID }),
 		Ask:    func(r repair.Request) repair.Answer { return ask(ctx, p, r) },
 	}
+	job.Damaged = func(h repair.Range) (d repair.DamagedBytes) {
+		d.Bytes, d.AtEnd = patch.DamagedBytes(h.From)
+		return d
+	}
 	job.Sealed.From, job.Sealed.To = patch.Range()
 	for _, h := range patch.Holes() {
 		job.Holes = append(job.Holes, repair.Range{From: h.From, To: h.To})

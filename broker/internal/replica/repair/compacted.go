@@ -26,9 +26,10 @@ var errNoCommonBatch = errors.New("each replica lacks a tombstone that another o
 
 func (a *attempt) merge() error {
 	// A first pass over the holes finds out whether the second one is worth it, and how far it must drop values.
-	dropBelow := a.Sealed.From
-	for _, h := range a.Holes {
-		_ = a.fill(h, a.takeFromAll, func(_, _ int64, b batch.Batch) error {
+	dropBelow, planned := a.Sealed.From, make([][]replacement, len(a.Holes))
+	for i, h := range a.Holes {
+		_ = a.fill(h, a.takeFromAll, func(from, to int64, b batch.Batch) error {
+			planned[i] = append(planned[i], newReplacement(from, to, b))
 			if !isWhole(b) {
 				dropBelow = h.From
 			}
@@ -48,7 +49,7 @@ func (a *attempt) merge() error {
 		if err := a.mergeIntact(Range{from, h.From}, from < dropBelow, i > 0); err != nil {
 			return err
 		}
-		if err := a.fill(h, a.takeFromAll, a.Replace); err != nil {
+		if err := a.fillCompacted(h, planned[i]); err != nil {
 			return err
 		}
 		from = h.To

@@ -27,6 +27,8 @@ type Job struct {
 	End    int64 // The log end offset.
 	// Compacted says that the replicas may have removed different records.
 	Compacted bool
+	// Damaged returns the bytes of one of Holes, or none. Only the repair of a compacted log calls it.
+	Damaged func(Range) DamagedBytes
 
 	Others []int32 // The other replicas.
 	Leader int32   // -1 if there is none.

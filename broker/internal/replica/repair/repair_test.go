@@ -74,14 +74,16 @@ func (r testReplica) endTxn(epoch int32, commit bool) {
 }
 
 // harm zeroes the batches that overlap some offsets, and lets the scrub find that.
-func (r testReplica) harm(h Range) {
+func (r testReplica) harm(h Range) { r.harmWith(h, func(b batch.Batch) { clear(b) }) }
+
+func (r testReplica) harmWith(h Range, change func(batch.Batch)) {
 	entries, _ := r.disk.ReadDir(r.Dir())
 	for _, e := range entries {
 		if file := path.Join(r.Dir(), e.Name()); strings.HasSuffix(file, ".log") {
 			content, _ := vfs.ReadFile(r.disk, file)
 			for b, rest, err := batch.ParseFirstBatch(content); err == nil; b, rest, err = batch.ParseFirstBatch(rest) {
 				if b.BaseOffset() < h.To && h.From < b.NextOffset() {
-					clear(b)
+					change(b)
 				}
 			}
 			f, err := r.disk.OpenFile(file, os.O_RDWR, 0)
@@ -118,6 +120,10 @@ func (r testReplica) repairFrom(others ...testReplica) Result {
 	must(r.t, err)
 	defer p.Close()
 	job := Job{Log: r, End: r.EndPosition().Offset, Compacted: r.MayBeCompacted(), Replace: p.Replace, Ask: func(q Request) Answer { return others[q.Replica].answer(q) }}
+	job.Damaged = func(h Range) (d DamagedBytes) {
+		d.Bytes, d.AtEnd = p.DamagedBytes(h.From)
+		return d
+	}
 	job.Sealed.From, job.Sealed.To = p.Range()
 	for i := range others {
 		job.Others = append(job.Others, int32(i))
