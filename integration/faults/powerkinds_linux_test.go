@@ -214,23 +214,24 @@ func (r *powerRun) hangDisk(nodes []int) {
 	victims := r.withControllers(nodes[:1])
 	i := victims[len(victims)-1]
 	n, logged := r.Nodes[i], len(r.Nodes[i].LogOutput())
-	hasGivenUp := func() bool {
-		return n.HasCrashed() || strings.Contains(n.LogOutput()[logged:], "the disk does not answer")
-	}
+	said := func(words string) bool { return strings.Contains(n.LogOutput()[logged:], words) }
+	hasGivenUp := func() bool { return said("a disk hangs, so this node") }
 	r.drives[i].HangDuring(r.t, func() {
 		r.await("a call that hangs", func() bool { return strings.Contains(r.threadStates(i), "D") })
 		r.logf("  the disk of node %d hangs", i+1)
-		if r.random.IntN(2) == 0 {
-			r.sleepRandomTime(powerHangTimeout / 2)
-			return
-		}
-		r.await("the node to give up", hasGivenUp)
-		if len(r.Nodes) > 1 {
+		switch {
+		case r.random.IntN(2) == 0:
+			r.sleepRandomTime(powerHangTimeout / 3)
+		case len(r.Nodes) == 1: // Nobody could take over, so the node waits.
+			<-time.After(powerHangTimeout)
+			r.await("a warning", func() bool { return said("the disk does not answer") })
+		default:
+			r.await("the node to give up", hasGivenUp)
 			r.load.AwaitProgress()
 			r.logf("  the clients go on without the node")
 		}
 	})
-	if len(r.Nodes) > 1 && hasGivenUp() {
+	if hasGivenUp() {
 		r.await("the end of the node", n.HasCrashed)
 		n.Kill(r.t)
 		r.StartNode(r.t, i)
