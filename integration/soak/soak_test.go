@@ -91,6 +91,7 @@ func TestSoak(t *testing.T) {
 				return fmt.Errorf("it has %+v, and had %+v after the first wave", now, first[i])
 			})
 			if wave == 0 {
+				now = settle(t, now, c.Nodes[i], admins[i])
 				first[i] = now
 			}
 			t.Logf("wave %d, %s: %+v", wave, role, now)
@@ -101,6 +102,21 @@ func TestSoak(t *testing.T) {
 		}
 	}
 	c.CheckNoFatalLogLines(t)
+}
+
+// settle returns the lowest values of ten seconds. The last deletions of a wave may still be under way, and
+// a first level that is too high would hide a leak.
+func settle(t *testing.T, l level, n *integration.MoldauBroker, admin string) level {
+	for range 10 {
+		<-time.After(time.Second)
+		if now, err := measure(t.Context(), n, admin); err == nil {
+			l = level{
+				min(l.files, now.files), min(l.kibibytes, now.kibibytes), min(l.descriptors, now.descriptors),
+				min(l.goroutines, now.goroutines), min(l.heapKibibytes, now.heapKibibytes),
+			}
+		}
+	}
+	return l
 }
 
 func measure(ctx context.Context, n *integration.MoldauBroker, admin string) (l level, err error) {
