@@ -17,7 +17,6 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // ConfigSources holds the inputs that configure a container: environment variables, a settings file
