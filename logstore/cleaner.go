@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -127,7 +128,11 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			continue
 		}
 		ratio = max(ratio, p.DirtyRatio())
-		if !p.ShouldRun(logConfig.compactionRules()) || best != nil && p.DirtyRatio() <= bestRound.plan.DirtyRatio() {
+		if !p.ShouldRun(logConfig.compactionRules()) {
+			continue
+		}
+		// The names decide between equal ratios, so that a run can be repeated.
+		if best != nil && cmp.Or(cmp.Compare(bestRound.plan.DirtyRatio(), p.DirtyRatio()), cmp.Compare(l.name(), best.name())) > 0 {
 			continue
 		}
 		c := compactionRound{home: s, ctx: ctx, log: l, now: now, st: st, cfg: logConfig, hold: hold, opt: cfg, pace: pace}

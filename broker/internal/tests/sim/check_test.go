@@ -50,6 +50,9 @@ type committedLog struct {
 	batches map[int64]batch.Batch // By base offset.
 	end     int64
 	losses  []loss
+
+	isCleaned bool // See cleaning_test.go.
+	mayRevive bool // An overtaken leader has found no replica to compare with.
 }
 
 // verifyCursor remembers up to which offset a node's log has been verified against the committed batches.
@@ -78,10 +81,13 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 			l.batches[c.end], l.end = slices.Clone(b), b.NextOffset()
 			added(b)
 		}
-		if !bytes.Equal(b, l.batches[c.end]) {
+		if !l.follows(c.end, b) {
 			return false
 		}
 		c.end = b.NextOffset()
+	}
+	if l.isCleaned && to <= l.end {
+		c.end = max(c.end, to) // checkTable judges the gaps.
 	}
 	return c.end >= to
 }
@@ -172,7 +178,7 @@ func (w *simulation) onMetadataCommitted(b batch.Batch) {
 			continue
 		}
 		if t.ID != h.topicIDs[k] {
-			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{}, nil
+			h.topicIDs[k], h.parts[k], was = t.ID, committedLog{isCleaned: w.isCleaned(partitionIndex(k))}, nil
 		}
 		now := t.Partitions[0]
 		if now == was {
@@ -336,7 +342,7 @@ func (w *simulation) unhealthyReason() string {
 		for _, id := range a.Replicas {
 			if r := w.nodes[id-1].running.replica(partitionIndex(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
-			} else if r.NeedsRepair() {
+			} else if r.NeedsRepair() || r.Log().IsOvertaken() {
 				return fmt.Sprintf("node %d has not repaired %s", id, parts[k])
 			}
 		}
@@ -397,7 +403,7 @@ func (w *simulation) servesHistory(id int32, k partitionIndex) bool {
 			return false
 		}
 		for _, b := range splitBatches(res.records) {
-			if !bytes.Equal(b, history.batches[offset]) {
+			if !history.follows(offset, b) {
 				failInvariant("every replica leads", "node %d serves another batch in %s at offset %d than was committed", id, parts[k], offset)
 			}
 			offset = b.NextOffset()
@@ -418,7 +424,7 @@ func (w *simulation) checkDisks() {
 		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
 		p.stopAndScheduleRestart(true)
 		for _, log := range logs {
-			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {
+			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), !w.runsCleaner() || !log.MayBeCompacted()); err != nil {
 				failInvariant("sound files", "node %d: %v", n.id, err)
 			}
 		}

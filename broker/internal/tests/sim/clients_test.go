@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -197,6 +196,7 @@ type idempotentProducer struct {
 
 func (c *idempotentProducer) send(done func()) {
 	b := newBatch(batch.HeaderFields{ProducerID: c.id, ProducerEpoch: c.epoch, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
+	b = c.w.withKeys(c.part, b)
 	c.sequence += b.RecordCount()
 	c.w.sendToLeader(c.part, func(at *process, reply func(requestOutcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o requestOutcome) {
@@ -219,6 +219,7 @@ func (c *idempotentProducer) send(done func()) {
 // diverge.
 func (w *simulation) produceWithAcksOne(k partitionIndex, done func()) {
 	b := newBatch(batch.DefaultHeaderFields(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
+	b = w.withKeys(k, b)
 	callNode(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
 		if r := at.replica(k); r != nil {
 			_, _ = r.Produce(time.Now(), b, replica.ProduceOptions{Acks: replica.AcksLeader})
@@ -275,12 +276,12 @@ func (c *consumer) poll() {
 
 func (c *consumer) processFetchResult(res *readResult) {
 	for _, b := range splitBatches(res.records) {
-		if !bytes.Equal(b, c.w.history.parts[c.part].batches[c.position]) {
+		if !c.w.history.parts[c.part].follows(c.position, b) {
 			failInvariant("committed reads", "a consumer of %s at offset %d gets a batch that is not committed there", parts[c.part], c.position)
 		}
 		c.position = b.NextOffset()
 		switch {
-		case c.isolation != replica.Committed || !b.IsTransactional() || b.IsControl():
+		case c.isolation != replica.Committed || !b.IsTransactional() || b.IsControl() || b.RecordCount() == 0:
 		case isListed(res.Aborted, b):
 			c.w.countCoverage(abortedSkipped)
 		default:

@@ -37,7 +37,7 @@ func (a action) flipBit() {
 		dir := "/data/" + parts[k] + "-0/"
 		files, _ := a.disk.ReadDir(dir) // The node may have no such log.
 		files = slices.DeleteFunc(files, func(f os.DirEntry) bool { return !strings.HasSuffix(f.Name(), ".log") })
-		if len(files) == 0 || a.flipped[k].to > 0 {
+		if len(files) == 0 || a.flipped[k].to > 0 || w.isCleaned(k) {
 			return
 		}
 		path := dir + pick(a.dice, files...).Name()

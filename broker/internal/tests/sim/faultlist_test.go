@@ -42,6 +42,15 @@ var tieredFaults = []injectedBug{
 }
 
 var faults = []injectedBug{
+	{"a follower does not notice that compaction has overtaken it", []sourceEdit{
+		{replicaDir + "overtaken.go", "if end == 0 ||", "if FAULT || end == 0 ||"},
+	}},
+	{"an overtaken follower joins the ISR", []sourceEdit{
+		{stateDir + "follower.go", "if s.waitsForComparison() {", "if !FAULT && s.waitsForComparison() {"},
+	}},
+	{"a comparison keeps what the leader has removed", []sourceEdit{
+		{replicaDir + "repair/overtaken.go", "len(ours) == 0 && theirs != nil && !hasDeletion(others)", "CODE || FAULT && theirs == nil"},
+	}},
 	{"a replica that joins the ISR does not hold the high watermark back", []sourceEdit{
 		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
 	}},

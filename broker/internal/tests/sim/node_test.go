@@ -79,11 +79,12 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 		MinISR: minISR,
 		Log: logstore.Config{
 			SegmentBytes: segmentBytes, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
-			Compact: strings.HasPrefix(topic, "__"), // No cleaner runs, but recovery differs.
+			Compact: strings.HasPrefix(topic, "__"), // Also if no cleaner runs, recovery differs.
 		},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
 	}
 	w.makeTiered(topic, &c)
+	w.makeCleaned(topic, &c)
 	return c
 }
 
@@ -269,7 +270,7 @@ func (p *process) publishImage(im *controller.Image) {
 func (p *process) loadReplicas() {
 	p.w.tracef("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
 	p.replicas = replica.New(replica.Options{
-		Dirs: p.dirs, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
+		Dirs: p.dirs, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause, CompactionHold: p.w.compactionHold()},
 		Fetch: func(r *replica.Partition) {
 			p.postToEventLoop(int(partitionIndexOf(r)), func() { p.sendFollowerFetch(partitionIndexOf(r)) })
 		},
@@ -337,6 +338,7 @@ func (p *process) runMaintenance() {
 	}
 	p.replicas.ShrinkISRsIfLagging(time.Now())
 	p.startRepairs()
+	p.runCleaner()
 	p.runTiering()
 	p.after(lagTime/2, p.runMaintenance)
 }

@@ -58,6 +58,7 @@ func (c *txnProducer) runTransaction(done func()) {
 // writePartitions writes to partition k and the following ones, and then ends the transaction.
 func (c *txnProducer) writePartitions(t *transaction, k partitionIndex, done func()) {
 	b := newBatch(batch.HeaderFields{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
+	b = c.w.withKeys(k, b)
 	c.w.sendToLeader(k, func(at *process, reply func(requestOutcome)) {
 		r := at.replica(k)
 		at.addPartitionToTxn(t, r, reply, func(guard producer.VerificationGuard) {

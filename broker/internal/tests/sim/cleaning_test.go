@@ -1,0 +1,239 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/repair"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// In one run of three, each node runs the real cleaner on one data partition and on the internal topics. Tombstones and
+// markers expire within the time for which a fault keeps a replica away.
+
+const tablePart partitionIndex = 1 // The data partition with keys.
+
+var (
+	deletionExpired = newCoveragePoint("a cleaner removes a tombstone or a marker")
+	logCompared     = newCoveragePoint("an overtaken replica compares its log")
+	revivalAverted  = newCoveragePoint("a comparison removes a deleted key or an aborted record")
+)
+
+func (w *simulation) runsCleaner() bool { return w.seed%3 == 1 && w.cuts == nil && !isTiered(w.seed) }
+
+func (w *simulation) isCleaned(k partitionIndex) bool {
+	return w.runsCleaner() && (k == tablePart || strings.HasPrefix(parts[k], "__"))
+}
+
+// compactionHold is moldau.compaction.hold.ms.
+func (w *simulation) compactionHold() time.Duration { return time.Duration(w.seed/3%2) * time.Second }
+
+func (w *simulation) makeCleaned(topic string, c *replica.TopicConfig) {
+	if k := partitionIndex(slices.Index(parts[:], topic)); k >= 0 && w.isCleaned(k) {
+		c.Log.Compact, c.Log.SegmentBytes, c.Log.DeleteRetention, c.Log.MinCleanableRatio = true, 500, 200*time.Millisecond, -1
+		c.Log.ProducerIDExpiry = time.Hour
+	}
+}
+
+// withKeys gives the records of a client's batch keys if the partition is compacted, and turns some into tombstones. A
+// transaction keeps its first record under a key of its own, so that consumers can count it.
+func (w *simulation) withKeys(k partitionIndex, plain batch.Batch) batch.Batch {
+	if !w.isCleaned(k) {
+		return plain
+	}
+	b := batch.NewBuilder(batch.HeaderFields{
+		ProducerID: plain.ProducerID(), ProducerEpoch: plain.ProducerEpoch(), BaseSequence: plain.BaseSequence(),
+		Transactional: plain.IsTransactional(), LeaderEpoch: plain.LeaderEpoch(),
+	})
+	it := plain.Records(1 << 20)
+	defer it.Close()
+	for it.Next() {
+		value := it.Record().Value
+		if plain.IsTransactional() {
+			b.Append(it.Timestamp(), value, value)
+		}
+		b.Append(it.Timestamp(), fmt.Append(nil, w.rand.IntN(30)), pick(w.rand, value, nil))
+	}
+	return b.Build()
+}
+
+// runCleaner does what the cleaners and the comparer of a node do. The nodes differ in how often they clean.
+func (p *process) runCleaner() {
+	if !p.w.runsCleaner() {
+		return
+	}
+	if p.w.rand.IntN(int(p.id)) == 0 {
+		for _, d := range p.dirs.Online() {
+			d.Store.CompactNow(p.ctx, logstore.CleanerConfig{MapBytes: 1 << 14})
+		}
+	}
+	for k := range partCount {
+		if r := p.replica(k); r != nil && p.w.isCleaned(k) {
+			if count, _ := r.Log().RemovedDeletions(); count > 0 {
+				p.w.countCoverage(deletionExpired)
+			}
+			p.compare(k)
+			p.w.checkTable(p, k)
+		}
+	}
+}
+
+// compare runs passes over an overtaken replica as long as they bring it further.
+func (p *process) compare(k partitionIndex) {
+	r := p.replica(k)
+	if r == nil || p.repairing[k] || !r.NeedsComparison() {
+		return
+	}
+	p.repairing[k] = true
+	progress, served, wrong := false, false, p.w.tableDifference(p, k, r.LogEndOffset())
+	p.runBlocking(func() {
+		var err error
+		progress, err = r.Compare(p.ctx, func(ctx context.Context, r *replica.Partition, req repair.Request) repair.Answer {
+			a := p.askReplica(ctx, r, req)
+			served = a.Status == repair.Served && a.HighWatermark > 0 && (len(a.Records) > 0 || served)
+			return a
+		})
+		if !p.dead && r == p.replica(k) && !errors.Is(err, syscall.ENOSPC) {
+			p.mustUnlessOffline(err)
+		}
+		p.checked[k] = verifyCursor{}
+		if !served && !r.Log().IsOvertaken() && r.LeaderAndISR().Role == state.Leader {
+			p.w.history.parts[k].mayRevive = true // It has said so in an error.
+		}
+	}, func() {
+		p.repairing[k] = false
+		if progress && r == p.replica(k) {
+			p.w.tracef("node %d has compared %s, overtaken: %v", p.id, parts[k], r.Log().IsOvertaken())
+			p.w.countCoverage(logCompared)
+			if wrong != "" && p.w.tableDifference(p, k, r.LogEndOffset()) == "" {
+				p.w.countCoverage(revivalAverted)
+			}
+			p.compare(k)
+		}
+	})
+}
+
+// recordsOf returns the key and the value of each record, by offset.
+func recordsOf(b batch.Batch) map[int64][2][]byte {
+	records := map[int64][2][]byte{}
+	it := b.Records(1 << 20)
+	defer it.Close()
+	for it.Next() {
+		records[it.Offset()] = [2][]byte{bytes.Clone(it.Record().Key), bytes.Clone(it.Record().Value)}
+	}
+	must(it.Err())
+	return records
+}
+
+// follows reports whether a reader at an offset may get b next. It may skip what the cleaner has removed.
+func (l *committedLog) follows(offset int64, b batch.Batch) bool {
+	whole := l.batches[b.BaseOffset()]
+	if !l.isCleaned || bytes.Equal(b, whole) || whole == nil {
+		return bytes.Equal(b, whole) && (b.BaseOffset() == offset || l.isCleaned && b.BaseOffset() > offset)
+	}
+	committed := recordsOf(whole)
+	for at, r := range recordsOf(b) {
+		if want, ok := committed[at]; !ok || !bytes.Equal(r[0], want[0]) || !bytes.Equal(r[1], want[1]) {
+			return false
+		}
+	}
+	return b.BaseOffset() >= offset && b.NextOffset() == whole.NextOffset() && b.LeaderEpoch() == whole.LeaderEpoch() && b.ProducerID() == whole.ProducerID()
+}
+
+// table has the offset of the newest value of each key.
+type table map[string]int64
+
+func (t table) apply(b batch.Batch, aborted []producer.AbortedTxn) {
+	if b.IsControl() || b.IsTransactional() && slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool {
+		return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
+	}) {
+		return
+	}
+	it := b.Records(1 << 20)
+	defer it.Close()
+	for it.Next() {
+		if r := it.Record(); r.Value == nil {
+			delete(t, string(r.Key))
+		} else {
+			t[string(r.Key)] = it.Offset()
+		}
+	}
+}
+
+// tableAt returns the table of the history below an offset. Open transactions count as committed.
+func (l *committedLog) tableAt(end int64) table {
+	var aborted []producer.AbortedTxn
+	t, open := table{}, map[int64]int64{}
+	for offset := int64(0); offset < end; offset = l.batches[offset].NextOffset() {
+		b := l.batches[offset]
+		switch first, isOpen := open[b.ProducerID()]; {
+		case b.IsControl():
+			if delete(open, b.ProducerID()); isOpen && !isCommitMarker(b) {
+				aborted = append(aborted, producer.AbortedTxn{ProducerID: b.ProducerID(), First: first, Last: offset})
+			}
+		case b.IsTransactional() && !isOpen:
+			open[b.ProducerID()] = offset
+		}
+	}
+	for offset := int64(0); offset < end; offset = l.batches[offset].NextOffset() {
+		t.apply(l.batches[offset], aborted)
+	}
+	return t
+}
+
+// tableDifference describes a key in which a replica differs from the history below an offset, or returns "".
+func (w *simulation) tableDifference(p *process, k partitionIndex, end int64) string {
+	l, log, got := &w.history.parts[k], p.replica(k).Log(), table{}
+	end = min(end, l.end)
+	aborted, err := log.AbortedTxns(0, end)
+	aborted = slices.DeleteFunc(aborted, func(a producer.AbortedTxn) bool { return a.Last >= end })
+	for b, failed := range log.Batches(0, end) {
+		if err != nil || failed != nil {
+			return "" // Other checks judge damage and failed disks.
+		}
+		got.apply(b, aborted)
+	}
+	want := l.tableAt(end)
+	for _, key := range slices.Concat(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want))) {
+		switch have, has := got[key]; {
+		case !has:
+			return fmt.Sprintf("it has lost the newest value of the key %q, at offset %d", key, want[key])
+		case have != want[key] || !want.has(key):
+			return fmt.Sprintf("the key %q has the value of offset %d, which is deleted, replaced or aborted", key, have)
+		}
+	}
+	return ""
+}
+
+func (t table) has(key string) bool {
+	_, ok := t[key]
+	return ok
+}
+
+// checkTable checks that a consumer of an in-sync replica ends up with the keys and values of the history.
+func (w *simulation) checkTable(p *process, k partitionIndex) {
+	r, l, a := p.replica(k), &w.history.parts[k], w.history.assigned[k]
+	if !slices.Contains(a.ISR, p.id) || r.LogEndOffset() < l.end || r.LacksRecords() || p.flipped[k].to > 0 || l.mayRevive || p.livesInThePast(k) {
+		return
+	}
+	if r.Log().IsOvertaken() {
+		if a.Leader != p.id {
+			failInvariant("compacted tables", "node %d is in the ISR of %s before it has compared its log", p.id, parts[k])
+		}
+		return // It serves no reads.
+	}
+	if difference := w.tableDifference(p, k, l.end); difference != "" {
+		failInvariant("compacted tables", "node %d is in the ISR of %s, but %s", p.id, parts[k], difference)
+	}
+}
