@@ -29,7 +29,7 @@ type Log struct {
 	End int64 `json:"end"` // The offset after the last record.
 	// Epochs lists the newest leader epochs that have records in the log, the newest first.
 	Epochs []Epoch `json:"epochs,omitempty"`
-	// Damaged says that the log has a hole that waits for a repair.
+	// Damaged says that the log has a hole that waits for a repair, or that compaction has overtaken it.
 	Damaged bool `json:"damaged,omitempty"`
 	// Lacking says that the replica is known to have lost records, for example with its disk.
 	Lacking bool `json:"lacking,omitempty"`

@@ -71,7 +71,7 @@ func (p *Partition) describeLog(r *logreport.Report) bool {
 		return false
 	}
 	r.Dir, r.Kept = p.Dir().ID, p.keptAtStart
-	r.Log = logreport.Log{End: p.LogEndOffset(), Damaged: p.owner.state.Damaged(), Lacking: p.owner.state.LacksRecords()}
+	r.Log = logreport.Log{End: p.LogEndOffset(), Damaged: p.owner.state.Damaged() || p.log.IsOvertaken(), Lacking: p.owner.state.LacksRecords()}
 	// Not LastEpoch, because a leader's epoch is in the log before it has a record.
 	for end := r.End; end > 0 && len(r.Epochs) < logreport.MaxEpochs; {
 		epoch := p.log.EpochForOffset(end - 1)
