@@ -291,10 +291,24 @@ func (m *Membership) AwaitState(ctx context.Context, want lifecycle.BrokerState)
 // Leave asks the controller to move partition leadership away from this broker, and waits until Run has
 // returned. The broker must keep serving requests in the meantime.
 func (m *Membership) Leave() {
-	others := false
-	for b := range m.images.Newest().Brokers() {
-		others = others || b.ID != m.settings.NodeID && !b.Fenced
-	}
-	m.SendEvent(lifecycle.StopRequested{Alone: !others || !m.settings.Membership.ControlledShutdown})
+	m.SendEvent(lifecycle.StopRequested{Alone: !m.settings.Membership.ControlledShutdown || !m.isOutlived()})
 	<-m.ended
+}
+
+// isOutlived reports whether another broker, or a quorum of nodes that are only controllers, goes on after this broker.
+// Those controllers would take a stop for a crash if they were not told.
+func (m *Membership) isOutlived() bool {
+	im, quorum := m.images.Newest(), m.controller.quorum
+	for b := range im.Brokers() {
+		if b.ID != m.settings.NodeID && !b.Fenced {
+			return true
+		}
+	}
+	voters, staying := quorum.Status().Voters, 0
+	for _, v := range voters {
+		if _, isBroker := im.Broker(v.ID); !isBroker {
+			staying++
+		}
+	}
+	return staying > len(voters)/2 && quorum.HasLiveLeader()
 }

@@ -139,7 +139,7 @@ func (ls *listeners) shutdown(s *server.Server) {
 
 // errNoImage means that a request arrived before this node had loaded the cluster metadata.
 // The connection is closed, and the sender retries.
-var errNoImage = errors.New("this node has not read the metadata of the cluster yet")
+var errNoImage = fmt.Errorf("%w: it has not read the metadata of the cluster yet", rpc.ErrUnavailable)
 
 // controllerHandler answers the requests on controller listeners.
 type controllerHandler struct {
@@ -160,7 +160,11 @@ func (h controllerHandler) Serve(ctx context.Context, call *rpc.Request) (rpc.Re
 			return rpc.Response{}, errNoImage
 		}
 	}
-	return h.env.Serve(ctx, call)
+	resp, err := h.env.Serve(ctx, call)
+	if errors.Is(err, quorum.ErrStopped) {
+		err = fmt.Errorf("%w: %w", rpc.ErrUnavailable, err)
+	}
+	return resp, err
 }
 
 // dialWithReadBuffer returns a dial function that sets the size of the socket's receive buffer, unless

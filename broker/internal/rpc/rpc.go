@@ -4,6 +4,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"time"
@@ -206,3 +207,7 @@ type FileRange interface {
 	// It returns false if the data is not in a single file.
 	File() (fd uintptr, off int64, ok bool)
 }
+
+// ErrUnavailable is wrapped by a handler's error if the node starts or stops. The connection closes, and its client is
+// not to blame.
+var ErrUnavailable = errors.New("the node cannot serve this now")

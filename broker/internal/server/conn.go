@@ -177,7 +177,7 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (rpc.Response, error) {
 	if c.info.Controller && c.call.Key == int16(kmsg.Fetch) {
 		answer.Timing.FromFollower = true // Only nodes fetch the metadata log.
 	}
-	if _, known := errors.AsType[*clientCausedError](err); err != nil && !known {
+	if _, known := errors.AsType[*clientCausedError](err); err != nil && !known && !errors.Is(err, rpc.ErrUnavailable) {
 		err = &clientCausedError{"request", err}
 	}
 	if err == nil && answer.Later == nil {

@@ -102,8 +102,8 @@ type (
 	LogsLoaded struct{}
 	// DirsFailed has the ids of all log directories that have gone offline since the start (KIP-858).
 	DirsFailed struct{ IDs [][16]byte }
-	// StopRequested requests a controlled shutdown. Alone is true if the cluster has no other broker
-	// that could take over partition leaderships.
+	// StopRequested requests a controlled shutdown. Alone is true if the broker leaves without telling the
+	// controller, as it does if no other node goes on.
 	StopRequested struct{ Alone bool }
 )
 

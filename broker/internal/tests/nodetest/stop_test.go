@@ -3,13 +3,16 @@ package nodetest
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -147,5 +150,47 @@ func TestUnsupportedProtectionStopsTheStart(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("error %v, want one about %q", err, wantErr)
 		}
+	}
+}
+
+// TestCleanStopIsNotLoggedAsADeath stops one broker after the other, and then checks that the last one comes back.
+func TestCleanStopIsNotLoggedAsADeath(t *testing.T) {
+	for name, tc := range map[string]struct {
+		roles   map[int]string
+		brokers []int
+	}{
+		"separate controllers":          {map[int]string{1: "controller", 2: "controller", 3: "controller", 7: "broker", 8: "broker"}, []int{8, 7}},
+		"the only broker is a voter":    {map[int]string{1: "controller", 2: "controller", 3: "broker,controller"}, []int{3}},
+		"the last broker has no quorum": {map[int]string{1: "broker,controller", 2: "broker,controller", 3: "broker,controller"}, []int{1, 2, 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestCluster(t)
+				launch := func(ids ...int) {
+					for _, id := range ids {
+						n.launch(id, tc.roles[id])
+					}
+					n.awaitReady(ids...)
+				}
+				launch(slices.Collect(maps.Keys(tc.roles))...)
+				nodes, last := maps.Clone(n.all), tc.brokers[len(tc.brokers)-1]
+				n.createTopic(last, "orders", 1, int16(len(tc.brokers)))
+				produce(t, n.client(last), "orders", 0, 10)
+				for _, id := range tc.brokers {
+					began := time.Now()
+					if n.stopNode(id); time.Since(began) >= 5*time.Second {
+						t.Errorf("node %d has waited %v for a controller", id, time.Since(began))
+					}
+				}
+				time.Sleep(20 * time.Second)
+				for id, m := range nodes {
+					if log := m.log.String(); strings.Contains(log, "a broker was fenced") || strings.Contains(log, "broken peer") {
+						t.Errorf("node %d has logged:\n%s", id, log)
+					}
+				}
+				launch(tc.brokers...)
+				produce(t, n.client(last), "orders", 10, 20)
+			})
+		})
 	}
 }
