@@ -76,7 +76,7 @@ func (h *Health) judge(dirs []LogDir) {
 		h.add(Problem, "no active controller answers, so the rest may be out of date", "a majority of the controllers must run")
 	}
 	if h.Offline > 0 {
-		h.add(Problem, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas")
+		h.add(Problem, "clients cannot use "+countOf(h.Offline, "partition")+" without a leader", "start the brokers that have the replicas; `moldau cluster recover` shows why a partition waits")
 	}
 	var unknown []string
 	for _, n := range h.Nodes {

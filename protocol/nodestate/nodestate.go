@@ -4,13 +4,15 @@
 package nodestate
 
 import (
-	"encoding/json"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
-// tag is far above the tags that Kafka uses.
-const tag = 0x4d48
+const (
+	requestField tagged.Field[Request] = 0x4d48
+	reportsField tagged.Field[Reports] = 0x4d48
+)
 
 // Kind says which work of a node fails.
 type Kind string
@@ -48,33 +50,20 @@ type Request struct {
 // NewRequest returns a DescribeCluster request that carries r.
 func NewRequest(r Request) *kmsg.DescribeClusterRequest {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	put(&req.UnknownTags, r)
+	requestField.Put(&req.UnknownTags, r)
 	return req
 }
 
 // Asked returns what NewRequest has added.
-func Asked(req *kmsg.DescribeClusterRequest) (Request, bool) { return get[Request](&req.UnknownTags) }
+func Asked(req *kmsg.DescribeClusterRequest) (Request, bool) {
+	return requestField.Get(&req.UnknownTags)
+}
 
 // Put adds reports to a response.
-func Put(resp *kmsg.DescribeClusterResponse, r Reports) { put(&resp.UnknownTags, r) }
+func Put(resp *kmsg.DescribeClusterResponse, r Reports) { reportsField.Put(&resp.UnknownTags, r) }
 
 // Get returns the reports of a response. Apache Kafka and release 0.1.0 send none.
 func Get(resp *kmsg.DescribeClusterResponse) Reports {
-	r, _ := get[Reports](&resp.UnknownTags)
+	r, _ := reportsField.Get(&resp.UnknownTags)
 	return r
-}
-
-func put(tags *kmsg.Tags, v any) {
-	if text, err := json.Marshal(v); err == nil {
-		tags.Set(tag, text)
-	}
-}
-
-func get[T any](tags *kmsg.Tags) (v T, ok bool) {
-	tags.Each(func(t uint32, text []byte) {
-		if t == tag {
-			ok = json.Unmarshal(text, &v) == nil
-		}
-	})
-	return v, ok
 }
