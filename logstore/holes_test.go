@@ -134,6 +134,26 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	}
 }
 
+// TestFlippedBitAndPowerCutKeepLaterBatches flips a bit above the recovery point, where a start expects torn
+// writes. The batches after it are whole, and may be the only copies.
+func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
+	stopped := newStoppedLog(t, false)
+	last := stopped.batches[len(stopped.batches)-1]
+	for i, harmed := range stopped.batches[:len(stopped.batches)-1] {
+		for n, at := range []int{0, 7, 11, 12, 13, 15, 15, 15, 15, 16, 18, 24, 69} { // Bytes 12 to 15 are the leader epoch.
+			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
+			bit := byte(1) << ((i + n) % 8)
+			damageFile(t, disk, stopped.dir+"/"+segment.FileName(harmed.segment, segment.LogSuffix), func(b []byte) []byte { b[int(harmed.position)+at] ^= bit; return b })
+			if err := disk.Remove(stopped.dir[:strings.LastIndex(stopped.dir, "/")] + "/recovery-point-offset-checkpoint"); err != nil {
+				t.Fatal(err)
+			}
+			if _, l := openLog(t, disk, holesConfig); l.EndPosition().Offset != last.base+1 || l.LastEpoch() != 3 {
+				t.Errorf("batch %d, byte %d, bit %#x: the log ends at %d in epoch %d, want %d in epoch 3", harmed.base, at, bit, l.EndPosition().Offset, l.LastEpoch(), last.base+1)
+			}
+		}
+	}
+}
+
 // TestEveryFlippedBitIsNoticed flips one bit in each byte of a log. No reader may get other batches than
 // those that were written, or pass a lost one without an error.
 func TestEveryFlippedBitIsNoticed(t *testing.T) {

@@ -329,7 +329,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p *earlier
 		if err != nil {
 			return nil, nil, err
 		}
-		if past && i+1 < len(segs) {
+		if (past || found.Flipped && l.topic != metadataTopic) && i+1 < len(segs) {
 			continue
 		}
 		bytes, reason := found.TailBytes, found.Reason

@@ -142,6 +142,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 		tail.Reason = found.Reason.Error()
 	}
 	switch {
+	case !newest && found.Flipped: // No power cut flips a bit, so the next segments stay.
 	case newest, !past && found.Reason != nil:
 		return found, l.noteInvalidEnd(seg, tail, index, past, found.Flipped, known)
 	case !past && lost == nil:

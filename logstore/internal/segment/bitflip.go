@@ -28,11 +28,13 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 	b := batch.Batch(whole)
 	wrong := crc32.Checksum(b[coveredFrom:], castagnoli) ^ b.CRC()
 	inHeader := bits.OnesCount32(uint32(b.Size()-lengthOverhead)^uint32(size-lengthOverhead)) + bits.OnesCount8(uint8(b.Magic()^batch.Magic))
-	if hasNegativeEpoch(b) {
+	if hasNegativeEpoch(b) || wrong == 0 && inHeader == 0 && c.hasFlippedEpoch(b, pos) {
 		inHeader++
 	}
-	if b.BaseOffset() < c.next {
-		return false
+	if b.BaseOffset() < c.next { // It may be an old batch, unless the next one goes on where the right one would end.
+		if next, _ := c.whatFollows(pos + size); next != c.next+int64(b.LastOffsetDelta())+1 {
+			return false
+		}
 	}
 	if wrong == 0 { // The bit can only be in a field that the checksum does not cover.
 		return inHeader+bits.OnesCount64(uint64(b.BaseOffset()^c.next)) == 1
@@ -56,6 +58,37 @@ func (c *scanner) hasFlippedBit(pos, size int64) bool {
 // hasNegativeEpoch reports whether the sign of b's leader epoch has flipped. Not even an old batch that a
 // power cut has brought back has such an epoch.
 func hasNegativeEpoch(b batch.Batch) bool { return b.LeaderEpoch() < batch.NoLeaderEpoch }
+
+// hasFlippedEpoch reports whether the leader epoch of the valid batch b at pos is out of order with its neighbors, which
+// agree with each other, and one other bit would put it in order. Old batches that a power cut has brought back are not
+// followed by a newer one.
+func (c *scanner) hasFlippedEpoch(b batch.Batch, pos int64) bool {
+	epoch := b.LeaderEpoch()
+	if epoch == c.epoch || epoch < 0 || b.BaseOffset() != c.next {
+		return false
+	}
+	nextOffset, nextEpoch := c.whatFollows(pos + int64(b.Size()))
+	fits := func(e int32) bool { return c.epoch <= e && e <= nextEpoch }
+	for bit := range 31 {
+		if fits(epoch ^ 1<<bit) {
+			return nextOffset == b.NextOffset() && !fits(epoch)
+		}
+	}
+	return false
+}
+
+// whatFollows returns the offset and the leader epoch of the batch at pos, or the bounds at the end of the file.
+// The offset is -1 if no whole header is there.
+func (c *scanner) whatFollows(pos int64) (offset int64, epoch int32) {
+	if pos >= c.size {
+		return c.within.End, c.within.MaxEpoch
+	}
+	var header [batch.HeaderLen]byte // Not read through c.r, which would overwrite the caller's batch.
+	if _, err := c.r.f.ReadAt(header[:], pos); err != nil {
+		return -1, batch.NoLeaderEpoch
+	}
+	return batch.Batch(header[:]).BaseOffset(), batch.Batch(header[:]).LeaderEpoch()
+}
 
 func oneBitApart(a, b int64) bool { return bits.OnesCount64(uint64(a^b)) == 1 }
 

@@ -197,7 +197,8 @@ func (c *scanner) readBatch(pos int64) (b batch.Batch, why, err error) {
 	if why == nil && err == nil {
 		why = c.checkOffsetAndEpochOrder(b, pos)
 	}
-	if why == nil && err == nil && (hasNegativeEpoch(b) || c.strict && c.isOutOfBounds(b, pos) || c.onHole != nil && c.hasFlippedOffset(b, pos)) {
+	if why == nil && err == nil && (hasNegativeEpoch(b) || c.strict && c.isOutOfBounds(b, pos) || c.onHole != nil && c.hasFlippedOffset(b, pos) ||
+		c.onHole != nil && c.within.PowerCut && c.hasFlippedEpoch(b, pos)) {
 		why = &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the log", b.BaseOffset(), b.LeaderEpoch())}
 	}
 	return b, why, err
