@@ -283,6 +283,7 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 
 func (w *simulation) onBatchCommitted(k partitionIndex, b batch.Batch) {
 	w.digest.Write(b)
+	w.checkSynced(k, b)
 	if w.cuts != nil {
 		w.cuts.onCommitted(k, b, &w.history)
 	}

@@ -178,7 +178,7 @@ func outcomeOf(err error) requestOutcome {
 	case isErrorType[*producer.OutOfOrderSequenceError](err):
 		return outOfOrder
 	case isErrorType[*producer.StaleEpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
-		errors.Is(err, kerr.InvalidTxnState):
+		errors.Is(err, kerr.InvalidTxnState), errors.Is(err, kerr.InvalidProducerIDMapping): // A coordinator may lose an id.
 		return fenced
 	}
 	return retry

@@ -399,6 +399,9 @@ func (w *simulation) checkRestoredClients(transactions map[string]*transaction) 
 
 // storedTopicSettings returns what a restore must know about a topic. The simulated brokers use topicConfig instead.
 func (w *simulation) storedTopicSettings(topic string) (settings []kmsg.CreateTopicsRequestTopicConfig) {
+	if w.isFlushed(topic) {
+		return []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
+	}
 	if w.cuts == nil {
 		return nil
 	}

@@ -103,15 +103,12 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 	}
 	w.tracef("%s loses the offsets from %d to %d", parts[k], from, l.end)
 	w.countCoverage(point)
-	if !goesOnAfterLoss || w.cuts != nil || isTiered(w.seed) {
+	if w.cuts != nil || isTiered(w.seed) {
 		panic(lossBesideStore)
 	}
 	l.losses = append(l.losses, loss{from, l.batches[from].LeaderEpoch(), r.LeaderAndISR().LeaderEpoch})
 	w.forgetCommits(k, from, oldest)
 }
-
-// goesOnAfterLoss is false while transactions can hang after a loss.
-const goesOnAfterLoss = false
 
 // lossBesideStore is the panic value that ends a run with tiered storage or a backup after an allowed loss. The checks of
 // the store cannot forget commits.

@@ -83,6 +83,9 @@ func (w *simulation) topicConfig(topic string) replica.TopicConfig {
 		},
 		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
 	}
+	if w.isFlushed(topic) {
+		c.Log.FlushMessages = 1
+	}
 	w.makeTiered(topic, &c)
 	w.makeCleaned(topic, &c)
 	return c
