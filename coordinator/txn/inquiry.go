@@ -1,11 +1,8 @@
 package txn
 
 import (
-	"encoding/json"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/tagged"
 )
 
 // OpenTxn is a transaction that is open in a partition, as the partition's leader sees it.
@@ -155,23 +152,8 @@ type BrokerInquiry struct {
 	Shards []int32 `json:"shards"`
 }
 
-// inquiryTag is the tagged field of ListTransactions that carries a BrokerInquiry and its answer. It is far above the
-// tags that Kafka uses.
-const inquiryTag = 0x4d54
-
-// PutTagged adds a BrokerInquiry to the tagged fields of a request, or its answer to those of a response.
-func PutTagged[T BrokerInquiry | []ShardAnswer](tags *kmsg.Tags, v T) {
-	if text, err := json.Marshal(v); err == nil {
-		tags.Set(inquiryTag, text)
-	}
-}
-
-// GetTagged returns what PutTagged has added.
-func GetTagged[T BrokerInquiry | []ShardAnswer](tags *kmsg.Tags) (v T, ok bool) {
-	tags.Each(func(tag uint32, text []byte) {
-		if tag == inquiryTag {
-			ok = json.Unmarshal(text, &v) == nil
-		}
-	})
-	return v, ok
-}
+// InquiryField and AnswersField are the tagged fields of ListTransactions that carry a BrokerInquiry and its answer.
+const (
+	InquiryField tagged.Field[BrokerInquiry] = 0x4d54
+	AnswersField tagged.Field[[]ShardAnswer] = 0x4d54
+)

@@ -315,8 +315,8 @@ func (e *HandlerEnv) describeTransaction(ctx context.Context, call *rpc.Request,
 func serveListTransactions(ctx context.Context, env *HandlerEnv, call *rpc.Request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	if req.UnknownTags.Len() > 0 && env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		if in, ok := txn.GetTagged[txn.BrokerInquiry](&req.UnknownTags); ok {
-			txn.PutTagged(&resp.UnknownTags, env.TxnRouter.AnswerInquiry(ctx, in))
+		if in, ok := txn.InquiryField.Get(&req.UnknownTags); ok {
+			txn.AnswersField.Put(&resp.UnknownTags, env.TxnRouter.AnswerInquiry(ctx, in))
 			return resp, ctx.Err()
 		}
 	}

@@ -63,13 +63,13 @@ func (t *Transactions) askBroker(ctx context.Context, broker int32, in txn.Broke
 	ctx, cancel := context.WithTimeout(ctx, 2*inquiryTimeout)
 	defer cancel()
 	req := &kmsg.ListTransactionsRequest{ProducerIDFilters: []int64{-1}} // A broker that ignores the inquiry lists nothing.
-	txn.PutTagged(&req.UnknownTags, in)
+	txn.InquiryField.Put(&req.UnknownTags, in)
 	const ownConnection = 0 // Markers and producers must not wait behind an inquiry.
 	resp, err := t.peers.DoForShard(ctx, broker, ownConnection, req)
 	if err != nil {
 		return nil
 	}
-	answers, ok := txn.GetTagged[[]txn.ShardAnswer](&resp.(*kmsg.ListTransactionsResponse).UnknownTags)
+	answers, ok := txn.AnswersField.Get(&resp.(*kmsg.ListTransactionsResponse).UnknownTags)
 	if !ok {
 		for range in.Shards {
 			answers = append(answers, txn.ShardAnswer{Foreign: true})
