@@ -33,7 +33,12 @@ func newCompactingCluster(t *testing.T, hold time.Duration) compactingCluster {
 	c := compactingCluster{n, nil}
 	c.kafka = c.connect()
 	_, err := kadm.NewClient(c.kafka).CreateTopic(t.Context(), 1, 3, map[string]*string{"cleanup.policy": new("compact")}, "table")
-	mustSucceed(t, err)
+	// Node 3 stops later, so no client must know it as a leader or a coordinator.
+	first := c.connect(kgo.TransactionalID("first"))
+	mustSucceed(t, err, first.BeginTransaction(), kadm.NewClient(first).CommitAllOffsets(t.Context(), "first", offsetAt("table", 0)))
+	for _, topic := range []string{"table", "__consumer_offsets", "__transaction_state"} {
+		c.elect(1, topic)
+	}
 	return c
 }
 
@@ -131,7 +136,6 @@ func TestAbsentReplicaRevivesNothing(t *testing.T) {
 				c.write(c.kafka, "stays=committed")
 				mustSucceed(t, admin.CommitAllOffsets(t.Context(), "leaver", offsetAt("table", 1)), txn.BeginTransaction())
 				c.write(txn, "stays=aborted")
-				c.elect(1, "table")
 				c.stopNode(3)
 				older := vfs.CloneMemFileSystems(c.disks[3])[0]
 				if tc.olderDisk {
