@@ -109,8 +109,8 @@ func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool,
 			"could serve a comparison; when the others are back, run: moldau cluster verify", p.logAttrs()...)
 	}
 	if err := p.log.SetOvertaken(false); err != nil {
-		p.Dir().Fail(err) // The replica may join the ISR now, but its log would refuse all reads.
-		return false, err
+		p.stepStateMachineLocked(now, state.Overtaken{End: c.Range.To}) // It must not join the ISR with a log that refuses reads.
+		return false, p.handleLogErrorLocked(err)
 	}
 	return true, nil
 }

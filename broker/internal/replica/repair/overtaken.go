@@ -144,7 +144,7 @@ func (p *pass) run() error {
 }
 
 // advanceTo deals with the batches of the source that end at or before an offset, and returns the next one. It returns
-// nil at the end of the range.
+// nil if the source has no further batch in the range.
 func (p *pass) advanceTo(offset int64) (batch.Batch, error) {
 	for {
 		for len(p.theirs) == 0 {

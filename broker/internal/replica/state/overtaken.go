@@ -18,7 +18,7 @@ type overtakenState struct {
 	is bool
 	// end is the offset below which deletions may be missing.
 	end int64
-	// source has every deletion of the log that is missing here removed, too. It is zero if no such replica is known.
+	// source is a replica that has removed each deletion that is missing here. It is zero if none is known.
 	source overtakenSource
 	// aloneSince is the time since which a leader has found no replica to compare with.
 	aloneSince time.Time
