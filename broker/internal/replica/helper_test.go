@@ -107,8 +107,11 @@ func (h *testBroker) tryOpenLogs() error {
 	if err != nil {
 		t.Fatal(err)
 	}
+	logger := slog.New(slog.NewTextHandler(&h.log, nil))
+	dirs := logdir.New(logdir.Options{Paths: []string{"/data"}, MetadataPath: "/data", Logger: logger, Fatal: func(err error) { h.cannotLead = err }})
+	dirs.Metadata.Attach(h.store)
 	h.m = New(Options{
-		Dirs: logdir.Single(h.store, func(err error) { h.cannotLead = err }), NodeID: h.node, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
+		Dirs: dirs, NodeID: h.node, Logger: logger,
 		Propose: func(_ *Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
 		Leadership: func(l LeadershipChange) {
 			gone := ""
