@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/share"
+	sharestate "github.com/moldau-broker/moldau/coordinator/share"
 )
 
 // rightsOfShareSessions has the authorization cases of ShareFetch and ShareAcknowledge.
@@ -58,4 +59,8 @@ type emptyShareStore struct{ share.StateStore }
 
 func (emptyShareStore) ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
 	return &kmsg.ReadShareGroupStateResponse{Topics: []kmsg.ReadShareGroupStateResponseTopic{{Partitions: []kmsg.ReadShareGroupStateResponseTopicPartition{{}}}}}
+}
+
+func (emptyShareStore) RewindState(context.Context, sharestate.PartitionKey, int32, sharestate.LogLoss) error {
+	return nil
 }

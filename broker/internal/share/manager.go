@@ -29,6 +29,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/controller"
+	sharestate "github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -39,6 +40,7 @@ import (
 type StateStore interface {
 	ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
 	WriteStates(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
+	RewindState(ctx context.Context, key sharestate.PartitionKey, leaderEpoch int32, loss sharestate.LogLoss) error
 }
 
 // Config holds the dependencies of a Manager. All fields except Now are required.

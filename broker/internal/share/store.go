@@ -13,6 +13,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	sharestate "github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -171,6 +172,15 @@ func (g *shareGroup) startStateLoadLocked(partitions []*sharePartition) {
 }
 
 func (g *shareGroup) loadPartitionStates(req *kmsg.ReadShareGroupStateRequest, partitions []*sharePartition) {
+	if err := g.rewindStatesAfterLoss(req, partitions); err != nil {
+		partitions[0].logWarning("a share partition was not loaded, the next fetch tries again", err)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for _, p := range partitions {
+			p.finishStateLoadLocked(nil, kerr.CoordinatorNotAvailable)
+		}
+		return
+	}
 	var states []kmsg.ReadShareGroupStateResponseTopicPartition
 	for _, topic := range g.manager.cfg.Store.ReadStates(g.manager.lifetime, req).Topics {
 		states = append(states, topic.Partitions...)
@@ -206,6 +216,26 @@ func (g *shareGroup) loadPartitionStates(req *kmsg.ReadShareGroupStateRequest, p
 		windows[i].FinishStateWrite(errs[i] == nil)
 		p.finishStateLoadLocked(windows[i], errs[i])
 	}
+}
+
+// rewindStatesAfterLoss takes the offsets that the logs have lost out of the stored states. The partitions must be in
+// the same order as in req.
+func (g *shareGroup) rewindStatesAfterLoss(req *kmsg.ReadShareGroupStateRequest, partitions []*sharePartition) error {
+	for _, topic := range req.Topics {
+		for _, asked := range topic.Partitions {
+			r := partitions[0].replica
+			partitions = partitions[1:]
+			if loss := r.LastLoss(); loss != nil {
+				key := sharestate.PartitionKey{Group: g.id, TopicID: topic.TopicID, Partition: asked.Partition}
+				err := g.manager.cfg.Store.RewindState(g.manager.lifetime, key, asked.LeaderEpoch,
+					sharestate.LogLoss{End: loss.End, Epoch: loss.Epoch, NowEnd: r.LogEndOffset()})
+				if err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func (p *sharePartition) finishStateLoadLocked(window *inflight.Window, err error) {

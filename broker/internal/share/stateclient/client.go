@@ -93,7 +93,13 @@ func (c *Client) FindCoordinator(ctx context.Context, key share.PartitionKey) (n
 // ReadStates reads states from their coordinators. The response has the partitions in the request's order.
 func (c *Client) ReadStates(ctx context.Context, req *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
 	requests := splitRequestByPartition(req)
-	return mergePartitionResults(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
+	read := func() *kmsg.ReadShareGroupStateResponse {
+		return mergePartitionResults(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
+	}
+	if resp := read(); !c.recreateLostStates(ctx, req, resp) {
+		return resp
+	}
+	return read()
 }
 
 // WriteStates writes states and waits until they are committed. The response has the partitions in the

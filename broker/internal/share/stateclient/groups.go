@@ -16,10 +16,11 @@ import (
 
 // sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
 // for each topic that has a failed partition.
-func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest) map[[16]byte]int16 {
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest, keepsNewer bool) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {
-		if result.ErrorCode == 0 {
+		// If the group's log has lost records, its epoch can be below that of a state. The group goes on with that state.
+		if result.ErrorCode == 0 || keepsNewer && result.ErrorCode == kerr.FencedStateEpoch.Code {
 			continue
 		}
 		if len(codes) == 0 && ctx.Err() == nil {
@@ -35,6 +36,11 @@ func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
 func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest) (map[[16]byte]int16, error) {
+	return c.initializeStates(ctx, in, true)
+}
+
+// initializeStates takes a state with a higher epoch as a success if keepsNewer is set.
+func (c *Client) initializeStates(ctx context.Context, in sharegroup.InitializeShareStateRequest, keepsNewer bool) (map[[16]byte]int16, error) {
 	var requests []share.PartitionStateRequest
 	for topicID, offsets := range in.StartOffsets {
 		for partition, offset := range offsets {
@@ -44,7 +50,7 @@ func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeS
 			})
 		}
 	}
-	codes := c.sendAndCollectTopicErrors(ctx, requests)
+	codes := c.sendAndCollectTopicErrors(ctx, requests, keepsNewer)
 	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeShareStateResult{InitializeShareStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
 		err = coordinator.ErrUnavailable
@@ -64,7 +70,7 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteShareStat
 			requests = append(requests, share.PartitionStateRequest{Operation: share.Delete, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition}})
 		}
 	}
-	codes = c.sendAndCollectTopicErrors(ctx, requests)
+	codes = c.sendAndCollectTopicErrors(ctx, requests, false)
 	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteShareStateResult{DeleteShareStateRequest: in, Errors: codes})
 	return codes, err
 }
@@ -82,7 +88,7 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Cli
 	if len(alteration.StartOffsets) == 0 {
 		return alteration.Response, nil
 	}
-	codes, err := c.InitializeStates(ctx, alteration.InitializeShareStateRequest)
+	codes, err := c.initializeStates(ctx, alteration.InitializeShareStateRequest, false)
 	for _, topic := range alteration.Response.Topics {
 		for i := range topic.Partitions {
 			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
