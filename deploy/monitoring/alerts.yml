@@ -161,6 +161,12 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind."
           description: Check its consumers, or add more.
+      - alert: MoldauGroupAhead
+        expr: moldau_group_ahead_offsets > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} committed offsets beyond the end of their partitions."
+          description: A partition may have lost its end, and the group would skip the next records. `moldau cluster` names the group.
       - alert: MoldauLagIncomplete
         expr: moldau_group_unmeasured_offsets + moldau_group_omitted_groups > 0
         for: 15m

@@ -67,6 +67,7 @@ func (cl *Client) Examine(ctx context.Context) (*Health, error) {
 		settings, _ = cl.ReadSettings(ctx, via, internal, config.MinInsyncReplicas)
 	}
 	h.judgeRisks(settings)
+	cl.judgeAftermath(ctx, h)
 	return h, nil
 }
 

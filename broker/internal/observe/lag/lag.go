@@ -35,6 +35,8 @@ type GroupPartitionLag struct {
 	Records float64
 	// Seconds is the age of the first record that the group has not consumed, or 0 if there is none.
 	Seconds float64
+	// IsAhead is true if Offset is above the high watermark, which happens if the partition has lost its end.
+	IsAhead bool
 }
 
 // UnknownOffset means that a group's offset for a partition could not be read. The lag is then
@@ -152,6 +154,7 @@ func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset i
 func (p *GroupPartitionLag) firstUnconsumedOffset() int64 { return p.Offset + int64(p.Completed) }
 
 func (p *GroupPartitionLag) setLag(now time.Time, highWatermark, nextRecordMs int64) {
+	p.IsAhead = p.Offset > highWatermark
 	p.Records = float64(max(highWatermark-p.firstUnconsumedOffset(), 0))
 	switch {
 	case p.Records == 0 || nextRecordMs == replica.NoNextRecord:

@@ -89,6 +89,15 @@ func countOffsetsWithUnknownLag(s *scrapeState) (n int) {
 	return n
 }
 
+func countOffsetsAhead(s *scrapeState) (n int) {
+	for _, g := range s.lags().groups {
+		for _, p := range g.positions {
+			n += boolToInt(p.IsAhead)
+		}
+	}
+	return n
+}
+
 // countGroups counts the groups that have the given type and state. If state is "", it counts the
 // groups in all states.
 func (s *scrapeState) countGroups(groupType, state string) (n int) {

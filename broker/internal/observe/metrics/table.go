@@ -241,6 +241,10 @@ func lagMetrics() []*metricDefinition {
 		},
 		{own: "moldau_group_members", exporter: prefix + "members", help: "Members of the group.", from: labeledBrokerMetric(emitGroupMemberCounts, "group")},
 		{
+			own: "moldau_group_ahead_offsets", help: "Committed offsets that are beyond the end of their partition.",
+			from: unlabeledBrokerMetric(countOffsetsAhead),
+		},
+		{
 			own: "moldau_group_unmeasured_offsets", help: "Committed offsets whose lag is unknown because no leader answered.",
 			from: unlabeledBrokerMetric(countOffsetsWithUnknownLag),
 		},

@@ -56,6 +56,17 @@ func TestSumsOverNodesCountTrafficOnce(t *testing.T) {
 	})
 }
 
+func TestGroupThatIsAheadIsCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, "controller", "broker", "broker", "broker")
+		c.createTopic("empty", 3, 1, nil)
+		c.commitOffsets("level", "empty", 3, 0)
+		c.commitOffsets("ahead", "empty", 3, 1)
+		time.Sleep(time.Second)
+		c.expectSums(ownPage, map[string]float64{"moldau_group_ahead_offsets": 3})
+	})
+}
+
 func TestMetricsFollowTheLossOfABroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, "controller", "broker", "broker", "broker")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -56,7 +57,7 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 				if members {
 					return a.printTable(cmd, buildMembersTable(groups))
 				}
-				t, err := buildLagTable(ctx, adm, groups)
+				t, err := buildLagTable(ctx, adm, groups, cmd.ErrOrStderr())
 				if err != nil {
 					return err
 				}
@@ -68,7 +69,7 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-func buildLagTable(ctx context.Context, adm *client.Client, groups []client.Group) (*table, error) {
+func buildLagTable(ctx context.Context, adm *client.Client, groups []client.Group, warnings io.Writer) (*table, error) {
 	t := newTable("GROUP", "STATE", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST")
 	for _, g := range groups {
 		rows, err := adm.GroupLag(ctx, g)
@@ -77,6 +78,9 @@ func buildLagTable(ctx context.Context, adm *client.Client, groups []client.Grou
 		}
 		slices.SortFunc(rows, func(x, y client.PartitionLag) int { return x.Partition.Compare(y.Partition) })
 		for _, r := range rows {
+			if r.Lag != nil && *r.Lag < 0 {
+				fmt.Fprintf(warnings, "warning: group %s is ahead of %s; %s\n", g.Name, r.Partition, client.AheadAdvice)
+			}
 			var member, host any
 			if r.Member != nil {
 				member, host = r.Member.ID, r.Member.Host
