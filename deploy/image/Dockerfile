@@ -29,7 +29,7 @@ COPY moldau /usr/bin/
 # support "nc -z host port". sh is bash, because busybox's shell would use its own nc.
 RUN for tool in kafka-acls kafka-broker-api-versions kafka-client-metrics kafka-cluster kafka-configs kafka-console-consumer kafka-console-producer \
 		kafka-consumer-groups kafka-delegation-tokens kafka-delete-records kafka-features kafka-get-offsets kafka-leader-election kafka-metadata-quorum \
-		kafka-console-share-consumer kafka-groups kafka-reassign-partitions kafka-share-groups \
+		kafka-console-share-consumer kafka-groups kafka-reassign-partitions kafka-share-groups kafka-transactions \
 		kafka-run-class kafka-server-start kafka-server-stop kafka-storage kafka-topics zookeeper-server-start zookeeper-server-stop; do \
 		ln -s moldau /usr/bin/$tool; \
 		ln -s /usr/bin/moldau /opt/kafka/bin/$tool.sh; \

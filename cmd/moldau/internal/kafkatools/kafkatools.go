@@ -59,6 +59,7 @@ var tools = map[string]toolMainFunc{
 	"kafka-server-stop":         runKafkaServerStop,
 	"kafka-storage":             runKafkaStorage,
 	"kafka-topics":              runKafkaTopics,
+	"kafka-transactions":        runKafkaTransactions,
 	"nc":                        runNetcat,
 	"ub":                        runConfluentUbTool,
 	"zookeeper-server-start":    runZooKeeperStartStub,

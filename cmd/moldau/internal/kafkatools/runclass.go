@@ -25,6 +25,7 @@ var toolClasses = map[string]string{
 	"GroupsCommand":             "kafka-groups",
 	"Kafka":                     "kafka-server-start",
 	"LeaderElectionCommand":     "kafka-leader-election",
+	"TransactionsCommand":       "kafka-transactions",
 	"MetadataQuorumCommand":     "kafka-metadata-quorum",
 	"ReassignPartitionsCommand": "kafka-reassign-partitions",
 	"ShareGroupCommand":         "kafka-share-groups",
