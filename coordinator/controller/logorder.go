@@ -40,14 +40,16 @@ func (p *Partition) lineageOf(l reportedLog) lineage {
 	return byRecord
 }
 
-// bestLog returns the log that has the most committed records. logs must not be empty.
-func (p *Partition) bestLog(logs []reportedLog) reportedLog {
+// bestLog returns the log that has the most committed records. logs must not be empty. Among equal logs it prefers that of the
+// last leader, because only that broker can know that nothing is lost. Another one would fence the transactional producers.
+func (p *Partition) bestLog(logs []reportedLog, lastLeader int32) reportedLog {
 	logs = slices.Clone(logs)
 	slices.SortStableFunc(logs, func(a, b reportedLog) int { return p.lineageOf(b).compare(p.lineageOf(a)) })
 	best := logs[0]
 	for _, l := range logs[1:] {
 		// The log with the latest lineage may have lost its end, and another one may still have that end.
-		if contains := commonEnd(&best.Log, &l.Log) == best.End; contains && (l.End > best.End || best.Damaged && !l.Damaged) {
+		isBetter := l.End > best.End || !l.Damaged && (best.Damaged || l.broker == lastLeader && !l.Lacking)
+		if isBetter && commonEnd(&best.Log, &l.Log) == best.End {
 			best = l
 		}
 	}

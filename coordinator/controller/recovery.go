@@ -186,7 +186,7 @@ func (c *partitionChange) chooseByLogs() int32 {
 	if len(logs) == 0 || !hasAll && (!c.recovery().overdue || !slices.ContainsFunc(logs, c.hasKeptAllRecords)) {
 		return metadata.NoLeader
 	}
-	return c.p.bestLog(logs).broker
+	return c.p.bestLog(logs, c.lastLeader()).broker
 }
 
 // haveLogsVanished reports whether committed records may be only on disks that have gone from their nodes. Such a disk
@@ -222,7 +222,7 @@ func (c *partitionChange) chooseUncleanly() int32 {
 			return c.replicas[i]
 		}
 	case count[logreport.Pending] == 0 && len(logs) > 0:
-		return c.p.bestLog(logs).broker
+		return c.p.bestLog(logs, c.lastLeader()).broker
 	}
 	return metadata.NoLeader
 }

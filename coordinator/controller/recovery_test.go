@@ -186,6 +186,20 @@ func TestRecoveryPrefersTheLogThatWasInSyncToAHigherEpoch(t *testing.T) {
 	c.expectLeader(3, "after all reports")
 }
 
+func TestRecoveryAmongEqualLogs(t *testing.T) {
+	for name, tc := range map[string]struct{ damaged, want int32 }{"the last leader comes first": {1, 3}, "unless it is damaged": {3, 1}} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecoveryCluster(t, metadata.Level42IV1, "2")
+			c.stop(1, 2, 3)
+			c.restart(1, 2, 3)
+			for id := int32(1); id <= 3; id++ {
+				c.report(id, logOf(5, 9, 0), func(r *logreport.Report) { r.Damaged = id == tc.damaged })
+			}
+			c.expectLeader(tc.want, "after all reports")
+		})
+	}
+}
+
 func TestRecoveryWithVanishedLogs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		minISR   string
