@@ -50,6 +50,7 @@ type committedLog struct {
 	batches map[int64]batch.Batch // By base offset.
 	end     int64
 	losses  []loss
+	gaps    []logstore.Hole // Damaged in all replicas, and given up.
 
 	isCleaned bool // See cleaning_test.go.
 	mayRevive bool // An overtaken leader has found no replica to compare with.
@@ -86,6 +87,7 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 		}
 		c.end = b.NextOffset()
 	}
+	c.end = max(c.end, min(l.skipGaps(c.end), to))
 	if l.isCleaned && to <= l.end {
 		c.end = max(c.end, to) // checkTable judges the gaps.
 	}
@@ -248,8 +250,8 @@ func (w *simulation) checkReplica(p *process, k partitionIndex) {
 		return
 	}
 	must(log.Err())
-	if lost := log.Lost(); len(lost) > 0 {
-		failInvariant("repair", "node %d gives up the offsets from %d on in %s, which another replica has", p.id, lost[0].From, parts[k])
+	for _, hole := range log.Lost() {
+		w.onHoleGivenUp(p, k, hole)
 	}
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
 	if log.FlushedOffset() > log.EndPosition().Offset {

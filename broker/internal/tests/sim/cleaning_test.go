@@ -138,7 +138,10 @@ func recordsOf(b batch.Batch) map[int64][2][]byte {
 
 // follows reports whether a reader at an offset may get b next. It may skip what the cleaner has removed.
 func (l *committedLog) follows(offset int64, b batch.Batch) bool {
-	whole := l.batches[b.BaseOffset()]
+	if l.skipGaps(b.BaseOffset()) > b.BaseOffset() {
+		return true // A marker that was written again, or an empty batch.
+	}
+	whole, offset := l.batches[b.BaseOffset()], l.skipGaps(offset)
 	if !l.isCleaned || bytes.Equal(b, whole) || whole == nil {
 		return bytes.Equal(b, whole) && (b.BaseOffset() == offset || l.isCleaned && b.BaseOffset() > offset)
 	}

@@ -200,7 +200,7 @@ func (c *idempotentProducer) send(done func()) {
 	c.sequence += b.RecordCount()
 	c.w.sendToLeader(c.part, func(at *process, reply func(requestOutcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o requestOutcome) {
-			if o == outOfOrder && c.losses == len(c.w.history.parts[c.part].losses) {
+			if o == outOfOrder && c.losses == c.w.history.parts[c.part].countLosses() {
 				// A former leader may return this error, because it lacks the newest batches. If the
 				// current leader returns it, the producer retries forever, and the run fails.
 				o = retry
@@ -209,7 +209,7 @@ func (c *idempotentProducer) send(done func()) {
 		})
 	}, func(o requestOutcome) {
 		if o == outOfOrder { // After a loss, a client begins a new epoch (KIP-360).
-			c.epoch, c.sequence, c.losses = c.epoch+1, 0, len(c.w.history.parts[c.part].losses)
+			c.epoch, c.sequence, c.losses = c.epoch+1, 0, c.w.history.parts[c.part].countLosses()
 		}
 		done()
 	})
@@ -344,7 +344,8 @@ func (w *simulation) expectOffset(id string, want int64, epoch int32, done func(
 				reply(retry)
 				return
 			}
-			if got := resp.Topics[0].Partitions[0].Offset; got != want && !w.history.parts[offsetsPart].isBeforeLoss(epoch) {
+			if got := resp.Topics[0].Partitions[0].Offset; got != want && !w.history.parts[offsetsPart].isBeforeLoss(epoch) &&
+				len(w.history.parts[offsetsPart].gaps) == 0 {
 				failInvariant("group offsets", "group %s has offset %d at node %d, want %d", id, got, at.id, want)
 			}
 			reply(success)

@@ -26,7 +26,6 @@ type flippedBatch struct {
 	topicID  [16]byte
 	from, to int64
 	inOffset bool
-	isLost   bool // The history has lost the batches since.
 }
 
 // flipBit flips a bit of a committed batch while the node is down. Other replicas may be damaged at the same
@@ -48,7 +47,7 @@ func (a action) flipBit() {
 			return
 		}
 		b := pick(a.dice, batches...)
-		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false, false}
+		hit := flippedBatch{w.history.topicIDs[k], b.BaseOffset(), b.NextOffset(), false}
 		if !slices.Equal(b, w.history.parts[k].batches[hit.from]) || w.isDamagedAnywhere(k, hit) {
 			return
 		}
@@ -96,7 +95,7 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 	}
 }
 
-// onReadRefused ends the run if other faults have destroyed all other copies of a damaged batch.
+// onReadRefused checks that a fault explains the damage.
 func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logstore.DamagedError) {
 	w.countCoverage(readRefused)
 	if leader.flipped[k].to == 0 {
@@ -105,5 +104,4 @@ func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logs
 		}
 		failInvariant("no failure", "no bit has flipped on node %d, but %v", leader.id, hole)
 	}
-	w.endRunIfNoCopyIsLeft(leader, k)
 }

@@ -23,6 +23,7 @@ import (
 
 var (
 	recordsLost      = newCoveragePoint("committed records are lost that no disk has")
+	holeGivenUp      = newCoveragePoint("damaged records are given up that no disk has")
 	lossAccepted     = newCoveragePoint("the operator accepts a loss")
 	otherLogElected  = newCoveragePoint("a recovery elects another replica than the last leader")
 	electedWithoutIt = newCoveragePoint("a recovery does not wait for a replica that is away")
@@ -103,16 +104,16 @@ func (w *simulation) onLeaderLacks(p *process, k partitionIndex, log *logstore.L
 	}
 	w.tracef("%s loses the offsets from %d to %d", parts[k], from, l.end)
 	w.countCoverage(point)
-	if w.cuts != nil || isTiered(w.seed) {
-		panic(lossBesideStore)
+	if w.cuts != nil {
+		panic(lossBesideBackup)
 	}
 	l.losses = append(l.losses, loss{from, l.batches[from].LeaderEpoch(), r.LeaderAndISR().LeaderEpoch})
 	w.forgetCommits(k, from, oldest)
 }
 
-// lossBesideStore is the panic value that ends a run with tiered storage or a backup after an allowed loss. The checks of
-// the store cannot forget commits.
-var lossBesideStore = &violation{}
+// lossBesideBackup is the panic value that ends a run with a backup after an allowed loss. The checks of
+// its cuts cannot forget commits.
+var lossBesideBackup = &violation{}
 
 // firstStoredBatch returns the first committed batch in the offsets [from, to) that the node's files have whole, or nil.
 func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int64) batch.Batch {
@@ -128,9 +129,9 @@ func (n *node) firstStoredBatch(k partitionIndex, l *committedLog, from, to int6
 			}
 		}
 	}
-	for offset := from; offset < min(to, l.end); offset = l.batches[offset].NextOffset() {
-		if bytes.Contains(stored, l.batches[offset]) {
-			return l.batches[offset]
+	for offset := from; offset < min(to, l.end); offset++ {
+		if b := l.batches[offset]; b != nil && bytes.Contains(stored, b) {
+			return b
 		}
 	}
 	return nil
@@ -141,20 +142,21 @@ func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
 	h, l := &w.history, &w.history.parts[k]
 	maps.DeleteFunc(l.batches, func(offset int64, _ batch.Batch) bool { return offset >= from })
 	l.end = from
+	for i := range l.gaps {
+		l.gaps[i].To = min(l.gaps[i].To, from)
+	}
+	if k < dataParts {
+		w.bucket.deleted[k], w.bucket.evicted[k] = min(w.bucket.deleted[k], from), min(w.bucket.evicted[k], from)
+	}
 	for _, n := range w.nodes {
 		if p := n.running; p != nil {
 			p.checked[k].end = min(p.checked[k].end, from)
 		}
-		if f := &n.flipped[k]; f.to > from {
-			f.isLost = true
+		if f := &n.flipped[k]; f.from < from {
+			f.to = min(f.to, from)
 		}
 	}
-	// A leader accepts any sequence from a producer that it does not know.
-	for key := range h.sequences {
-		if key.part == k {
-			h.sequences[key] = anySequence
-		}
-	}
+	h.forgetSequences(k)
 	for offset := int64(0); offset < from && k < dataParts; offset = l.batches[offset].NextOffset() {
 		if b := l.batches[offset]; b.ProducerID() >= 0 && !b.IsControl() {
 			h.sequences[sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}] = b.BaseSequence() + b.RecordCount()
@@ -170,8 +172,53 @@ func (w *simulation) forgetCommits(k partitionIndex, from, oldest int64) {
 	}
 }
 
-// anySequence is a value of commitHistory.sequences.
+// anySequence is a value of commitHistory.sequences. A leader accepts any sequence from a producer that it does not know.
 const anySequence = -1
+
+func (h *commitHistory) forgetSequences(k partitionIndex) {
+	for key := range h.sequences {
+		if key.part == k {
+			h.sequences[key] = anySequence
+		}
+	}
+}
+
+// onHoleGivenUp applies the rule to damaged records that a replica skips.
+func (w *simulation) onHoleGivenUp(p *process, k partitionIndex, hole logstore.Hole) {
+	l := &w.history.parts[k]
+	if f := p.flipped[k]; hole.From <= f.from && f.to <= hole.To {
+		p.flipped[k] = flippedBatch{}
+	}
+	if slices.ContainsFunc(l.gaps, func(gap logstore.Hole) bool { return gap.From == hole.From && gap.Position == hole.Position }) || l.skipGaps(hole.From) >= hole.To {
+		return
+	}
+	for _, id := range w.history.assigned[k].Replicas {
+		if b := w.nodes[id-1].firstStoredBatch(k, l, hole.From, hole.To); b != nil {
+			failInvariant("no needless loss", "node %d gives up the offset %d of %s, which the disk of node %d has", p.id, b.BaseOffset(), parts[k], id)
+		}
+	}
+	w.tracef("%s gives up the offsets from %d to %d", parts[k], hole.From, hole.To)
+	if w.countCoverage(holeGivenUp); w.cuts != nil {
+		panic(lossBesideBackup)
+	}
+	l.gaps = append(l.gaps, hole)
+	w.history.forgetSequences(k)
+	if k != sparePart {
+		w.exposeTransactions(0)
+	}
+}
+
+// skipGaps returns the first offset from the given one on that is not given up.
+func (l *committedLog) skipGaps(offset int64) int64 {
+	for _, gap := range l.gaps {
+		if gap.From <= offset && offset < gap.To {
+			return l.skipGaps(gap.To)
+		}
+	}
+	return offset
+}
+
+func (l *committedLog) countLosses() int { return len(l.losses) + len(l.gaps) }
 
 // exposeTransactions marks the transactions that had not ended at a time, given in milliseconds. A transaction has
 // certainly ended when a later one of its producer has written.

@@ -90,10 +90,9 @@ func randomPlan(seed uint64) faultPlan {
 
 // runResult is the outcome of one run of the simulation.
 type runResult struct {
-	failure     *violation
-	lostRecords bool // The run ended early with lossBesideStore.
-	digest      uint64
-	counts      map[coveragePoint]int
+	failure *violation
+	digest  uint64
+	counts  map[coveragePoint]int
 }
 
 // run runs the simulation with this plan. trace receives the lines of the trace, and may be nil.
@@ -111,8 +110,8 @@ func (p faultPlan) run(t *testing.T, trace func(string, ...any)) (res runResult)
 		}
 		defer func() {
 			r := recover()
-			res = runResult{lostRecords: r == lossBesideStore, digest: w.digest.Sum64(), counts: w.counts}
-			if r != nil && !res.lostRecords {
+			res = runResult{digest: w.digest.Sum64(), counts: w.counts}
+			if r != nil && r != lossBesideBackup {
 				res.failure = asViolation(r)
 			}
 			for _, n := range w.nodes {

@@ -118,7 +118,6 @@ func (p *process) startRepairs() {
 		if r == nil || p.repairing[k] || !r.NeedsRepair() {
 			continue
 		}
-		p.w.endRunIfNoCopyIsLeft(p, k)
 		at, ok := p.image.Partition(parts[k], 0)
 		mustHandOver := ok && len(p.unapplied) == 0 && at.Leader == p.id &&
 			slices.ContainsFunc(at.ISR, func(id int32) bool { return id != p.id && p.image.IsReplicaDirOnline(at, id) })
@@ -191,26 +190,11 @@ func (p *process) noticeRepair(k partitionIndex) {
 	}
 	for offset := f.from; offset < f.to; {
 		b := p.w.history.parts[k].batches[offset]
-		if !bytes.Contains(stored, b) {
+		if b == nil || !bytes.Contains(stored, b) { // The history may have lost it.
 			return
 		}
 		offset = b.NextOffset()
 	}
 	p.w.countCoverage(damageRepaired)
 	p.flipped[k], p.checked[k] = flippedBatch{}, verifyCursor{}
-}
-
-// endRunIfNoCopyIsLeft ends the run if other faults have destroyed all other copies of a damaged batch.
-func (w *simulation) endRunIfNoCopyIsLeft(damaged *process, k partitionIndex) {
-	f := damaged.flipped[k]
-	if f.to == 0 || f.topicID != w.history.topicIDs[k] {
-		return
-	}
-	for _, id := range w.history.assigned[k].Replicas {
-		p := w.nodes[id-1].running
-		if r := p.replica(k); p != damaged && (r == nil || r.LogEndOffset() >= f.to) {
-			return
-		}
-	}
-	panic(lossBesideStore)
 }

@@ -39,7 +39,7 @@ func TestSeeds(t *testing.T) {
 func TestTieredSeeds(t *testing.T) { playSeeds(t, tieredSeeds+1) }
 
 func playSeeds(t *testing.T, first uint64) {
-	counts, early := map[coveragePoint]int{}, 0
+	counts, lossy := map[coveragePoint]int{}, 0
 	var digest uint64 // A change that is meant to keep all behaviour must keep it.
 	for i := range *seeds {
 		p := randomPlan(first + i)
@@ -61,11 +61,11 @@ func playSeeds(t *testing.T, first uint64) {
 		for s, n := range res.counts {
 			counts[s] += n
 		}
-		if res.lostRecords {
-			early++
+		if res.counts[recordsLost]+res.counts[lossAccepted]+res.counts[holeGivenUp] > 0 {
+			lossy++
 		}
 	}
-	t.Logf("%d seeds with the digest %x; %d ended early, because every replica that could be elected had lost records", *seeds, digest, early)
+	t.Logf("%d seeds with the digest %x; %d have gone on after a loss that the rule allows", *seeds, digest, lossy)
 	reportCoverage(t, counts, *seeds >= coveringSeeds && *onlyActions == "", isTiered(first))
 	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
 		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -116,7 +115,9 @@ func (p *process) runTiering() {
 	}
 	for k := range partitionIndex(dataParts) {
 		if r := p.replica(k); r != nil {
-			p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.LocalStartOffset())
+			if !p.livesInThePast(k) {
+				p.w.bucket.evicted[k] = max(p.w.bucket.evicted[k], r.LocalStartOffset())
+			}
 			p.w.checkBucket(k)
 			r.DropUploadedDamage(time.Now())
 			p.runBucketTasks(k, r)
@@ -269,7 +270,8 @@ func (w *simulation) readOldRecords(k partitionIndex, dice *rand.Rand, offset in
 	if tries == 0 {
 		offset, tries = w.batchAtOrBefore(k, dice.Int64N(history.end+1)), 4
 	}
-	if p := w.nodes[(offset+int64(k))%nodeCount].running; p.replica(k) != nil && p.pausedUntil <= w.now() && history.batches[offset] != nil {
+	if p := w.nodes[(offset+int64(k))%nodeCount].running; p.replica(k) != nil && p.pausedUntil <= w.now() && history.batches[offset] != nil &&
+		!p.livesInThePast(k) {
 		r := p.replica(k)
 		res := readReplica(r, replica.ReadRequest{
 			Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 500, MinOne: true, Isolation: replica.Committed, AnyReplica: true,
@@ -292,7 +294,7 @@ func (w *simulation) readOldRecords(k partitionIndex, dice *rand.Rand, offset in
 func (w *simulation) checkOldRecords(k partitionIndex, offset int64, res *readResult) {
 	w.countCoverage(readFromBucket)
 	for _, b := range splitBatches(res.records) {
-		if !bytes.Equal(b, w.history.parts[k].batches[offset]) {
+		if !w.history.parts[k].follows(offset, b) {
 			failInvariant("committed reads", "the bucket has a batch of %s at offset %d that is not committed there", parts[k], offset)
 		}
 		if offset = b.NextOffset(); !b.IsTransactional() || b.IsControl() {
