@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // The ioctl that shuts a file system down, and its flag that writes neither data nor the journal. They are
@@ -72,9 +73,8 @@ func (d LoopDisk) CutPower(t *testing.T) {
 	if err := os.WriteFile(d.canaryPath(), []byte("not synced"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	flags := uint32(withoutLogFlush)
-	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), shutdownIoctl, uintptr(unsafe.Pointer(&flags))); errno != 0 {
-		t.Fatalf("shutting %s down: %v", d.Dir, errno)
+	if err := unix.IoctlSetPointerInt(int(dir.Fd()), shutdownIoctl, withoutLogFlush); err != nil {
+		t.Fatalf("shutting %s down: %v", d.Dir, err)
 	}
 	if err := os.WriteFile(d.canaryPath(), nil, 0o600); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("a write after the power cut returns %v", err)

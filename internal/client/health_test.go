@@ -53,7 +53,8 @@ func TestNodesOfApacheKafka(t *testing.T) {
 		"both are at the end":        {replica{LogEndOffset: 9, LastFetchTimestamp: now}, replica{LogEndOffset: 9, LastFetchTimestamp: now}, ""},
 		"a voter lags for five secs": {replica{LastFetchTimestamp: now, LastCaughtUpTimestamp: now - 5000}, replica{LogEndOffset: 9, LastFetchTimestamp: now}, ""},
 		"a voter fetches in vain": {
-			replica{LastFetchTimestamp: now, LastCaughtUpTimestamp: now - 5001}, replica{LogEndOffset: 9, LastFetchTimestamp: now},
+			replica{LastFetchTimestamp: now, LastCaughtUpTimestamp: now - 5001},
+			replica{LogEndOffset: 9, LastFetchTimestamp: now},
 			"controller 2 fetches the metadata log, but does not store its newest records",
 		},
 		"a broker does not fetch": {replica{LogEndOffset: 9, LastFetchTimestamp: now}, replica{LogEndOffset: 9}, "the metadata of broker 3 stands still"},

@@ -138,7 +138,9 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, broker int32, par
 		if err != nil && !errors.Is(err, kerr.TransactionalIDNotFound) {
 			return nil, err
 		}
-		open = slices.DeleteFunc(open, func(p PartitionProducer) bool { return p.ProducerID == l.ProducerID && t.Topics.Lookup(p.Topic, p.Partition) })
+		open = slices.DeleteFunc(open, func(p PartitionProducer) bool {
+			return p.ProducerID == l.ProducerID && t.Topics.Lookup(p.Topic, p.Partition)
+		})
 	}
 	return cl.keepStillOpen(ctx, broker, open)
 }

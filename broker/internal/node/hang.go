@@ -72,7 +72,7 @@ func (g *diskGuard) runUnlessHung(run func() error) error {
 		return cause
 	}
 	select {
-	case <-ended:
+	case <-ended: //nolint:errcheck // The hang is the cause of whatever the stop reports.
 	case <-limit:
 	}
 	return cause

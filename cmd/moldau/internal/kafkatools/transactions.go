@@ -60,8 +60,14 @@ var transactionNumbers = []struct {
 	option, class string
 	bits          int
 }{
-	{"--duration-filter", "Long", 64}, {"--broker-id", "Integer", 32}, {"--max-transaction-timeout", "Integer", 32}, {"--partition", "Integer", 32},
-	{"--start-offset", "Long", 64}, {"--producer-id", "Long", 64}, {"--producer-epoch", "Short", 16}, {"--coordinator-epoch", "Integer", 32},
+	{"--duration-filter", "Long", 64},
+	{"--broker-id", "Integer", 32},
+	{"--max-transaction-timeout", "Integer", 32},
+	{"--partition", "Integer", 32},
+	{"--start-offset", "Long", 64},
+	{"--producer-id", "Long", 64},
+	{"--producer-epoch", "Short", 16},
+	{"--coordinator-epoch", "Integer", 32},
 }
 
 // transactionTool is one run of kafka-transactions.
