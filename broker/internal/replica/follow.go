@@ -64,8 +64,10 @@ func (p *Partition) handleFetchResponse(now time.Time, f state.FetchResponseRece
 		flush = p.appendAsFollowerLocked(now, records)
 	}
 	p.owner.Unlock()
-	if flush {
+	if flush && p.config.Load().commitRequiresFlush() {
 		_ = p.flush(now) // On failure, flush takes the replica offline.
+	} else if flush {
+		p.flushInBackground() // The first sync of a new copy can take long, and the fetcher serves other partitions.
 	}
 	return eff.AskBounds
 }

@@ -51,6 +51,23 @@ func TestSyncedRecordsSurviveThePowerCutOfTheOthers(t *testing.T) {
 	}
 }
 
+// TestMovedRecordsSurviveAPowerCut cuts the power of the only replica just after it has replaced one that had synced the record.
+func TestMovedRecordsSurviveAPowerCut(t *testing.T) {
+	runOnCluster(t, 3, func(c cluster) {
+		c.createTopic([]int32{1})
+		c.write("a")
+		c.Restart(1)
+		c.Settle()
+		c.reassign(2)
+		wait(5 * time.Second)
+		c.wantLeader(2)
+		c.Crash(2)
+		c.Restart(2)
+		c.Settle()
+		c.wantValues("a")
+	})
+}
+
 func (c cluster) switchOffELR() {
 	c.Helper()
 	req := kmsg.NewPtrUpdateFeaturesRequest()

@@ -52,7 +52,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 	eff := newEmptyEffects()
 	eff.View = true
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch || s.role != Follower
-	if s.isInSyncByMetadata() && !slices.Contains(a.ISR, s.node) {
+	if s.IsInSyncByMetadata() && !slices.Contains(a.ISR, s.node) {
 		s.fetch.caughtUp = time.Time{}
 	}
 	s.role = Follower
@@ -84,7 +84,7 @@ func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effect
 
 // NextFetchRequest returns the next request to the leader, if there is one.
 func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
-	if s.role != Follower || s.fetch.status != fetching || s.damaged && !s.fetch.compare || now.Before(s.fetch.after) || s.highWatermarkUpperBound() < s.end {
+	if s.role != Follower || s.fetch.status != fetching || s.damaged && !s.fetch.compare || now.Before(s.fetch.after) || s.needsFlush() {
 		return FetchRequest{}, false
 	}
 	if s.waitsForComparison() {
@@ -156,6 +156,7 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 		return eff
 	}
 	s.adoptLeaderWatermarkAndLogStart(now, &eff)
+	eff.Flush = s.waitsForFirstSync()
 	return eff
 }
 

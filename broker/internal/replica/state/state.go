@@ -89,6 +89,8 @@ type ReplicaStateMachine struct {
 	damaged bool
 	// hopelessSince is the time since which all other replicas have shown that they lack the records of the hole.
 	hopelessSince time.Time
+	// isNewCopy is true until a replica that is being filled has synced what it has copied.
+	isNewCopy bool
 	// full is true if the replica has refused records, and its disk has had no room since.
 	full bool
 	// forced is true while this broker leads after an unclean election.
@@ -116,6 +118,7 @@ func (s *ReplicaStateMachine) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
 	s.skipDamageOfOnlyReplica(&eff)
 	s.endLossIfRepaired()
+	s.endNewCopyIfSynced()
 	s.checkInvariants()
 	return eff
 }
@@ -198,13 +201,16 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 	} else {
 		eff = s.becomeFollower(a)
 	}
+	s.noteNewCopy()
 	eff.Flush = s.needsFlush()
 	return eff
 }
 
 // needsFlush reports whether the log has records that cannot be committed until they are
-// synced.
-func (s *ReplicaStateMachine) needsFlush() bool { return s.highWatermarkUpperBound() < s.end }
+// synced, or that must be synced before the next fetch.
+func (s *ReplicaStateMachine) needsFlush() bool {
+	return s.highWatermarkUpperBound() < s.end || s.waitsForFirstSync()
+}
 
 // highWatermarkUpperBound returns the highest value that the local log allows for the high watermark.
 // This is the synced offset if Config.FlushedOnly is set, and otherwise the log end offset.
@@ -228,7 +234,9 @@ func (s *ReplicaStateMachine) onLogStartAdvanced(ev LogStartAdvanced) Effects {
 func (s *ReplicaStateMachine) onLogFlushed(now time.Time, ev LogFlushed) Effects {
 	s.flushed = max(s.flushed, min(ev.To, s.end))
 	if !s.cfg.FlushedOnly {
-		return newEmptyEffects()
+		eff := newEmptyEffects()
+		eff.Fetch = s.isNewCopy
+		return eff
 	}
 	if s.role == Leader {
 		return s.updateWatermarks(now)

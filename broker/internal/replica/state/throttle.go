@@ -21,7 +21,8 @@ func (s *ReplicaStateMachine) MaySlowFollower(now time.Time, id int32, offset in
 // has reached the leader's high watermark, it may not for Config.LagTime, because the leader then waits for
 // it although the metadata does not show it in the ISR yet.
 func (s *ReplicaStateMachine) MaySlowItself(now time.Time) bool {
-	return !s.isInSyncByMetadata() && now.Sub(s.fetch.caughtUp) > s.cfg.LagTime
+	return !s.IsInSyncByMetadata() && now.Sub(s.fetch.caughtUp) > s.cfg.LagTime
 }
 
-func (s *ReplicaStateMachine) isInSyncByMetadata() bool { return slices.Contains(s.known.ISR, s.node) }
+// IsInSyncByMetadata reports whether the last metadata has this replica in the ISR.
+func (s *ReplicaStateMachine) IsInSyncByMetadata() bool { return slices.Contains(s.known.ISR, s.node) }
