@@ -40,9 +40,19 @@ func (a *attempt) merge() error {
 		return nil
 	}
 	a.result.Filled = 0
+	all := len(a.sources)
 	a.sources = slices.DeleteFunc(a.sources, func(s *source) bool { return s.silent })
 	for _, s := range a.sources {
 		*s = source{attempt: a, id: s.id}
+	}
+	// A silent replica may know that a value is deleted. Without it, only a replica that has all our deletions can tell.
+	if answering := len(a.sources); answering < all {
+		if err := a.dropStaleSources(); err != nil {
+			return err
+		}
+		if len(a.sources) < answering {
+			return a.merge()
+		}
 	}
 	from := a.Sealed.From
 	for i, h := range a.Holes {
@@ -60,6 +70,31 @@ func (a *attempt) merge() error {
 	if slices.ContainsFunc(a.sources, func(s *source) bool { return s.silent }) {
 		return ErrSourceLost
 	}
+	return nil
+}
+
+// dropStaleSources leaves out the replicas that may lack a tombstone or a marker that we have removed.
+func (a *attempt) dropStaleSources() error {
+	end := a.Holes[len(a.Holes)-1].To // Of the offsets where we may have removed one.
+	next := end
+	for b, err := range a.Log.Batches(end, a.Sealed.To) {
+		if err != nil {
+			return err
+		}
+		if !isWhole(b) {
+			end = b.NextOffset()
+		} else if b.BaseOffset() > next {
+			end = b.BaseOffset()
+		}
+		next = b.NextOffset()
+	}
+	if next < a.Sealed.To {
+		end = a.Sealed.To
+	}
+	a.sources = slices.DeleteFunc(a.sources, func(s *source) bool {
+		answer := a.Ask(Request{s.id, end, a.Log.EpochForOffset(end - 1)})
+		return answer.Status != Damaged && (answer.Status != Served || answer.HighWatermark == NotSettled)
+	})
 	return nil
 }
 

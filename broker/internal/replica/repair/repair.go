@@ -55,30 +55,44 @@ type attempt struct {
 
 	sources []*source
 	result  Result
+	// sawUnproven says that a replica has a batch with the offset and the leader epoch of a damaged one, but does not know
+	// that it is committed. Such a batch is taken only if trustsEpochs is set.
+	sawUnproven, trustsEpochs bool
 }
 
 // Run fills as much of the holes as the other replicas have. After an error, the caller must discard what Job.Replace
 // has got.
 func Run(job Job) (Result, error) {
 	a := &attempt{Job: job}
+	err := a.run()
+	if err != nil || !a.sawUnproven || a.result != (Result{}) || job.Leader < 0 {
+		return a.result, err
+	}
+	// The offset and the epoch identify a batch, unless a start had to guess the epochs of the hole. So this comes last,
+	// when the records would otherwise be given up. The other replica may never learn more: it cannot fetch past the hole.
+	a = &attempt{Job: job, trustsEpochs: true}
+	err = a.run()
+	return a.result, err
+}
+
+func (a *attempt) run() error {
 	// Followers come first, because the leader has more to do.
-	ids := slices.Clone(job.Others)
-	if i := slices.Index(ids, job.Leader); i >= 0 {
-		ids = append(slices.Delete(ids, i, i+1), job.Leader)
+	ids := slices.Clone(a.Others)
+	if i := slices.Index(ids, a.Leader); i >= 0 {
+		ids = append(slices.Delete(ids, i, i+1), a.Leader)
 	}
 	for _, id := range ids {
 		a.sources = append(a.sources, &source{attempt: a, id: id})
 	}
-	if job.Compacted {
-		err := a.merge()
-		return a.result, err
+	if a.Compacted {
+		return a.merge()
 	}
-	for _, h := range job.Holes {
-		if err := a.fill(h, a.takeFromAny, job.Replace); err != nil {
-			return a.result, err
+	for _, h := range a.Holes {
+		if err := a.fill(h, a.takeFromAny, a.Replace); err != nil {
+			return err
 		}
 	}
-	return a.result, nil
+	return nil
 }
 
 // epochAfter returns a leader epoch of our log that is not below those of the batches in a hole.

@@ -99,8 +99,11 @@ func (r testReplica) harmWith(h Range, change func(batch.Batch)) {
 	}
 }
 
-// answer serves a request as a broker does.
+// answer serves a request as a broker does. The zero replica is away.
 func (r testReplica) answer(q Request) Answer {
+	if r.Log == nil {
+		return Answer{Status: Silent}
+	}
 	if epoch, end := r.EndOffsetForEpoch(q.Epoch); q.Epoch >= 0 && (epoch < q.Epoch || end < q.Offset) || q.Offset > r.EndPosition().Offset || q.Offset < r.StartOffset() {
 		return Answer{Status: Differs}
 	}
@@ -115,11 +118,15 @@ func (r testReplica) answer(q Request) Answer {
 }
 
 // repairFrom makes one attempt. The first of the others leads.
-func (r testReplica) repairFrom(others ...testReplica) Result {
+func (r testReplica) repairFrom(others ...testReplica) Result { return r.repairAs(0, others...) }
+
+// repairAs makes one attempt while the other replica with the index leader leads. If there is none, this one does.
+func (r testReplica) repairAs(leader int32, others ...testReplica) Result {
 	p, err := r.BeginPatch()
 	must(r.t, err)
 	defer p.Close()
 	job := Job{Log: r, End: r.EndPosition().Offset, Compacted: r.MayBeCompacted(), Replace: p.Replace, Ask: func(q Request) Answer { return others[q.Replica].answer(q) }}
+	job.Leader = leader
 	job.Damaged = func(h Range) (d DamagedBytes) {
 		d.Bytes, d.AtEnd = p.DamagedBytes(h.From)
 		return d
@@ -236,6 +243,43 @@ func TestReplicaThatLagsGivesWhatItHasCommitted(t *testing.T) {
 	if got := all[0].repairFrom(all[1]); got.Filled != 1 {
 		t.Errorf("got %+v", got)
 	}
+}
+
+func TestNothingIsGivenUpThatALaggingReplicaHas(t *testing.T) {
+	all := newReplicas(t, 2, false)
+	for _, r := range all {
+		r.add(1, false, "a=1") // The other replica does not know that this is committed.
+	}
+	all[0].add(2, false, "b=2")
+	all[0].harm(Range{0, 1})
+	if got := all[0].repairAs(2, all[1]); got.Filled != 1 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// TestStaleReplicaRevivesNothing repairs a hole that includes a deleted key, while the only replica that knows of the deletion is away.
+func TestStaleReplicaRevivesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newReplicas(t, 2, true)
+		own, stale := all[0], all[1]
+		for _, r := range all {
+			r.add(1, false, "secret=1")
+			r.add(1, false, "kept=1")
+			r.SetHighWatermark(math.MaxInt64)
+		}
+		own.add(1, false, "secret")
+		for range 4 {
+			own.add(1, false, "filler="+strings.Repeat("x", 500))
+			own.compact()
+			time.Sleep(2 * time.Minute)
+		}
+		if own.harm(Range{1, 2}); own.Holes()[0].From != 0 {
+			t.Fatalf("the holes are %+v", own.Holes())
+		}
+		if got := own.repairFrom(stale, testReplica{}); own.Damage() == nil || !got.Unanswered {
+			t.Errorf("the repair has ended with %+v", got)
+		}
+	})
 }
 
 func TestOnlyWhatNobodyHasStaysAHole(t *testing.T) {
