@@ -29,6 +29,8 @@ type Dir struct {
 	problem atomic.Pointer[error]
 	room    atomic.Int64 // Bytes that producers may write until the next measurement.
 
+	powerCut atomic.Bool // See HadPowerCut.
+
 	mu struct {
 		sync.Mutex
 

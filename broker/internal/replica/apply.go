@@ -39,6 +39,7 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 		a.applyDelta(d)
 	}
 	m.apply.offset, m.start.replicas = im.Offset, nil
+	m.start.isOver.Store(true)
 	a.logLostRecords()
 	if a.hasNewReports && m.opt.ReportLogs != nil {
 		m.opt.ReportLogs()
@@ -344,7 +345,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	if found.moveTo != nil {
 		a.m.moves.request(p, found.moveTo, &found.earlier)
 	}
-	p.mayBeShort = a.m.apply.offset < 0 && mayHaveLostAtStart(p, found)
+	p.mayBeShort.Store(a.m.apply.offset < 0 && mayHaveLostAtStart(p, found))
 	p.reportDamageOfStart(a.now)
 	into.partitions[n] = p
 }

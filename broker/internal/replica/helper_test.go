@@ -108,7 +108,9 @@ func (h *testBroker) tryOpenLogs() error {
 		t.Fatal(err)
 	}
 	logger := slog.New(slog.NewTextHandler(&h.log, nil))
-	dirs := logdir.New(logdir.Options{Paths: []string{"/data"}, MetadataPath: "/data", Logger: logger, Fatal: func(err error) { h.cannotLead = err }})
+	dirs := logdir.New(logdir.Options{
+		FS: h.fault, Paths: []string{"/data"}, MetadataPath: "/data", Logger: logger, Fatal: func(err error) { h.cannotLead = err },
+	})
 	dirs.Metadata.Attach(h.store)
 	h.m = New(Options{
 		Dirs: dirs, NodeID: h.node, Logger: logger,

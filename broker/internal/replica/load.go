@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/logdir"
@@ -20,6 +21,8 @@ type startState struct {
 	registration controller.Registration // Of this process.
 	// replicas has the replicas of the first image that need more than an open log or an empty one.
 	replicas map[logstore.PartitionDir]foundReplica
+	// isOver is true when the replicas of the first image exist.
+	isOver atomic.Bool
 }
 
 // foundReplica is what the start has decided about one replica.
@@ -70,7 +73,9 @@ type loader struct {
 func (l *loader) loadDir(ctx context.Context, i int, d *logdir.Dir) error {
 	expected := d.Store.ExpectedLogEnds()
 	var strays sync.Map
+	notePowerCut := sync.OnceFunc(d.NotePowerCut) // A directory without logs has lost nothing.
 	err := d.Store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
+		notePowerCut()
 		t, ok := l.topicOf(topic, id)
 		if !ok {
 			strays.Store(logstore.PartitionDir{Topic: topic, Partition: n}, true)

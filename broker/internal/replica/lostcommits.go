@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 
+	"github.com/moldau-broker/moldau/broker/internal/logdir"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -20,7 +21,7 @@ func (p *Partition) LastLoss() *Loss { return p.loss.Load() }
 
 // mayHaveLostAtStart reports whether a log that the start has opened may be shorter than it was.
 func mayHaveLostAtStart(p *Partition, found foundReplica) bool {
-	return found.lost || p.log.LostEnd() || p.log.Store().MayHaveLostWrites() && !p.config.Load().commitRequiresFlush()
+	return found.lost || p.log.LostEnd() || p.Dir().HadPowerCut() && !p.config.Load().commitRequiresFlush()
 }
 
 // noteRole must be called before the replica gets its next role. was is nil for the first.
@@ -28,12 +29,28 @@ func (p *Partition) noteRole(node int32, was, next *controller.Partition) {
 	switch {
 	case next.Leader == node && (was == nil || was.Leader != node):
 		wasComplete := was != nil && slices.Contains(slices.Concat(was.ISR, was.ELR, was.LastKnownELR), node)
-		if p.mayBeShort || next.Recovering && !wasComplete {
+		if p.mayBeShort.Load() || next.Recovering && !wasComplete {
 			p.leadsAfterLoss.Store(true)
 		}
-		p.mayBeShort = false
+		p.mayBeShort.Store(false)
 	case next.Leader >= 0 && slices.Contains(next.ISR, node):
-		p.mayBeShort = false // It has copied what it had lost.
+		p.mayBeShort.Store(false) // It has copied what it had lost.
+	}
+}
+
+// forgetPowerCutIfSettled runs periodically. It forgets the power cut of a directory at the second run in which all replicas
+// have dealt with it. Between the two runs, the coordinators store what they have done about it.
+func (m *Manager) forgetPowerCutIfSettled(d *logdir.Dir) {
+	if !d.HadPowerCut() || !m.start.isOver.Load() {
+		return
+	}
+	for p := range m.Partitions() { // A replica may have moved to another directory.
+		if p.mayBeShort.Load() || p.leadsAfterLoss.Load() {
+			return
+		}
+	}
+	if m.opt.caretakers[d].wasSettled.Swap(true) {
+		d.ForgetPowerCut()
 	}
 }
 

@@ -50,6 +50,20 @@ func (p *Partition) noteCompactedRecordsLocked(now time.Time, records []byte) er
 	return nil
 }
 
+// noteTruncationOfCompactedLocked must succeed before a follower truncates its log. After an unclean election, it may cut off
+// records for which its cleaner has removed older values. The leader still has those.
+func (p *Partition) noteTruncationOfCompactedLocked(now time.Time, to int64) error {
+	_, cleanedBelow, isCompacted := p.log.Cleaning()
+	if !isCompacted || to >= cleanedBelow || to <= p.log.StartOffset() || p.owner.state.IsInSyncByMetadata() {
+		return nil
+	}
+	if err := p.log.SetOvertaken(true); err != nil {
+		return err
+	}
+	p.stepStateMachineLocked(now, state.Overtaken{End: to})
+	return nil
+}
+
 // NeedsComparison reports whether Compare has work to do now.
 func (p *Partition) NeedsComparison() bool {
 	if !p.log.IsOvertaken() {

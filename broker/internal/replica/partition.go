@@ -49,9 +49,9 @@ type Partition struct {
 	// offlineReplicas goes with assigned, too. See state.PartitionMetadataReceived.Offline.
 	offlineReplicas []int32
 
-	// mayBeShort is true from a start that may have lost records until the replica leads or is in sync. Only
-	// Manager.ApplyMetadataImage uses it. leadsAfterLoss passes the news to the next leader epoch.
-	mayBeShort     bool
+	// mayBeShort is true from a start that may have lost records until the replica leads or is in sync.
+	// leadsAfterLoss passes the news to the next leader epoch.
+	mayBeShort     atomic.Bool
 	leadsAfterLoss atomic.Bool
 	loss           atomic.Pointer[Loss]
 
@@ -303,7 +303,9 @@ func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) 
 	case state.ToBucket:
 		err = p.resetToBucketStartLocked()
 	default:
-		err = p.log.Truncate(t.Offset)
+		if err = p.noteTruncationOfCompactedLocked(now, t.Offset); err == nil {
+			err = p.log.Truncate(t.Offset)
+		}
 	}
 	if err != nil {
 		_ = p.handleLogErrorLocked(err)

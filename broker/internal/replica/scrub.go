@@ -43,6 +43,7 @@ type caretaker struct {
 	scrubbing, repairing atomic.Bool
 	mayNeedRepair        atomic.Bool
 	repaired             atomic.Int64
+	wasSettled           atomic.Bool // See Manager.forgetPowerCutIfSettled.
 
 	mu struct {
 		sync.Mutex

@@ -93,6 +93,7 @@ func (m *Manager) Refresh(now time.Time, d *logdir.Dir) {
 			p.owner.Unlock()
 		}
 	}
+	m.forgetPowerCutIfSettled(d)
 }
 
 func (m *Manager) updateGauges() {

@@ -96,6 +96,38 @@ func TestLaterCommitDoesNotReviveAbortedRecords(t *testing.T) {
 	}, plainTopic)
 }
 
+// Each node is stopped once more while the partitions wait for all their replicas. So no leader has just had a power cut.
+func TestRestartsDoNotForgetAPowerCut(t *testing.T) {
+	runOnCluster(t, 3, func(c cluster) {
+		p := c.prepareLoss(protocols["one epoch for all"])
+		p.begin("aborted")
+		c.setFlush(false, topic, txnTopic)
+		p.end(kgo.TryAbort)
+		c.Crash()
+		for _, pair := range [][]int{{1, 2}, {2, 3}} {
+			c.Restart(pair...)
+			wait(20 * time.Second)
+			c.Stop(pair...)
+		}
+		c.Restart()
+		c.Settle()
+		if end := c.firstEpochEnd(topic); end != 1 {
+			c.Fatalf("the power cut has left %d records and markers, want 1", end)
+		}
+		if p.tryBegin("next") == nil && p.EndTransaction(c.Context(), kgo.TryCommit) == nil {
+			c.Error("the producer was not fenced")
+		}
+		wait(txnTimeout)
+		next := c.newTransactor("writer", protocols["one epoch for all"]...)
+		next.commit("later")
+		c.Stop() // Now the power cut is history.
+		c.Restart()
+		c.Settle()
+		next.commit("last")
+		c.wantCommitted("later", "last")
+	}, plainTopic, fewShards)
+}
+
 func TestLostMarkerOfOffsetsIsWrittenAgain(t *testing.T) {
 	for commit, want := range map[kgo.TransactionEndTry]int64{kgo.TryCommit: 1, kgo.TryAbort: 0} {
 		t.Run(fmt.Sprint(commit), func(t *testing.T) {

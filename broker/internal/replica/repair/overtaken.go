@@ -71,7 +71,8 @@ type Compared struct {
 
 var errNoSource = errors.New("the other replica does not serve these offsets of our log")
 
-// Compare removes the records that another replica has removed, and takes the deletions that the log lacks.
+// Compare removes the records that another replica has removed, and takes the deletions that the log lacks. A follower
+// also takes the values that it lacks.
 func Compare(c Comparison) (Compared, error) {
 	p := &pass{Comparison: c, epoch: -1, result: Compared{HighWatermark: NotSettled}}
 	probe := c.Range.To
@@ -205,7 +206,7 @@ func (p *pass) skipToStart() error {
 	return nil
 }
 
-// adopt puts the source's version of a batch in place of ours, unless ours only lacks values. One of them may be nil.
+// adopt puts the source's version of a batch in place of ours, if they differ. One of them may be nil.
 func (p *pass) adopt(own, theirs batch.Batch) error {
 	if isWhole(own) && isWhole(theirs) {
 		return nil
@@ -220,7 +221,9 @@ func (p *pass) adopt(own, theirs batch.Batch) error {
 		delete(others, offset)
 		return common
 	})
-	if len(ours) == 0 && theirs != nil && !hasDeletion(others) {
+	// A leader takes no value back: the source may not have the deletion yet for which our cleaner has removed it.
+	needsTheirs := hasDeletion(others) || len(others) > 0 && !p.Leads
+	if len(ours) == 0 && theirs != nil && !needsTheirs {
 		return nil
 	}
 	if len(others) > 0 || hasDeletion(ours) {

@@ -172,6 +172,37 @@ func TestAbsentReplicaRevivesNothing(t *testing.T) {
 	}
 }
 
+// TestUncleanElectionBringsOlderValuesBack elects a replica that has only the old value of a key. The other one has removed
+// that value for a newer one, which it must now cut off.
+func TestUncleanElectionBringsOlderValuesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactingCluster(t, time.Hour)
+		admin := kadm.NewClient(c.kafka)
+		_, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
+			{Name: "unclean.leader.election.enable", Value: new("true")}, {Name: "min.insync.replicas", Value: new("1")},
+		}, "table")
+		_, failed := admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"table": {0: {1, 3}}})
+		mustSucceed(t, err, failed)
+		c.write(c.kafka, "key=older")
+		c.write(c.kafka, "other=x")
+		c.stopNode(3)
+		c.write(c.kafka, "key=newer")
+		if c.keepBusy(15); c.stores(1, "table", "older") {
+			t.Fatal("the old value is not compacted away")
+		}
+		c.stopNode(1)
+		for _, node := range []int{3, 1} {
+			c.launch(node, "broker,controller")
+			c.awaitReady(node)
+			time.Sleep(20 * time.Second)
+		}
+		c.elect(1, "table")
+		if got, want := c.table(), "map[key:older other:x]"; got != want {
+			t.Errorf("node 1 serves %s, want %s", got, want)
+		}
+	})
+}
+
 // TestTombstonesWaitForAnAbsentReplica checks the only protection of a follower that runs Apache Kafka.
 func TestTombstonesWaitForAnAbsentReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

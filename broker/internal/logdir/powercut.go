@@ -1,0 +1,43 @@
+package logdir
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// The store knows of a power cut only at the first start after it. A partition may get its next leader several starts
+// later, and that leader must still know. This file carries the news from one start to the next.
+
+// powerCutName is the empty file that exists while Dir.HadPowerCut is true. Apache Kafka ignores it.
+const powerCutName = ".moldau_power_cut"
+
+// NotePowerCut must run before the store has loaded its logs, because the store then forgets the power cut.
+func (d *Dir) NotePowerCut() {
+	path := filepath.Join(d.Path, powerCutName)
+	_, err := d.set.FS.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if !d.Store.MayHaveLostWrites() {
+			return
+		}
+		err = vfs.WriteFileAtomic(d.set.FS, path, nil)
+	}
+	d.powerCut.Store(true)
+	if err != nil { // A full disk must not prevent the start that frees it.
+		d.set.opt.Logger.Warn("a power cut could not be noted; do not restart this node until all partitions have a leader",
+			slog.String("path", path), slog.Any("err", err))
+	}
+}
+
+// HadPowerCut reports whether the directory may have lost writes since the last call of ForgetPowerCut, in any run.
+func (d *Dir) HadPowerCut() bool { return d.powerCut.Load() }
+
+// ForgetPowerCut says that no replica needs the news any more. If it fails, HadPowerCut stays true.
+func (d *Dir) ForgetPowerCut() {
+	if err := d.set.FS.Remove(filepath.Join(d.Path, powerCutName)); err == nil || errors.Is(err, fs.ErrNotExist) {
+		d.powerCut.Store(false)
+	}
+}
