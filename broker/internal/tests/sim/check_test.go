@@ -70,6 +70,10 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 		*c = verifyCursor{log: log}
 	}
 	c.end = max(c.end, min(log.StartOffset(), l.end)) // checkBucket has the records before that.
+	c.end = max(c.end, min(l.skipGaps(c.end), log.EndPosition().Offset))
+	if gap := l.nextGap(c.end, to); gap < to && log.EndPosition().Offset >= to {
+		return l.verifyAndExtend(c, log, gap, added) && l.verifyAndExtend(c, log, to, added)
+	}
 	if c.end >= to || log.EndPosition().Offset < to {
 		return c.end >= to
 	}
@@ -87,7 +91,6 @@ func (l *committedLog) verifyAndExtend(c *verifyCursor, log *logstore.Log, to in
 		}
 		c.end = b.NextOffset()
 	}
-	c.end = max(c.end, min(l.skipGaps(c.end), to))
 	if l.isCleaned && to <= l.end {
 		c.end = max(c.end, to) // checkTable judges the gaps.
 	}
@@ -320,11 +323,24 @@ const healingTime = 30 * time.Second
 func (w *simulation) runUntilHealthy() {
 	for limit := w.now() + healingTime; w.unhealthyReason() != ""; w.runFor(250 * time.Millisecond) {
 		if w.now() > limit {
+			w.traceReplicas()
 			failInvariant("progress", "after %v without faults %s", healingTime, w.unhealthyReason())
 		}
 		w.electWhereLogsHaveVanished()
 		w.replaceLostVoters()
 		w.raiseLowThrottle()
+	}
+}
+
+// traceReplicas shows where the replicas of the partitions with a short ISR stand.
+func (w *simulation) traceReplicas() {
+	for k, a := range w.history.assigned {
+		for _, n := range w.nodes {
+			if r := n.running.replica(partitionIndex(k)); r != nil && len(a.ISR) < len(a.Replicas) {
+				w.tracef("node %d has %s from %d to %d: high watermark %d, epochs %v, holes %v, given up %v, overtaken %v", n.id, parts[k],
+					r.LogStartOffset(), r.LogEndOffset(), r.HighWatermark(), r.Log().LocalEpochs(), r.Log().Holes(), r.Log().Lost(), r.Log().IsOvertaken())
+			}
+		}
 	}
 }
 
@@ -427,6 +443,9 @@ func (w *simulation) checkDisks() {
 		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // Empty logs may have no files.
 		p.stopAndScheduleRestart(true)
 		for _, log := range logs {
+			if k := slices.Index(parts[:], log.Topic()); k >= 0 && len(w.history.parts[k].gaps) > 0 {
+				continue // The check reports the records that are given up.
+			}
 			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), !w.runsCleaner() || !log.MayBeCompacted()); err != nil {
 				failInvariant("sound files", "node %d: %v", n.id, err)
 			}

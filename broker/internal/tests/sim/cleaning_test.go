@@ -70,6 +70,9 @@ func (w *simulation) withKeys(k partitionIndex, plain batch.Batch) batch.Batch {
 
 // runCleaner does what the cleaners and the comparer of a node do. The nodes differ in how often they clean.
 func (p *process) runCleaner() {
+	for k := range partCount {
+		p.compare(k) // A truncation can make that necessary, too.
+	}
 	if !p.w.runsCleaner() {
 		return
 	}
@@ -83,7 +86,6 @@ func (p *process) runCleaner() {
 			if count, _ := r.Log().RemovedDeletions(); count > 0 {
 				p.w.countCoverage(deletionExpired)
 			}
-			p.compare(k)
 			p.w.checkTable(p, k)
 		}
 	}

@@ -98,7 +98,7 @@ func (p *process) skipFlippedBatch(k partitionIndex, log *logstore.Log) {
 // onReadRefused checks that a fault explains the damage.
 func (w *simulation) onReadRefused(leader *process, k partitionIndex, hole *logstore.DamagedError) {
 	w.countCoverage(readRefused)
-	if leader.flipped[k].to == 0 {
+	if leader.flipped[k].to == 0 && !w.history.parts[k].isGivenUp(hole) {
 		if r := leader.replica(k); r.LacksRecords() && hole.From == r.LogEndOffset() {
 			return // An earlier start has cut the damaged batch off, and this one finds the end missing.
 		}

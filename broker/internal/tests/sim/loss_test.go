@@ -186,9 +186,6 @@ func (h *commitHistory) forgetSequences(k partitionIndex) {
 // onHoleGivenUp applies the rule to damaged records that a replica skips.
 func (w *simulation) onHoleGivenUp(p *process, k partitionIndex, hole logstore.Hole) {
 	l := &w.history.parts[k]
-	if f := p.flipped[k]; hole.From <= f.from && f.to <= hole.To {
-		p.flipped[k] = flippedBatch{}
-	}
 	if slices.ContainsFunc(l.gaps, func(gap logstore.Hole) bool { return gap.From == hole.From && gap.Position == hole.Position }) || l.skipGaps(hole.From) >= hole.To {
 		return
 	}
@@ -216,6 +213,21 @@ func (l *committedLog) skipGaps(offset int64) int64 {
 		}
 	}
 	return offset
+}
+
+// nextGap returns the offset at which the next gap begins, at most limit.
+func (l *committedLog) nextGap(offset, limit int64) int64 {
+	for _, gap := range l.gaps {
+		if gap.From >= offset && gap.From < gap.To {
+			limit = min(limit, gap.From)
+		}
+	}
+	return limit
+}
+
+// isGivenUp reports whether a hole is a gap that a replica has found again. Only its process knew that it was given up.
+func (l *committedLog) isGivenUp(hole *logstore.DamagedError) bool {
+	return hole != nil && l.skipGaps(hole.From) > hole.From
 }
 
 func (l *committedLog) countLosses() int { return len(l.losses) + len(l.gaps) }

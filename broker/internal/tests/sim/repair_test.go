@@ -104,7 +104,8 @@ func (p *process) scrub(k partitionIndex) {
 func (w *simulation) checkScrubFindsNothing() {
 	for _, n := range w.nodes {
 		for k := range partCount {
-			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() {
+			if n.running.scrub(k); n.running.replica(k) != nil && n.running.replica(k).NeedsRepair() &&
+				!w.history.parts[k].isGivenUp(n.running.replica(k).Log().Damage()) {
 				failInvariant("sound files", "a scrub finds a fault in %s on node %d", parts[k], n.id)
 			}
 		}
