@@ -193,7 +193,13 @@ func playUncleanElection(p *player) {
 			p.StartNode(p.t, i)
 			p.AwaitReady(p.t, i)
 		}
-		p.awaitPartitions("offline partitions", func(p cluster.PartitionState) bool { return p.Leader < 0 })
+		cluster.Retry(p.t, "offline partitions", func(ctx context.Context) error {
+			all, err := p.PartitionsAt(ctx, 5)
+			if i := slices.IndexFunc(all, func(p cluster.PartitionState) bool { return p.Leader >= 0 }); i >= 0 {
+				return fmt.Errorf("%v", all[i])
+			}
+			return err
+		})
 		p.wantOutput(p.runStep("recover"), "(?s)what only broker 4 has.*have a leader now")
 		p.StartNode(p.t, 3)
 		p.AwaitReady(p.t, 3)
