@@ -264,6 +264,7 @@ func TestStaleReplicaRevivesNothing(t *testing.T) {
 		own, stale := all[0], all[1]
 		for _, r := range all {
 			r.add(1, false, "secret=1")
+			r.add(1, false, "damaged=1")
 			r.add(1, false, "kept=1")
 			r.SetHighWatermark(math.MaxInt64)
 		}
