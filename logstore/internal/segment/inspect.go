@@ -43,7 +43,7 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	if err := cmp.Or(offsetErr, timeErr); err != nil {
 		return Inspection{}, err
 	}
-	f, err := vfs.OpenUncached(s.pool.fs, s.DataFilePath(), in.Pace)
+	f, err := in.open(&s.data)
 	if err != nil {
 		return Inspection{}, err
 	}
@@ -68,12 +68,18 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	return found, nil
 }
 
+func (in Inspector) open(f *PooledFile) (*vfs.UncachedFile, error) {
+	f.seg.dir.opens.RLock()
+	defer f.seg.dir.opens.RUnlock()
+	return vfs.OpenUncached(f.seg.pool.fs, f.path(), in.Pace)
+}
+
 // readFile returns the first n bytes of a file, or fewer if it is shorter or missing.
 func (in Inspector) readFile(f *PooledFile, n int64) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	file, err := vfs.OpenUncached(f.seg.pool.fs, f.path(), in.Pace)
+	file, err := in.open(f)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

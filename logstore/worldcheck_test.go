@@ -1,0 +1,183 @@
+package logstore
+
+// This file reads the log of TestInterleavings, and compares it with its model.
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// readerCheck compares what one reader gets with the model from when it began.
+type readerCheck struct {
+	w      *world
+	lives  int
+	due    map[int64]string // The records that the reader has not got yet.
+	last   int64
+	faults []string
+}
+
+func (w *world) newReaderCheck() *readerCheck {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return &readerCheck{w: w, lives: w.lives, due: maps.Clone(w.kept), last: -1}
+}
+
+func (c *readerCheck) fail(format string, args ...any) {
+	c.faults = append(c.faults, fmt.Sprintf(format, args...))
+}
+
+func (c *readerCheck) deliver(b batch.Batch) {
+	if !bytes.Contains(b, []byte(c.due[b.BaseOffset()])) || b.BaseOffset() <= c.last {
+		c.fail("gets another record at offset %d", b.BaseOffset())
+	}
+	c.last = b.BaseOffset()
+	delete(c.due, c.last)
+}
+
+// finish is told that the reader has passed all offsets of l below end.
+func (c *readerCheck) finish(who string, l *Log, end int64) {
+	for _, offset := range slices.Sorted(maps.Keys(c.due)) {
+		if l.StartOffset() <= offset && offset < end {
+			c.fail("misses the committed record %d", offset)
+		}
+	}
+	c.w.mu.Lock()
+	sameLife := c.lives == c.w.lives && c.lives%2 == 0
+	c.w.mu.Unlock()
+	if sameLife && len(c.faults) > 0 { // While the log begins anew, a reader may get the records of both lives.
+		c.w.report("%s %s", who, c.faults[0])
+	}
+}
+
+// fetchOnce returns the bytes of one read_committed fetch, and their aborted transactions.
+func (w *world) fetchOnce(l *Log, from int64) (data []byte, aborted []producer.AbortedTxn, err error) {
+	span, err := l.Read(from, 1000, l.LastStablePosition(), true)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer span.Release()
+	w.pause()
+	if aborted, err = l.AbortedTxnsInSpan(span); err != nil {
+		return nil, nil, err
+	}
+	data = make([]byte, span.Len())
+	return data, aborted, span.CopyTo(data)
+}
+
+// fetch reads as a read_committed consumer does. If all is true, it must get all records of the model.
+func (w *world) fetch(l *Log, who string, all bool) error {
+	check, from := w.newReaderCheck(), l.StartOffset()
+	defer func() { check.finish(who, l, from) }()
+	for l.Damage() == nil {
+		rest, aborted, err := w.fetchOnce(l, from)
+		if errors.Is(err, ErrSegmentRemoved) {
+			continue
+		}
+		if err != nil || len(rest) == 0 {
+			if err == nil && all {
+				from = math.MaxInt64
+			}
+			return err
+		}
+		for len(rest) > 0 {
+			var b batch.Batch
+			if b, rest, err = batch.ParseFirstBatch(rest); err != nil || b.CheckCRC() != nil {
+				check.fail("gets bytes that are no batch at offset %d", from)
+				return nil
+			}
+			from = b.NextOffset()
+			if slices.ContainsFunc(aborted, func(a producer.AbortedTxn) bool { return a.ProducerID == b.ProducerID() && a.First < from }) {
+				continue
+			}
+			if check.deliver(b); bytes.Contains(b, []byte(abortedRecord)) {
+				check.fail("gets the aborted record %d as committed", b.BaseOffset())
+			}
+		}
+	}
+	return l.Damage()
+}
+
+// iterate reads as the backup and the coordinators do.
+func (w *world) iterate() error {
+	check, l := w.newReaderCheck(), w.log()
+	next, to := l.StartOffset(), l.HighWatermark().Offset
+	defer func() { check.finish("Batches", l, next) }()
+	for b, err := range l.Batches(next, to) {
+		if err != nil {
+			return err
+		}
+		check.deliver(b)
+		next = b.NextOffset()
+	}
+	next = to
+	return nil
+}
+
+// checkAfterwards runs when all threads have ended.
+func (w *world) checkAfterwards() {
+	l := w.log()
+	if l.NeedsRewrite() {
+		w.report("a sound segment counts as faulty")
+	}
+	if l.Damage() != nil {
+		if err := w.repair(); err != nil {
+			w.report("a later repair fails: %v", err)
+		}
+	}
+	if err := errors.Join(w.appendAndCommit(), l.Flush()); err != nil {
+		w.report("the log refuses writes: %v", err)
+	}
+	if start, local := l.StartOffsets(); start < local {
+		w.report("the log takes the offsets %d to %d for uploaded, but nothing was", start, local)
+	}
+	w.checkLog("afterwards", l)
+	w.checkStart("after a power cut", w.mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll))
+	if err := errors.Join(w.stores[1].Close(1), w.stores[0].Close(1)); err != nil {
+		w.report("the stop fails: %v", err)
+	}
+	w.checkStart("after a clean stop", w.mem)
+}
+
+func (w *world) checkStart(when string, disk vfs.FS) {
+	stores, err := w.open(disk)
+	if err != nil {
+		w.report("%s, the start fails: %v", when, err)
+	} else if logs := slices.Concat(stores[0].Logs(), stores[1].Logs()); len(logs) != 1 {
+		w.report("%s, there are %d logs", when, len(logs))
+	} else {
+		w.checkLog(when, logs[0])
+	}
+}
+
+// checkLog compares a log with the model, and with the log that the threads have used.
+func (w *world) checkLog(when string, got *Log) {
+	want := w.log()
+	start, end := want.StartOffset(), want.EndPosition().Offset
+	got.closeIdleFiles() // An open file may have lost its name.
+	commitAll(got)
+	_ = got.AdvanceStartOffset(start) // A power cut may bring deleted records back.
+	switch err := w.fetch(got, when+", a consumer", true); {
+	case err != nil:
+		w.report("%s, a read fails: %v", when, err)
+	case got.StartOffset() != start || got.EndPosition().Offset != end:
+		w.report("%s, the log has the offsets %d to %d, want %d to %d", when, got.StartOffset(), got.EndPosition().Offset, start, end)
+	case got.NeedsRewrite() || got.LostEnd():
+		w.report("%s, the log reports damage on a sound disk", when)
+	case got.TopicID() != want.TopicID():
+		w.report("%s, the log has another topic id", when)
+	}
+	for offset := start; offset < end; offset++ {
+		if b := w.written[offset]; b != nil && got.EpochForOffset(offset) != b.LeaderEpoch() {
+			w.report("%s, offset %d has the leader epoch %d, want %d", when, offset, got.EpochForOffset(offset), b.LeaderEpoch())
+		}
+	}
+}
