@@ -29,8 +29,8 @@ func (l *Log) Cleaning() (count, below int64, ok bool) {
 	}
 	l.list.Lock()
 	defer l.list.Unlock()
-	count, stable := l.rewriteCountLocked()
-	if !stable {
+	count = l.state.Load().overwrites + l.list.changed
+	if l.list.changing > 0 {
 		count = -1
 	}
 	return count, l.state.Load().activeSegment().BaseOffset(), true

@@ -65,7 +65,6 @@ func (l *Log) planCompaction(now time.Time, st *logState, hold compact.Hold) (co
 
 // compactionRound is one round of compaction of one log. Only the cleaner's goroutine uses it.
 type compactionRound struct {
-	home *Store // The store whose cleaner runs the round.
 	ctx  context.Context
 	log  *Log
 	now  time.Time
@@ -132,13 +131,17 @@ func (l *Log) allowGaps() error {
 // errIfStopped returns errCleaningStopped if the compaction round must end early.
 func (c *compactionRound) errIfStopped() error {
 	l := c.log
-	if c.ctx.Err() != nil || l.closed.Load() || l.Err() != nil || l.state.Load().cuts != c.st.cuts || !l.config.Load().Compact {
-		return errCleaningStopped
-	}
-	if l.IsOvertaken() || l.moving.Load() || l.Store() != c.home { // After a move, the log belongs to another cleaner.
+	stale := l.jobs.isOutranked(compactionJob) || l.state.Load().overwrites != c.st.overwrites
+	if c.ctx.Err() != nil || stale || !l.mayCompact() {
 		return errCleaningStopped
 	}
 	return nil
+}
+
+// mayCompact reports whether the settings and the condition of the log allow compaction.
+func (l *Log) mayCompact() bool {
+	writable := !l.closed.Load() && l.Err() == nil
+	return writable && l.config.Load().Compact && !l.IsOvertaken()
 }
 
 // buildOffsetMap returns a map from each key to its last offset, for the part of the log that is not

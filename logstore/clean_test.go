@@ -448,7 +448,7 @@ func TestCompactionStops(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := compactionRound{home: l.Store(), ctx: t.Context(), log: l, now: t0, st: st, cfg: l.config.Load(), opt: CleanerConfig{}.withDefaults(), pace: &byteRateLimiter{bytesPerSecond: math.Inf(1)}}
+			c := compactionRound{ctx: t.Context(), log: l, now: t0, st: st, cfg: l.config.Load(), opt: CleanerConfig{}.withDefaults(), pace: &byteRateLimiter{bytesPerSecond: math.Inf(1)}}
 			if _, _, err := c.run(p, list); !errors.Is(err, errCleaningStopped) || !done {
 				t.Errorf("done %v: %v", done, err)
 			}

@@ -115,7 +115,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 			damaged++
 			continue
 		}
-		if !logConfig.Compact || !l.onDisk.Load() || l.closed.Load() || l.Err() != nil || l.moving.Load() || l.IsOvertaken() || except[l] {
+		if due := l.mayCompact() && l.onDisk.Load(); !due || l.jobs.isOutranked(compactionJob) || except[l] {
 			continue
 		}
 		st, hold := l.state.Load(), l.cleanerHold(now)
@@ -135,7 +135,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		if best != nil && cmp.Or(cmp.Compare(bestRound.plan.DirtyRatio(), p.DirtyRatio()), cmp.Compare(l.name(), best.name())) > 0 {
 			continue
 		}
-		c := compactionRound{home: s, ctx: ctx, log: l, now: now, st: st, cfg: logConfig, hold: hold, opt: cfg, pace: pace}
+		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, hold: hold, opt: cfg, pace: pace}
 		best, bestRound = l, &plannedCompaction{c, p, list}
 	}
 	s.metrics.setCleanerGauges(s, ratio, damaged)
@@ -144,6 +144,13 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 
 // compact runs one planned round of compaction on the log.
 func (l *Log) compact(r *plannedCompaction) error {
+	if !l.jobs.begin(compactionJob) { // After a move, the cleaners of two stores may meet.
+		return errCleaningStopped
+	}
+	defer l.jobs.end(compactionJob)
+	if err := r.errIfStopped(); err != nil { // A job that began before this one has not waited for it.
+		return err
+	}
 	began := l.store.now()
 	var stats compact.Stats
 	var end int64
@@ -158,7 +165,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 	}
 	switch {
 	case err == nil:
-		l.advanceCompactedOffset(end, r.st.cuts)
+		l.advanceCompactedOffset(end, r.st.overwrites)
 		l.writeSegmentList(false)
 		l.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
@@ -179,10 +186,10 @@ func (l *Log) compact(r *plannedCompaction) error {
 
 // advanceCompactedOffset records that the log is compacted up to offset, unless the log was
 // truncated during the compaction round.
-func (l *Log) advanceCompactedOffset(offset, cuts int64) {
+func (l *Log) advanceCompactedOffset(offset, overwrites int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.state.Load().cuts == cuts {
+	if l.state.Load().overwrites == overwrites {
 		l.cleaned.Store(offset)
 	}
 }

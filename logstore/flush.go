@@ -263,7 +263,7 @@ func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, s
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	// After a truncation, the same offsets may hold newer records that this sync has not covered.
-	if l.state.Load().cuts != st.cuts {
+	if l.state.Load().overwrites != st.overwrites {
 		return
 	}
 	l.sync.flushed.Store(max(l.sync.flushed.Load(), end))

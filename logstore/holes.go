@@ -100,7 +100,7 @@ func (l *Log) checkSegment(st *logState, i int, from, stop int64) error {
 	if err != nil {
 		return l.wrapIOError("read", err)
 	}
-	if l.state.Load().cuts != st.cuts {
+	if l.state.Load().overwrites != st.overwrites {
 		return nil // The bytes were being truncated, which looks like damage.
 	}
 	var found []segment.Hole
@@ -273,7 +273,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			}
 			if err == nil {
 				l.writer.touched, l.writer.patched = true, false
-				l.rewrites.Add(1)
+				l.updateAndPublishState(func(s *logState) { s.overwrites++ })
 				err = seg.SkipHole(h, l.withEndOfLog(markers, st, h))
 			}
 			if err != nil {

@@ -21,7 +21,7 @@ import (
 
 // A Move takes a log to another store while the log is in use (KIP-113). It copies the files byte for
 // byte into a directory that ends in -future. So all positions stay valid, and the Log stays the same
-// value. The log is not compacted meanwhile.
+// value. The log is not compacted meanwhile, and Finish waits for the end of a repair.
 //
 // The old directory has all records until Finish renames it, and the new one has them from before that
 // rename. A start therefore prefers a log to a future directory.
@@ -32,13 +32,14 @@ type Move struct {
 	to  *Store
 	dir string // The future directory.
 
-	begun   bool
-	version int64 // Log.rewriteCount when the copy began.
-	files   map[string]*movedFile
-	todo    []string // The files that this pass still has to copy, in order.
-	behind  int64    // The bytes of batches that were missing when this pass began.
-	buf     []byte
-	copied  atomic.Int64 // The bytes of batches in the future directory.
+	hasJob     bool
+	begun      bool
+	overwrites int64 // Those of the log when the copy began.
+	files      map[string]*movedFile
+	todo       []string // The files that this pass still has to copy, in order.
+	behind     int64    // The bytes of batches that were missing when this pass began.
+	buf        []byte
+	copied     atomic.Int64 // The bytes of batches in the future directory.
 }
 
 // movedFile is the state of one file of a Move.
@@ -89,15 +90,17 @@ func (m *Move) Progress() (sizeBytes, offsetLag int64) {
 // left that the caller may call Finish. After an error the caller must call Cancel.
 func (m *Move) Copy(maxBytes int64) (n int64, caughtUp bool, err error) {
 	l := m.log
-	l.moving.Store(true)
-	version, stable := l.rewriteCount()
+	m.hasJob = m.hasJob || l.jobs.begin(moveJob)
+	l.writer.Lock() // An overwrite counts before it has changed the files.
+	overwrites := l.state.Load().overwrites
+	l.writer.Unlock()
 	switch {
 	case l.closed.Load():
 		return 0, false, &ClosedError{l.Dir()}
-	case !stable:
-		return 0, false, nil // A compaction is being interrupted.
-	case !m.begun || version != m.version:
-		err = m.begin(version)
+	case !m.hasJob, l.jobs.has(compactionJob): // The other job is about to end.
+		return 0, false, nil
+	case !m.begun || overwrites != m.overwrites:
+		err = m.begin(overwrites)
 	}
 	if err == nil && len(m.todo) == 0 {
 		err = m.planPass()
@@ -112,22 +115,8 @@ func (m *Move) Copy(maxBytes int64) (n int64, caughtUp bool, err error) {
 	return n, err == nil && len(m.todo) == 0 && m.behind <= moveCloseBytes, err
 }
 
-// rewriteCount returns a number that grows when batches in the log's files change, other than by an
-// append. stable is false while they may be changing.
-func (l *Log) rewriteCount() (count int64, stable bool) {
-	l.writer.Lock() // A truncation counts before it has cut the files.
-	defer l.writer.Unlock()
-	l.list.Lock()
-	defer l.list.Unlock()
-	return l.rewriteCountLocked()
-}
-
-func (l *Log) rewriteCountLocked() (count int64, stable bool) {
-	return l.state.Load().cuts + l.rewrites.Load(), l.list.changing == 0
-}
-
 // begin makes the future directory an empty log.
-func (m *Move) begin(version int64) error {
+func (m *Move) begin(overwrites int64) error {
 	if err := m.log.CreateFiles(); err != nil { // A start takes a future directory without a log for a loss.
 		return err
 	}
@@ -137,7 +126,7 @@ func (m *Move) begin(version int64) error {
 	if err := errors.Join(m.Empty(), m.to.fs.SyncDir(m.to.dir)); err != nil {
 		return err
 	}
-	m.begun, m.version = true, version
+	m.begun, m.overwrites = true, overwrites
 	return nil
 }
 
@@ -315,7 +304,7 @@ func (m *Move) Finish() (done bool, err error) {
 	defer l.list.Unlock()
 	l.tiered.Lock()
 	defer l.tiered.Unlock()
-	if version, stable := l.rewriteCountLocked(); !stable || !m.begun || version != m.version {
+	if !m.begun || !l.jobs.isAlone(moveJob) || l.state.Load().overwrites != m.overwrites {
 		return false, nil
 	}
 	for _, name := range []string{checkpoint.LeaderEpochs, segmentListName, tieredName} {
@@ -408,7 +397,7 @@ func (m *Move) switchDirs() error {
 	l.home.Store(m.to)
 	l.dir.SetPath(m.to.pathInDataDir(l.name()))
 	l.sync.dirMade.Store(0)
-	l.moving.Store(false)
+	defer m.Stop()
 	future := m.dir
 	m.dir = ""
 	if err := cmp.Or(renameDurably(l.fs, future, l.Dir()), m.checkCopies(l.Dir())); err != nil {
@@ -427,9 +416,17 @@ func renameDurably(fsys vfs.FS, from, to string) error {
 	return fsys.SyncDir(filepath.Dir(to))
 }
 
+// Stop lets compaction and other moves of the log go on. It keeps the future directory.
+func (m *Move) Stop() {
+	if m.hasJob {
+		m.log.jobs.end(moveJob)
+	}
+	m.hasJob, m.begun = false, false
+}
+
 // Cancel ends the move. It deletes the future directory, if there still is one.
 func (m *Move) Cancel() error {
-	m.log.moving.Store(false)
+	m.Stop()
 	if m.dir == "" {
 		return nil
 	}

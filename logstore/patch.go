@@ -21,11 +21,12 @@ import (
 // batches, and patchinstall.go replaces the files.
 //
 // Call Replace for ascending offsets, then Prepare, then Install, and always Close. Only one goroutine may use a
-// Patch, and a log has at most one. The log serves readers and its writer meanwhile.
+// Patch, and a log has at most one. The log serves readers and its writer meanwhile. Compaction stops, and a move
+// waits with its last step.
 type Patch struct {
-	log *Log
-	st  *logState // The log when the patch began. Its sealed segments can be patched.
-	dir string
+	log    *Log
+	st     *logState // The log when the patch began. Its sealed segments can be patched.
+	closed bool
 
 	copies []*segmentCopy // Ascending. The last one may be open.
 	txns   txnReplay
@@ -33,8 +34,8 @@ type Patch struct {
 	replacedTo int64
 }
 
-// ErrPatchOutdated means that the log was truncated, compacted or moved while a Patch was being made, or that a new
-// hole was found. The log is unchanged, and the caller may begin again.
+// ErrPatchOutdated means that the log was truncated while a Patch was being made, that retention has removed a segment
+// of it, or that a new hole was found. The log is unchanged, and the caller may begin again.
 var ErrPatchOutdated = errors.New("the log has changed during its repair")
 
 // Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
@@ -74,7 +75,10 @@ func (l *Log) BeginPatch() (*Patch, error) {
 		}
 	}
 	l.writer.patched = l.Damage() != nil // A repair that fails again and again must not leave a segment each time.
-	return &Patch{log: l, st: l.state.Load(), dir: l.Dir()}, nil
+	if !l.jobs.begin(repairJob) {
+		return nil, errors.New("another repair of the log has not ended")
+	}
+	return &Patch{log: l, st: l.state.Load()}, nil
 }
 
 // sealActiveSegmentLocked begins a new segment, unless the active one is empty.
@@ -220,14 +224,18 @@ func (p *Patch) syncCopies() error {
 	return nil
 }
 
-// Close deletes the files of a patch that was not installed.
+// Close ends the repair. It deletes the files of a patch that was not installed.
 func (p *Patch) Close() {
+	if p.closed {
+		return
+	}
+	defer p.log.jobs.end(repairJob)
 	for _, c := range p.copies {
 		for _, seg := range c.made {
 			_ = seg.Remove() // The next start removes what is left.
 		}
 	}
-	p.copies = nil
+	p.copies, p.closed = nil, true
 }
 
 // segmentCopy writes the files that replace one segment.

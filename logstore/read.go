@@ -290,7 +290,7 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 				break
 			}
 		}
-		if l.state.Load().cuts != st.cuts {
+		if l.state.Load().overwrites != st.overwrites {
 			return l.wrapIOError("read", fs.ErrNotExist) // A patch may have replaced an index, which then reads as empty.
 		}
 		return nil

@@ -112,7 +112,7 @@ func (l *Log) undoRoll(before *logState) error {
 	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
 		s.end = LogPosition{s.end.Offset, old.BaseOffset(), old.Size()}
-		s.cuts++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
+		s.overwrites++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
 		if s.hw.Offset == s.end.Offset {
 			s.hw = s.end
 		}

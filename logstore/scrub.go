@@ -46,7 +46,7 @@ func (l *Log) Scrub(offset int64, o ScrubOptions) (next int64, err error) {
 // isUnchangedSince reports whether what was read from a segment of st is still part of the log.
 func (l *Log) isUnchangedSince(st *logState, seg *segment.Segment) bool {
 	now := l.state.Load()
-	return now.cuts == st.cuts && now.segments[now.segmentIndexOf(seg.BaseOffset())] == seg && !l.closed.Load()
+	return now.overwrites == st.overwrites && now.segments[now.segmentIndexOf(seg.BaseOffset())] == seg && !l.closed.Load()
 }
 
 func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
@@ -57,10 +57,10 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	l.mu.Lock()
 	epochs := epochCheck{list: l.mu.epochs.Clone()}
 	l.mu.Unlock()
-	cuts, rewrites := seg.Cuts(), l.rewrites.Load()
+	cuts := seg.Cuts()
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i), Sealed: i+1 < len(st.segments), Pace: o.Pace}
 	found, err := inspectSegment(l.fs, seg, in, l.MayBeCompacted(), epochs.compare)
-	if !l.isUnchangedSince(st, seg) || len(seg.Holes()) > 0 && l.rewrites.Load() != rewrites {
+	if !l.isUnchangedSince(st, seg) {
 		return nil // The files were being changed, which looks like damage.
 	}
 	if err != nil {

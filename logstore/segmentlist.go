@@ -34,6 +34,7 @@ type segmentListFile struct {
 	exists   bool
 	written  string // The content, if this process has written it.
 	changing int    // The number of operations that are changing closed segments.
+	changed  int64  // The number of those that have ended.
 }
 
 // writeSegmentList stores the list of the closed segments, which must be synced. If withActive is true, the
@@ -80,7 +81,7 @@ func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	defer l.list.Unlock()
 	l.list.changing--
-	l.rewrites.Add(1)
+	l.list.changed++
 	return err
 }
 
@@ -135,7 +136,7 @@ func (l *Log) checkTxnIndex(st *logState, seg *segment.Segment) error {
 	if !seg.HasAbortedTxns() || seg.TxnIndexIsIntact(l.store.now()) {
 		return nil
 	}
-	if now := l.state.Load(); now.cuts != st.cuts || !slices.Contains(now.segments, seg) || l.closed.Load() {
+	if now := l.state.Load(); now.overwrites != st.overwrites || !slices.Contains(now.segments, seg) || l.closed.Load() {
 		return nil // The index was truncated or removed on purpose.
 	}
 	l.markForRewrite(seg, errAbortSum)

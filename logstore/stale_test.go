@@ -14,15 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-func moveLog(t *testing.T, l *Log, to *Store) {
-	t.Helper()
-	m := NewMove(l, to, nil)
-	_, _, err := m.Copy(1 << 20)
-	if done, failed := m.Finish(); !done || errors.Join(err, failed) != nil {
-		t.Fatal(err, failed)
-	}
-}
-
 // onceBefore runs do once, just before the first call of the given kind whose path ends in suffix.
 func onceBefore(disk *vfs.FaultFS, op vfs.Op, suffix string, do func()) {
 	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
@@ -33,8 +24,8 @@ func onceBefore(disk *vfs.FaultFS, op vfs.Op, suffix string, do func()) {
 	})
 }
 
-// A move leaves the files of a patch behind. After the way back, the log has its old path.
-func TestRepairWhileTheLogMovesAndReturns(t *testing.T) {
+// A move would leave the files of a patch behind.
+func TestMoveWaitsForARepair(t *testing.T) {
 	disk, cfg := vfs.NewMemFS(), Config{SegmentBytes: 400}
 	home, l := openLog(t, disk, cfg)
 	away := openSibling(t, disk, home, cfg)
@@ -49,15 +40,25 @@ func TestRepairWhileTheLogMovesAndReturns(t *testing.T) {
 	if err := errors.Join(err, p.Replace(0, 1, good), p.Prepare()); err != nil {
 		t.Fatal(err)
 	}
-	defer p.Close()
-	moveLog(t, l, away)
-	moveLog(t, l, home)
-	if _, err := p.Install(); errors.Is(err, ErrPatchOutdated) {
-		return
+	m := NewMove(l, away, nil)
+	_, _, err = m.Copy(1 << 20)
+	if done, failed := m.Finish(); done || errors.Join(err, failed) != nil {
+		t.Fatalf("during the repair, the move is done: %v, with the errors %v and %v", done, err, failed)
+	}
+	if _, err := p.Install(); err != nil {
+		t.Fatal(err)
+	}
+	p.Close()
+	if done, err := m.Finish(); done || err != nil {
+		t.Fatalf("with a copy from before the repair, the move is done: %v, with the error %v", done, err)
+	}
+	_, _, err = m.Copy(1 << 20)
+	if done, failed := m.Finish(); !done || errors.Join(err, failed) != nil {
+		t.Fatal(err, failed)
 	}
 
 	l.closeIdleFiles()
-	if got := firstBatch(t, l, 0); l.Damage() == nil && !bytes.Equal(got, good) {
+	if got := firstBatch(t, l, 0); !bytes.Equal(got, good) {
 		t.Errorf("the log counts as repaired, and serves the damaged batch: %v", got.CheckCRC())
 	}
 }

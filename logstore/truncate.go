@@ -86,7 +86,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
 		s.start = min(s.start, to)
-		s.cuts++
+		s.overwrites++
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.
 			s.hw = LogPosition{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
@@ -165,7 +165,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	l.mu.producers.Reset(start)
 	l.mu.Unlock()
 	l.updateAndPublishState(func(s *logState) {
-		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, cuts: s.cuts + 1}
+		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, overwrites: s.overwrites + 1}
 	})
 	if !l.onDisk.Load() {
 		if start == 0 {

@@ -235,6 +235,7 @@ func (p *Partition) announce(to *logdir.Dir) bool {
 func (m *Manager) stopMove(mv *move, err error) {
 	p := mv.p
 	mv.stopped = time.Now()
+	mv.files.Stop()
 	m.moves.mu.Lock()
 	mv.canceled = true
 	m.moves.mu.Unlock()
