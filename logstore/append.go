@@ -146,7 +146,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		rest = after
 	}
 	if l.StartOffset() < start {
-		l.updateAndPublishState(func(s *logState) {
+		l.publishLocked(func(s *logState) {
 			s.start = start
 			s.hw = LogPosition{start, s.end.Segment, 0}
 		})
@@ -156,8 +156,10 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 
 // ReserveDiskSpace reserves n bytes of disk space for the next append, if the file system supports
 // reservations. A caller that cannot undo its own changes after a failed append uses it to detect a
-// full disk in advance. It must not run concurrently with appends or truncations.
+// full disk in advance.
 func (l *Log) ReserveDiskSpace(n int) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	if err := l.Err(); err != nil {
 		return err
 	}
@@ -298,6 +300,6 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 			_ = l.markFailed(fmt.Errorf("transaction index of segment %d: %w", active.BaseOffset(), err))
 		}
 	}
-	l.updateAndPublishState(func(s *logState) { s.end = end })
+	l.publishLocked(func(s *logState) { s.end = end })
 	l.requestFlushCheck()
 }

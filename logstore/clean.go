@@ -413,7 +413,7 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 			return l.undoSegmentSwap(fresh, err)
 		}
 	}
-	l.updateAndPublishState(func(s *logState) {
+	l.publishLocked(func(s *logState) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
 		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
 		l.mu.recent.evictBelowOffset(end)

@@ -187,19 +187,15 @@ func (l *Log) compact(r *plannedCompaction) error {
 // advanceCompactedOffset records that the log is compacted up to offset, unless the log was
 // truncated during the compaction round.
 func (l *Log) advanceCompactedOffset(offset, overwrites int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	if l.state.Load().overwrites == overwrites {
 		l.cleaned.Store(offset)
 	}
 }
 
-// rewindCompactedOffset marks all records at or above the given offset as not yet compacted.
-func (l *Log) rewindCompactedOffset(offset int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.cleaned.Store(min(l.cleaned.Load(), offset))
-}
+// rewindCompactedOffset marks all records at or above the given offset as not yet compacted. The caller holds l.writer.
+func (l *Log) rewindCompactedOffset(offset int64) { l.cleaned.Store(min(l.cleaned.Load(), offset)) }
 
 // byteRateLimiter limits compaction to a number of bytes per second.
 type byteRateLimiter struct {

@@ -24,9 +24,7 @@
 //
 // # Concurrency
 //
-// A log has a single writer: only the code that manages the partition may call Append,
-// AppendAsFollower, Truncate, TruncateFully, AssignEpoch, SetHighWatermark, AdvanceStartOffset,
-// SetTopicID and SetConfig, and never concurrently. Any goroutine may call the other methods.
+// Any goroutine may call the methods of a Log. Each change takes the writer's lock of the log.
 //
 // # Crashes
 //

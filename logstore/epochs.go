@@ -17,6 +17,8 @@ import (
 // leader epoch file only after the first append. Writing the file takes two syncs, and doing that at
 // once for every partition would delay the start of a large broker.
 func (l *Log) AssignEpoch(epoch int32) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	end := l.EndPosition().Offset
 	l.mu.Lock()
 	if l.mu.epochs.Assign(epoch, end) {

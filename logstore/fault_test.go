@@ -186,14 +186,14 @@ func TestSharedFlush(t *testing.T) {
 	})
 }
 
-// TestReadersDoNotWait checks that a blocked disk write does not block reads, updates of the high
-// watermark or queries for the end offset.
+// TestReadersDoNotWait checks that a blocked disk write blocks neither reads nor queries for offsets.
 func TestReadersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFaultFS(vfs.NewMemFS())
 		_, l := openLog(t, fs, Config{})
 		b := plainBatch(3, t0, "x")
 		mustAppend(t, l, b)
+		commitAll(l)
 		release := make(chan struct{})
 		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
 			if e.Op == vfs.OpWrite {
@@ -206,8 +206,8 @@ func TestReadersDoNotWait(t *testing.T) {
 		if got := readToEnd(t, l, 0, 1000); !bytes.Equal(got, b) {
 			t.Error("read while a write hangs differs")
 		}
-		if !l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.EndPosition().Offset != 3 {
-			t.Error("high watermark did not move")
+		if l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.EndPosition().Offset != 3 {
+			t.Error("the offsets have changed")
 		}
 		close(release)
 		wg.Wait()

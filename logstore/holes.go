@@ -273,7 +273,7 @@ func (l *Log) SkipDamage(from, to int64) error {
 			}
 			if err == nil {
 				l.writer.touched, l.writer.patched = true, false
-				l.updateAndPublishState(func(s *logState) { s.overwrites++ })
+				l.publishLocked(func(s *logState) { s.overwrites++ })
 				err = seg.SkipHole(h, l.withEndOfLog(markers, st, h))
 			}
 			if err != nil {

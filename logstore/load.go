@@ -90,7 +90,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	}
 	l.sync.activeNamed.Store(l.sync.names.changed.Load())
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
-	l.updateAndPublishState(func(s *logState) { *s = *st })
+	l.publishLocked(func(s *logState) { *s = *st })
 	if resumed {
 		if err := l.endPatchIntent(); err != nil {
 			return err

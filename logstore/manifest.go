@@ -224,7 +224,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 		l.mu.producers.Reset(r.end)
 	}
 	l.sync.flushed.Store(r.end)
-	l.updateAndPublishState(func(s *logState) { *s = *st })
+	l.publishLocked(func(s *logState) { *s = *st })
 	return nil
 }
 

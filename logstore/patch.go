@@ -56,8 +56,7 @@ func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
 	return holes
 }
 
-// BeginPatch seals the active segment if that is needed, and returns an empty Patch. Like an append, it must not run
-// concurrently with other changes of the log.
+// BeginPatch seals the active segment if that is needed, and returns an empty Patch.
 func (l *Log) BeginPatch() (*Patch, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()

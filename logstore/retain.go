@@ -182,7 +182,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	l.writer.retired = append(l.writer.retired, st.segments[:n]...)
 	// Raise the start first, so that no new read reaches a removed segment.
 	l.advanceStartOffset(start)
-	l.updateAndPublishState(func(s *logState) { s.segments = s.segments[n:] })
+	l.publishLocked(func(s *logState) { s.segments = s.segments[n:] })
 	return nil
 }
 

@@ -60,7 +60,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	l.sync.activeNamed.Store(l.sync.names.recordChange())
 	l.sealSegment(old)
 	l.writer.jitter = l.store.randomJitter(l.config.Load().SegmentJitter)
-	l.updateAndPublishState(func(s *logState) {
+	l.publishLocked(func(s *logState) {
 		s.segments = append(s.segments, fresh)
 		s.end = LogPosition{s.end.Offset, base, 0}
 		if s.hw.Offset == s.end.Offset {
@@ -109,7 +109,7 @@ func (l *Log) removePartlyCreatedSegment(fresh *segment.Segment, why error) erro
 // removal, so that a crash cannot bring the file back.
 func (l *Log) undoRoll(before *logState) error {
 	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
-	l.updateAndPublishState(func(s *logState) {
+	l.publishLocked(func(s *logState) {
 		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
 		s.end = LogPosition{s.end.Offset, old.BaseOffset(), old.Size()}
 		s.overwrites++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.

@@ -174,6 +174,6 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	l.mu.Lock()
 	l.mu.producers.RemoveTxnsBelowHighWatermark(st.hw.Offset)
 	l.mu.Unlock()
-	l.updateAndPublishState(func(*logState) {})
+	l.publishLocked(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail)
 }

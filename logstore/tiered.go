@@ -75,21 +75,17 @@ func (l *Log) SetUploadedEnd(end int64) { l.tiered.uploaded.Store(end) }
 // UploadedEnd returns the last value of SetUploadedEnd, or 0.
 func (l *Log) UploadedEnd() int64 { return l.tiered.uploaded.Load() }
 
-// changeTiered changes the state, if the log has one.
+// changeTiered changes the state, if the log has one. The caller holds l.writer.
 func (l *Log) changeTiered(change func(*tieredState)) {
-	for {
-		old := l.tiered.state.Load()
-		if old == nil {
-			return
-		}
-		next := *old
-		if change(&next); next.start == old.start && next.isGuess == old.isGuess && slices.Equal(next.epochs, old.epochs) {
-			return
-		}
-		if l.tiered.state.CompareAndSwap(old, &next) {
-			l.requestFlushCheck()
-			return
-		}
+	old := l.tiered.state.Load()
+	if old == nil {
+		return
+	}
+	next := *old
+	change(&next)
+	if next.start != old.start || next.isGuess != old.isGuess || !slices.Equal(next.epochs, old.epochs) {
+		l.tiered.state.Store(&next)
+		l.requestFlushCheck()
 	}
 }
 
@@ -111,6 +107,8 @@ func (l *Log) resetTiered(start int64) {
 // AdoptLedger takes what the replica may have lost from a confirmed ledger: the leader epochs of the records in the
 // bucket, and the certainty about the log start offset. The caller must raise that offset to the ledger's.
 func (l *Log) AdoptLedger(from *ledger.Ledger) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	l.changeTiered(func(t *tieredState) {
 		if t.isGuess || len(t.epochs) == 0 && from.Start < l.StartOffset() {
 			t.start, t.isGuess, t.epochs = max(t.start, min(from.Start, l.StartOffset())), false, toEpochList(from.Epochs)
@@ -261,11 +259,13 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 	if !c.Tiered || c.Compact || c.LocalRetentionBytes < 0 && c.LocalRetentionAge < 0 && l.countUploadedUpToDamage() == 0 {
 		return 0, nil
 	}
-	// The epochs must outlive the segments. Their file is written before l.writer is taken, so that no append waits.
+	// The epochs must outlive the segments. Their file is written without l.writer, so that no append waits.
 	if uploaded > l.StartOffset() {
+		l.writer.Lock()
 		epochs := toEpochList(l.Epochs())
 		epochs.TruncateFromEnd(uploaded)
 		l.changeTiered(func(t *tieredState) { t.epochs = epochs })
+		l.writer.Unlock()
 		if err := l.saveBeforeRemoval(); err != nil {
 			return 0, err
 		}

@@ -82,7 +82,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		end.Position = at.Position
 	}
 	l.invalidateCachesAboveOffset(to)
-	l.updateAndPublishState(func(s *logState) {
+	l.publishLocked(func(s *logState) {
 		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
 		s.start = min(s.start, to)
@@ -164,7 +164,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	}
 	l.mu.producers.Reset(start)
 	l.mu.Unlock()
-	l.updateAndPublishState(func(s *logState) {
+	l.publishLocked(func(s *logState) {
 		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, overwrites: s.overwrites + 1}
 	})
 	if !l.onDisk.Load() {
@@ -211,6 +211,8 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 // If offset is below the current start, nothing changes. If offset is above the high watermark, the
 // error is an *OffsetOutOfRangeError.
 func (l *Log) AdvanceStartOffset(offset int64) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	st := l.state.Load()
 	if offset > st.hw.Offset {
 		return &OffsetOutOfRangeError{offset, st.start, st.hw.Offset}
@@ -232,7 +234,7 @@ func (l *Log) advanceStartOffset(offset int64) {
 	}
 	l.mu.producers.AdvanceLogStartOffset(offset)
 	l.mu.Unlock()
-	l.updateAndPublishState(func(s *logState) { s.start = max(s.start, offset) })
+	l.publishLocked(func(s *logState) { s.start = max(s.start, offset) })
 	l.requestFlushCheck()
 }
 
