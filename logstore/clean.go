@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
@@ -308,8 +309,7 @@ func (w *compactedSegmentWriter) writeBatch(r compact.CompactedBatch) error {
 
 func (w *compactedSegmentWriter) startSegment() error {
 	l := w.c.log
-	seg := segment.New(l.pool, l.dir, w.next, w.c.cfg.IndexIntervalBytes, w.c.now)
-	seg.SetFileNameSuffix(segment.CleanedSuffix)
+	seg := segment.New(l.dir, w.next, logfiles.CleanedSuffix, w.c.cfg.IndexIntervalBytes, w.c.now)
 	w.made = append(w.made, seg)
 	return seg.CreateDataFile(0)
 }
@@ -356,14 +356,14 @@ func (w *compactedSegmentWriter) finish(filled int64) error {
 			return err
 		}
 	}
-	return w.c.log.fs.SyncDir(w.c.log.Dir())
+	return w.c.log.dir.Sync()
 }
 
 // deleteFiles deletes the files that were written.
 func (w *compactedSegmentWriter) deleteFiles() error {
 	var errs []error
 	for _, seg := range w.made {
-		errs = append(errs, seg.Remove())
+		errs = append(errs, seg.Files().Delete())
 	}
 	w.made = nil
 	return errors.Join(errs...)
@@ -396,15 +396,15 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	l.writer.touched = true
 	// The first segment comes last: while its .cleaned file exists, a start undoes the whole replacement.
 	for _, seg := range slices.Backward(fresh) {
-		if err := seg.RenameFilesToSuffix(segment.SwapSuffix); err != nil {
+		if err := seg.Files().ChangeSuffix(logfiles.SwapSuffix); err != nil {
 			return l.undoSegmentSwap(fresh, err)
 		}
-		if err := l.fs.SyncDir(l.Dir()); err != nil {
+		if err := l.dir.Sync(); err != nil {
 			return l.markFailed(fmt.Errorf("compaction: %w", err)) // The renames may or may not be durable.
 		}
 	}
 	for _, seg := range fresh {
-		release, err := seg.PinAllFiles()
+		release, err := seg.Files().PinAll()
 		if err != nil {
 			return l.markFailed(fmt.Errorf("compaction: %w", err))
 		}
@@ -430,14 +430,11 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 // remaining files and complete the replacement.
 func (l *Log) undoSegmentSwap(fresh []*segment.Segment, why error) error {
 	for _, seg := range fresh {
-		for _, suffix := range []string{segment.SwapSuffix, segment.CleanedSuffix} {
-			seg.SetFileNameSuffix(suffix)
-			if err := seg.Remove(); err != nil {
-				return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
-			}
+		if err := seg.Files().DeleteUnfinished(); err != nil {
+			return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
 		}
 	}
-	if err := l.fs.SyncDir(l.Dir()); err != nil {
+	if err := l.dir.Sync(); err != nil {
 		return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
 	}
 	return l.wrapIOError("compact", why)
@@ -449,8 +446,8 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	due := l.store.now().Add(l.config.Load().FileDeleteDelay) // Use the current time: compaction may have taken longer than the delay.
 	var gone []int64
 	for _, seg := range sources {
-		paths, err := seg.MarkDeleted()
-		l.Store().scheduleFileDeletion(due, paths...)
+		err := seg.Files().Drop()
+		l.Store().scheduleDeletion(due, seg.Files().Purge)
 		if err != nil {
 			return err
 		}
@@ -458,12 +455,12 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 			gone = append(gone, seg.BaseOffset())
 		}
 	}
-	if err := l.fs.SyncDir(l.Dir()); err != nil {
+	if err := l.dir.Sync(); err != nil {
 		return err
 	}
 	l.sync.names.recordChange()
 	for _, seg := range fresh {
-		err := seg.RenameFilesToSuffix("")
+		err := seg.Files().ChangeSuffix("")
 		if errors.Is(err, fs.ErrNotExist) { // The sources are gone, but the deleted file is still open.
 			_, err = seg.RestoreFiles()
 		}

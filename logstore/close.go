@@ -138,17 +138,17 @@ func (l *Log) isOnlyActiveSegmentUnsynced() bool {
 }
 
 func (l *Log) writeTempEpochFile() error {
-	return l.runIfLeaderEpochFileStale(func(path string, list checkpoint.LeaderEpochList) error {
-		return vfs.WriteTempFile(l.fs, path, checkpoint.EncodeLeaderEpochs(list))
+	return l.runIfLeaderEpochFileStale(func(list checkpoint.LeaderEpochList) error {
+		return l.dir.WriteTemp(checkpoint.LeaderEpochs, checkpoint.EncodeLeaderEpochs(list))
 	})
 }
 
 func (l *Log) renameTempEpochFile() error {
-	return l.runIfLeaderEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.CommitTempFile(l.fs, path) })
+	return l.runIfLeaderEpochFileStale(func(checkpoint.LeaderEpochList) error { return l.dir.CommitTemp(checkpoint.LeaderEpochs) })
 }
 
 // runIfLeaderEpochFileStale runs the callback if the leader epoch file is out of date.
-func (l *Log) runIfLeaderEpochFileStale(do func(path string, list checkpoint.LeaderEpochList) error) error {
+func (l *Log) runIfLeaderEpochFileStale(do func(checkpoint.LeaderEpochList) error) error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()
@@ -157,7 +157,7 @@ func (l *Log) runIfLeaderEpochFileStale(do func(path string, list checkpoint.Lea
 	if !dirty {
 		return nil
 	}
-	return do(l.filePath(checkpoint.LeaderEpochs), list)
+	return do(list)
 }
 
 // markAllFilesSynced records, at shutdown, that all files of the log are durable.

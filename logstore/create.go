@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // CreateFiles makes sure that a log has a durable directory, even without records, so that people, tools
@@ -60,14 +59,14 @@ func (l *Log) createFiles() error {
 
 // createTopicIDFile writes partition.metadata before any data, and does not sync it.
 func (l *Log) createTopicIDFile() error {
-	id, path := l.TopicID(), l.filePath(checkpoint.PartitionMetadata)
+	id := l.TopicID()
 	if id == ([16]byte{}) {
 		return nil
 	}
-	if err := vfs.WriteTempFile(l.fs, path, checkpoint.EncodeTopicID(id)); err != nil {
+	if err := l.dir.WriteTemp(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(id)); err != nil {
 		return err
 	}
-	return vfs.CommitTempFile(l.fs, path)
+	return l.dir.CommitTemp(checkpoint.PartitionMetadata)
 }
 
 // syncCreation makes the directory, the topic id and the first segment's name of a new log durable.
@@ -77,7 +76,7 @@ func (l *Log) syncCreation() error {
 	if !l.sync.isNew.Load() {
 		return nil
 	}
-	if err := l.syncFile(checkpoint.PartitionMetadata); err != nil {
+	if err := l.dir.SyncFile(checkpoint.PartitionMetadata); err != nil {
 		return err
 	}
 	if err := l.syncDirectories(); err != nil {
@@ -167,7 +166,7 @@ func (s *Store) strayIfExists(l *Log) error {
 	}
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
 	s.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", from), slog.String("to", to))
-	return s.fs.Rename(from, to)
+	return s.dirAt(from).MoveTo(to)
 }
 
 // SetTopicID sets the topic id of a log whose directory has none.
@@ -180,5 +179,5 @@ func (l *Log) SetTopicID(id [16]byte) error {
 	if !l.onDisk.Load() || id == ([16]byte{}) {
 		return nil // The id is written when the directory is created.
 	}
-	return checkpoint.WriteTopicID(l.fs, l.filePath(checkpoint.PartitionMetadata), id)
+	return l.dir.ReplaceFile(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(id))
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -217,11 +217,11 @@ func readValidBatches(t *testing.T, l *Log) (all []fetchedBatch) {
 func checkUndamagedBatches(t *testing.T, l *Log, whole []fetchedBatch, file string, harmed [2]int) {
 	t.Helper()
 	want := slices.DeleteFunc(slices.Clone(whole), func(b fetchedBatch) bool {
-		return filepath.Base(file) == segment.FileName(b.segment, segment.LogSuffix) &&
+		return filepath.Base(file) == logfiles.FileName(b.segment, logfiles.LogSuffix) &&
 			b.position < int64(harmed[1]) && b.position+int64(len(b.bytes)) > int64(harmed[0])
 	})
 	got := readValidBatches(t, l)
-	if strings.HasSuffix(file, segment.LogSuffix) { // A transaction may have lost its marker.
+	if strings.HasSuffix(file, logfiles.LogSuffix) { // A transaction may have lost its marker.
 		for _, list := range [][]fetchedBatch{want, got} {
 			for i := range list {
 				list[i].aborted = ""

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -151,7 +151,7 @@ func (r *DirReader) Summarize(d FoundDir) PartitionSummary {
 	var found logDirListing
 	found.addFiles(files)
 	for i := len(found.bases) - 1; i >= 0 && sum.LastEpoch < 0; i-- {
-		r.forEachHeader(filepath.Join(dir, segment.FileName(found.bases[i], segment.LogSuffix)), func(h batch.Batch) bool {
+		r.forEachHeader(filepath.Join(dir, logfiles.FileName(found.bases[i], logfiles.LogSuffix)), func(h batch.Batch) bool {
 			sum.LastEpoch = h.LeaderEpoch()
 			if n := len(sum.ProducerIDs); n == 0 || sum.ProducerIDs[n-1] != h.ProducerID() {
 				sum.ProducerIDs = append(sum.ProducerIDs, h.ProducerID())
@@ -160,13 +160,13 @@ func (r *DirReader) Summarize(d FoundDir) PartitionSummary {
 		})
 	}
 	if len(found.bases) > 0 {
-		r.forEachHeader(filepath.Join(dir, segment.FileName(found.bases[0], segment.LogSuffix)), func(h batch.Batch) bool {
+		r.forEachHeader(filepath.Join(dir, logfiles.FileName(found.bases[0], logfiles.LogSuffix)), func(h batch.Batch) bool {
 			sum.FirstHeader = string(h)
 			return false
 		})
 	}
 	for _, offset := range found.snapshots {
-		content, _ := vfs.ReadFile(r.fs, filepath.Join(dir, segment.FileName(offset, segment.SnapshotSuffix)))
+		content, _ := vfs.ReadFile(r.fs, filepath.Join(dir, logfiles.FileName(offset, logfiles.SnapshotSuffix)))
 		entries, _ := producer.DecodeSnapshot(content)
 		for _, e := range entries {
 			sum.ProducerIDs = append(sum.ProducerIDs, e.ProducerID)
@@ -182,7 +182,7 @@ func (r *DirReader) BeginsWithOldMessage(d FoundDir) bool {
 	var found logDirListing
 	found.addFiles(files)
 	for _, base := range found.bases {
-		f, err := r.fs.OpenFile(filepath.Join(dir, segment.FileName(base, segment.LogSuffix)), os.O_RDONLY, 0)
+		f, err := r.fs.OpenFile(filepath.Join(dir, logfiles.FileName(base, logfiles.LogSuffix)), os.O_RDONLY, 0)
 		if err != nil {
 			continue
 		}

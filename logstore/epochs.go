@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -90,7 +91,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 func haveSameLogFiles(a, b fileStatsByName) bool {
 	logs := func(files fileStatsByName) fileStatsByName {
 		only := maps.Clone(files)
-		maps.DeleteFunc(only, func(name string, _ fileSizeAndModTime) bool { return !strings.HasSuffix(name, segment.LogSuffix) })
+		maps.DeleteFunc(only, func(name string, _ fileSizeAndModTime) bool { return !strings.HasSuffix(name, logfiles.LogSuffix) })
 		return only
 	}
 	return maps.Equal(logs(a), logs(b))
@@ -181,7 +182,7 @@ func (l *Log) writeEpochs() error {
 	if !dirty {
 		return nil
 	}
-	err := l.sync.names.syncAndMarkDurable(func() error { return checkpoint.WriteLeaderEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
+	err := l.sync.names.syncAndMarkDurable(func() error { return l.dir.ReplaceFile(checkpoint.LeaderEpochs, checkpoint.EncodeLeaderEpochs(list)) })
 	if err != nil {
 		l.mu.Lock()
 		l.mu.epochsDirty = true

@@ -3,12 +3,12 @@ package logstore
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
@@ -176,12 +176,12 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 		end = st.segments[last].BaseOffset()
 	}
 	for _, s := range waiting {
-		if err := s.Sync(true); err != nil && !l.isRemovedSegmentError(s.Segment, err) {
+		if err := s.Sync(true); err != nil && !errors.Is(err, logfiles.ErrRemoved) {
 			return 0, err
 		}
 	}
 	if active && !amongSealed {
-		if err := st.segments[last].Sync(false); err != nil && !l.isRemovedSegmentError(st.segments[last], err) {
+		if err := st.segments[last].Sync(false); err != nil && !errors.Is(err, logfiles.ErrRemoved) {
 			return 0, err
 		}
 	}
@@ -195,11 +195,6 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	l.advanceFlushedOffset(st, end, covered, active || amongSealed, waiting)
 	l.store.metrics.observeSync(l.store.now().Sub(began))
 	return end, nil
-}
-
-// isRemovedSegmentError reports whether a file does not exist because its segment was removed.
-func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
-	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
 // syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file, the topic id and the directory
@@ -226,7 +221,7 @@ func (l *Log) syncProducerSnapshots() error {
 	l.sync.mu.snapshots = nil
 	l.sync.mu.Unlock()
 	for _, offset := range list {
-		if err := l.syncFile(segment.FileName(offset, segment.SnapshotSuffix)); err != nil {
+		if err := l.dir.SyncFile(logfiles.FileName(offset, logfiles.SnapshotSuffix)); err != nil {
 			return err
 		}
 	}
@@ -237,24 +232,11 @@ func (l *Log) syncProducerSnapshots() error {
 // since the last sync. It also syncs the data directory if the creation of the partition's directory
 // is not durable yet.
 func (l *Log) syncDirectories() error {
-	err := l.sync.names.syncIfNeeded(l.sync.names.changed.Load(), func() error { return l.fs.SyncDir(l.Dir()) })
+	err := l.sync.names.syncIfNeeded(l.sync.names.changed.Load(), l.dir.Sync)
 	if err != nil {
 		return err
 	}
 	return l.Store().dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.Store().dir) })
-}
-
-// syncFile syncs a file, if it exists.
-func (l *Log) syncFile(name string) (err error) {
-	f, err := l.fs.OpenFile(l.filePath(name), os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	return f.Sync()
 }
 
 // advanceFlushedOffset records the result of a sync: the log is durable up to the offset end. st is

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
 // Future is the directory of an unfinished move to this store, by Apache Kafka or by a Move. It may lack
@@ -29,11 +30,11 @@ func (s *Store) Futures() []Future { return s.futures }
 // DeleteFuture renames the directory at once, and deletes it with the next RunMaintenance.
 func (s *Store) DeleteFuture(f Future) error {
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(f.Topic, f.Partition, deleteSuffix))
-	err := renameDurably(s.fs, f.Path, to)
+	err := s.dirAt(f.Path).MoveDurablyTo(to)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	s.scheduleFileDeletion(s.now(), to)
+	s.scheduleDeletion(s.now(), s.dirAt(to).Purge)
 	return err
 }
 
@@ -43,10 +44,10 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 	l := s.newLog(f.Topic, f.Partition, cfg)
 	l.mu.topicID = f.TopicID
 	l.everCompacted.Store(cfg.Compact)
-	l.initEmpty(s.now())
 	// Recover first, because a start after a crash trusts a log up to its recovery point.
 	live := l.Dir()
-	l.dir.SetPath(f.Path)
+	l.dir = segment.NewDir(s.pool, f.Path)
+	l.initEmpty(s.now())
 	if err := l.load(s.now(), false, checkpointOffsets{start: f.points.start}, nil); err != nil {
 		return err
 	}
@@ -60,6 +61,5 @@ func (s *Store) PromoteFuture(f Future, cfg Config) error {
 		return err
 	}
 	l.closeIdleFiles() // Windows cannot rename a directory with open files.
-	l.dir.SetPath(live)
-	return renameDurably(s.fs, f.Path, live)
+	return l.dir.MoveDurablyTo(live)
 }

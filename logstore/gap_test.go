@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -101,7 +101,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 					mustAppend(t, l, want[0])
 					want = append(want, mustReplicate(t, l, leaderBatch(1, 1, "near")))
 
-					fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
+					fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: logfiles.FileName(farOffset, logfiles.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
 					if err := l.AppendAsFollower(t0, leaderBatch(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("append on a full disk: %v", err)
 					}
@@ -199,12 +199,12 @@ func TestHoleBeforeDamage(t *testing.T) {
 		at    int64
 		bytes string
 	}{
-		"batch of format 0":  {segment.LogSuffix, 16, "\x00"},
-		"batch of format 9":  {segment.LogSuffix, 16, "\x09"},
-		"length":             {segment.LogSuffix, 8, "\x7f"},
-		"offset":             {segment.LogSuffix, 3, "\x02"},
-		"offset and its sum": {segment.LogSuffix, 60, "\x02"},
-		"index":              {segment.IndexSuffix, 0, "\x00\x00\x00\x01\xff\xff\xff\xff"},
+		"batch of format 0":  {logfiles.LogSuffix, 16, "\x00"},
+		"batch of format 9":  {logfiles.LogSuffix, 16, "\x09"},
+		"length":             {logfiles.LogSuffix, 8, "\x7f"},
+		"offset":             {logfiles.LogSuffix, 3, "\x02"},
+		"offset and its sum": {logfiles.LogSuffix, 60, "\x02"},
+		"index":              {logfiles.IndexSuffix, 0, "\x00\x00\x00\x01\xff\xff\xff\xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewMemFS()
@@ -215,7 +215,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
 			modifyFile(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
-			path := l.filePath(segment.FileName(second.BaseOffset(), damage.kind))
+			path := l.filePath(logfiles.FileName(second.BaseOffset(), damage.kind))
 			modifyFile(t, disk, path, func(f vfs.File) error {
 				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
 				return err
@@ -252,7 +252,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		near := mustReplicate(t, l, leaderBatch(0, 1, "near"))
 		var after *vfs.MemFS
 		fs.SetBeforeCallHook(func(e vfs.FileSystemCall) {
-			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
+			if e.Op == vfs.OpWrite && e.Path == l.filePath(logfiles.FileName(farOffset, logfiles.LogSuffix)) {
 				after = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			}
 		})

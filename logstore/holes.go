@@ -23,7 +23,7 @@ func (l *Log) Damage() *DamagedError { return l.damageIn(l.state.Load(), 0, math
 
 // damageIn returns the first hole that overlaps the offsets [from, to) and is not skipped, or nil.
 func (l *Log) damageIn(st *logState, from, to int64) *DamagedError {
-	if !l.pool.HasSeenHoles() {
+	if !l.dir.HasSeenHoles() {
 		return nil
 	}
 	from = max(from, st.start)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -65,11 +65,11 @@ func (s stoppedLog) open(t *testing.T, base int64, harm func([]byte) []byte, del
 	t.Helper()
 	disk := fixedBootIDFS{s.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 	disk.SetClock(func() time.Time { return t0 })
-	if harmed := damageFile(t, disk, s.dir+"/"+segment.FileName(base, segment.LogSuffix), harm); harmed[0] >= harmed[1] {
+	if harmed := damageFile(t, disk, s.dir+"/"+logfiles.FileName(base, logfiles.LogSuffix), harm); harmed[0] >= harmed[1] {
 		t.Fatal("the harm has changed nothing")
 	}
 	for _, suffix := range deleted {
-		_ = disk.Remove(s.dir + "/" + segment.FileName(base, suffix))
+		_ = disk.Remove(s.dir + "/" + logfiles.FileName(base, suffix))
 	}
 	return openLog(t, disk, holesConfig)
 }
@@ -114,7 +114,7 @@ func committedBatches(t *testing.T, l *Log) (bases []int64) {
 func TestFlippedLastEpochIsNoticedAfterAnIndexRepair(t *testing.T) {
 	stopped := newStoppedLog(t, true)
 	last := stopped.batches[len(stopped.batches)-1]
-	_, l := stopped.open(t, last.segment, func(b []byte) []byte { b[last.position+12] ^= 0x40; return b }, segment.IndexSuffix)
+	_, l := stopped.open(t, last.segment, func(b []byte) []byte { b[last.position+12] ^= 0x40; return b }, logfiles.IndexSuffix)
 	if err := l.CheckEnd(3); err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestNegativeEpochIsNoticedAfterAPowerCut(t *testing.T) {
 	stopped := newStoppedLog(t, false)
 	last := stopped.batches[len(stopped.batches)-1]
 	disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
-	damageFile(t, disk, stopped.dir+"/"+segment.FileName(last.segment, segment.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
+	damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(last.segment, logfiles.LogSuffix), func(b []byte) []byte { b[last.position+12] ^= 0x80; return b })
 	if _, l := openLog(t, disk, holesConfig); !l.LostEnd() {
 		t.Errorf("the log ends at %d and reports no loss", l.EndPosition().Offset)
 	}
@@ -143,7 +143,7 @@ func TestFlippedBitAndPowerCutKeepLaterBatches(t *testing.T) {
 		for n, at := range []int{0, 7, 11, 12, 13, 15, 15, 15, 15, 16, 18, 24, 69} { // Bytes 12 to 15 are the leader epoch.
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			bit := byte(1) << ((i + n) % 8)
-			damageFile(t, disk, stopped.dir+"/"+segment.FileName(harmed.segment, segment.LogSuffix), func(b []byte) []byte { b[int(harmed.position)+at] ^= bit; return b })
+			damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[int(harmed.position)+at] ^= bit; return b })
 			if err := disk.Remove(stopped.dir[:strings.LastIndex(stopped.dir, "/")] + "/recovery-point-offset-checkpoint"); err != nil {
 				t.Fatal(err)
 			}
@@ -206,13 +206,13 @@ func TestLostMarkers(t *testing.T) {
 		exact   bool // No committed batch is lost but the damaged one.
 	}{
 		"a bit is flipped":                         {harm: flip, exact: true},
-		"a bit is flipped and the index deleted":   {harm: flip, deleted: []string{segment.TxnIndexSuffix}},
+		"a bit is flipped and the index deleted":   {harm: flip, deleted: []string{logfiles.TxnIndexSuffix}},
 		"several batches are zeroed":               {harm: zero(250)},
-		"batches are zeroed and the index deleted": {harm: zero(250), deleted: []string{segment.TxnIndexSuffix, segment.IndexSuffix}},
+		"batches are zeroed and the index deleted": {harm: zero(250), deleted: []string{logfiles.TxnIndexSuffix, logfiles.IndexSuffix}},
 		"the file is cut":                          {harm: func(f fetchedBatch) func([]byte) []byte { return func(b []byte) []byte { return b[:f.position] } }},
 		"the segment is deleted": {
 			harm:    func(fetchedBatch) func([]byte) []byte { return nil },
-			deleted: []string{segment.TxnIndexSuffix, segment.IndexSuffix, segment.TimeIndexSuffix},
+			deleted: []string{logfiles.TxnIndexSuffix, logfiles.IndexSuffix, logfiles.TimeIndexSuffix},
 		},
 	} {
 		for _, clean := range []bool{true, false} {
@@ -311,7 +311,7 @@ func TestFlippedBitAfterReboot(t *testing.T) {
 	for _, harmed := range stopped.batches {
 		for _, at := range []int64{3, 10, 16, 18, 25, 70} {
 			disk := stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll) // It has no boot id.
-			damageFile(t, disk, stopped.dir+"/"+segment.FileName(harmed.segment, segment.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
+			damageFile(t, disk, stopped.dir+"/"+logfiles.FileName(harmed.segment, logfiles.LogSuffix), func(b []byte) []byte { b[harmed.position+at] ^= 4; return b })
 			_, l := openLog(t, disk, holesConfig)
 			if err := l.CheckEnd(3); err != nil {
 				t.Fatal(err)
@@ -368,7 +368,7 @@ func TestTxnIndexChangesWhileOpen(t *testing.T) {
 	if _, err := l.AppendMarker(t0, markerBatch(1, 0, false, t0), 1, 0); err != nil {
 		t.Fatal(err)
 	}
-	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.TxnIndexSuffix)), func(f vfs.File) error {
+	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)), func(f vfs.File) error {
 		_, err := f.WriteAt([]byte{3}, 9) // The producer id.
 		return err
 	})
@@ -390,7 +390,7 @@ func TestReplayOfCompactedLog(t *testing.T) {
 		mustReplicate(t, l, b)
 	}
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte {
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte {
 		b[strings.Index(string(b), "<190>")] ^= 1
 		return b
 	})
@@ -414,7 +414,7 @@ func TestKillDuringRecoveryFromPowerCut(t *testing.T) {
 	s, l := openLog(t, disk, Config{})
 	appendCopies(t, l, 3, plainBatch(1, t0, "unsynced"))
 	rebooted := fixedBootIDFS{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
-	damageFile(t, rebooted, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
+	damageFile(t, rebooted, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b })
 	killed := mustOpen(t, Options{Dir: s.Dir(), FS: rebooted})
 	closeWithoutFlush(t, killed)
 	if _, l = openLog(t, rebooted, Config{}); l.EndPosition().Offset != 1 {
@@ -447,10 +447,10 @@ func TestMoreOpenTxnsThanLostOffsets(t *testing.T) {
 			for id := range int64(3) {
 				end(id, true)
 			}
-			if err := errors.Join(s.CloseWithoutFlush(), disk.Remove(l.filePath(segment.FileName(0, segment.TxnIndexSuffix)))); err != nil {
+			if err := errors.Join(s.CloseWithoutFlush(), disk.Remove(l.filePath(logfiles.FileName(0, logfiles.TxnIndexSuffix)))); err != nil {
 				t.Fatal(err)
 			}
-			damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { clear(b[from:to]); return b })
+			damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { clear(b[from:to]); return b })
 
 			for start := range 2 {
 				s, l = openLog(t, disk, Config{})
@@ -483,7 +483,7 @@ func TestKnownHoleIsNeverServed(t *testing.T) {
 			}
 			l.SetHighWatermark(math.MaxInt64)
 			for _, f := range readValidBatches(t, l)[2:4] {
-				modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(file vfs.File) error {
+				modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(file vfs.File) error {
 					_, err := file.WriteAt([]byte("w"), f.position+int64(len(f.bytes))-2)
 					return err
 				})
@@ -516,7 +516,7 @@ func TestReadLooksAtSealedSegment(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(file vfs.File) error {
+	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(file vfs.File) error {
 		_, err := file.WriteAt(make([]byte, 4), 8)
 		return err
 	})
@@ -538,7 +538,7 @@ func TestHoleStaysKnownAfterATruncationAndARoll(t *testing.T) {
 		mustAppend(t, l, slices.Clone(b))
 	}
 	commitAll(l)
-	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { b[len(small)+70] ^= 0x40; return b })
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[len(small)+70] ^= 0x40; return b })
 	l.closeIdleFiles() // damageFile has made a new file.
 	wantDamage := func(when string) {
 		t.Helper()

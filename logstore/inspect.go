@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -36,34 +37,33 @@ type SegmentReport struct {
 func InspectSegment(fsys vfs.FS, dir string, base, next int64, compacted bool, visit func(b batch.Batch, pos int64) error) (SegmentReport, error) {
 	var sizes segment.FileSizes
 	for suffix, size := range map[string]*int64{
-		segment.LogSuffix: &sizes.Log, segment.IndexSuffix: &sizes.Index, segment.TimeIndexSuffix: &sizes.TimeIndex, segment.TxnIndexSuffix: &sizes.TxnIndex,
+		logfiles.LogSuffix: &sizes.Log, logfiles.IndexSuffix: &sizes.Index, logfiles.TimeIndexSuffix: &sizes.TimeIndex, logfiles.TxnIndexSuffix: &sizes.TxnIndex,
 	} {
-		switch info, err := fsys.Stat(filepath.Join(dir, segment.FileName(base, suffix))); {
+		switch info, err := fsys.Stat(filepath.Join(dir, logfiles.FileName(base, suffix))); {
 		case err == nil:
 			*size = info.Size()
-		case errors.Is(err, fs.ErrNotExist) && suffix != segment.LogSuffix:
+		case errors.Is(err, fs.ErrNotExist) && suffix != logfiles.LogSuffix:
 			*size = -1
 		default:
 			return SegmentReport{}, err
 		}
 	}
-	seg := segment.Open(segment.NewFilePool(fsys, 0, 0), segment.NewSharedDirPath(dir), base, 0, sizes, time.Time{})
+	seg := segment.Open(segment.NewDir(logfiles.NewPool(fsys, 0, 0), dir), base, "", 0, sizes, time.Time{})
 	in := segment.Inspector{Size: sizes.Log, Within: segment.NoBounds, Sealed: next >= 0, Padded: next < 0}
 	if in.Sealed {
 		in.Within.End = next
 	}
-	return inspectSegment(fsys, seg, in, compacted, visit)
+	return inspectSegment(seg, in, compacted, visit)
 }
 
-func inspectSegment(fsys vfs.FS, seg *segment.Segment, in segment.Inspector, compacted bool, visit func(batch.Batch, int64) error) (SegmentReport, error) {
-	dir := filepath.Dir(seg.DataFilePath())
+func inspectSegment(seg *segment.Segment, in segment.Inspector, compacted bool, visit func(batch.Batch, int64) error) (SegmentReport, error) {
 	entries, fault, err := in.ReadTxnIndex(seg)
 	if err != nil {
 		return SegmentReport{}, err
 	}
 	aborts := abortCheck{entries: entries, open: map[int64]int64{}, ended: map[int64]int64{}}
 	if !compacted { // Compaction may have removed the transactions of a snapshot.
-		aborts.readOpenTxns(fsys, filepath.Join(dir, segment.FileName(seg.BaseOffset(), segment.SnapshotSuffix)))
+		aborts.readOpenTxns(seg)
 	}
 	found, err := in.Inspect(seg, func(b batch.Batch, pos int64) error {
 		aborts.compare(b)
@@ -76,7 +76,7 @@ func inspectSegment(fsys vfs.FS, seg *segment.Segment, in segment.Inspector, com
 		fault = cmp.Or(fault, aborts.fault)
 	}
 	if fault != nil {
-		found.Faults = append(found.Faults, fmt.Errorf("%s: %w", filepath.Join(dir, segment.FileName(seg.BaseOffset(), segment.TxnIndexSuffix)), fault))
+		found.Faults = append(found.Faults, fmt.Errorf("%s: %w", seg.Files().File(logfiles.TxnIndex).Path(), fault))
 	}
 	return SegmentReport{found.Holes, found.Faults, found.End, in.Size}, err
 }
@@ -90,8 +90,8 @@ type abortCheck struct {
 }
 
 // readOpenTxns learns from a producer snapshot which transactions have begun in earlier segments.
-func (c *abortCheck) readOpenTxns(fsys vfs.FS, path string) {
-	raw, _ := vfs.ReadFile(fsys, path) // Without the snapshot, less is checked.
+func (c *abortCheck) readOpenTxns(seg *segment.Segment) {
+	raw, _ := seg.Dir().ReadFile(logfiles.FileName(seg.BaseOffset(), logfiles.SnapshotSuffix)) // Without the snapshot, less is checked.
 	producers, _ := producer.DecodeSnapshot(raw)
 	for _, e := range producers {
 		if e.TxnFirst >= 0 {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
 var (
@@ -51,7 +51,7 @@ var operations = []operation{
 	{"compact", "cleaner", compactedLog, func(w *world) error { return w.compact(1) }},
 	{"compact three times", "cleaner", compactedLog, func(w *world) error { return w.compact(3) }},
 	{"delete unfinished files", "person", compactedLog, func(w *world) error {
-		tidyUp(w.mem, "/", segment.LogSuffix, false, func(path string) bool { return strings.HasSuffix(path, segment.CleanedSuffix) })
+		tidyUp(w.mem, "/", logfiles.LogSuffix, false, func(path string) bool { return strings.HasSuffix(path, logfiles.CleanedSuffix) })
 		return nil
 	}},
 	{"move", "mover", "", func(w *world) error { return w.move(w.stores[1]) }},

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -135,11 +136,11 @@ func (l *Log) listDirectory() (logDirListing, error) {
 func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 	f.files, f.segments = files, make(map[int64]segment.FileSizes)
 	for name, stamp := range files {
-		base, kind, ok := segment.ParseFileName(name)
+		base, kind, ok := logfiles.ParseFileName(name)
 		if !ok {
 			continue // Not a segment file; for example, a checkpoint.
 		}
-		if kind == segment.SnapshotSuffix {
+		if kind == logfiles.SnapshotSuffix {
 			f.snapshots = append(f.snapshots, base)
 			continue
 		}
@@ -148,8 +149,8 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 			files = segment.FileSizes{Log: -1, Index: -1, TimeIndex: -1, TxnIndex: -1}
 		}
 		size := map[string]*int64{
-			segment.LogSuffix: &files.Log, segment.IndexSuffix: &files.Index,
-			segment.TimeIndexSuffix: &files.TimeIndex, segment.TxnIndexSuffix: &files.TxnIndex,
+			logfiles.LogSuffix: &files.Log, logfiles.IndexSuffix: &files.Index,
+			logfiles.TimeIndexSuffix: &files.TimeIndex, logfiles.TxnIndexSuffix: &files.TxnIndex,
 		}[kind]
 		if size == nil {
 			continue
@@ -173,7 +174,7 @@ func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 func (l *Log) deleteOrphanedIndexes(bases []int64) error {
 	for _, base := range bases {
 		l.logger.Warn("index files without a segment removed", slog.String("dir", l.Dir()), slog.Int64("base_offset", base))
-		if err := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{}, time.Time{}).Remove(); err != nil {
+		if err := segment.Open(l.dir, base, "", 0, segment.FileSizes{}, time.Time{}).Files().Delete(); err != nil {
 			return err
 		}
 	}
@@ -183,7 +184,7 @@ func (l *Log) deleteOrphanedIndexes(bases []int64) error {
 func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	segs := make([]*segment.Segment, len(f.bases))
 	for i, base := range f.bases {
-		segs[i] = segment.Open(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, f.segments[base], now)
+		segs[i] = segment.Open(l.dir, base, "", l.config.Load().IndexIntervalBytes, f.segments[base], now)
 	}
 	return segs
 }
@@ -206,8 +207,8 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 		return errors.New("it was damaged before the broker stopped")
 	}
 	same, changed := 0, ""
-	for _, kind := range []string{segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix} {
-		name := segment.FileName(seg.BaseOffset(), kind)
+	for _, kind := range []string{logfiles.LogSuffix, logfiles.IndexSuffix, logfiles.TimeIndexSuffix, logfiles.TxnIndexSuffix} {
+		name := logfiles.FileName(seg.BaseOffset(), kind)
 		before, there := was.files[name]
 		now, is := files[name]
 		switch {
@@ -452,7 +453,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 		}
 	}
 	if len(segs) == 0 {
-		fresh := segment.New(l.pool, l.dir, end, l.config.Load().IndexIntervalBytes, now)
+		fresh := segment.New(l.dir, end, "", l.config.Load().IndexIntervalBytes, now)
 		if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 			return nil, err
 		}
@@ -505,6 +506,6 @@ func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool
 
 // hasTemporaryFileSuffix reports whether a file name ends in .deleted, .cleaned or .swap.
 func hasTemporaryFileSuffix(name string) bool {
-	return strings.HasSuffix(name, segment.DeletedSuffix) || strings.HasSuffix(name, segment.CleanedSuffix) ||
-		strings.HasSuffix(name, segment.SwapSuffix)
+	return strings.HasSuffix(name, logfiles.DeletedSuffix) || strings.HasSuffix(name, logfiles.CleanedSuffix) ||
+		strings.HasSuffix(name, logfiles.SwapSuffix)
 }

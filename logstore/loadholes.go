@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -56,7 +57,7 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 	seg := segs[i]
 	for _, s := range e.listed {
 		if s.base == seg.BaseOffset() && s.sizeBytes > seg.Size() || seg.BaseOffset() < s.base && s.base < segs[i+1].BaseOffset() {
-			return fmt.Errorf("%s is missing or has become shorter", segment.FileName(s.base, segment.LogSuffix))
+			return fmt.Errorf("%s is missing or has become shorter", logfiles.FileName(s.base, logfiles.LogSuffix))
 		}
 	}
 	if e.manifest == nil {
@@ -65,12 +66,12 @@ func (e *earlierState) lossAfter(segs []*segment.Segment, i int) error {
 	if holes := e.manifest.holes[seg.BaseOffset()]; len(holes) > 0 && holes[len(holes)-1].From == seg.Size() {
 		return errors.New("its end was missing before the broker stopped")
 	}
-	if e.manifest.files[segment.FileName(seg.BaseOffset(), segment.LogSuffix)].sizeBytes > seg.Size() {
+	if e.manifest.files[logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)].sizeBytes > seg.Size() {
 		return errors.New("the file has become shorter")
 	}
 	for _, base := range e.manifest.segmentBases() {
 		if seg.BaseOffset() < base && base < segs[i+1].BaseOffset() {
-			return fmt.Errorf("the next file, %s, is missing", segment.FileName(base, segment.LogSuffix))
+			return fmt.Errorf("the next file, %s, is missing", logfiles.FileName(base, logfiles.LogSuffix))
 		}
 	}
 	return nil
@@ -95,11 +96,11 @@ func (l *Log) replaceLostFirstSegment(now time.Time, found logDirListing, known 
 	if start >= found.bases[0] {
 		return found, nil
 	}
-	empty := segment.New(l.pool, l.dir, start, 0, now)
+	empty := segment.New(l.dir, start, "", 0, now)
 	if err := empty.CreateDataFile(0); err != nil {
 		return found, err
 	}
-	empty.CloseFiles()
+	empty.Files().Close()
 	known.firstLost = true
 	return l.listDirectory()
 }
@@ -119,7 +120,7 @@ func (l *Log) scanSegment(segs []*segment.Segment, i int, known *earlierState, p
 	within := segment.NoBounds
 	if !newest {
 		within = boundsBefore(segs[i+1])
-	} else if known.manifest != nil && known.manifest.files[segment.FileName(seg.BaseOffset(), segment.LogSuffix)].sizeBytes == seg.Size() {
+	} else if known.manifest != nil && known.manifest.files[logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)].sizeBytes == seg.Size() {
 		within.End = known.manifest.end
 	}
 	within.Reached, within.PowerCut = max(known.hw, known.flushed), !past

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // lastMaintenanceTimes records when RunMaintenance last ran each periodic task. Only RunMaintenance uses it.
@@ -15,19 +14,17 @@ type lastMaintenanceTimes struct {
 	highWatermarks, points, retention, idle, producers time.Time
 }
 
-// pendingFileDeletion is a file or directory to delete later.
-type pendingFileDeletion struct {
-	path string
-	due  time.Time
+// pendingDeletion is a removal of files or of a directory that is not due yet.
+type pendingDeletion struct {
+	due time.Time
+	run func() error
 }
 
-// scheduleFileDeletion schedules paths for deletion.
-func (s *Store) scheduleFileDeletion(due time.Time, paths ...string) {
+// scheduleDeletion makes RunMaintenance call run. It takes no path, because another file may have that by then.
+func (s *Store) scheduleDeletion(due time.Time, run func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, p := range paths {
-		s.mu.toDelete = append(s.mu.toDelete, pendingFileDeletion{p, due})
-	}
+	s.mu.toDelete = append(s.mu.toDelete, pendingDeletion{due, run})
 }
 
 // RunMaintenance runs the periodic tasks that are due. It syncs the creation of logs, rolled segments,
@@ -71,7 +68,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	if s.opt.Sibling == nil {
 		every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
 	}
-	errs = append(errs, s.runScheduledFileDeletions(now))
+	s.runDueDeletions(now)
 	return errors.Join(errs...)
 }
 
@@ -156,25 +153,23 @@ func ignoreClosedOrFailedLogError(err error) error {
 	return err
 }
 
-// runScheduledFileDeletions deletes the files and directories whose deletion delay has expired. If a deletion
-// fails, it logs a warning, and the next startup tries again.
-func (s *Store) runScheduledFileDeletions(now time.Time) error {
+// runDueDeletions deletes the files and directories whose delay has expired.
+func (s *Store) runDueDeletions(now time.Time) {
 	s.mu.Lock()
-	var due []string
-	s.mu.toDelete = slices.DeleteFunc(s.mu.toDelete, func(b pendingFileDeletion) bool {
-		if now.Before(b.due) {
+	var due []pendingDeletion
+	s.mu.toDelete = slices.DeleteFunc(s.mu.toDelete, func(d pendingDeletion) bool {
+		if now.Before(d.due) {
 			return false
 		}
-		due = append(due, b.path)
+		due = append(due, d)
 		return true
 	})
 	s.mu.Unlock()
-	for _, path := range due {
-		if err := s.fs.RemoveAll(path); err != nil {
-			s.logger.Warn("file not removed, the next start tries again", slog.String("path", path), slog.Any("err", err))
+	for _, d := range due {
+		if err := d.run(); err != nil {
+			s.logger.Warn("file not removed, the next start tries again", slog.String("dir", s.dir), slog.Any("err", err))
 		}
 	}
-	return nil
 }
 
 // closeThreads is the minimum number of logs that Close closes in parallel. Closing a log mostly
@@ -212,15 +207,6 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 		brokerEpoch = -1 // A log could not be opened, so the controller must not trust this broker's replicas.
 	}
 	s.mu.Unlock()
-	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
-}
-
-// restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
-// and the manifest, which holds the state of each log at shutdown.
-func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
-	if err := vfs.WriteFileAtomic(s.fs, s.pathInDataDir(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
-		return err
-	}
 	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
 }
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -49,7 +49,7 @@ type damagedBytes struct{ From, To int64 }
 // segmentBases returns the base offsets of the log's segments, in no order.
 func (r *shutdownManifestEntry) segmentBases() (bases []int64) {
 	for name := range r.files {
-		if base, kind, ok := segment.ParseFileName(name); ok && kind == segment.LogSuffix {
+		if base, kind, ok := logfiles.ParseFileName(name); ok && kind == logfiles.LogSuffix {
 			bases = append(bases, base)
 		}
 	}
@@ -171,7 +171,7 @@ func (s *Store) readShutdownManifest(bytes []byte) map[partitionKey]shutdownMani
 func (s *Store) ForgetBrokerEpochIfLogsChanged() {
 	for key, entry := range s.manifest {
 		for name, recorded := range entry.files {
-			if !strings.HasSuffix(name, segment.LogSuffix) {
+			if !strings.HasSuffix(name, logfiles.LogSuffix) {
 				continue
 			}
 			path := filepath.Join(s.dir, partitionDirName(key.topic, key.partition), name)
@@ -201,7 +201,7 @@ func (l *Log) loadFromShutdownManifest(now time.Time, p checkpointOffsets, r shu
 	list, _ := l.readSegmentList(r.files)
 	if isCorruptionError(err) || len(findWrongAbortSums(segs, list)) > 0 {
 		for _, seg := range segs {
-			seg.CloseFiles()
+			seg.Files().Close()
 		}
 		return l.load(now, true, p, &r) // The disk has changed a file.
 	}
@@ -276,14 +276,14 @@ func encodeShutdownManifest(all map[partitionKey]shutdownManifestEntry) []byte {
 //   - Any other name: 0, then the full name.
 var fileKinds = [...]string{
 	"", checkpoint.PartitionMetadata, checkpoint.LeaderEpochs,
-	segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix, segment.SnapshotSuffix,
+	logfiles.LogSuffix, logfiles.IndexSuffix, logfiles.TimeIndexSuffix, logfiles.TxnIndexSuffix, logfiles.SnapshotSuffix,
 }
 
 func appendFileName(b []byte, name string) []byte {
 	if i := slices.Index(fileKinds[:], name); i > 0 && name[0] != '.' {
 		return binary.AppendVarint(b, int64(i))
 	}
-	if base, suffix, ok := segment.ParseFileName(name); ok && base >= 0 {
+	if base, suffix, ok := logfiles.ParseFileName(name); ok && base >= 0 {
 		if i := slices.Index(fileKinds[:], suffix); i > 0 {
 			return binary.AppendVarint(binary.AppendVarint(b, int64(i)), base)
 		}
@@ -369,7 +369,7 @@ func (c *shutdownManifestReader) readFileName() string {
 		c.failed, c.rest = true, nil
 		return ""
 	case fileKinds[i][0] == '.':
-		return segment.FileName(c.readVarint(), fileKinds[i])
+		return logfiles.FileName(c.readVarint(), fileKinds[i])
 	default:
 		return fileKinds[i]
 	}
@@ -394,4 +394,13 @@ func (c *shutdownManifestReader) readBytes(n int) []byte {
 	b := c.rest[:n]
 	c.rest = c.rest[n:]
 	return b
+}
+
+// restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
+// and the manifest, which holds the state of each log at shutdown.
+func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
+	if err := vfs.WriteFileAtomic(s.fs, s.pathInDataDir(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
+		return err
+	}
+	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
 }

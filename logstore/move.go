@@ -15,8 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
 // A Move takes a log to another store while the log is in use (KIP-113). It copies the files byte for
@@ -30,7 +29,7 @@ import (
 type Move struct {
 	log *Log
 	to  *Store
-	dir string // The future directory.
+	dir *logfiles.Dir // The future directory; nil once Cancel must leave it alone.
 
 	hasJob     bool
 	begun      bool
@@ -69,11 +68,11 @@ func CheckMovable(topic string, partition int32) error {
 // NewMove returns a move of l to the store "to", which shares the files of l's store (Options.Sibling). It
 // touches no file. earlier is the future directory of an unfinished move to that store, or nil.
 func NewMove(l *Log, to *Store, earlier *Future) *Move {
-	m := &Move{log: l, to: to, dir: to.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, futureSuffix))}
+	path := to.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, futureSuffix))
 	if earlier != nil {
-		m.dir = earlier.Path
+		path = earlier.Path
 	}
-	return m
+	return &Move{log: l, to: to, dir: to.dirAt(path)}
 }
 
 // Progress returns the bytes of batches that are copied, and an estimate of the offsets that are not.
@@ -120,7 +119,7 @@ func (m *Move) begin(overwrites int64) error {
 	if err := m.log.CreateFiles(); err != nil { // A start takes a future directory without a log for a loss.
 		return err
 	}
-	if err := m.to.makeLogDir(m.dir); err != nil {
+	if err := m.to.makeLogDir(m.dir.Path()); err != nil {
 		return err
 	}
 	if err := errors.Join(m.Empty(), m.to.fs.SyncDir(m.to.dir)); err != nil {
@@ -135,19 +134,22 @@ func (m *Move) begin(overwrites int64) error {
 func (m *Move) Empty() error {
 	m.begun, m.files, m.todo = false, map[string]*movedFile{}, nil
 	m.copied.Store(0)
-	entries, err := m.to.fs.ReadDir(m.dir)
+	if m.dir == nil {
+		return nil
+	}
+	entries, err := m.to.fs.ReadDir(m.dir.Path())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range slices.Backward(entries) {
 		if e.Name() != checkpoint.PartitionMetadata {
-			err = errors.Join(err, m.to.fs.RemoveAll(filepath.Join(m.dir, e.Name())))
+			err = errors.Join(err, m.dir.DeleteTree(e.Name()))
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return checkpoint.WriteTopicID(m.to.fs, filepath.Join(m.dir, checkpoint.PartitionMetadata), m.log.TopicID())
+	return m.dir.ReplaceFile(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(m.log.TopicID()))
 }
 
 // errFileChanged means that a file of the log, or its copy, went away or got shorter during a pass.
@@ -156,7 +158,11 @@ var errFileChanged = errors.New("a file of the log has changed")
 // planPass compares the log's files with their copies.
 func (m *Move) planPass() error {
 	l := m.log
-	files, _, err := listFiles(l.fs, l.Dir())
+	var files fileStatsByName
+	err := l.dir.WithPath(func(path string) (err error) {
+		files, _, err = listFiles(l.fs, path)
+		return err
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return errFileChanged
 	}
@@ -166,12 +172,12 @@ func (m *Move) planPass() error {
 	// The files of the newest segments may have bytes of an append that will fail.
 	segs := l.state.Load().segments
 	for _, seg := range segs {
-		name := segment.FileName(seg.BaseOffset(), segment.LogSuffix)
+		name := logfiles.FileName(seg.BaseOffset(), logfiles.LogSuffix)
 		if f, ok := files[name]; ok {
 			files[name] = fileSizeAndModTime{sizeBytes: min(f.sizeBytes, seg.Size())}
 		}
 	}
-	newest := segment.FileName(segs[len(segs)-1].BaseOffset(), segment.LogSuffix)
+	newest := logfiles.FileName(segs[len(segs)-1].BaseOffset(), logfiles.LogSuffix)
 	maps.DeleteFunc(files, func(name string, _ fileSizeAndModTime) bool {
 		return name == checkpoint.PartitionMetadata || strings.HasSuffix(name, ".tmp") || isDataFile(name) && name > newest
 	})
@@ -179,7 +185,7 @@ func (m *Move) planPass() error {
 		if _, ok := files[name]; ok {
 			continue
 		}
-		if err := m.to.fs.RemoveAll(filepath.Join(m.dir, name)); err != nil {
+		if err := m.dir.DeleteTree(name); err != nil {
 			return err
 		}
 		if isDataFile(name) {
@@ -187,7 +193,7 @@ func (m *Move) planPass() error {
 		}
 		delete(m.files, name)
 	}
-	copies, _, err := listFiles(m.to.fs, m.dir)
+	copies, _, err := listFiles(m.to.fs, m.dir.Path())
 	if err != nil {
 		return err
 	}
@@ -224,7 +230,7 @@ func (m *Move) forget(name string, f *movedFile) {
 	f.copied = 0
 }
 
-func isDataFile(name string) bool { return strings.HasSuffix(name, segment.LogSuffix) }
+func isDataFile(name string) bool { return strings.HasSuffix(name, logfiles.LogSuffix) }
 
 // copyPass goes on with the pass until it ends, or until maxBytes are copied.
 func (m *Move) copyPass(maxBytes int64) (total int64, err error) {
@@ -250,7 +256,7 @@ func (m *Move) copyPass(maxBytes int64) (total int64, err error) {
 // one long sync would delay the other writers of the disk.
 func (m *Move) copyChunk(name string, f *movedFile, n int64) (err error) {
 	m.buf = slices.Grow(m.buf[:0], int(n))[:n]
-	from, err := m.log.fs.OpenFile(m.log.filePath(name), os.O_RDONLY, 0)
+	from, err := m.log.dir.Open(name, os.O_RDONLY)
 	if err == nil {
 		if n > 0 {
 			_, err = from.ReadAt(m.buf, f.copied)
@@ -267,7 +273,7 @@ func (m *Move) copyChunk(name string, f *movedFile, n int64) (err error) {
 	if f.copied == 0 {
 		flag |= os.O_TRUNC
 	}
-	to, err := m.to.fs.OpenFile(filepath.Join(m.dir, name), flag, 0o644)
+	to, err := m.dir.Open(name, flag)
 	if err != nil {
 		return err
 	}
@@ -318,10 +324,10 @@ func (m *Move) Finish() (done bool, err error) {
 	if _, err := m.copyPass(1<<63 - 1); err != nil {
 		return false, err
 	}
-	if err := m.to.fs.SyncDir(m.dir); err != nil {
+	if err := m.dir.Sync(); err != nil {
 		return false, err
 	}
-	if err := errors.Join(m.to.adopt(l), m.checkCopies(m.dir)); err != nil {
+	if err := errors.Join(m.to.adopt(l), m.checkCopies(m.dir.Path())); err != nil {
 		m.to.drop(l)
 		return false, err
 	}
@@ -387,33 +393,24 @@ func (m *Move) switchDirs() error {
 	l, from := m.log, m.log.Store()
 	old := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, deleteSuffix))
 	defer l.closeIdleFiles() // Open files are still those of the old directory.
-	defer l.dir.BlockOpens()()
-	if err := renameDurably(l.fs, l.Dir(), old); err != nil {
+	future := m.dir
+	m.dir = nil // Cancel must keep the copy, because it may be the only one.
+	left, err := l.dir.SwitchTo(future, old, m.to.pathInDataDir(l.name()))
+	if !left {
 		m.to.drop(l)
-		m.dir = "" // Cancel must keep the copy, because it may be the only one.
 		return l.markFailed(fmt.Errorf("move to %s: %w", m.to.dir, err))
 	}
+	defer m.Stop()
 	from.drop(l)
 	l.home.Store(m.to)
-	l.dir.SetPath(m.to.pathInDataDir(l.name()))
 	l.sync.dirMade.Store(0)
-	defer m.Stop()
-	future := m.dir
-	m.dir = ""
-	if err := cmp.Or(renameDurably(l.fs, future, l.Dir()), m.checkCopies(l.Dir())); err != nil {
+	if err := cmp.Or(err, m.checkCopies(l.Dir())); err != nil {
 		kept := from.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
-		return l.markFailed(errors.Join(fmt.Errorf("%w; the old files are kept in %s", err, kept), renameDurably(l.fs, old, kept)))
+		return l.markFailed(errors.Join(fmt.Errorf("%w; the old files are kept in %s", err, kept), from.dirAt(old).MoveDurablyTo(kept)))
 	}
-	from.scheduleFileDeletion(from.now().Add(l.config.Load().FileDeleteDelay), old)
+	from.scheduleDeletion(from.now().Add(l.config.Load().FileDeleteDelay), from.dirAt(old).Purge)
 	l.logger.Info("log moved", slog.String("from", from.dir), slog.String("to", l.Dir()), slog.Int64("bytes", l.Size()))
 	return nil
-}
-
-func renameDurably(fsys vfs.FS, from, to string) error {
-	if err := fsys.Rename(from, to); err != nil {
-		return err
-	}
-	return fsys.SyncDir(filepath.Dir(to))
 }
 
 // Stop lets compaction and other moves of the log go on. It keeps the future directory.
@@ -427,8 +424,8 @@ func (m *Move) Stop() {
 // Cancel ends the move. It deletes the future directory, if there still is one.
 func (m *Move) Cancel() error {
 	m.Stop()
-	if m.dir == "" {
+	if m.dir == nil {
 		return nil
 	}
-	return m.to.DeleteFuture(Future{PartitionDir: PartitionDir{m.log.topic, m.log.partition}, Path: m.dir})
+	return m.to.DeleteFuture(Future{PartitionDir: PartitionDir{m.log.topic, m.log.partition}, Path: m.dir.Path()})
 }

@@ -1,14 +1,11 @@
 package logstore
 
 import (
-	"errors"
-	"io/fs"
 	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // This file has what the owner of a replicated log must tell its cleaner. Each replica compacts by itself, and another
@@ -45,10 +42,10 @@ func (l *Log) SetOvertaken(overtaken bool) error {
 	l.writer.touched = true
 	if overtaken {
 		if err = l.allowGaps(); err == nil {
-			err = vfs.WriteFileAtomic(l.fs, l.filePath(overtakenName), nil)
+			err = l.dir.ReplaceFile(overtakenName, nil)
 		}
-	} else if err = l.fs.Remove(l.filePath(overtakenName)); err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = l.fs.SyncDir(l.Dir()) // The replica may lead soon, and a crash must not make it doubt its log then.
+	} else {
+		err = l.dir.DeleteDurably(overtakenName) // The replica may lead soon, and a crash must not make it doubt its log then.
 	}
 	if err != nil {
 		return l.wrapIOError("write "+overtakenName, err)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -43,7 +44,7 @@ var ErrPatchOutdated = errors.New("the log has changed during its repair")
 func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.StartOffset()) }
 
 func (l *Log) holesOf(segs []*segment.Segment, start int64) (holes []Hole) {
-	if !l.pool.HasSeenHoles() {
+	if !l.dir.HasSeenHoles() {
 		return nil
 	}
 	for _, seg := range segs {
@@ -231,7 +232,7 @@ func (p *Patch) Close() {
 	defer p.log.jobs.end(repairJob)
 	for _, c := range p.copies {
 		for _, seg := range c.made {
-			_ = seg.Remove() // The next start removes what is left.
+			_ = seg.Files().Delete() // The next start removes what is left.
 		}
 	}
 	p.copies, p.closed = nil, true
@@ -269,8 +270,7 @@ func (c *segmentCopy) addFile(base int64) error {
 	if total, usable, err := vfs.DiskUsage(l.fs, l.Dir()); err == nil && usable < need+min(total/40, spareBytes) {
 		return l.wrapIOError("repair", fmt.Errorf("%d bytes are needed for a copy of a segment: %w", need, syscall.ENOSPC))
 	}
-	seg := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, l.store.now())
-	seg.SetFileNameSuffix(segment.RepairSuffix)
+	seg := segment.New(l.dir, base, logfiles.RepairSuffix, l.config.Load().IndexIntervalBytes, l.store.now())
 	c.made = append(c.made, seg)
 	return seg.CreateDataFile(0)
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -95,7 +95,7 @@ func TestScrubAndPatchOfOpenLog(t *testing.T) {
 			disk := fixedBootIDFS{stopped.disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 			_, l := openLog(t, disk, holesConfig)
 			stopped.wantWhole(t, "at first", l)
-			path := l.filePath(segment.FileName(f.segment, segment.LogSuffix))
+			path := l.filePath(logfiles.FileName(f.segment, logfiles.LogSuffix))
 			content, _ := vfs.ReadFile(disk, path)
 			modifyFile(t, disk, path, func(file vfs.File) error {
 				content = harm(content, f)
@@ -130,7 +130,7 @@ func TestPatchCorrectsWhatTheStartHasGuessed(t *testing.T) {
 		if f.position == 0 {
 			harm = nil
 		}
-		s, _ := stopped.open(t, f.segment, harm, segment.TxnIndexSuffix)
+		s, _ := stopped.open(t, f.segment, harm, logfiles.TxnIndexSuffix)
 		closeStore(t, s)
 		disk := s.fs.(fixedBootIDFS)
 		watched := vfs.NewFaultFS(disk)
@@ -167,7 +167,7 @@ func TestScrubMendsOtherFiles(t *testing.T) {
 	stopped := newStoppedLog(t, true)
 	listing, _, _ := listFiles(stopped.disk, stopped.dir)
 	for name, info := range listing {
-		if _, kind, _ := segment.ParseFileName(name); info.sizeBytes == 0 || !strings.HasSuffix(kind, "index") && name != checkpoint.LeaderEpochs {
+		if _, kind, _ := logfiles.ParseFileName(name); info.sizeBytes == 0 || !strings.HasSuffix(kind, "index") && name != checkpoint.LeaderEpochs {
 			continue
 		}
 		for at := int64(-2); at < info.sizeBytes; at++ {
@@ -187,7 +187,7 @@ func TestScrubMendsOtherFiles(t *testing.T) {
 			})
 			when := fmt.Sprintf("byte %d of %s", at, name)
 			scrubAll(t, l)
-			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, segment.FileName(l.EndPosition().Segment, "")) {
+			if now, _ := vfs.ReadFile(disk, path); !l.NeedsRewrite() && !slices.Equal(now, before) && !strings.HasPrefix(name, logfiles.FileName(l.EndPosition().Segment, "")) {
 				t.Fatalf("%s is not found", when)
 			}
 			if err := stopped.mend(l); err != nil {
@@ -205,7 +205,7 @@ func TestSkippedEndCanBeCopied(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
 	appendCopies(t, l, 3, plainBatch(2, t0, "value"))
-	modifyFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(f vfs.File) error {
+	modifyFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(f vfs.File) error {
 		_, err := f.WriteAt([]byte("?"), l.Size()-2)
 		return err
 	})
@@ -223,7 +223,7 @@ func TestSkippedEndCanBeCopied(t *testing.T) {
 func TestFilesOfApacheKafkaHaveNoFaults(t *testing.T) {
 	byDir := map[string][]int64{}
 	err := filepath.WalkDir("testdata", func(path string, _ fs.DirEntry, err error) error {
-		if base, kind, _ := segment.ParseFileName(filepath.Base(path)); kind == segment.LogSuffix && !strings.Contains(path, "torn") {
+		if base, kind, _ := logfiles.ParseFileName(filepath.Base(path)); kind == logfiles.LogSuffix && !strings.Contains(path, "torn") {
 			byDir[filepath.Dir(path)] = append(byDir[filepath.Dir(path)], base)
 		}
 		return err
@@ -248,7 +248,7 @@ func (nearlyFullFS) Usage(string) (total, usable int64, err error) { return 1 <<
 
 func TestPatchDoesNotFillTheDisk(t *testing.T) {
 	stopped := newStoppedLog(t, false)
-	damageFile(t, stopped.disk, stopped.dir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
+	damageFile(t, stopped.disk, stopped.dir+"/"+logfiles.FileName(0, logfiles.LogSuffix), func(b []byte) []byte { b[70] ^= 1; return b })
 	_, l := openLog(t, nearlyFullFS{stopped.disk}, holesConfig)
 	if scrubAll(t, l); !errors.Is(stopped.mend(l), syscall.ENOSPC) || l.Damage() == nil || l.Err() != nil {
 		t.Errorf("the damage is %v, and the log's error %v", l.Damage(), l.Err())
@@ -264,7 +264,7 @@ func TestHighWatermarkInDamagedEndOfSegment(t *testing.T) {
 	appendCopies(t, l, 10, b)
 	l.SetHighWatermark(l.state.Load().segments[1].BaseOffset() - 1)
 	closeStore(t, s)
-	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(c []byte) []byte { c[len(c)-len(b)+10] ^= 1; return c })
 	_, l = openLog(t, disk, cfg)
 	if scrubAll(t, l); l.Damage() == nil || l.EndPosition().Offset != 10 {
 		t.Errorf("the log ends at %d, and its damage is %v", l.EndPosition().Offset, l.Damage())

@@ -53,7 +53,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := l.syncBeforeRoll(st); err != nil {
 		return l.markFailed(err)
 	}
-	fresh := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, now)
+	fresh := segment.New(l.dir, base, "", l.config.Load().IndexIntervalBytes, now)
 	if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 		return l.removePartlyCreatedSegment(fresh, err)
 	}
@@ -97,7 +97,7 @@ func (l *Log) syncBeforeRoll(st *logState) error {
 // new segment's base offset.
 func (l *Log) removePartlyCreatedSegment(fresh *segment.Segment, why error) error {
 	l.sync.names.recordChange()
-	if err := errors.Join(fresh.Remove(), l.syncDirectories()); err != nil {
+	if err := errors.Join(fresh.Files().Delete(), l.syncDirectories()); err != nil {
 		return l.markFailed(errors.Join(why, err))
 	}
 	return why

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -41,7 +41,7 @@ func TestRollOfASegmentWithOnlyDamage(t *testing.T) {
 				if how == "restart" {
 					closeStore(t, s)
 				}
-				damageFile(t, disk, l.filePath(segment.FileName(1, segment.LogSuffix)), func(b []byte) []byte { b[at] ^= 0x40; return b })
+				damageFile(t, disk, l.filePath(logfiles.FileName(1, logfiles.LogSuffix)), func(b []byte) []byte { b[at] ^= 0x40; return b })
 				if how == "crash" {
 					disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 				}
@@ -96,7 +96,7 @@ func TestOpenThatACompactionOvertakes(t *testing.T) {
 		// The reader begins to open the file just before its rename, and goes on when the compacted one has the name.
 		// A compaction that waits for the reader never gets there, so the reader also goes on after many yields.
 		var began, stall, replaced atomic.Bool
-		stalled, done := make(chan struct{}), make(chan struct{})
+		done := make(chan struct{})
 		read := func() {
 			defer close(done)
 			if f, err := seg.PinDataFile(); err == nil { // After an error, a reader tries the new segments.
@@ -109,7 +109,6 @@ func TestOpenThatACompactionOvertakes(t *testing.T) {
 		}
 		disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 			if c.Op == vfs.OpOpen && stall.Swap(false) {
-				close(stalled)
 				for i := 0; i < 100_000 && !replaced.Load(); i++ {
 					runtime.Gosched()
 				}
@@ -117,7 +116,9 @@ func TestOpenThatACompactionOvertakes(t *testing.T) {
 			if c.Op == vfs.OpRename && strings.HasSuffix(c.To, "00.log.deleted") && !began.Swap(true) {
 				stall.Store(true)
 				go read()
-				<-stalled
+				for i := 0; i < 100_000 && stall.Load(); i++ { // The reader may have to wait for the rename.
+					runtime.Gosched()
+				}
 			}
 		})
 		compactNow(s)

@@ -59,7 +59,7 @@ func (l *Log) scrubSegment(st *logState, i int, o ScrubOptions) error {
 	l.mu.Unlock()
 	cuts := seg.Cuts()
 	in := segment.Inspector{Size: st.maxReadPositionInSegment(i, st.end), Within: l.boundsOf(st, i), Sealed: i+1 < len(st.segments), Pace: o.Pace}
-	found, err := inspectSegment(l.fs, seg, in, l.MayBeCompacted(), epochs.compare)
+	found, err := inspectSegment(seg, in, l.MayBeCompacted(), epochs.compare)
 	if !l.isUnchangedSince(st, seg) {
 		return nil // The files were being changed, which looks like damage.
 	}
@@ -127,7 +127,7 @@ func (l *Log) markForRewrite(seg *segment.Segment, fault error) {
 // NeedsRewrite reports whether a segment has a fault that costs no records, such as a wrong index. An empty Patch
 // mends it.
 func (l *Log) NeedsRewrite() bool {
-	return (l.faulty.Load() || l.pool.HasSeenHoles()) && slices.ContainsFunc(l.state.Load().segments, (*segment.Segment).NeedsRewrite)
+	return (l.faulty.Load() || l.dir.HasSeenHoles()) && slices.ContainsFunc(l.state.Load().segments, (*segment.Segment).NeedsRewrite)
 }
 
 // MayBeCompacted reports whether compaction may have removed records from this log or from its other replicas.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"sync"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // segmentListName is the file that lists the closed segments of a log, where Kafka's files cannot show damage:
@@ -55,7 +53,7 @@ func (l *Log) writeSegmentList(withActive bool) {
 		return
 	}
 	l.list.exists = true
-	if err := vfs.WriteFileAtomic(l.fs, l.filePath(segmentListName), []byte(text)); err != nil {
+	if err := l.dir.ReplaceFile(segmentListName, []byte(text)); err != nil {
 		l.logger.Warn("list of segments not written, the next start may not notice damage", slog.String("dir", l.Dir()), slog.Any("err", err))
 		return
 	}
@@ -68,9 +66,7 @@ func (l *Log) changeClosedSegments(change func() error) error {
 	l.list.Lock()
 	var err error
 	if l.list.exists {
-		if err = l.fs.Remove(l.filePath(segmentListName)); err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = l.fs.SyncDir(l.Dir())
-		}
+		err = l.dir.DeleteDurably(segmentListName)
 	}
 	l.list.exists, l.list.written = l.list.exists && err != nil, ""
 	l.list.changing++
@@ -97,7 +93,7 @@ func (l *Log) readSegmentList(files fileStatsByName) (list []listedSegment, comp
 	if _, l.list.exists = files[segmentListName]; !l.list.exists {
 		return nil, false
 	}
-	text, _ := vfs.ReadFile(l.fs, l.filePath(segmentListName)) // Without the file, nothing is known.
+	text, _ := l.dir.ReadFile(segmentListName) // Without the file, nothing is known.
 	cleaned, lines, _ := strings.Cut(string(text), "\n")
 	for line := range strings.Lines(lines) {
 		var s listedSegment

@@ -1,13 +1,13 @@
 package logstore
 
 import (
-	"errors"
 	"io/fs"
 	"log/slog"
 	"math"
 	"strings"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
@@ -31,19 +31,19 @@ func (l *Log) recoverInterruptedCompaction() error {
 		return err
 	}
 	for _, name := range plan.remove {
-		if err := l.fs.Remove(l.filePath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.dir.Delete(name); err != nil {
 			return err
 		}
 	}
 	if len(plan.remove) > 0 && len(plan.adopt) > 0 {
 		// Make the removals durable before the renames, so that a crash cannot bring back an
 		// old segment after its replacement has its final name.
-		if err := l.fs.SyncDir(l.Dir()); err != nil {
+		if err := l.dir.Sync(); err != nil {
 			return err
 		}
 	}
 	for _, name := range plan.adopt {
-		if err := l.fs.Rename(l.filePath(name), l.filePath(strings.TrimSuffix(name, segment.SwapSuffix))); err != nil {
+		if err := l.dir.CommitSwap(name); err != nil {
 			return err
 		}
 	}
@@ -52,7 +52,7 @@ func (l *Log) recoverInterruptedCompaction() error {
 	}
 	// Sync the directory to make the renames durable. Compaction has already deleted the old segments,
 	// so a crash that loses the compacted segment would leave a gap in the log.
-	return l.fs.SyncDir(l.Dir())
+	return l.dir.Sync()
 }
 
 // compactionRecoveryPlan lists the files that recoverInterruptedCompaction removes, and then those
@@ -69,27 +69,27 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 	var swaps []string
 	firstCleaned := int64(math.MaxInt64)
 	for _, e := range entries {
-		base, kind, ok := segment.ParseFileName(e.Name())
+		base, kind, ok := logfiles.ParseFileName(e.Name())
 		switch {
 		case !ok || e.IsDir():
-		case strings.HasSuffix(kind, segment.DeletedSuffix):
+		case strings.HasSuffix(kind, logfiles.DeletedSuffix):
 			plan.remove = append(plan.remove, e.Name())
-		case strings.HasSuffix(kind, segment.CleanedSuffix):
+		case strings.HasSuffix(kind, logfiles.CleanedSuffix):
 			plan.remove = append(plan.remove, e.Name())
 			firstCleaned = min(firstCleaned, base)
-		case strings.HasSuffix(kind, segment.SwapSuffix):
+		case strings.HasSuffix(kind, logfiles.SwapSuffix):
 			swaps = append(swaps, e.Name())
 		}
 	}
 	lo, hi := int64(math.MaxInt64), int64(math.MinInt64)
 	for _, name := range swaps {
-		base, kind, _ := segment.ParseFileName(name)
+		base, kind, _ := logfiles.ParseFileName(name)
 		if base >= firstCleaned {
 			plan.remove = append(plan.remove, name)
 			continue
 		}
 		plan.adopt = append(plan.adopt, name)
-		if kind != segment.LogSuffix+segment.SwapSuffix {
+		if kind != logfiles.LogSuffix+logfiles.SwapSuffix {
 			continue
 		}
 		end, err := swapRange(base)
@@ -101,7 +101,7 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 		lo, hi = min(lo, base), max(hi, end, base+1)
 	}
 	for _, e := range entries {
-		base, kind, ok := segment.ParseFileName(e.Name())
+		base, kind, ok := logfiles.ParseFileName(e.Name())
 		if ok && !e.IsDir() && base >= lo && base < hi && !hasTemporaryFileSuffix(kind) {
 			plan.remove = append(plan.remove, e.Name())
 		}
@@ -111,13 +111,12 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 
 // endOffsetOfSwapFile returns the offset after the last batch of a .swap segment.
 func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
-	path := l.filePath(segment.FileName(base, segment.LogSuffix+segment.SwapSuffix))
+	path := l.filePath(logfiles.FileName(base, logfiles.LogSuffix+logfiles.SwapSuffix))
 	info, err := l.fs.Stat(path)
 	if err != nil {
 		return 0, err
 	}
-	s := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
-	s.SetFileNameSuffix(segment.SwapSuffix)
-	defer s.CloseFiles()
+	s := segment.Open(l.dir, base, logfiles.SwapSuffix, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
+	defer s.Files().Close()
 	return s.ScanForEndOffset()
 }

@@ -5,14 +5,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // TestPlanSettle checks the recovery plan for each set of files that a crash during compaction can
 // leave. In most cases, the compaction replaces segments 0, 10 and 20 with segments 0 and 15.
 func TestPlanSettle(t *testing.T) {
-	name := segment.FileName
+	name := logfiles.FileName
 	ends := map[int64]int64{0: 15, 15: 30, 40: 44, 50: 50}
 	for what, tc := range map[string]struct {
 		names []string

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -42,14 +42,14 @@ func (l *Log) queueProducerSnapshotSync(offset int64) {
 }
 
 func (l *Log) writeProducerSnapshot(offset int64, bytes []byte) (err error) {
-	name := l.filePath(segment.FileName(offset, segment.SnapshotSuffix))
-	f, err := l.fs.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	name := logfiles.FileName(offset, logfiles.SnapshotSuffix)
+	f, err := l.dir.Open(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {
-			_ = l.fs.Remove(name) // Do not leave an incomplete snapshot for the next startup.
+			_ = l.dir.Delete(name) // Do not leave an incomplete snapshot for the next startup.
 		}
 	}()
 	_, err = f.WriteAt(bytes, 0)
@@ -64,8 +64,7 @@ func (l *Log) removeProducerSnapshots(doomed func(offset int64) bool) error {
 		if !doomed(offset) {
 			return false
 		}
-		err := l.fs.Remove(l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.dir.Delete(logfiles.FileName(offset, logfiles.SnapshotSuffix)); err != nil {
 			errs = append(errs, err)
 			return false
 		}
@@ -139,7 +138,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 }
 
 func (l *Log) readProducerSnapshot(offset int64) ([]producer.SnapshotEntry, error) {
-	bytes, err := vfs.ReadFile(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
+	bytes, err := l.dir.ReadFile(logfiles.FileName(offset, logfiles.SnapshotSuffix))
 	if err != nil {
 		return nil, err
 	}

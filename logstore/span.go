@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/mmap"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
@@ -21,7 +22,7 @@ type BatchSpan struct{ r *openSegmentByteRange }
 type openSegmentByteRange struct {
 	log      *Log
 	seg      *segment.Segment
-	handle   *segment.FileHandle
+	handle   *logfiles.Handle
 	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMmapBuffers.
 	bytes    []byte        // The span's bytes within the memory mapping, or within loaded.
 	loaded   *[]byte       // Set by BatchSpan.Load.

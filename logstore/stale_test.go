@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
@@ -32,7 +32,7 @@ func TestMoveWaitsForARepair(t *testing.T) {
 	fillSegments(t, l, 3)
 	commitAll(l)
 	good := firstBatch(t, l, 0)
-	damageFile(t, disk, l.filePath(segment.FileName(0, segment.LogSuffix)), func(b []byte) []byte { b[70] ^= 0x40; return b })
+	damageFile(t, disk, l.filePath(logfiles.FileName(0, logfiles.LogSuffix)), func(b []byte) []byte { b[70] ^= 0x40; return b })
 	l.closeIdleFiles()
 	scrubAll(t, l)
 
@@ -72,7 +72,7 @@ func TestTieringBeginsDuringRetention(t *testing.T) {
 	commitAll(l)
 	cfg.Tiered = true
 	changed := make(chan struct{})
-	onceBefore(disk, vfs.OpOpen, segment.SnapshotSuffix, func() {
+	onceBefore(disk, vfs.OpOpen, logfiles.SnapshotSuffix, func() {
 		go func() { l.SetConfig(cfg); close(changed) }()
 		for range 10_000 { // A SetConfig that waits for retention never gets there.
 			runtime.Gosched()

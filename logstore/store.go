@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -108,7 +109,7 @@ type Store struct {
 	dir     string
 	logger  *slog.Logger
 	metrics *Metrics
-	pool    *segment.FilePool
+	pool    *logfiles.Pool
 	lock    io.Closer
 
 	meta        MetaProperties
@@ -132,7 +133,7 @@ type Store struct {
 
 		logs     map[partitionKey]*Log
 		metadata *Log
-		toDelete []pendingFileDeletion
+		toDelete []pendingDeletion
 		failed   map[partitionKey]*logLoadFailure
 		loaded   bool // Load has succeeded.
 		closed   bool
@@ -181,7 +182,7 @@ const lockName = ".lock"
 func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
-	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
+	s.pool = logfiles.NewPool(o.FS, o.MaxFiles, o.MaxMaps)
 	if o.Sibling != nil {
 		s.pool = o.Sibling.pool
 	}
@@ -348,6 +349,9 @@ func toFormatTooNewError(err error) error {
 
 func (s *Store) pathInDataDir(name string) string { return filepath.Join(s.dir, name) }
 
+// dirAt returns the directory of a partition that has no open log.
+func (s *Store) dirAt(path string) *logfiles.Dir { return logfiles.NewDir(s.pool, path) }
+
 // Dir returns the data directory.
 func (s *Store) Dir() string { return s.dir }
 
@@ -437,9 +441,9 @@ func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config
 
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
-	l := &Log{store: s, fs: s.fs, pool: s.pool, logger: s.logger, topic: topic, partition: partition}
+	l := &Log{store: s, fs: s.fs, logger: s.logger, topic: topic, partition: partition}
 	l.home.Store(s)
-	l.dir = segment.NewSharedDirPath(s.pathInDataDir(partitionDirName(topic, partition)))
+	l.dir = segment.NewDir(s.pool, s.pathInDataDir(partitionDirName(topic, partition)))
 	cfg = cfg.withDefaults()
 	l.config.Store(&cfg)
 	l.mu.producers = producer.New(cfg.ProducerIDExpiry)
@@ -449,7 +453,7 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 
 // initEmpty initializes the log as empty, without creating any files.
 func (l *Log) initEmpty(now time.Time) {
-	first := segment.New(l.pool, l.dir, 0, l.config.Load().IndexIntervalBytes, now)
+	first := segment.New(l.dir, 0, "", l.config.Load().IndexIntervalBytes, now)
 	l.state.Store(&logState{segments: []*segment.Segment{first}})
 }
 
@@ -479,12 +483,11 @@ func (l *Log) closeAndRename(suffix string) error {
 	s.metrics.countRemovedBytes(l.Size())
 	l.closeIdleFiles()
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(l.topic, l.partition, suffix))
-	if err := s.fs.Rename(l.Dir(), to); err != nil {
+	if err := l.dir.MoveTo(to); err != nil {
 		return l.wrapIOError("delete", err)
 	}
-	l.dir.SetPath(to)
 	if suffix == deleteSuffix {
-		s.scheduleFileDeletion(s.now().Add(l.config.Load().FileDeleteDelay), to)
+		s.scheduleDeletion(s.now().Add(l.config.Load().FileDeleteDelay), l.dir.Purge)
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return l.wrapIOError("delete", err)
@@ -495,7 +498,7 @@ func (l *Log) closeAndRename(suffix string) error {
 // closeIdleFiles closes the log's idle files.
 func (l *Log) closeIdleFiles() {
 	for _, seg := range l.state.Load().segments {
-		seg.CloseFiles()
+		seg.Files().Close()
 	}
 }
 

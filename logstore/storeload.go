@@ -91,7 +91,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		topic, partition, kind, reason := parseDirName(e.Name())
 		switch path := s.pathInDataDir(e.Name()); {
 		case kind == deletedDir:
-			s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), path)
+			s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(path).Purge)
 		case reason != "":
 			s.logger.Warn("directory ignored: its name is not <topic>-<partition>", slog.String("path", path), slog.String("reason", reason))
 		case kind == strayDir && topic == metadataTopic:
@@ -156,7 +156,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if keep == KeepLog && id == [16]byte{} && !s.clean && !s.sameBoot && s.points[key].mayBeUnsynced() {
 		// The records may belong to an earlier topic with this name. No sync has promised to keep them.
 		s.logger.Warn("a power cut has hit a new partition before its first sync, it starts empty", slog.String("path", path))
-		return errors.Join(s.fs.Rename(path, s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix))), s.fs.SyncDir(s.dir))
+		return s.dirAt(path).MoveDurablyTo(s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, straySuffix)))
 	}
 	if keep != KeepLog {
 		return s.renameUnassignedPartitionDir(key, path, keep)
@@ -234,7 +234,7 @@ func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	if recorded == none {
 		return none, nil // The caller looks for the topic by its name.
 	}
-	return recorded, checkpoint.WriteTopicID(s.fs, path, recorded)
+	return recorded, s.dirAt(dir).ReplaceFile(checkpoint.PartitionMetadata, checkpoint.EncodeTopicID(recorded))
 }
 
 // renameUnassignedPartitionDir renames the directory of a partition that does not belong to this broker.
@@ -244,13 +244,13 @@ func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep
 		suffix = deleteSuffix
 	}
 	to := s.pathInDataDir(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
-	if err := s.fs.Rename(path, to); err != nil { // It may be a mount point. Nothing needs it, so the start goes on.
+	if err := s.dirAt(path).MoveTo(to); err != nil { // It may be a mount point. Nothing needs it, so the start goes on.
 		s.logger.Warn("directory ignored: its partition is not assigned to this broker, and it cannot be renamed", slog.String("path", path), slog.Any("err", err))
 		return nil
 	}
 	s.logger.Warn("directory renamed because its partition is not assigned to this broker", slog.String("from", path), slog.String("to", to))
 	if keep == KeepDelete {
-		s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), to)
+		s.scheduleDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), s.dirAt(to).Purge)
 	}
 	return s.fs.SyncDir(s.dir)
 }

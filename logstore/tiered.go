@@ -2,10 +2,8 @@ package logstore
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"sync"
@@ -13,10 +11,9 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // A tiered log has two start offsets. StartOffset is the first offset on this disk, and all other files of this package
@@ -153,7 +150,7 @@ func (l *Log) readTiered(exists bool) error {
 	if !exists {
 		return nil
 	}
-	data, err := vfs.ReadFile(l.fs, l.filePath(tieredName))
+	data, err := l.dir.ReadFile(tieredName)
 	if err != nil {
 		return err
 	}
@@ -201,13 +198,11 @@ func (l *Log) saveTieredLocked() (err error) {
 	case t == l.tiered.saved, !l.onDisk.Load():
 		return nil
 	case t == nil:
-		if err = l.fs.Remove(l.filePath(tieredName)); err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = l.fs.SyncDir(l.Dir())
-		}
+		err = l.dir.DeleteDurably(tieredName)
 	case t.isGuess, l.tiered.saved == nil && l.StartOffset() == 0: // A start assumes the same without the file.
 		return nil
 	default:
-		err = vfs.WriteFileAtomic(l.fs, l.filePath(tieredName), encodeTiered(t))
+		err = l.dir.ReplaceFile(tieredName, encodeTiered(t))
 	}
 	if err != nil {
 		return l.wrapIOError("write "+tieredName, err)
@@ -309,7 +304,7 @@ func (l *Log) applyLocalRetention(now time.Time) (removed int, err error) {
 
 // countUploadedUpToDamage counts the oldest segments, up to the last one that has a hole and is uploaded.
 func (l *Log) countUploadedUpToDamage() (n int) {
-	if !l.pool.HasSeenHoles() {
+	if !l.dir.HasSeenHoles() {
 		return 0
 	}
 	segs, uploaded := l.state.Load().segments, l.UploadedEnd()
@@ -471,5 +466,5 @@ func (l *Log) storeFirstSnapshot(offset int64, snapshot []byte) error {
 		return nil
 	}
 	l.writer.snapshots = append(l.writer.snapshots, offset)
-	return vfs.WriteFileAtomic(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)), snapshot)
+	return l.dir.ReplaceFile(logfiles.FileName(offset, logfiles.SnapshotSuffix), snapshot)
 }

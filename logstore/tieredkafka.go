@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/remote/ledger"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -56,9 +57,9 @@ func (r *DirReader) KafkaTieredLog(d FoundDir, start int64) (KafkaTieredLog, err
 
 // TakeOver stores the log start offset and the epochs in our own file. Call it before the store loads the log.
 func (k KafkaTieredLog) TakeOver() error {
-	path := filepath.Join(k.dir, tieredName)
-	if err := vfs.WriteFileAtomic(k.fs, path, encodeTiered(&tieredState{start: k.Start, epochs: toEpochList(k.Epochs)})); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+	dir := logfiles.NewDir(logfiles.NewPool(k.fs, 0, 0), k.dir)
+	if err := dir.ReplaceFile(tieredName, encodeTiered(&tieredState{start: k.Start, epochs: toEpochList(k.Epochs)})); err != nil {
+		return fmt.Errorf("write %s: %w", filepath.Join(k.dir, tieredName), err)
 	}
 	return nil
 }
@@ -93,7 +94,7 @@ func (l *Log) epochsReachIntoBucket(first int64) bool {
 	if !l.config.Load().Tiered || l.keepsKafkaFiles() {
 		return l.keepsKafkaFiles()
 	}
-	data, _ := vfs.ReadFile(l.fs, l.filePath(tieredName)) // loadTiered reports an error.
+	data, _ := l.dir.ReadFile(tieredName) // loadTiered reports an error.
 	t, ok := decodeTiered(data)
 	return ok && len(t.epochs) > 0 && first <= t.epochs[0].Start
 }

@@ -153,7 +153,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	defer l.excludeSyncs()() // The new segment is published before it has a file.
 	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
 	l.writer.retired, l.writer.touched = nil, true
-	fresh := segment.New(l.pool, l.dir, start, l.config.Load().IndexIntervalBytes, now)
+	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
 	at := LogPosition{start, start, 0}
 	l.writer.tail = start
 	l.mu.Lock()
@@ -263,8 +263,8 @@ func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) 
 	gone := make([]int64, 0, len(doomed))
 	for _, s := range doomed {
 		l.store.metrics.countRemovedBytes(s.Size())
-		paths, err := s.MarkDeleted()
-		l.Store().scheduleFileDeletion(due, paths...)
+		err := s.Files().Drop()
+		l.Store().scheduleDeletion(due, s.Files().Purge)
 		if err != nil {
 			return l.wrapIOError("remove a segment", err)
 		}

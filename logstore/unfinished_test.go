@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -62,9 +62,9 @@ func TestUnfinishedFilesAreDeleted(t *testing.T) {
 		emptied      bool // Emptied files are noticed, too.
 	}
 	for _, j := range []job{
-		{"compaction", segment.CleanedSuffix, func(l *Log, _ *Store) { compactNow(l.Store()) }, true},
-		{"swap", segment.SwapSuffix, func(l *Log, _ *Store) { compactNow(l.Store()) }, false},
-		{"repair", segment.RepairSuffix, func(l *Log, _ *Store) {
+		{"compaction", logfiles.CleanedSuffix, func(l *Log, _ *Store) { compactNow(l.Store()) }, true},
+		{"swap", logfiles.SwapSuffix, func(l *Log, _ *Store) { compactNow(l.Store()) }, false},
+		{"repair", logfiles.RepairSuffix, func(l *Log, _ *Store) {
 			for _, seg := range l.state.Load().segments[:2] {
 				seg.MarkForRewrite()
 			}
@@ -89,7 +89,7 @@ func TestUnfinishedFilesAreDeleted(t *testing.T) {
 			}
 		}, true},
 	} {
-		for _, kind := range []string{segment.LogSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix} {
+		for _, kind := range []string{logfiles.LogSuffix, logfiles.TimeIndexSuffix, logfiles.TxnIndexSuffix} {
 			for _, empty := range map[bool][]bool{false: {false}, true: {false, true}}[j.emptied] {
 				t.Run(fmt.Sprint(j.name, kind, map[bool]string{true: " emptied"}[empty]), func(t *testing.T) {
 					hits := 0

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -77,16 +77,16 @@ func (v *partitionDirVerifier) run() error {
 	}
 	v.next = -1
 	for _, e := range entries { // Sorted, so segments are in order.
-		base, kind, ok := segment.ParseFileName(e.Name())
+		base, kind, ok := logfiles.ParseFileName(e.Name())
 		if !ok {
 			continue
 		}
 		switch kind {
-		case segment.LogSuffix:
+		case logfiles.LogSuffix:
 			if err := v.verifySegment(base); err != nil {
 				return err
 			}
-		case segment.SnapshotSuffix:
+		case logfiles.SnapshotSuffix:
 			bytes, err := vfs.ReadFile(v.fs, v.filePath(e.Name()))
 			if err != nil {
 				return err
@@ -94,8 +94,8 @@ func (v *partitionDirVerifier) run() error {
 			if _, err := producer.DecodeSnapshot(bytes); err != nil {
 				v.addError(v.filePath(e.Name()), "%v", err)
 			}
-		case segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix:
-			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == segment.FileName(base, segment.LogSuffix) }) {
+		case logfiles.IndexSuffix, logfiles.TimeIndexSuffix, logfiles.TxnIndexSuffix:
+			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == logfiles.FileName(base, logfiles.LogSuffix) }) {
 				v.addError(v.filePath(e.Name()), "no segment belongs to it")
 			}
 		}
@@ -107,7 +107,7 @@ func (v *partitionDirVerifier) filePath(name string) string { return filepath.Jo
 
 // verifySegment checks one segment and its indexes.
 func (v *partitionDirVerifier) verifySegment(base int64) error {
-	path := v.filePath(segment.FileName(base, segment.LogSuffix))
+	path := v.filePath(logfiles.FileName(base, logfiles.LogSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (v *partitionDirVerifier) verifyRecords(path string, pos int64, b batch.Bat
 // forEachIndexEntry calls visit for each entry of an index file. size is the entry size in bytes. A
 // missing file is treated as empty.
 func (v *partitionDirVerifier) forEachIndexEntry(base int64, kind string, size int, visit func(path string, entry []byte)) error {
-	path := v.filePath(segment.FileName(base, kind))
+	path := v.filePath(logfiles.FileName(base, kind))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -192,7 +192,7 @@ func (v *partitionDirVerifier) forEachIndexEntry(base int64, kind string, size i
 
 func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []batchInfoForIndexCheck) error {
 	before := base
-	return v.forEachIndexEntry(base, segment.IndexSuffix, 8, func(path string, e []byte) {
+	return v.forEachIndexEntry(base, logfiles.IndexSuffix, 8, func(path string, e []byte) {
 		offset, pos := base+int64(int32(binary.BigEndian.Uint32(e))), int64(int32(binary.BigEndian.Uint32(e[4:])))
 		i, ok := slices.BinarySearchFunc(batches, pos, func(b batchInfoForIndexCheck, pos int64) int { return int(b.pos - pos) })
 		switch {
@@ -209,7 +209,7 @@ func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []batchInfo
 
 func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []batchInfoForIndexCheck) error {
 	before := int64(batch.NoTimestamp)
-	return v.forEachIndexEntry(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
+	return v.forEachIndexEntry(base, logfiles.TimeIndexSuffix, 12, func(path string, e []byte) {
 		ts, offset := int64(binary.BigEndian.Uint64(e)), base+int64(int32(binary.BigEndian.Uint32(e[8:])))
 		i, ok := slices.BinarySearchFunc(batches, offset, func(b batchInfoForIndexCheck, o int64) int { return int(b.last - o) })
 		switch {
@@ -231,7 +231,7 @@ func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []batchInfoFo
 }
 
 func (v *partitionDirVerifier) verifyTxnIndex(base int64) error {
-	path := v.filePath(segment.FileName(base, segment.TxnIndexSuffix))
+	path := v.filePath(logfiles.FileName(base, logfiles.TxnIndexSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

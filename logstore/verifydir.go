@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -113,7 +113,7 @@ func (v *DirVerifier) expectedEnds() map[partitionKey]int64 {
 func (v *DirVerifier) SizeBytes(d FoundDir) (size int64) {
 	files, _, _ := listFiles(v.reader.fs, filepath.Join(v.reader.dir, d.Name)) // Verify reports an error.
 	for name, f := range files {
-		if filepath.Ext(name) == segment.LogSuffix {
+		if filepath.Ext(name) == logfiles.LogSuffix {
 			size += f.sizeBytes
 		}
 	}
@@ -173,7 +173,7 @@ func (p *partitionVerifier) verifySmallFiles() {
 		p.addError(p.path(checkpoint.PartitionMetadata), err)
 	}
 	for _, offset := range p.found.snapshots {
-		if path := p.path(segment.FileName(offset, segment.SnapshotSuffix)); p.isSynced(offset + 1) {
+		if path := p.path(logfiles.FileName(offset, logfiles.SnapshotSuffix)); p.isSynced(offset + 1) {
 			content, err := vfs.ReadFile(fsys, path)
 			if err == nil {
 				_, err = producer.DecodeSnapshot(content)
@@ -188,7 +188,7 @@ func (p *partitionVerifier) verifySegment(i int) (stopped error) {
 	if i+1 < len(p.found.bases) {
 		next = p.found.bases[i+1]
 	}
-	path := p.path(segment.FileName(base, segment.LogSuffix))
+	path := p.path(logfiles.FileName(base, logfiles.LogSuffix))
 	if i > 0 && p.end < base && base > p.points.start && p.isSynced(p.end+1) {
 		p.gaps = append(p.gaps, Finding{Damaged, path, max(p.end, p.points.start), base, "the records before this file are missing"})
 	}
@@ -255,7 +255,7 @@ func (p *partitionVerifier) verifyNothingMissing(was shutdownManifestEntry) {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(was.files)) {
-		if now, ok := p.found.files[name]; filepath.Ext(name) == segment.LogSuffix && (!ok || now.sizeBytes < was.files[name].sizeBytes) {
+		if now, ok := p.found.files[name]; filepath.Ext(name) == logfiles.LogSuffix && (!ok || now.sizeBytes < was.files[name].sizeBytes) {
 			p.addLoss(p.path(name), 0, 0, fmt.Sprintf("the file is missing or shorter: it had %d bytes when the node stopped", was.files[name].sizeBytes))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moldau-broker/moldau/logstore/internal/segment"
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -72,7 +72,7 @@ func newWorld(t *testing.T, kind logKind, maxFiles int) *world {
 		commitAll(l)
 	}
 	if kind == holedLog {
-		path := l.filePath(segment.FileName(l.state.Load().segments[1].BaseOffset(), segment.LogSuffix))
+		path := l.filePath(logfiles.FileName(l.state.Load().segments[1].BaseOffset(), logfiles.LogSuffix))
 		damageFile(t, w.mem, path, func(b []byte) []byte { b[70] ^= 0x40; return b })
 		l.closeIdleFiles()
 		scrubAll(t, l)

@@ -144,8 +144,3 @@ func DecodeLeaderEpochs(data []byte) (epochs LeaderEpochList, err error) {
 func ReadLeaderEpochs(fsys vfs.FS, path string) (LeaderEpochList, error) {
 	return decodeFileIfExists(fsys, path, DecodeLeaderEpochs)
 }
-
-// WriteLeaderEpochs replaces a leader epoch file.
-func WriteLeaderEpochs(fsys vfs.FS, path string, epochs LeaderEpochList) error {
-	return vfs.WriteFileAtomic(fsys, path, EncodeLeaderEpochs(epochs))
-}

@@ -19,7 +19,7 @@ func TestEpochsGolden(t *testing.T) {
 	if got, err := ReadLeaderEpochs(m, LeaderEpochs); got != nil || err != nil {
 		t.Errorf("missing file: %v, %v", got, err)
 	}
-	mustDo(t, WriteLeaderEpochs(m, LeaderEpochs, want))
+	mustDo(t, vfs.WriteFileAtomic(m, LeaderEpochs, EncodeLeaderEpochs(want)))
 	got, err := ReadLeaderEpochs(m, LeaderEpochs)
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, diff)

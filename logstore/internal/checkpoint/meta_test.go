@@ -63,7 +63,7 @@ func TestTopicID(t *testing.T) {
 	if _, err := ReadTopicID(m, PartitionMetadata); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
 	}
-	mustDo(t, WriteTopicID(m, PartitionMetadata, someID))
+	mustDo(t, vfs.WriteFileAtomic(m, PartitionMetadata, EncodeTopicID(someID)))
 	if id, err := ReadTopicID(m, PartitionMetadata); id != someID || err != nil {
 		t.Errorf("read back %v, %v", id, err)
 	}

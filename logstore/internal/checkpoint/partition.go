@@ -60,8 +60,3 @@ func DecodeTopicID(data []byte) (id [16]byte, err error) {
 func ReadTopicID(fsys vfs.FS, path string) (id [16]byte, err error) {
 	return readAndDecodeFile(fsys, path, DecodeTopicID)
 }
-
-// WriteTopicID replaces partition.metadata.
-func WriteTopicID(fsys vfs.FS, path string, id [16]byte) error {
-	return vfs.WriteFileAtomic(fsys, path, EncodeTopicID(id))
-}

@@ -10,7 +10,7 @@
 //
 // If the constant Supported is false, Open fails, and callers must use ordinary file reads.
 //
-// Package logstore/internal/segment decides which files are mapped.
+// Package logstore/internal/logfiles decides which files are mapped.
 package mmap
 
 import (

@@ -167,18 +167,6 @@ func (s *Segment) Sync(sealed bool) error {
 	return errors.Join(s.offsets.sync(), s.times.sync(), s.txns.sync())
 }
 
-// CloseFiles closes the segment's files. A file that is in use stays open until its last user
-// calls Unpin.
-func (s *Segment) CloseFiles() {
-	for _, f := range s.dataAndIndexFiles() {
-		f.Close()
-	}
-}
-
-func (s *Segment) dataAndIndexFiles() [4]*PooledFile {
-	return [4]*PooledFile{&s.data, &s.offsets.file, &s.times.file, &s.txns.file}
-}
-
 // HasIndexCapacity reports whether the indexes have room for another batch. The parameter last is the
 // batch's last offset. indexBytes is the size limit of each index.
 func (s *Segment) HasIndexCapacity(last, indexBytes int64) bool {

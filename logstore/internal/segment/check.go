@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -133,7 +134,7 @@ func (s *Segment) FindHoles(size, cuts int64, within Bounds) (found []Hole, err 
 
 // scanForHoles visits the valid batches in the first size bytes of f. It returns the holes, and the offset after the
 // last batch.
-func (s *Segment) scanForHoles(f *FileHandle, size int64, within Bounds, visit func(batch.Batch, int64) error) (holes []Hole, end int64, err error) {
+func (s *Segment) scanForHoles(f vfs.File, size int64, within Bounds, visit func(batch.Batch, int64) error) (holes []Hole, end int64, err error) {
 	c := s.newScanner(f, 0, size, within)
 	defer c.r.close()
 	c.onHole = func(Hole) error { return nil }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -28,7 +29,7 @@ func (s *Segment) Holes() []Hole {
 
 func (s *Segment) setHoles(holes []Hole) {
 	if len(holes) > 0 {
-		s.pool.damaged.Store(true)
+		s.dir.seenHoles.Store(true)
 	}
 	if len(holes) > 0 || s.holes.Load() != nil {
 		s.holes.Store(&holes)
@@ -161,7 +162,7 @@ func (s *Segment) mayBeginBatch(h batch.Batch, from, room int64) bool {
 // skipDamagedRange returns the position of the next valid batch after damaged bytes. The caller's
 // read at pos has failed with the error "why". If no valid batch follows before the file position
 // limit, skipDamagedRange returns that error.
-func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error) (next int64, err error) {
+func (s *Segment) skipDamagedRange(f *logfiles.Handle, pos, limit, from int64, why error) (next int64, err error) {
 	if _, corrupt := errors.AsType[*CorruptBatchError](why); !corrupt {
 		return 0, why
 	}

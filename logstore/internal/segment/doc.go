@@ -12,7 +12,7 @@
 // between two entries. An entry of the time index has a timestamp and the last offset of the batch
 // with that timestamp. No earlier record has a newer timestamp.
 //
-// Files are opened on demand, and closed if they are idle or if the FilePool has too many open files.
+// Package logfiles has the names of the files, opens them on demand, and closes them if they are idle.
 // New index entries are buffered in memory, so that an append needs only one write. A crash loses the
 // buffered entries, and the recovery scan rebuilds them.
 //

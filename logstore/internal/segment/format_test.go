@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
@@ -55,7 +56,7 @@ func TestFormatPage(t *testing.T) {
 		if diff := cmp.Diff(in, again); diff != "" {
 			t.Errorf("%s.hex (-read +written again)\n%s", name, diff)
 		}
-		kafkas, err := os.ReadFile("../../testdata/kafka-4.2/clean/transactions-0/" + FileName(38, "."+name))
+		kafkas, err := os.ReadFile("../../testdata/kafka-4.2/clean/transactions-0/" + logfiles.FileName(38, "."+name))
 		if diff := cmp.Diff(kafkas, in); diff != "" || err != nil {
 			t.Errorf("%s.hex %v (-Kafka's +golden)\n%s", name, err, diff)
 		}

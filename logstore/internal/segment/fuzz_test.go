@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -40,18 +41,18 @@ func openSegmentWithFiles(t testing.TB, base, interval int64, log, index, timeIn
 		bytes []byte
 		size  *int64
 	}{
-		LogSuffix: {log, &have.Log}, IndexSuffix: {index, &have.Index},
-		TimeIndexSuffix: {timeIndex, &have.TimeIndex}, TxnIndexSuffix: {txnIndex, &have.TxnIndex},
+		logfiles.LogSuffix: {log, &have.Log}, logfiles.IndexSuffix: {index, &have.Index},
+		logfiles.TimeIndexSuffix: {timeIndex, &have.TimeIndex}, logfiles.TxnIndexSuffix: {txnIndex, &have.TxnIndex},
 	} {
 		if file.bytes == nil {
 			continue
 		}
-		if err := vfs.WriteFileAtomic(fs, "/d/"+FileName(base, kind), file.bytes); err != nil {
+		if err := vfs.WriteFileAtomic(fs, "/d/"+logfiles.FileName(base, kind), file.bytes); err != nil {
 			t.Fatal(err)
 		}
 		*file.size = int64(len(file.bytes))
 	}
-	return Open(NewFilePool(fs, 10, 10), NewSharedDirPath("/d"), base, interval, have, epoch)
+	return Open(NewDir(logfiles.NewPool(fs, 10, 10), "/d"), base, "", interval, have, epoch)
 }
 
 // FuzzRecoverSegment checks that Recover turns any bytes into a prefix of valid batches that lookups

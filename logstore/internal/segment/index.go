@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
 // Sizes of index entries.
@@ -23,7 +25,7 @@ const tailBytes = 4096
 // indexFile is a sorted file of fixed-size entries. The newest entries may still be buffered in
 // memory. A single writer adds entries; any goroutine may search them.
 type indexFile struct {
-	file      PooledFile
+	file      *logfiles.File
 	entrySize int64
 
 	mu sync.Mutex // Never held during a system call.
@@ -150,7 +152,7 @@ func searchEntriesInMemory(entries []byte, size int64, above func([]byte) bool) 
 // until the remaining range fits into one read.
 func (x *indexFile) searchEntriesOnDisk(n int64, above func([]byte) bool) (int64, error) {
 	f, err := x.file.Pin(false)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && !errors.Is(err, logfiles.ErrRemoved) {
 		return 0, io.ErrUnexpectedEOF
 	}
 	if err != nil {

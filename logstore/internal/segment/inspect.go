@@ -9,8 +9,8 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
-	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -43,12 +43,12 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	if err := cmp.Or(offsetErr, timeErr); err != nil {
 		return Inspection{}, err
 	}
-	f, err := in.open(&s.data)
+	f, err := s.data.OpenUncached(in.Pace)
 	if err != nil {
 		return Inspection{}, err
 	}
 	defer func() { _ = f.Close() }() // It is only read.
-	holes, end, err := s.scanForHoles(&FileHandle{File: f}, in.Size, in.Within, func(b batch.Batch, pos int64) error {
+	holes, end, err := s.scanForHoles(f, in.Size, in.Within, func(b batch.Batch, pos int64) error {
 		check.compareOffsets(b, pos)
 		check.compareTimes(b)
 		return visit(b, pos)
@@ -62,24 +62,18 @@ func (in Inspector) Inspect(s *Segment, visit func(b batch.Batch, pos int64) err
 	}
 	for i, fault := range []error{check.offsetFault, check.timeFault} {
 		if fault != nil {
-			found.Faults = append(found.Faults, fmt.Errorf("%s: %w", s.filePath([]string{IndexSuffix, TimeIndexSuffix}[i]), fault))
+			found.Faults = append(found.Faults, fmt.Errorf("%s: %w", []*logfiles.File{s.offsets.file, s.times.file}[i].Path(), fault))
 		}
 	}
 	return found, nil
 }
 
-func (in Inspector) open(f *PooledFile) (*vfs.UncachedFile, error) {
-	f.seg.dir.opens.RLock()
-	defer f.seg.dir.opens.RUnlock()
-	return vfs.OpenUncached(f.seg.pool.fs, f.path(), in.Pace)
-}
-
 // readFile returns the first n bytes of a file, or fewer if it is shorter or missing.
-func (in Inspector) readFile(f *PooledFile, n int64) ([]byte, error) {
+func (in Inspector) readFile(f *logfiles.File, n int64) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	file, err := in.open(f)
+	file, err := f.OpenUncached(in.Pace)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -95,7 +89,7 @@ func (in Inspector) readIndex(x *indexFile) (entries []byte, fault, err error) {
 	x.mu.Lock()
 	stored, exists := x.stored, x.exists
 	x.mu.Unlock()
-	entries, err = in.readFile(&x.file, stored)
+	entries, err = in.readFile(x.file, stored)
 	switch n := int64(len(entries)); {
 	case !exists && in.Sealed:
 		return nil, errors.New("the file is missing"), err
@@ -115,7 +109,7 @@ func (in Inspector) ReadTxnIndex(s *Segment) (entries []producer.AbortedTxn, fau
 	covered, sum := x.sum.entries*txnEntryBytes, x.sum.crc
 	x.sum.Unlock()
 	size := x.size.Load()
-	raw, err := in.readFile(&x.file, size)
+	raw, err := in.readFile(x.file, size)
 	switch n := int64(len(raw)); {
 	case n < max(size, covered) || n%txnEntryBytes != 0:
 		return nil, fmt.Errorf("the file is cut off after %d bytes", n), err

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -221,7 +222,7 @@ func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.B
 // read covers several of them. If a batch is large, only its header is read.
 type batchHeaderReader struct {
 	s     *Segment
-	f     *FileHandle
+	f     *logfiles.Handle
 	limit int64
 	err   error // Error from opening the file.
 

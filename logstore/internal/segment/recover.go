@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
@@ -82,14 +83,14 @@ func (s *Segment) deleteIndexes() error {
 	// Delete the index files instead of truncating them, because a damaged index file may have an
 	// invalid size.
 	for _, x := range []*indexFile{&s.offsets, &s.times} {
-		if err := x.file.remove(); err != nil {
+		if err := x.file.Delete(); err != nil {
 			return err
 		}
 		x.mu.Lock()
 		x.stored, x.tail, x.exists = 0, nil, false
 		x.mu.Unlock()
 	}
-	if err := s.txns.file.remove(); err != nil {
+	if err := s.txns.file.Delete(); err != nil {
 		return err
 	}
 	s.txns.size.Store(0)
@@ -123,7 +124,7 @@ type scanner struct {
 }
 
 // newScanner returns a scanner for the file positions [start, size). The caller closes its reader.
-func (s *Segment) newScanner(f *FileHandle, start, size int64, within Bounds) *scanner {
+func (s *Segment) newScanner(f vfs.File, start, size int64, within Bounds) *scanner {
 	return &scanner{s: s, r: newReadAheadReader(f, start, size), size: size, within: within, doubtful: -1, next: s.base, epoch: batch.NoLeaderEpoch}
 }
 

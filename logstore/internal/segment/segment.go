@@ -3,32 +3,45 @@ package segment
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 )
 
 // NoTimestamp means that a batch or segment has no timestamp.
 const NoTimestamp = -1
 
+// Dir is the directory of a log, with what its segments share.
+type Dir struct {
+	*logfiles.Dir
+
+	seenHoles atomic.Bool
+}
+
+// NewDir returns the directory at a path. It touches no file.
+func NewDir(pool *logfiles.Pool, path string) *Dir { return &Dir{Dir: logfiles.NewDir(pool, path)} }
+
+// HasSeenHoles reports whether any segment ever had a hole. While it is false, readers need not look for holes.
+func (d *Dir) HasSeenHoles() bool { return d.seenHoles.Load() }
+
 // Segment is one segment of a log. Only the goroutine that writes the log may call the methods that
 // modify the segment. Any goroutine may call the read-only methods.
 type Segment struct {
 	base     int64
-	dir      *SharedDirPath
-	pool     *FilePool
+	dir      *Dir
 	interval int64 // index.interval.bytes.
 
-	data    PooledFile
+	files   logfiles.Group
+	data    *logfiles.File
 	offsets indexFile
 	times   indexFile
 	txns    txnIndex
 
-	suffix atomic.Pointer[string] // Appended to the file names, for example ".deleted".
-	size   atomic.Int64           // Size of all batches in the data file.
-	dirty  atomic.Bool            // The index files have changes that are not synced.
-	sawOld atomic.Bool            // See HasSeenOldMessages.
+	size   atomic.Int64 // Size of all batches in the data file.
+	dirty  atomic.Bool  // The index files have changes that are not synced.
+	sawOld atomic.Bool  // See HasSeenOldMessages.
 
 	holes  atomic.Pointer[[]Hole] // Changed under checks.
 	checks checkedBytes
@@ -63,18 +76,16 @@ func (s *Segment) Size() int64 { return s.size.Load() }
 
 // PinDataFile returns a handle to the segment's data file. The file stays open until the caller
 // calls Unpin.
-func (s *Segment) PinDataFile() (*FileHandle, error) { return s.data.Pin(false) }
+func (s *Segment) PinDataFile() (*logfiles.Handle, error) { return s.data.Pin(false) }
 
 // DataFilePath returns the path of the data file.
-func (s *Segment) DataFilePath() string { return s.filePath(LogSuffix) }
+func (s *Segment) DataFilePath() string { return s.data.Path() }
 
-func (s *Segment) filePath(kind string) string {
-	return s.dir.Join(FileName(s.base, kind) + *s.suffix.Load())
-}
+// Dir returns the directory of the segment's log.
+func (s *Segment) Dir() *Dir { return s.dir }
 
-// SetFileNameSuffix sets the extra suffix that is appended to the segment's file names, such as
-// ".swap".
-func (s *Segment) SetFileNameSuffix(suffix string) { s.suffix.Store(&suffix) }
+// Files returns the segment's files, to rename, close or remove them.
+func (s *Segment) Files() *logfiles.Group { return &s.files }
 
 // FileSizes are the sizes of a segment's files in bytes, from a listing of the directory. -1 means
 // that the file does not exist.
@@ -82,23 +93,19 @@ type FileSizes struct {
 	Log, Index, TimeIndex, TxnIndex int64
 }
 
-var noSuffix = ""
-
-func newSegment(pool *FilePool, dir *SharedDirPath, base, interval int64, now time.Time) *Segment {
-	s := &Segment{base: base, dir: dir, pool: pool, interval: interval, created: now}
-	s.suffix.Store(&noSuffix)
-	file := func(f *PooledFile, kind string) { f.seg, f.kind = s, kind }
-	file(&s.data, LogSuffix)
-	file(&s.offsets.file, IndexSuffix)
-	file(&s.times.file, TimeIndexSuffix)
-	file(&s.txns.file, TxnIndexSuffix)
+func newSegment(dir *Dir, base, interval int64, now time.Time) *Segment {
+	s := &Segment{base: base, dir: dir, interval: interval, created: now}
+	s.data, s.txns.file = s.files.File(logfiles.Data), s.files.File(logfiles.TxnIndex)
+	s.offsets.file, s.times.file = s.files.File(logfiles.OffsetIndex), s.files.File(logfiles.TimeIndex)
 	s.offsets.entrySize, s.times.entrySize = offsetEntryBytes, timeEntryBytes
 	return s
 }
 
 // New returns an empty segment that has no files yet. Call CreateDataFile to create its data file.
-func New(pool *FilePool, dir *SharedDirPath, base, interval int64, now time.Time) *Segment {
-	s := newSegment(pool, dir, base, interval, now)
+// suffix follows the names of its files, such as logfiles.CleanedSuffix.
+func New(dir *Dir, base int64, suffix string, interval int64, now time.Time) *Segment {
+	s := newSegment(dir, base, interval, now)
+	s.files.Init(dir.Dir, base, suffix, false)
 	s.lastTime = optionalInt64{NoTimestamp, true}
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, NoTimestamp, base
 	return s
@@ -108,12 +115,9 @@ func New(pool *FilePool, dir *SharedDirPath, base, interval int64, now time.Time
 // any files of this segment that remain from a crash. Index files are created later, on their first
 // write.
 func (s *Segment) CreateDataFile(reserveBytes int64) error {
-	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
-		if err := s.pool.fs.Remove(s.filePath(kind)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if err := s.files.Delete(); err != nil {
+		return err
 	}
-	s.CloseFiles() // A reader may have opened an old file of this name. Appends to that one would be lost.
 	f, err := s.data.Pin(true)
 	if err != nil {
 		return err
@@ -121,7 +125,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	defer f.Unpin()
 	if reserveBytes > 0 {
 		if err := f.Preallocate(0, reserveBytes); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			return errors.Join(err, s.data.remove())
+			return errors.Join(err, s.data.Delete())
 		}
 		s.reserved = true
 	}
@@ -129,8 +133,9 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 }
 
 // Open returns a Segment for files that already exist on disk. It does not read them.
-func Open(pool *FilePool, dir *SharedDirPath, base, interval int64, have FileSizes, now time.Time) *Segment {
-	s := newSegment(pool, dir, base, interval, now)
+func Open(dir *Dir, base int64, suffix string, interval int64, have FileSizes, now time.Time) *Segment {
+	s := newSegment(dir, base, interval, now)
+	s.files.Init(dir.Dir, base, suffix, true)
 	s.size.Store(have.Log)
 	s.checks.trustedFrom.Store(have.Log)
 	s.offsets.stored, s.offsets.exists = max(have.Index, 0), have.Index >= 0

@@ -2,7 +2,6 @@ package segment
 
 import (
 	"errors"
-	"io/fs"
 	"time"
 )
 
@@ -93,41 +92,9 @@ func (s *Segment) reloadMaxTimestamp() error {
 	return nil
 }
 
-// MarkDeleted gives the files names that end in ".deleted", and returns the new paths. Reads in
-// progress continue. Leftover ".deleted" files are removed at startup.
-func (s *Segment) MarkDeleted() ([]string, error) {
-	s.CloseFiles() // Windows cannot rename an open file.
-	var paths []string
-	var errs []error
-	suffix := s.dir.nextDeletedSuffix(s.base)
-	// Rename the data file first. If a crash follows, the next start deletes the index files,
-	// because they have no data file.
-	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
-		old := s.dir.Join(FileName(s.base, kind))
-		switch err := s.pool.fs.Rename(old, old+suffix); {
-		case err == nil:
-			paths = append(paths, old+suffix)
-		case !errors.Is(err, fs.ErrNotExist):
-			errs = append(errs, err)
-		}
-	}
-	s.suffix.Store(&suffix)
-	s.CloseFiles() // This waits for a reader that is opening the old name, which another segment may get next.
-	return paths, errors.Join(errs...)
-}
-
-// Remove deletes the segment's files immediately.
-func (s *Segment) Remove() error {
-	var errs []error
-	for _, f := range s.dataAndIndexFiles() {
-		errs = append(errs, f.remove())
-	}
-	return errors.Join(errs...)
-}
-
 // ModTime returns the time of the last write to the data file.
 func (s *Segment) ModTime() (time.Time, error) {
-	info, err := s.pool.fs.Stat(s.DataFilePath())
+	info, err := s.data.Stat()
 	if err != nil {
 		return time.Time{}, err
 	}

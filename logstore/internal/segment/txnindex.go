@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"sort"
 	"sync/atomic"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
@@ -23,7 +23,7 @@ func parseAbortedTxn(b []byte) producer.AbortedTxn {
 
 // txnIndex is the transaction index. The file exists only if a transaction was aborted.
 type txnIndex struct {
-	file PooledFile
+	file *logfiles.File
 	size atomic.Int64 // Total size of the entries in bytes.
 	sum  txnIndexSum
 }
@@ -48,13 +48,13 @@ func (x *txnIndex) add(a producer.AbortedTxn) error {
 }
 
 func (x *txnIndex) sync() error {
-	x.sum.Lock() // A truncation must not remove the file in between.
 	if x.size.Load() == 0 {
-		x.sum.Unlock()
 		return nil
 	}
 	f, err := x.file.Pin(false)
-	x.sum.Unlock()
+	if errors.Is(err, logfiles.ErrRemoved) { // By a truncation meanwhile.
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (x *txnIndex) truncate(offset int64) error {
 	x.sum.entries, x.sum.crc = 0, 0
 	if i == 0 {
 		x.size.Store(0)
-		return x.file.remove()
+		return x.file.Delete()
 	}
 	f, err := x.file.Pin(false)
 	if err != nil {
@@ -177,7 +177,7 @@ func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.AbortedTxn)) (more bool, err error) {
 	more = true
 	i, err := s.txns.searchByMarkerOffset(from)
-	if errors.Is(err, fs.ErrNotExist) && !s.HasAbortedTxns() { // Truncated meanwhile. A renamed file still has its aborts.
+	if errors.Is(err, logfiles.ErrRemoved) && !s.HasAbortedTxns() { // Truncated meanwhile. A dropped segment keeps its aborts.
 		return true, nil
 	}
 	if err != nil {

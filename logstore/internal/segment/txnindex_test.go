@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moldau-broker/moldau/logstore/internal/logfiles"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -14,7 +15,7 @@ var anAbort = producer.AbortedTxn{ProducerID: 1, Last: 1, LastStable: 2}
 func newSegmentWithAnAbort(t *testing.T) (*Segment, *vfs.FaultFS) {
 	t.Helper()
 	disk := vfs.NewFaultFS(vfs.NewMemFS())
-	s := New(NewFilePool(disk, 100, 0), NewSharedDirPath("/d"), 0, 4096, time.Time{})
+	s := New(NewDir(logfiles.NewPool(disk, 100, 0), "/d"), 0, "", 4096, time.Time{})
 	if err := errors.Join(disk.MkdirAll("/d", 0o755), s.CreateDataFile(0), s.AddAbortedTxn(anAbort)); err != nil {
 		t.Fatal(err)
 	}
@@ -30,17 +31,15 @@ func TestReaderOpensTheTxnIndexThatATruncationRemoves(t *testing.T) {
 	s, disk := newSegmentWithAnAbort(t)
 	disk.SetBeforeCallHook(func(c vfs.FileSystemCall) {
 		if c.Op == vfs.OpRemove {
-			f, err := s.txns.file.Pin(false)
-			if err != nil {
-				t.Fatal(err)
+			if f, err := s.txns.file.Pin(false); err == nil {
+				f.Unpin()
 			}
-			f.Unpin()
 		}
 	})
 	if err := errors.Join(s.Truncate(0, time.Time{}), s.AddAbortedTxn(anAbort), s.Sync(true)); err != nil {
 		t.Fatal(err)
 	}
-	s.CloseFiles()
+	s.files.Close()
 	if n, err := countAborts(s); n != 1 || err != nil {
 		t.Errorf("got %d aborts and the error %v, want the one that was added after the truncation", n, err)
 	}
@@ -48,8 +47,8 @@ func TestReaderOpensTheTxnIndexThatATruncationRemoves(t *testing.T) {
 
 func TestRenamedTxnIndexIsNotTakenForAnEmptyOne(t *testing.T) {
 	s, disk := newSegmentWithAnAbort(t)
-	s.CloseFiles()
-	if err := disk.Rename(s.txns.file.path(), s.txns.file.path()+DeletedSuffix); err != nil { // MarkDeleted has come this far.
+	s.files.Close()
+	if err := disk.Rename(s.txns.file.Path(), s.txns.file.Path()+logfiles.DeletedSuffix); err != nil { // As another program might.
 		t.Fatal(err)
 	}
 	if n, err := countAborts(s); n == 0 && err == nil {

@@ -1,11 +1,10 @@
-package segment
+package logfiles
 
 import (
 	"io/fs"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -46,12 +45,14 @@ func TestPoolWithoutDescriptors(t *testing.T) {
 	if err := few.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	pool := NewFilePool(few, 5, 0)
-	files := make([]*PooledFile, 30)
+	pool := NewPool(few, 5, 0)
+	files := make([]*File, 30)
 	for i := range files {
-		files[i] = &PooledFile{seg: Open(pool, NewSharedDirPath("/d"), int64(i), 0, FileSizes{}, time.Time{}), kind: ".log"}
+		g := new(Group)
+		g.Init(NewDir(pool, "/d"), int64(i), "", false)
+		files[i] = g.File(Data)
 	}
-	var pinned []*FileHandle
+	var pinned []*Handle
 	for _, f := range files[:10] {
 		h, err := f.Pin(true)
 		if err != nil {

@@ -1,0 +1,153 @@
+package logfiles
+
+import (
+	"sync"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// Pool limits the number of open files and memory mappings of all segments in a store. It may
+// close a file that is not in use. The next use opens the file again.
+//
+// The pool never closes a file that is in use, so the number of open files may exceed the limit. The
+// limit on memory mappings is strict. Once it is reached, callers must use ordinary file reads.
+type Pool struct {
+	fs                vfs.FS
+	maxFiles, maxMaps int
+
+	mu struct {
+		sync.Mutex // Never held during a system call or while waiting for a File's lock.
+
+		open []*File // Unordered; open[hand] is the next candidate for eviction.
+		hand int
+		maps int
+	}
+}
+
+// NewPool returns a pool that opens files in the given file system. The pool keeps at most
+// maxFiles idle files and maxMaps memory mappings.
+func NewPool(fs vfs.FS, maxFiles, maxMaps int) *Pool {
+	return &Pool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
+}
+
+// CountFilesAndMappings returns the number of open files and of mappings.
+func (p *Pool) CountFilesAndMappings() (files, maps int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.mu.open), p.mu.maps
+}
+
+// CloseIdleFiles closes files that were not used since the last CloseIdleFiles.
+func (p *Pool) CloseIdleFiles() {
+	p.mu.Lock()
+	var closing []*Handle
+	for i := 0; i < len(p.mu.open); {
+		if h := p.tryEvictFileLocked(i); h != nil {
+			closing = append(closing, h)
+			continue // Eviction moved another file to index i.
+		}
+		i++
+	}
+	p.mu.Unlock()
+	closeHandles(closing)
+}
+
+// addOpenFile adds the newly opened file f to the pool. If the pool then has too many open files, it
+// closes idle files. The caller holds f.mu.
+func (p *Pool) addOpenFile(f *File) {
+	p.mu.Lock()
+	f.slot = len(p.mu.open)
+	p.mu.open = append(p.mu.open, f)
+	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= p.maxFiles })
+	p.mu.Unlock()
+	closeHandles(closing)
+}
+
+// closeUpToHalfOfFiles closes idle files until half of the pool's open files are closed, or no idle
+// file is left. It is called when the process has run out of file descriptors. The caller may hold a
+// File's lock.
+func (p *Pool) closeUpToHalfOfFiles() {
+	p.mu.Lock()
+	half := len(p.mu.open) / 2
+	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= half })
+	p.mu.Unlock()
+	closeHandles(closing)
+}
+
+// tryReserveMmapSlot reserves one of the pool's maxMaps memory mappings and reports whether it
+// succeeded. If all are taken, it first closes idle files to free their mappings.
+func (p *Pool) tryReserveMmapSlot() bool {
+	p.mu.Lock()
+	closing := p.evictFilesLocked(func() bool { return p.mu.maps < p.maxMaps })
+	ok := p.mu.maps < p.maxMaps
+	if ok {
+		p.mu.maps++
+	}
+	p.mu.Unlock()
+	closeHandles(closing)
+	return ok
+}
+
+func (p *Pool) releaseMmapSlot() {
+	p.mu.Lock()
+	p.mu.maps--
+	p.mu.Unlock()
+}
+
+// evictFilesLocked evicts files until enough() returns true, and returns the handles to close. It
+// may visit each file twice, because the first visit only clears the recently-used flag.
+func (p *Pool) evictFilesLocked(enough func() bool) (closing []*Handle) {
+	for range 2 * len(p.mu.open) {
+		if enough() {
+			break
+		}
+		if p.mu.hand >= len(p.mu.open) {
+			p.mu.hand = 0
+		}
+		if h := p.tryEvictFileLocked(p.mu.hand); h != nil {
+			closing = append(closing, h)
+		} else {
+			p.mu.hand++
+		}
+	}
+	return closing
+}
+
+// tryEvictFileLocked removes the i-th file from the pool and returns the handle to close. It returns
+// nil if the file is in use or was used since the last eviction attempt.
+//
+// It locks the file with TryLock to avoid a deadlock. The caller already holds the pool's lock, but
+// other code locks the file first and the pool second.
+func (p *Pool) tryEvictFileLocked(i int) *Handle {
+	f := p.mu.open[i]
+	if f.used.Swap(false) || !f.mu.TryLock() {
+		return nil
+	}
+	defer f.mu.Unlock()
+	if f.h.pins > 0 {
+		return nil
+	}
+	return p.removeOpenFileLocked(f)
+}
+
+// removeOpenFileLocked removes f from the pool's list of open files and returns its handle. The handle
+// stays open until its last user releases it. The caller holds p.mu and f.mu.
+func (p *Pool) removeOpenFileLocked(f *File) *Handle {
+	last := len(p.mu.open) - 1
+	moved := p.mu.open[last]
+	p.mu.open[f.slot], moved.slot = moved, f.slot
+	p.mu.open[last] = nil
+	p.mu.open = p.mu.open[:last]
+	h := f.h
+	if h.m != nil {
+		p.mu.maps--
+	}
+	f.h, h.detached = nil, true
+	return h
+}
+
+func closeHandles(hs []*Handle) {
+	for _, h := range hs {
+		h.close()
+	}
+}
