@@ -202,7 +202,8 @@ func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b ba
 func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*segment.Segment, end int64) (err error) {
 	w := &compactedSegmentWriter{c: c, next: sources[0].BaseOffset()}
 	defer func() {
-		if err != nil {
+		// After a failure of the log, the sources may be gone. The next start completes or undoes the replacement.
+		if _, failed := errors.AsType[*LogFailedError](err); err != nil && !failed {
 			err = errors.Join(err, w.deleteFiles())
 		}
 	}()
