@@ -449,7 +449,7 @@ func TestCompactionStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := compactionRound{ctx: t.Context(), log: l, now: t0, st: st, cfg: l.config.Load(), opt: CleanerConfig{}.withDefaults(), pace: &byteRateLimiter{bytesPerSecond: math.Inf(1)}}
-			if _, _, err := c.run(p, list); !errors.Is(err, errCleaningStopped) || !done {
+			if _, _, err := c.run(p, list); !errors.Is(err, ErrStale) || !done {
 				t.Errorf("done %v: %v", done, err)
 			}
 			entries, err := disk.ReadDir(l.Dir())
@@ -482,7 +482,7 @@ func TestPacer(t *testing.T) {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, stop)
-		if err := p.throttle(ctx, 1e6); !errors.Is(err, errCleaningStopped) {
+		if err := p.throttle(ctx, 1e6); !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 	})

@@ -12,6 +12,10 @@ import (
 // refers to. The caller must release the BatchSpan and read again.
 var ErrSegmentRemoved = errors.New("the segment was removed during the read")
 
+// ErrStale means that the log has changed under a job, so that its work no longer fits. The log is unchanged, and the
+// caller may begin again.
+var ErrStale = errors.New("the log has changed meanwhile")
+
 // ErrNoRoomForMarkers means that Log.SkipDamage has left a hole as it is, because the transaction markers
 // that it may have held cannot all be written into it. The log has told the operator what to do.
 var ErrNoRoomForMarkers = errors.New("the damaged range has no room for the transaction markers that it may have held")

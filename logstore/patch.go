@@ -35,10 +35,6 @@ type Patch struct {
 	replacedTo int64
 }
 
-// ErrPatchOutdated means that the log was truncated while a Patch was being made, that retention has removed a segment
-// of it, or that a new hole was found. The log is unchanged, and the caller may begin again.
-var ErrPatchOutdated = errors.New("the log has changed during its repair")
-
 // Holes returns the holes that may cost records and are not skipped, in ascending order. None reaches below the log
 // start offset.
 func (l *Log) Holes() []Hole { return l.holesOf(l.state.Load().segments, l.StartOffset()) }
@@ -345,12 +341,12 @@ func (c *segmentCopy) advanceBatches(offset, limit int64, keep bool) error {
 	return c.patch.explain(c.old, err)
 }
 
-// explain returns ErrPatchOutdated if the error of a read comes from a change of the log or from a hole that was not
+// explain returns ErrStale if the error of a read comes from a change of the log or from a hole that was not
 // known. Otherwise it returns err.
 func (p *Patch) explain(seg *segment.Segment, err error) error {
 	if err != nil && (!p.log.isUnchangedSince(p.st, seg) ||
 		errors.Is(p.log.checkSegment(p.st, p.st.segmentIndexOf(seg.BaseOffset()), seg.BaseOffset(), seg.Size()), errNewHole)) {
-		return ErrPatchOutdated
+		return ErrStale
 	}
 	return err
 }

@@ -179,11 +179,9 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	} else {
 		start = st.segments[n].BaseOffset()
 	}
-	l.writer.retired = append(l.writer.retired, st.segments[:n]...)
 	// Raise the start first, so that no new read reaches a removed segment.
 	l.advanceStartOffset(start)
-	l.publishLocked(func(s *logState) { s.segments = s.segments[n:] })
-	return nil
+	return l.applyLocked(edit{kind: retentionEdit, drop: st.segments[:n]})
 }
 
 // deleteFilesOfRemovedSegments deletes the files of segments that retention has removed from the log.
@@ -200,10 +198,10 @@ func (l *Log) deleteFilesOfRemovedSegments(s *Store, now time.Time) error {
 	doomed := l.writer.retired
 	l.writer.retired = nil
 	if l.topic != metadataTopic {
-		return l.scheduleSegmentDeletion(now, doomed)
+		return l.dropSegments(now, doomed)
 	}
 	for i := range doomed {
-		if err := l.scheduleSegmentDeletion(now, doomed[i:i+1]); err != nil {
+		if err := l.dropSegments(now, doomed[i:i+1]); err != nil {
 			return err
 		}
 		if err := l.syncDirectories(); err != nil {

@@ -60,17 +60,23 @@ func (l *Log) roll(now time.Time, base int64) error {
 	l.sync.activeNamed.Store(l.sync.names.recordChange())
 	l.sealSegment(old)
 	l.writer.jitter = l.store.randomJitter(l.config.Load().SegmentJitter)
-	l.publishLocked(func(s *logState) {
-		s.segments = append(s.segments, fresh)
-		s.end = LogPosition{s.end.Offset, base, 0}
-		if s.hw.Offset == s.end.Offset {
-			s.hw = s.end
-		}
-	})
+	if err := l.applyLocked(edit{kind: rollEdit, add: []*segment.Segment{fresh}, adjust: endIn(fresh)}); err != nil {
+		return err
+	}
 	l.logger.Debug("segment rolled", slog.String("dir", l.Dir()), slog.Int64("base_offset", base),
 		slog.Int64("sealed_bytes", old.Size()), slog.Int64("took_us", l.store.now().Sub(began).Microseconds()))
 	l.store.metrics.countSegmentRoll()
 	return nil
+}
+
+// endIn returns an edit.adjust that moves the end of the log to the end of a segment, and keeps its offset.
+func endIn(seg *segment.Segment) func(*logState) {
+	return func(s *logState) {
+		s.end = LogPosition{s.end.Offset, seg.BaseOffset(), seg.Size()}
+		if s.hw.Offset == s.end.Offset {
+			s.hw = s.end
+		}
+	}
 }
 
 // syncBeforeRoll runs before a new segment is started. It syncs in two cases in which crash recovery
@@ -108,16 +114,8 @@ func (l *Log) removePartlyCreatedSegment(fresh *segment.Segment, why error) erro
 // because the next append may have offsets below the segment's base offset. undoRoll syncs the
 // removal, so that a crash cannot bring the file back.
 func (l *Log) undoRoll(before *logState) error {
-	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
-	l.publishLocked(func(s *logState) {
-		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
-		s.end = LogPosition{s.end.Offset, old.BaseOffset(), old.Size()}
-		s.overwrites++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
-		if s.hw.Offset == s.end.Offset {
-			s.hw = s.end
-		}
-	})
-	if err := l.removeTrailingSegments([]*segment.Segment{fresh}); err != nil {
+	drop := l.state.Load().segments[len(before.segments):]
+	if err := l.applyLocked(edit{kind: truncationEdit, drop: drop, adjust: endIn(before.activeSegment())}); err != nil {
 		return err
 	}
 	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {

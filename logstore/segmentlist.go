@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -112,11 +111,11 @@ var errAbortSum = errors.New("the transaction index has changed or is missing")
 func findWrongAbortSums(segs []*segment.Segment, list []listedSegment) map[int64]error {
 	var wrong map[int64]error
 	for _, want := range list {
-		i, ok := slices.BinarySearchFunc(segs, want.base, func(s *segment.Segment, base int64) int { return cmp.Compare(s.BaseOffset(), base) })
-		if !ok || segs[i].Size() != want.sizeBytes {
+		seg := segmentAt(segs, want.base)
+		if seg == nil || seg.Size() != want.sizeBytes {
 			continue
 		}
-		if sum, _, err := segs[i].TxnIndexChecksum(); err != nil || sum != want.sum {
+		if sum, _, err := seg.TxnIndexChecksum(); err != nil || sum != want.sum {
 			if wrong == nil {
 				wrong = map[int64]error{}
 			}

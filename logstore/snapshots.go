@@ -83,10 +83,7 @@ func (l *Log) pruneProducerSnapshots(segs []*segment.Segment) error {
 	}
 	top := segs[len(segs)-1].BaseOffset()
 	return l.removeProducerSnapshots(func(offset int64) bool {
-		_, matches := slices.BinarySearchFunc(segs, offset, func(s *segment.Segment, o int64) int {
-			return int(min(max(s.BaseOffset()-o, -1), 1))
-		})
-		return !matches && !(offset == newest && offset > top)
+		return segmentAt(segs, offset) == nil && (offset != newest || offset <= top)
 	})
 }
 

@@ -2,7 +2,6 @@ package logstore
 
 import (
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
@@ -66,11 +65,7 @@ func (l *Log) Truncate(to int64) error {
 
 // truncateLocked truncates the log to the offset "to", and makes the i-th segment the active one.
 func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error {
-	// Make the shortened log visible to readers before changing the files, so that new reads do not
-	// see the data being removed. A read that is already in progress may get an error. It may also
-	// return wrong bytes, which the client detects with the batch checksum.
-	l.writer.touched = true
-	seg, doomed := st.segments[i], st.segments[i+1:]
+	seg := st.segments[i]
 	at, ok, err := seg.FindBatchByOffset(to, seg.Size())
 	if err != nil {
 		return l.wrapIOError("locate", err)
@@ -82,18 +77,17 @@ func (l *Log) truncateLocked(now time.Time, st *logState, i int, to int64) error
 		end.Position = at.Position
 	}
 	l.invalidateCachesAboveOffset(to)
-	l.publishLocked(func(s *logState) {
-		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
+	err = l.applyLocked(edit{kind: truncationEdit, drop: st.segments[i+1:], adjust: func(s *logState) {
 		s.end = end
 		s.start = min(s.start, to)
-		s.overwrites++
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.
 			s.hw = LogPosition{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
-	})
-	if err := l.removeTrailingSegments(doomed); err != nil {
+	}})
+	if err != nil {
 		return err
 	}
+	// A span that is being sent may get wrong bytes, which the client detects with the batch checksum.
 	if err := seg.Truncate(to, now); err != nil {
 		return err
 	}
@@ -151,8 +145,6 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 // resetToEmptyWith is resetToEmptyAt for a log on disk that gets a producer snapshot, unless that is nil.
 func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) error {
 	defer l.excludeSyncs()() // The new segment is published before it has a file.
-	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
-	l.writer.retired, l.writer.touched = nil, true
 	fresh := segment.New(l.dir, start, "", l.config.Load().IndexIntervalBytes, now)
 	at := LogPosition{start, start, 0}
 	l.writer.tail = start
@@ -164,9 +156,12 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 	}
 	l.mu.producers.Reset(start)
 	l.mu.Unlock()
-	l.publishLocked(func(s *logState) {
-		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, overwrites: s.overwrites + 1}
-	})
+	err := l.applyLocked(edit{kind: resetEdit, drop: l.state.Load().segments, add: []*segment.Segment{fresh}, adjust: func(s *logState) {
+		s.start, s.end, s.hw = start, at, at
+	}})
+	if err != nil {
+		return l.markFailed(err)
+	}
 	if !l.onDisk.Load() {
 		if start == 0 {
 			return nil
@@ -177,10 +172,7 @@ func (l *Log) resetToEmptyWith(now time.Time, start int64, snapshot []byte) erro
 		l.checkInvariants()
 		return nil
 	}
-	err := l.changeClosedSegments(func() error { return l.removeTrailingSegments(doomed) })
-	if err == nil {
-		err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
-	}
+	err = l.writeEpochs() // Old epochs would tell the next start that the first segment is lost.
 	if err == nil {
 		err = l.removeProducerSnapshots(func(int64) bool { return true })
 	}
@@ -236,43 +228,4 @@ func (l *Log) advanceStartOffset(offset int64) {
 	l.mu.Unlock()
 	l.publishLocked(func(s *logState) { s.start = max(s.start, offset) })
 	l.requestFlushCheck()
-}
-
-// removeTrailingSegments removes the given segments from the end of the log, newest first.
-func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
-	for i := len(doomed) - 1; i >= 0; i-- {
-		if err := l.scheduleSegmentDeletion(l.store.now(), doomed[i:i+1]); err != nil {
-			return err
-		}
-		// Sync each removal before the next, so that a crash cannot leave a gap in the log.
-		if err := l.syncDirectories(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// scheduleSegmentDeletion renames the files of removed segments, and deletes their producer
-// snapshots. The renamed files are deleted only after Config.FileDeleteDelay, because readers may
-// still use them.
-func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) error {
-	if len(doomed) == 0 || !l.onDisk.Load() {
-		return nil
-	}
-	due := now.Add(l.config.Load().FileDeleteDelay)
-	gone := make([]int64, 0, len(doomed))
-	for _, s := range doomed {
-		l.store.metrics.countRemovedBytes(s.Size())
-		err := s.Files().Drop()
-		l.Store().scheduleDeletion(due, s.Files().Purge)
-		if err != nil {
-			return l.wrapIOError("remove a segment", err)
-		}
-		gone = append(gone, s.BaseOffset())
-	}
-	l.sync.names.recordChange()
-	return l.removeProducerSnapshots(func(offset int64) bool {
-		_, is := slices.BinarySearch(gone, offset)
-		return is
-	})
 }

@@ -108,7 +108,7 @@ func (p *Partition) Compare(ctx context.Context, ask AskReplica) (progress bool,
 	now := time.Now()
 	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	switch {
-	case errors.Is(err, logstore.ErrPatchOutdated), isErrorOfType[*logstore.DamagedError](err), isErrorOfType[*OffsetError](err):
+	case errors.Is(err, logstore.ErrStale), isErrorOfType[*logstore.DamagedError](err), isErrorOfType[*OffsetError](err):
 		return false, nil // The next pass knows more.
 	case err != nil:
 		return false, p.handleLogErrorLocked(err)

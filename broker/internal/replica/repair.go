@@ -56,7 +56,7 @@ func (p *Partition) Repair(ctx context.Context, ask AskReplica) (segments int, e
 	now := time.Now()
 	p.stepStateMachineLocked(now, state.DamageChanged{Damaged: p.log.Damage() != nil})
 	switch {
-	case errors.Is(err, logstore.ErrPatchOutdated), isErrorOfType[*logstore.DamagedError](err):
+	case errors.Is(err, logstore.ErrStale), isErrorOfType[*logstore.DamagedError](err):
 		return 0, nil // The next attempt knows more.
 	case err != nil:
 		return 0, p.handleLogErrorLocked(err)

@@ -3,10 +3,7 @@ package logstore
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/compact"
@@ -16,11 +13,6 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
-
-// errCleaningStopped means that a round of compaction ended early. This happens if the log was
-// truncated, deleted or closed, if retention removed the segments, or if the broker is stopping. The
-// segments that were being compacted stay unchanged.
-var errCleaningStopped = errors.New("compaction was stopped")
 
 // maxCleanedBytes is the largest size of a compacted segment, because indexes store positions
 // in 31 bits.
@@ -129,14 +121,12 @@ func (l *Log) allowGaps() error {
 	return nil
 }
 
-// errIfStopped returns errCleaningStopped if the compaction round must end early.
+// errIfStopped returns an error if the compaction round must end early.
 func (c *compactionRound) errIfStopped() error {
-	l := c.log
-	stale := l.jobs.isOutranked(compactionJob) || l.state.Load().overwrites != c.st.overwrites
-	if c.ctx.Err() != nil || stale || !l.mayCompact() {
-		return errCleaningStopped
+	if !c.log.mayCompact() || c.log.isStale(edit{kind: compactionEdit, from: c.st}) {
+		return ErrStale
 	}
-	return nil
+	return c.ctx.Err()
 }
 
 // mayCompact reports whether the settings and the condition of the log allow compaction.
@@ -246,7 +236,7 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 		d.removals.Add(1)
 		defer d.removals.Add(1)
 	}
-	return c.log.replaceWithCompactedSegments(c, sources, w.made, end)
+	return c.install(sources, w.made, end)
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.
@@ -370,106 +360,23 @@ func (w *compactedSegmentWriter) deleteFiles() error {
 	return errors.Join(errs...)
 }
 
-// replaceWithCompactedSegments replaces the source segments with the compacted segments (fresh),
-// whose files must already be durable. end is the offset after the last source segment. Reads of the
-// source segments can continue, but appends wait.
-//
-// The replacement has three steps, and each step must be durable before the next one begins:
-//
-//  1. Rename the compacted files from .cleaned to .swap.
-//  2. Remove the source segments.
-//  3. Give the .swap files their final names.
-//
-// After a crash, recoverInterruptedCompaction undoes the replacement if a .cleaned file still exists.
-// Otherwise it completes the replacement.
-func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
+// install replaces the source segments with the compacted ones, whose files must be durable. end is the offset after
+// the last source. Reads can continue, but appends wait.
+func (c *compactionRound) install(sources, fresh []*segment.Segment, end int64) error {
+	l := c.log
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	st := l.state.Load()
-	at := slices.Index(st.segments, sources[0])
-	switch {
-	// The round has run without the lock. A truncation or retention may have changed the sources, and a hole
-	// would look like compacted records afterwards.
-	case c.errIfStopped() != nil, l.Damage() != nil, at < 0, st.stable.Offset < end,
-		len(st.segments)-at <= len(sources), !slices.Equal(st.segments[at:at+len(sources)], sources):
-		return errCleaningStopped
-	}
-	l.writer.touched = true
-	// The first segment comes last: while its .cleaned file exists, a start undoes the whole replacement.
-	for _, seg := range slices.Backward(fresh) {
-		if err := seg.Files().ChangeSuffix(logfiles.SwapSuffix); err != nil {
-			return l.undoSegmentSwap(fresh, err)
-		}
-		if err := l.dir.Sync(); err != nil {
-			return l.markFailed(fmt.Errorf("compaction: %w", err)) // The renames may or may not be durable.
-		}
-	}
-	for _, seg := range fresh {
-		release, err := seg.Files().PinAll()
-		if err != nil {
-			return l.markFailed(fmt.Errorf("compaction: %w", err))
-		}
-		defer release()
-		if err := seg.CheckFileSizes(); err != nil { // From here on, the open files keep their bytes.
-			return l.undoSegmentSwap(fresh, err)
-		}
-	}
-	l.publishLocked(func(s *logState) {
-		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
-		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
-		l.mu.recent.evictBelowOffset(end)
-	})
-	if err := l.replaceWithCompactedFiles(sources, fresh); err != nil {
-		return l.markFailed(fmt.Errorf("compaction: %w", err))
-	}
-	l.checkInvariants()
-	return nil
-}
-
-// undoSegmentSwap deletes the compacted segments after they failed to replace the old segments. If
-// the deletion also fails, it marks the log as failed, because the next startup would find the
-// remaining files and complete the replacement.
-func (l *Log) undoSegmentSwap(fresh []*segment.Segment, why error) error {
-	for _, seg := range fresh {
-		if err := seg.Files().DeleteUnfinished(); err != nil {
-			return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
-		}
-	}
-	if err := l.dir.Sync(); err != nil {
-		return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
-	}
-	return l.wrapIOError("compact", why)
-}
-
-// replaceWithCompactedFiles removes the files of the source segments and gives the compacted files their
-// final names. The caller holds l.writer.
-func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error {
-	due := l.store.now().Add(l.config.Load().FileDeleteDelay) // Use the current time: compaction may have taken longer than the delay.
-	var gone []int64
-	for _, seg := range sources {
-		err := seg.Files().Drop()
-		l.Store().scheduleDeletion(due, seg.Files().Purge)
-		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(fresh, func(s *segment.Segment) bool { return s.BaseOffset() == seg.BaseOffset() }) {
-			gone = append(gone, seg.BaseOffset())
-		}
-	}
-	if err := l.dir.Sync(); err != nil {
+	if err := c.errIfStopped(); err != nil {
 		return err
 	}
-	l.sync.names.recordChange()
-	for _, seg := range fresh {
-		err := seg.Files().ChangeSuffix("")
-		if errors.Is(err, fs.ErrNotExist) { // The sources are gone, but the deleted file is still open.
-			_, err = seg.RestoreFiles()
-		}
-		if err != nil {
-			return err
-		}
+	// A hole would look like compacted records afterwards.
+	if l.Damage() != nil || l.state.Load().stable.Offset < end {
+		return ErrStale
 	}
-	return l.removeProducerSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
+	return l.applyLocked(edit{kind: compactionEdit, drop: sources, add: fresh, from: c.st, adjust: func(s *logState) {
+		s.hw, s.end = s.hw.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
+		l.mu.recent.evictBelowOffset(end)
+	}})
 }
 
 // moveToNextSegment returns the position m, corrected for a compaction that has replaced the source

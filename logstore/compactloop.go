@@ -145,7 +145,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 // compact runs one planned round of compaction on the log.
 func (l *Log) compact(r *plannedCompaction) error {
 	if !l.jobs.begin(compactionJob) { // After a move, the cleaners of two stores may meet.
-		return errCleaningStopped
+		return ErrStale
 	}
 	defer l.jobs.end(compactionJob)
 	if err := r.errIfStopped(); err != nil { // A job that began before this one has not waited for it.
@@ -171,7 +171,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
 			slog.Int64("bytes", stats.Bytes), slog.Int64("bytes_kept", stats.BytesKept),
 			slog.Int64("took_ms", l.store.now().Sub(began).Milliseconds()))
-	case errors.Is(err, errCleaningStopped), r.errIfStopped() != nil:
+	case errors.Is(err, ErrStale), r.errIfStopped() != nil:
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt && l.findHolesInSealedSegments(): // The replica repairs or skips them.
 	case corrupt:
@@ -234,7 +234,7 @@ func (p *byteRateLimiter) throttle(ctx context.Context, bytes int) error {
 	defer t.Stop()
 	select {
 	case <-ctx.Done():
-		return errCleaningStopped
+		return ctx.Err()
 	case <-t.C:
 		return nil
 	}
